@@ -102,27 +102,28 @@ pub(crate) fn read_host(file: &SnapshotFile, scope: &Scope) -> Result<HostState,
     let Scope::Named { name, since } = scope else {
         return Ok(main);
     };
-    if main.cluster.machines.get(name) != Some(since) {
+    let mut head = Vec::new();
+    if main.cluster.machines.get(name) == Some(since) {
+        for chunk in chunks_of(file, scope) {
+            match Section::decode(&chunk?) {
+                Some(Section::Head(bytes)) => head.extend_from_slice(bytes),
+                _ => break,
+            }
+        }
+    }
+    // Earlier builds listed a machine without its state if it was removed before the file was written. Its removal
+    // follows in the log.
+    if head.is_empty() {
         return Ok(HostState {
             applied: main.applied,
             cluster: main.cluster.for_new_machine(),
             ..HostState::default()
         });
     }
-    let mut head = Vec::new();
-    for chunk in chunks_of(file, scope) {
-        match Section::decode(&chunk?) {
-            Some(Section::Head(bytes)) => head.extend_from_slice(bytes),
-            _ => break,
-        }
-    }
     let damaged = |reason: String| StorageError::Damaged {
         what: file.path().display().to_string(),
         reason,
     };
-    if head.is_empty() {
-        return Err(damaged(format!("the state machine {name} is missing")).into());
-    }
     let host = read_machine_head(head.into(), main);
     Ok(host.map_err(|error| damaged(error.to_string()))?)
 }
@@ -270,5 +271,26 @@ impl PartialModule {
             self.bytes.clear();
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rkv_storage::DataDir;
+    use rkv_wire::{SnapshotMeta, Wire};
+
+    use super::*;
+
+    #[test]
+    fn a_machine_that_a_snapshot_lists_without_a_state_has_no_module() {
+        let temp = tempfile::tempdir().unwrap();
+        let store = SnapshotStore::open(&DataDir::open(temp.path()).unwrap()).unwrap();
+        let (name, since) = ("removed".parse().unwrap(), 7);
+        let mut main = HostState::default();
+        main.cluster.add_machine(&name, since).unwrap();
+        let writer = store.begin(SnapshotMeta::default(), main.to_wire());
+        let file = writer.unwrap().finish().unwrap();
+        let host = read_host(&file, &Scope::Named { name, since }).unwrap();
+        assert!(host.fsm.active.is_none());
     }
 }

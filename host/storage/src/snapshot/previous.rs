@@ -27,11 +27,10 @@ impl SnapshotStore {
     /// the trailer.
     pub fn previous(&self, until: LogIndex) -> Result<Option<SnapshotFile>, StorageError> {
         let path = self.folder.previous_path(until);
-        if !path.exists() {
-            return Ok(None);
-        }
         match SnapshotFile::open(&path) {
             Ok(file) => Ok(Some(file)),
+            // Asked afterwards: the next activation, or the removal of the machine, may delete it at any time.
+            Err(_) if !path.exists() => Ok(None),
             Err(error @ StorageError::Damaged { .. }) => {
                 tracing::error!(%error, "the stored state of the previous module is damaged");
                 Ok(None)
