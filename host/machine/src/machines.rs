@@ -184,7 +184,7 @@ impl Machines {
             main.push((entry, responder));
         }
         // Before the main one answers: then the client can call a machine that it has added.
-        self.publish(Arc::clone(&others));
+        self.publish(Arc::clone(&others), upto.index);
         self.main.lane.pass(from, upto, main);
         for (name, machine) in others.iter() {
             let own = parts.remove(name).unwrap_or_default();
@@ -209,7 +209,8 @@ impl Machines {
         Ok(cluster)
     }
 
-    fn publish(&self, others: Others) {
+    /// Publishes the machines that exist after the entry `upto`.
+    fn publish(&self, others: Others, upto: LogIndex) {
         let is_same = |now: &Others| {
             let ids = |all: &Others| all.values().map(FsmHandle::since).collect::<Vec<_>>();
             ids(now) == ids(&others)
@@ -218,7 +219,7 @@ impl Machines {
             return;
         }
         let since: BTreeSet<LogIndex> = others.values().map(FsmHandle::since).collect();
-        if let Err(error) = block_in_place(|| self.shared.stores.folders.retain(&since)) {
+        if let Err(error) = block_in_place(|| self.shared.stores.folders.retain(&since, upto)) {
             tracing::warn!(%error, "cannot delete what a removed state machine has left");
         }
         self.shared.others.send_replace(others);
@@ -282,7 +283,7 @@ impl Machines {
             }
         }
         *cluster = Some(host.cluster);
-        self.publish(Arc::new(others));
+        self.publish(Arc::new(others), covered.map_or(0, |id| id.index));
         Ok(())
     }
 

@@ -43,11 +43,16 @@ impl MachineFolders {
         Ok((SnapshotStore::open_at(self.files.clone(), path)?, crashes))
     }
 
-    /// Deletes the folders of all other machines.
+    /// Deletes the folders of machines that were added up to the entry `upto` and are not among `machines`. Later ones
+    /// stay, because a node that replays its log needs their crash records.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn retain(&self, machines: &BTreeSet<LogIndex>) -> Result<(), StorageError> {
+    pub fn retain(
+        &self,
+        machines: &BTreeSet<LogIndex>,
+        upto: LogIndex,
+    ) -> Result<(), StorageError> {
         let entries = match fs::read_dir(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             entries => entries.map_err(StorageError::io("list", &self.path))?,
@@ -56,7 +61,7 @@ impl MachineFolders {
             let path = entry.map_err(StorageError::io("list", &self.path))?.path();
             let since = path.file_name().and_then(OsStr::to_str);
             let since = since.and_then(|name| name.parse().ok());
-            if since.is_some_and(|since| !machines.contains(&since)) {
+            if since.is_some_and(|since: LogIndex| since <= upto && !machines.contains(&since)) {
                 fs::remove_dir_all(&path).map_err(StorageError::io("delete", &path))?;
             }
         }
