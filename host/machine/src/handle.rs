@@ -202,9 +202,16 @@ impl FsmHandle {
     /// Why this node still has no state that it can use.
     pub async fn repair(&self, file: SnapshotFile) -> Result<(), FsmError> {
         let published = &self.actor.published;
-        self.actor
-            .call(|worker| worker.repair(&file, published))
-            .await?;
+        let covered = file.meta().last_log_id;
+        let reached = covered.filter(|id| Some(id.index) <= self.applied());
+        let repair = |worker: &mut Worker| {
+            // The last entries of the snapshot may have been for other machines.
+            if let Some(reached) = reached {
+                worker.executor.machine.advance(reached);
+            }
+            worker.repair(&file, published)
+        };
+        self.actor.call(repair).await?;
         self.set_diverged(None);
         published.counters.count_repair();
         Ok(())

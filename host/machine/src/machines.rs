@@ -246,13 +246,17 @@ impl Machines {
         Ok(machine)
     }
 
-    /// Replaces the states of all machines by those of a snapshot.
-    pub(crate) async fn install(&self, file: &SnapshotFile) -> Result<(), FsmError> {
+    /// Stores a snapshot, and replaces the states of all machines by those in it.
+    pub(crate) async fn install(&self, file: SnapshotFile) -> Result<(), FsmError> {
         let mut cluster = self.shared.cluster.lock().await;
+        // All stop first: a rebuild starts from the newest snapshot, and must not be followed by older entries.
+        for machine in self.all() {
+            machine.lane.restart(None).await;
+        }
+        // The file has to be durable before the state is replaced: openraft then purges the log before it.
+        let file = &block_in_place(|| self.shared.stores.snapshots.keep(file))?;
         let host = read_head(file)?;
         let covered = host.applied;
-        // Until the state is there, the machine has not done the entries that the snapshot covers.
-        self.main.lane.restart(None).await;
         self.main.install(file).await?;
         self.main.lane.restart(covered).await;
         if cluster.is_none() && host.cluster.machines.is_empty() {
@@ -269,7 +273,6 @@ impl Machines {
                 Some(known) => known.clone(),
                 None => self.create(name, *since, None).await?,
             };
-            machine.lane.restart(None).await;
             machine.install(file).await?;
             machine.lane.restart(covered).await;
             others.insert(name.clone(), machine);
@@ -304,9 +307,15 @@ impl Machines {
 
     /// Waits until each machine has applied everything that was handed over.
     pub async fn settle(&self) {
-        let Some(index) = self.main.lane.seen() else {
-            return;
-        };
+        if let Some(index) = self.main.lane.seen() {
+            self.wait_applied(index).await;
+        }
+    }
+
+    /// Waits until each machine has applied its entries up to `index`.
+    pub async fn wait_applied(&self, index: LogIndex) {
+        // After that, no machine is listed that was removed before the entry and would never reach it.
+        self.main.wait_applied(index).await;
         for machine in self.all() {
             machine.wait_applied(index).await;
         }

@@ -89,11 +89,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let Some(snapshot) = snapshot else {
             return Err(io::Error::other("there is no snapshot to install"));
         };
-        // The file has to be durable before the state is replaced: openraft then purges the log before it.
-        let store = self.machines.main().snapshots.clone();
-        let file = tokio::task::spawn_blocking(move || store.keep(snapshot)).await?;
-        let file = file.map_err(|error| stop(error.into()))?;
-        self.machines.install(&file).await.map_err(stop)
+        self.machines.install(snapshot).await.map_err(stop)
     }
 
     async fn get_current_snapshot(

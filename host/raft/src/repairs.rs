@@ -150,7 +150,9 @@ impl Repairs {
         to: NodeId,
         least: Option<LogIndex>,
     ) -> Result<(), DonateError> {
-        if self.fsm.quarantine().is_some() {
+        // The file has the states of all machines. One that has halted has written nothing wrong into it.
+        let differs = |fsm: &FsmHandle| fsm.quarantine().is_some() && !fsm.view().is_halted();
+        if self.fsm.quarantine().is_some() || self.status.machines.all().iter().any(differs) {
             return Err(DonateError::Quarantined);
         }
         let view = self.node.view();
@@ -198,8 +200,9 @@ impl Repairs {
 
     async fn try_install(&self, file: SnapshotFile) -> Result<(), FsmError> {
         if let Some(covered) = file.meta().last_log_id {
-            // The snapshot may be ahead of this node's log. The state must not be.
-            let caught_up = self.fsm.wait_applied(covered.index);
+            // The snapshot may be ahead of this node's log. It must not be ahead of any machine, since all are rebuilt
+            // from it from now on.
+            let caught_up = self.status.machines.wait_applied(covered.index);
             let waited = tokio::time::timeout(REPAIR_DEADLINE, caught_up).await;
             if waited.is_err() {
                 let reason = "the log did not reach the snapshot in time";

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use openraft::EntryPayload;
-use rkv_storage::SnapshotFile;
 use rkv_types::{LogIndex, Mark, TrapKind};
 use rkv_wasm::Instance;
 use rkv_wire::{Checkpoint, Entry, LogId, Proposal, Reply, StoredMembership, proposal_of};
@@ -64,9 +63,6 @@ pub(crate) struct Machine {
     gaps: BTreeSet<LogIndex>,
     /// A state to rebuild from. No activation came after it.
     pub(super) base: Option<Base>,
-    /// A peer's snapshot that has replaced the state of a machine beside the main one. Snapshots of this node that cover
-    /// less have the wrong state.
-    pub(super) repaired_from: Option<SnapshotFile>,
     /// The activation of the module whose state cannot be kept as a base.
     pub(super) unkept_since: Option<LogIndex>,
 }
@@ -84,7 +80,6 @@ impl Machine {
             leader_digests: Vec::new(),
             gaps: BTreeSet::new(),
             base: None,
-            repaired_from: None,
             unkept_since: None,
         }
     }

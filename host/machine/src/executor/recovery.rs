@@ -10,7 +10,7 @@ use rkv_wire::{Entry, Proposal, proposal_of};
 
 use super::Executor;
 use super::machine::Applied;
-use crate::modules::{Restored, Scope, restore_snapshot, runs};
+use crate::modules::{Restored, restore_snapshot, runs};
 use crate::recover::{Recover, Replay};
 use crate::state::{ApplyError, FsmError};
 
@@ -101,17 +101,8 @@ impl Executor {
         }
         machine.base = None;
         machine.previous_writer = None;
-        let newest = machine.parts.snapshots.newest_good()?;
-        let covers = |file: &SnapshotFile| file.meta().last_log_id;
-        let is_newer =
-            |repaired: &&SnapshotFile| covers(repaired) > newest.as_ref().and_then(covers);
-        match machine
-            .repaired_from
-            .as_ref()
-            .filter(is_newer)
-            .or(newest.as_ref())
-        {
-            Some(file) => restore_snapshot(&machine.parts, file),
+        match machine.parts.snapshots.newest_good()? {
+            Some(file) => restore_snapshot(&machine.parts, &file),
             None => Ok(Restored::empty()),
         }
     }
@@ -183,7 +174,6 @@ impl Executor {
         self.machine.base = None;
         // The log must not be purged up to this node's own snapshots any more. The next snapshot sets the floor
         // again.
-        let is_main = self.machine.parts.scope == Scope::Main;
         let log = &self.machine.parts.log;
         log.set_purge_floor(PurgeFloor::Nothing)?;
         let next = covered.map_or(0, |id| id.index + 1);
@@ -192,12 +182,9 @@ impl Executor {
                 "this node's log no longer has the entries after the peer's snapshot".to_owned(),
             ));
         }
-        if is_main {
-            self.machine.parts.snapshots.replace_by(file, applied)?;
-        } else {
-            // The snapshots have the states of the others, too.
-            self.machine.repaired_from = Some(file.clone());
-        }
+        // First, so that a wrong one does not outlive a crash. The rebuild takes it from the snapshot or the log.
+        self.machine.parts.kept.drop_previous()?;
+        self.machine.parts.snapshots.replace_by(file, applied)?;
         self.machine.leader_digests.clear();
         self.rebuild()?;
         match &self.halted {

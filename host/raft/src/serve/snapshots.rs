@@ -11,7 +11,6 @@ use crate::consensus::Consensus;
 use crate::peers::frame::{self, Connection, decode_message};
 use crate::peers::message::{Purpose, SnapshotOffer, SnapshotPart, SnapshotReply};
 use crate::peers::transfer::next_frame;
-use rkv_machine::FsmError;
 use rkv_storage::{IncomingSnapshot, SnapshotId, SnapshotStore};
 use rkv_types::failpoint;
 use rkv_wire::TypeConfig;
@@ -110,10 +109,12 @@ async fn install(
         let (damaged, repair) = (consensus.damaged(), file.clone());
         // In a task of its own: a rebuild blocks its task, and the sender waits for messages of this one.
         let repaired = async move {
+            // One that cannot be repaired must not keep the others from it.
+            let mut outcome = Ok(());
             for machine in damaged {
-                machine.repairs.install(repair.clone()).await?;
+                outcome = outcome.and(machine.repairs.install(repair.clone()).await);
             }
-            Ok::<_, FsmError>(())
+            outcome
         };
         let repaired = consensus.node.tasks.run("repair", repaired).await;
         let repaired = repaired.ok_or_else(|| io::Error::other("the node is shutting down"))?;

@@ -310,6 +310,7 @@ impl Node {
         self.known.two = false;
         self.known.previous = None;
         let applied = meta(45).last_log_id;
+        self.again(SnapshotStore::drop_previous)?;
         self.again(|store| store.replace_by(&received, applied))?;
         self.known.repair = Repair::Done;
         self.known.newest = Some(35);

@@ -8,7 +8,7 @@ use super::store::Folder;
 use super::writer::Kind;
 use super::{SnapshotFile, SnapshotStore, SnapshotWriter};
 use crate::StorageError;
-use crate::files::remove;
+use crate::files::{remove, sync_dir};
 use rkv_types::LogIndex;
 use rkv_wire::SnapshotMeta;
 
@@ -39,9 +39,10 @@ impl SnapshotStore {
         }
     }
 
-    /// Deletes the stored state, if there is one.
+    /// Deletes the stored state, if there is one. Durable on return.
     pub fn drop_previous(&self) -> Result<(), StorageError> {
-        self.folder.remove_previous_except(Path::new(""))
+        self.folder.remove_previous_except(Path::new(""))?;
+        sync_dir(&*self.folder.files, &self.folder.path)
     }
 }
 

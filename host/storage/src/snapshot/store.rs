@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::file::stem;
-use super::previous::PREVIOUS_EXTENSION;
 use super::writer::Kind;
 use super::{IncomingSnapshot, SnapshotFile, SnapshotId, SnapshotWriter};
 use crate::files::{Files, publish, remove, sync_dir};
@@ -150,8 +149,8 @@ impl SnapshotStore {
     }
 
     /// Replaces the state of this node, up to the entry `applied`, with a received snapshot.
-    /// Deletes all snapshots of that state, and the stored state of the previous module. Snapshots
-    /// that are being written will fail with [`StorageError::Superseded`]. Durable on return.
+    /// Deletes all snapshots of that state. Those that are being written will fail with
+    /// [`StorageError::Superseded`]. Durable on return.
     ///
     /// Snapshots that cover more than `applied` came from the leader and will be installed next.
     /// They stay, because the log may already be purged up to them.
@@ -176,11 +175,9 @@ impl SnapshotStore {
         };
         // Lists the folder, because an earlier failed call may have left files that `kept` does not
         // have.
-        for extension in [SNAPSHOT_EXTENSION, PREVIOUS_EXTENSION] {
-            for path in self.folder.with_extension(extension)? {
-                if staying.iter().all(|file| file.path() != path) {
-                    remove(&*self.folder.files, &path)?;
-                }
+        for path in self.folder.with_extension(SNAPSHOT_EXTENSION)? {
+            if staying.iter().all(|file| file.path() != path) {
+                remove(&*self.folder.files, &path)?;
             }
         }
         // After a power failure the deleted files could otherwise be back, and the newest of them

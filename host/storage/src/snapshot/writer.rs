@@ -156,7 +156,8 @@ impl SnapshotWriter {
         failpoint::crash_at(self.kind.before_publish());
         let folder = Arc::clone(&self.folder);
         let generation = folder.generation.lock();
-        if *generation != self.generation {
+        // A previous state belongs to one machine, and the repair may have been that of another.
+        if *generation != self.generation && self.kind != Kind::Previous {
             return Err(StorageError::Superseded);
         }
         if self.kind == Kind::Temporary {

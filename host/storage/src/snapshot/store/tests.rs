@@ -410,8 +410,10 @@ fn a_snapshot_that_was_started_before_a_repair_fails() {
     let applied = Some(LogId::new_term_index(1, 9));
     let mut begun = fixture.store.begin(meta(9), Vec::new()).unwrap();
     begun.write_chunk(b"bad").unwrap();
+    let of_another_machine = fixture.store.begin_previous(8).unwrap();
     let good = receive(&fixture, &write(&peer.store, 5, &[b"good"]));
     fixture.store.replace_by(&good, applied).unwrap();
+    of_another_machine.finish().unwrap();
     let error = begun.finish().unwrap_err();
     assert!(matches!(error, StorageError::Superseded), "{error}");
     assert_eq!(fixture.store.indexes(), [5]);
