@@ -2,14 +2,19 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use rkv_storage::{Chunks, SnapshotStore};
 use rkv_types::LogIndex;
 use rkv_wasm::{Fault, Instance, Snapshot};
-use rkv_wire::{Entry, Proposal, proposal_of};
+use rkv_wire::{Entry, Proposal, SnapshotMeta, proposal_of};
 
 use super::Executor;
 use crate::modules::PreviousState;
 use crate::recover::Recover;
 use crate::state::{CHUNK_BYTES, FsmError, HostState};
+
+/// If the instance was replaced during this many snapshots in a row, the next state is copied to a file at once. The
+/// machine's commands wait for that. Otherwise it could keep all machines from ever having a snapshot.
+const MAX_INTERRUPTIONS: u32 = 2;
 
 /// Identifies an open snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -34,7 +39,7 @@ pub(crate) enum SnapshotRead {
 }
 
 /// The module's part of a frozen state.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Cursor {
     /// [`Machine::generation`](super::Machine::generation) of its instance.
     generation: u64,
@@ -43,6 +48,47 @@ struct Cursor {
     /// What was read already. A small state is read at once, so that it can be written even if the module traps
     /// all the time, which replaces the instance.
     ready: VecDeque<Vec<u8>>,
+    /// What follows `ready`, if that was copied to a file.
+    copied: Option<Chunks>,
+}
+
+impl Cursor {
+    /// Opens the snapshot of an instance and reads the first chunk, or all of it if there is no more.
+    fn begin(&mut self, instance: &mut Instance) -> Result<(), FsmError> {
+        self.snapshot = Some(instance.open_snapshot().map_err(FsmError::Snapshot)?);
+        let mut bytes = 0;
+        while bytes < CHUNK_BYTES as usize
+            && let Some(chunk) = self.next(instance).map_err(FsmError::Snapshot)?
+        {
+            bytes += chunk.len();
+            self.ready.push_back(chunk);
+        }
+        Ok(())
+    }
+
+    /// Copies what was not read yet to a file without a name.
+    fn copy(&mut self, instance: &mut Instance, store: &SnapshotStore) -> Result<(), FsmError> {
+        let mut writer = store.begin_temporary(SnapshotMeta::default(), Vec::new())?;
+        while let Some(chunk) = self.next(instance).map_err(FsmError::Snapshot)? {
+            writer.write_chunk(&chunk)?;
+        }
+        self.copied = Some(writer.complete()?.chunks());
+        Ok(())
+    }
+
+    /// Reads a chunk from the instance. Closes its snapshot at the end.
+    fn next(&mut self, instance: &mut Instance) -> Result<Option<Vec<u8>>, Fault> {
+        let Some(snapshot) = self.snapshot.take() else {
+            return Ok(None);
+        };
+        let chunk = instance.read_snapshot(&snapshot, CHUNK_BYTES)?;
+        if chunk.is_empty() {
+            instance.close_snapshot(snapshot)?;
+            return Ok(None);
+        }
+        self.snapshot = Some(snapshot);
+        Ok(Some(chunk))
+    }
 }
 
 #[derive(Debug)]
@@ -59,6 +105,8 @@ pub(crate) struct Snapshots {
     due: Option<FrozenState>,
     open: HashMap<Ticket, Cursor>,
     next_ticket: u64,
+    /// How many of the last snapshots have outlived their instance.
+    interruptions: u32,
 }
 
 impl Snapshots {
@@ -76,7 +124,7 @@ impl Snapshots {
         if !is_due || executor.halted().is_some() {
             return Ok(None);
         }
-        match freeze(executor) {
+        match freeze(executor, self.interruptions) {
             Ok(frozen) => {
                 let index = frozen.host.applied.map(|id| id.index);
                 if let Some(older) = self.due.replace(frozen) {
@@ -124,7 +172,7 @@ impl Snapshots {
 
     /// Opens the present state.
     pub(crate) fn open_present(&mut self, executor: &mut Executor) -> Result<Frozen, FsmError> {
-        let frozen = freeze(executor)?;
+        let frozen = freeze(executor, self.interruptions)?;
         Ok(self.open(frozen))
     }
 
@@ -151,6 +199,9 @@ impl Snapshots {
         if let Some(chunk) = cursor.ready.pop_front() {
             return Ok(SnapshotRead::Chunk(chunk));
         }
+        if let Some(chunk) = cursor.copied.as_mut().and_then(Iterator::next) {
+            return Ok(SnapshotRead::Chunk(chunk?));
+        }
         let Some(snapshot) = &cursor.snapshot else {
             return Ok(SnapshotRead::Chunk(Vec::new()));
         };
@@ -172,54 +223,44 @@ impl Snapshots {
         executor: &mut Executor,
         ticket: Ticket,
     ) -> Result<(), FsmError> {
-        match self.open.remove(&ticket) {
-            Some(cursor) => release(executor, cursor),
-            None => Ok(()),
-        }
+        let Some(cursor) = self.open.remove(&ticket) else {
+            return Ok(());
+        };
+        self.interruptions = match cursor.generation == executor.machine.generation {
+            true => 0,
+            false => self.interruptions.saturating_add(1),
+        };
+        release(executor, cursor)
     }
 }
 
-fn freeze(executor: &mut Executor) -> Result<FrozenState, FsmError> {
+fn freeze(executor: &mut Executor, interruptions: u32) -> Result<FrozenState, FsmError> {
     if let Some(quarantine) = executor.halted() {
         return Err(FsmError::Quarantined(quarantine.reason.clone()));
     }
     let machine = &mut executor.machine;
-    let opened = match &mut machine.instance {
-        Some(instance) => open_and_begin(instance),
-        None => Ok((None, VecDeque::new())),
+    let mut cursor = Cursor {
+        generation: machine.generation,
+        ..Cursor::default()
     };
-    let (snapshot, ready) = match opened {
-        Ok(opened) => opened,
-        Err(fault) => {
-            executor.rebuild()?;
-            return Err(FsmError::Snapshot(fault));
+    if let Some(instance) = &mut machine.instance {
+        let mut read = cursor.begin(instance);
+        if cursor.snapshot.is_some() && interruptions >= MAX_INTERRUPTIONS {
+            read = read.and_then(|()| cursor.copy(instance, &machine.parts.snapshots));
         }
-    };
+        if let Err(error) = read {
+            match error {
+                FsmError::Snapshot(_) => executor.rebuild()?,
+                _ => release(executor, cursor)?,
+            }
+            return Err(error);
+        }
+    }
     Ok(FrozenState {
-        cursor: Cursor {
-            generation: machine.generation,
-            snapshot,
-            ready,
-        },
+        cursor,
         host: machine.host.clone(),
         previous: machine.previous_state()?,
     })
-}
-
-/// Opens the snapshot of an instance and reads the first chunk, or all of it if there is no more.
-fn open_and_begin(instance: &mut Instance) -> Result<(Option<Snapshot>, VecDeque<Vec<u8>>), Fault> {
-    let snapshot = instance.open_snapshot()?;
-    let (mut ready, mut bytes) = (VecDeque::new(), 0);
-    while bytes < CHUNK_BYTES as usize {
-        let chunk = instance.read_snapshot(&snapshot, CHUNK_BYTES)?;
-        if chunk.is_empty() {
-            instance.close_snapshot(snapshot)?;
-            return Ok((None, ready));
-        }
-        bytes += chunk.len();
-        ready.push_back(chunk);
-    }
-    Ok((Some(snapshot), ready))
 }
 
 /// Lets the module free a frozen state.
