@@ -7,6 +7,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use openraft::storage::ApplyResponder;
@@ -92,6 +93,7 @@ pub(crate) struct Published {
 pub(crate) struct Actor {
     /// `None` during a call, after a call that panicked, and once closed.
     worker: Mutex<Option<Box<Worker>>>,
+    is_apart: AtomicBool,
     pub(crate) published: Published,
 }
 
@@ -105,6 +107,7 @@ impl Actor {
         };
         Self {
             worker: Mutex::new(Some(Box::new(worker))),
+            is_apart: AtomicBool::default(),
             published: Published::default(),
         }
     }
@@ -131,7 +134,8 @@ impl Actor {
     /// Applies entries that follow the last one applied.
     pub(crate) async fn apply(&self, batch: Batch) -> Result<Replies, FsmError> {
         let slot = self.worker.lock().await;
-        let is_short = is_fast(&slot) && batch.entries.iter().all(|(entry, _)| is_command(entry));
+        let is_short =
+            self.is_fast(&slot) && batch.entries.iter().all(|(entry, _)| is_command(entry));
         let apply = |worker: &mut Worker| worker.apply(batch, &self.published);
         if is_short {
             self.run_short(slot, "commands", apply)?
@@ -140,10 +144,15 @@ impl Actor {
         }
     }
 
-    /// As [`Self::apply`], for one of several machines: the others go on whatever the module does.
-    pub(crate) async fn apply_apart(&self, batch: Batch) -> Result<Replies, FsmError> {
-        let slot = self.worker.lock().await;
-        self.run_long(slot, |worker| worker.apply(batch, &self.published))?
+    /// Makes this one of several machines. From now on every call may take long without delaying another task.
+    pub(crate) fn set_apart(&self) {
+        self.is_apart.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a short call can run on this thread without handing over its tasks.
+    fn is_fast(&self, slot: &Slot<'_>) -> bool {
+        let is_fast = slot.as_ref().is_some_and(|it| it.executor.is_fast());
+        is_fast && has_guest_stack() && !self.is_apart.load(Ordering::Relaxed)
     }
 
     /// Runs queries of one caller on the present state.
@@ -154,7 +163,7 @@ impl Actor {
     ) -> Result<Answers, FsmError> {
         let slot = self.worker.lock().await;
         let query = |worker: &mut Worker| worker.query(caller, queries, &self.published);
-        if is_fast(&slot) {
+        if self.is_fast(&slot) {
             self.run_short(slot, "queries", query)
         } else {
             self.run_long(slot, query)
@@ -204,14 +213,6 @@ impl Actor {
         *slot = Some(worker);
         Ok(result)
     }
-}
-
-/// Whether a short call can run on this thread without handing over its tasks.
-fn is_fast(slot: &Slot<'_>) -> bool {
-    has_guest_stack()
-        && slot
-            .as_ref()
-            .is_some_and(|worker| worker.executor.is_fast())
 }
 
 impl Worker {

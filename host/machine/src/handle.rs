@@ -50,6 +50,7 @@ impl FsmHandle {
     /// Applies what is passed to the lane, on a task of its own.
     #[allow(clippy::disallowed_methods, reason = "it ends with the machine")]
     pub(crate) fn run(&self) {
+        self.actor.set_apart();
         tokio::spawn(Arc::clone(&self.lane).run(Arc::clone(&self.actor)));
     }
 

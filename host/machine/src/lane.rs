@@ -175,7 +175,7 @@ impl Lane {
                 continue;
             };
             let done = match work {
-                Work::Apply(batch) => actor.apply_apart(batch).await.map(|replies| {
+                Work::Apply(batch) => actor.apply(batch).await.map(|replies| {
                     for (responder, reply) in replies {
                         responder.send(reply);
                     }

@@ -1,5 +1,6 @@
 //! Commands, queries and events of a state machine in its own encoding.
 
+use std::cmp::max_by_key;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -34,9 +35,7 @@ impl Service {
             command.auth_revision = self.expect_right_to_call(machine)?;
             match machine.commands.propose(command.clone()).await {
                 // This node has not applied the change yet.
-                Err(ProposeError::RightsChanged) => {
-                    self.consensus.main.reads.catch_up().await?;
-                }
+                Err(ProposeError::RightsChanged) => machine.reads.catch_up().await?,
                 written => return Ok(written?),
             }
         }
@@ -77,16 +76,18 @@ impl Service {
     /// Fails unless the caller may use the raw interface of a module. With that of the key-value store, one could go
     /// around the rights for keys.
     fn expect_right_to_call(&self, machine: &Machine) -> Result<u64, Refused> {
-        let auth = self.auth();
+        // Each machine applies changes of rights by itself, and either may be behind.
+        let own = Arc::clone(&machine.fsm.view().auth);
+        let auth = max_by_key(self.auth(), own, |auth| auth.revision());
         let needs = match machine.fsm.name() {
             Some(name) => {
                 self.caller.expect_to_call(&auth, name)?;
-                return Ok(self.auth_revision());
+                return Ok(auth.checked_revision());
             }
             None if machine.fsm.view().speaks(PROTOCOL) == Some(true) => Needs::Root,
             None => Needs::Right(Right::Call),
         };
         self.caller.expect(&auth, needs)?;
-        Ok(self.auth_revision())
+        Ok(auth.checked_revision())
     }
 }
