@@ -39,9 +39,15 @@ type Client = oneshot::Sender<Result<Bytes, ReadError>>;
 #[derive(Debug, Clone)]
 pub struct Reads {
     pub(crate) read_index: ReadIndex,
-    fsm: FsmHandle,
     linearizable: mpsc::Sender<Query>,
     stale: mpsc::Sender<Query>,
+}
+
+/// Answers the queries that wait.
+#[derive(Clone)]
+struct Reader {
+    read_index: ReadIndex,
+    fsm: FsmHandle,
 }
 
 /// What a query may miss.
@@ -54,24 +60,26 @@ enum Consistency {
 }
 
 impl Reads {
-    /// Answers queries for as long as the tasks of the node run.
+    /// Answers queries until the last clone is dropped, or the tasks of the node end.
     pub(super) fn start(node: &Arc<RaftNode>, fsm: FsmHandle) -> Self {
         let (linearizable, waiting) = mpsc::channel(MAX_WAITING);
         let (stale, waiting_stale) = mpsc::channel(MAX_WAITING);
-        let reads = Self {
+        let reader = Reader {
             read_index: ReadIndex::new(Arc::clone(node)),
             fsm,
-            linearizable,
-            stale,
         };
         for (name, queue, consistency) in [
             ("reads", waiting, Consistency::Linearizable),
             ("stale reads", waiting_stale, Consistency::Stale),
         ] {
             node.tasks
-                .spawn(name, reads.clone().serve(queue, consistency));
+                .spawn(name, reader.clone().serve(queue, consistency));
         }
-        reads
+        Self {
+            read_index: reader.read_index,
+            linearizable,
+            stale,
+        }
     }
 
     /// Queries a state that contains every write acknowledged before this call. The module learns the `caller`.
@@ -92,7 +100,9 @@ impl Reads {
     pub async fn catch_up(&self) -> Result<(), ReadError> {
         answer(&self.linearizable, None, None).await.map(drop)
     }
+}
 
+impl Reader {
     async fn apply_read_index(&self) -> Result<(), ReadError> {
         let index = self.read_index.get().await?;
         if self.fsm.view().applied >= Some(index) {
