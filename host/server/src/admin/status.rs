@@ -105,9 +105,25 @@ impl Service {
         }
     }
 
-    /// What is wrong with the module although this node serves requests.
+    /// What is wrong with the state machines although this node serves requests.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        self.consensus.main.fsm.view().warnings()
+        let mut warnings = Vec::new();
+        for machine in self.consensus.machines() {
+            let view = machine.fsm.view();
+            let Some(name) = machine.fsm.name() else {
+                warnings.extend(view.warnings());
+                continue;
+            };
+            let quarantine = view.quarantine().map(|it| {
+                let reason = &it.reason;
+                format!(
+                    "quarantine: {reason}. Until it ends, this node writes no snapshot or backup"
+                )
+            });
+            let own = view.warnings().into_iter().chain(quarantine);
+            warnings.extend(own.map(|warning| format!("machine {name}: {warning}")));
+        }
+        warnings
     }
 
     /// Whether there is a leader that can commit.
