@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, Stream, StreamExt};
-use rkv_raft::Consensus;
+use rkv_raft::{Consensus, FsmHandle};
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::admin;
@@ -35,6 +36,7 @@ pub(crate) enum End {
 /// What the last look has shown.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Look {
+    /// Why the main state machine has nothing to show.
     unfit: Option<String>,
     /// Looks in a row without a leader.
     leaderless: u32,
@@ -104,7 +106,26 @@ impl Streams {
         until(items, self.clone().blind(patience), last)
     }
 
-    /// Waits until this node cannot know what happens.
+    /// Waits until this node cannot know what happens in a state machine, whatever becomes of the others.
+    pub(crate) async fn blind_to(self, fsm: FsmHandle, admin: Arc<admin::Service>) -> End {
+        if fsm.name().is_none() {
+            return self.blind(LONG).await;
+        }
+        while timeout(LOOK_INTERVAL, self.stop.cancelled()).await.is_err() {
+            if let Err(error) = admin.health_of(&fsm) {
+                return End::Unfit(error.to_string());
+            }
+            if !fsm.is_alive() {
+                return End::Unfit("the state machine was removed".to_owned());
+            }
+            if LOOK_INTERVAL * self.looks.borrow().leaderless >= LONG {
+                return End::NoLeader;
+            }
+        }
+        End::Stopping
+    }
+
+    /// Waits until this node cannot know what happens in the main state machine.
     pub(crate) async fn blind(mut self, patience: Duration) -> End {
         let is_over =
             |look: &Look| look.unfit.is_some() || LOOK_INTERVAL * look.leaderless >= patience;
@@ -119,7 +140,8 @@ impl Streams {
     }
 }
 
-fn until<T: Send + 'static>(
+/// `items` until `end`, and then what `last` makes of its reason.
+pub(crate) fn until<T: Send + 'static>(
     items: impl Stream<Item = T> + Send + 'static,
     end: impl Future<Output = End> + Send + 'static,
     last: impl FnOnce(End) -> Option<T> + Send + 'static,

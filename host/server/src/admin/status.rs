@@ -5,7 +5,9 @@ use serde::Serialize;
 use rkv_metrics::Page;
 use rkv_types::NodeId;
 
-use rkv_raft::{Check, ClusterStatus, NodeStatus, ProposeError, ReadError, Role, ServerStatus};
+use rkv_raft::{
+    Check, ClusterStatus, FsmHandle, NodeStatus, ProposeError, ReadError, Role, ServerStatus,
+};
 
 use super::{Error, MAX_CLUSTER_REQUESTS, Service};
 
@@ -93,13 +95,18 @@ impl Service {
 
     /// Fails if this node cannot serve, whatever the rest of the cluster does.
     pub(crate) fn health(&self) -> Result<(), Error> {
+        self.health_of(&self.consensus.main.fsm)
+    }
+
+    /// As [`Self::health`], for any state machine.
+    pub(crate) fn health_of(&self, fsm: &FsmHandle) -> Result<(), Error> {
         if let Some(reason) = self.consensus.node.removal() {
             return Err(Error::Removed(reason));
         }
         if let Some(reason) = self.consensus.node.stopped() {
             return Err(ProposeError::Stopped(reason).into());
         }
-        match self.consensus.main.fsm.quarantine() {
+        match fsm.quarantine() {
             None => Ok(()),
             Some(quarantine) => Err(ReadError::Quarantined(quarantine.reason).into()),
         }

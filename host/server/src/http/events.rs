@@ -18,8 +18,8 @@ use super::json::Key;
 use super::machines::Target;
 use super::parameters::Parameters;
 use super::problem::Problem;
-use crate::streams::{End, LONG};
-use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange, ReadError};
+use crate::streams::{End, until};
+use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange, Machine, ReadError};
 
 /// The longest silence of a stream. Proxies close connections that are silent for a minute.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
@@ -35,26 +35,38 @@ pub(super) async fn listen(
 ) -> Result<Response, Problem> {
     let range = key_range(&parameters)?;
     let after = starting_point(&parameters, &headers)?;
-    expect_fit(&api)?;
+    expect_fit(&api, &machine)?;
     let (reader, permit) = api.kv.listen(&machine, range, after)?;
-    let feed = Feed::new(reader, permit);
-    let events = stream::unfold(feed, async |mut feed| Some((feed.next().await?, feed)));
-    Ok(serve(&api, events))
+    let listener = (
+        Feed::new(reader, permit),
+        api.kv.clone(),
+        Arc::clone(&machine),
+    );
+    let events = stream::unfold(Some(listener), async |listener| {
+        let (mut feed, kv, machine) = listener?;
+        let event = feed.next().await?;
+        Some(match kv.expect_right_to_call(&machine) {
+            Ok(_) => (event, Some((feed, kv, machine))),
+            Err(refused) => (Ok(failed(&refused.to_string())), None),
+        })
+    });
+    Ok(serve(&api, &machine, events))
 }
 
 /// Fails if a new stream would end at once.
-pub(super) fn expect_fit(api: &Api) -> Result<(), Problem> {
+pub(super) fn expect_fit(api: &Api, machine: &Machine) -> Result<(), Problem> {
     if api.streams.is_stopping() {
         let reason = api.kv.stopped();
         let reason = reason.unwrap_or_else(|| "it is shutting down".to_owned());
         return Err(ReadError::Stopped(reason).into());
     }
-    Ok(api.admin.health()?)
+    Ok(api.admin.health_of(&machine.fsm)?)
 }
 
 /// Sends events until this node cannot know the next one.
 pub(super) fn serve(
     api: &Api,
+    machine: &Machine,
     events: impl Stream<Item = Result<sse::Event, axum::Error>> + Send + 'static,
 ) -> Response {
     let last = |end| match end {
@@ -62,7 +74,11 @@ pub(super) fn serve(
         End::NoLeader => Some(Ok(failed("there is no leader"))),
         End::Unfit(reason) => Some(Ok(failed(&reason))),
     };
-    let events = api.streams.until_blind(events, LONG, last);
+    let end = api
+        .streams
+        .clone()
+        .blind_to(machine.fsm.clone(), Arc::clone(&api.admin));
+    let events = until(events, end, last);
     ([UNBUFFERED], Sse::new(events)).into_response()
 }
 

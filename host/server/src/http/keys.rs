@@ -64,7 +64,7 @@ pub(super) async fn read(
             tokio::select! {
                 found = changed => found?,
                 _ = blind => {
-                    expect_fit(&api)?;
+                    expect_fit(&api, &api.consensus.main)?;
                     return Err(ReadError::NoLeader.into());
                 }
             }

@@ -53,7 +53,7 @@ pub(super) async fn stream(
     is_prefix: bool,
     after: Option<i64>,
 ) -> Result<Response, Problem> {
-    expect_fit(&api)?;
+    expect_fit(&api, &api.consensus.main)?;
     let watch = match is_prefix {
         true => api.kv.watch_prefix(key)?,
         false => api.kv.watch(key.to_vec(), Vec::new(), false)?,
@@ -75,7 +75,7 @@ pub(super) async fn stream(
     }
     let api = feed.api.clone();
     let events = stream::unfold(feed, async |mut feed| Some((feed.next().await?, feed)));
-    Ok(serve(&api, events))
+    Ok(serve(&api, &api.consensus.main, events))
 }
 
 /// One client's stream.

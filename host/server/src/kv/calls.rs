@@ -75,19 +75,19 @@ impl Service {
 
     /// Fails unless the caller may use the raw interface of a module. With that of the key-value store, one could go
     /// around the rights for keys.
-    fn expect_right_to_call(&self, machine: &Machine) -> Result<u64, Refused> {
+    pub(crate) fn expect_right_to_call(&self, machine: &Machine) -> Result<u64, Refused> {
         // Each machine applies changes of rights by itself, and either may be behind.
-        let own = Arc::clone(&machine.fsm.view().auth);
-        let auth = max_by_key(self.auth(), own, |auth| auth.revision());
+        let main = self.consensus.main.fsm.view();
+        let auth = &max_by_key(main, machine.fsm.view(), |view| view.applied).auth;
         let needs = match machine.fsm.name() {
             Some(name) => {
-                self.caller.expect_to_call(&auth, name)?;
+                self.caller.expect_to_call(auth, name)?;
                 return Ok(auth.checked_revision());
             }
             None if machine.fsm.view().speaks(PROTOCOL) == Some(true) => Needs::Root,
             None => Needs::Right(Right::Call),
         };
-        self.caller.expect(&auth, needs)?;
+        self.caller.expect(auth, needs)?;
         Ok(auth.checked_revision())
     }
 }

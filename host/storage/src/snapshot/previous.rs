@@ -12,7 +12,7 @@ use crate::files::{remove, sync_dir};
 use rkv_types::LogIndex;
 use rkv_wire::SnapshotMeta;
 
-pub(super) const PREVIOUS_EXTENSION: &str = "previous";
+const PREVIOUS_EXTENSION: &str = "previous";
 
 impl SnapshotStore {
     /// Starts writing the state that the activation at `until` replaces. When it is finished, an
