@@ -8,14 +8,14 @@ use tokio::sync::Mutex;
 use crate::guests::{faulty, upload};
 
 /// Crashes each process that runs a command ending in `poison`.
-const POISON: &str = "poisoned-command=return";
+pub(crate) const POISON: &str = "poisoned-command=return";
 
 /// Tests that fill the memory run one at a time. Otherwise a command could exceed the timeout of
 /// its client.
 static MEMORY: Mutex<()> = Mutex::const_new(());
 
 /// Restarts nodes that have exited, as a supervisor would.
-fn supervise(cluster: &mut Cluster) {
+pub(crate) fn supervise(cluster: &mut Cluster) {
     for id in cluster.ids() {
         if !cluster.node_mut(id).is_running() {
             cluster.node_mut(id).start();

@@ -30,6 +30,14 @@ pub(crate) fn lock() -> Bytes {
         .clone()
 }
 
+/// `fsm-guest/examples/queue`, whose state grows with its jobs.
+pub(crate) fn queue() -> Bytes {
+    static MODULE: OnceLock<Bytes> = OnceLock::new();
+    MODULE
+        .get_or_init(|| build_guest("rkv-example-queue"))
+        .clone()
+}
+
 /// `fsm-guest/faulty`, which fails on command.
 pub(crate) fn faulty() -> Bytes {
     static MODULE: OnceLock<Bytes> = OnceLock::new();

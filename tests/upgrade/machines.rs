@@ -19,7 +19,7 @@ struct Listed {
 }
 
 /// Three nodes with these machines beside the main one, each a counter that fails on command.
-async fn start(names: &[&str], flags: &[&str]) -> (Cluster, Client) {
+pub(crate) async fn start(names: &[&str], flags: &[&str]) -> (Cluster, Client) {
     let mut cluster = Cluster::start_with(3, flags).await;
     let module = upload(&mut cluster, faulty()).await.module;
     let leader = cluster.leader().await;
@@ -31,7 +31,7 @@ async fn start(names: &[&str], flags: &[&str]) -> (Cluster, Client) {
     (cluster, client)
 }
 
-async fn add(client: &Client, name: &str, module: &str) -> u16 {
+pub(crate) async fn add(client: &Client, name: &str, module: &str) -> u16 {
     let target = format!("/machines/{name}?module={module}&{LIMITS}");
     client
         .follow(reqwest::Method::PUT, &target, "")
@@ -39,13 +39,13 @@ async fn add(client: &Client, name: &str, module: &str) -> u16 {
         .status
 }
 
-async fn apply(client: &Client, machine: &str, command: &str) -> String {
+pub(crate) async fn apply(client: &Client, machine: &str, command: &str) -> String {
     let target = format!("/machines/{machine}/apply");
     let answer = client.post_until_final(&target, command.to_owned()).await;
     answer.expect(200).text().to_owned()
 }
 
-async fn query(client: &Client, machine: &str, query: &str) -> String {
+pub(crate) async fn query(client: &Client, machine: &str, query: &str) -> String {
     let target = format!("/machines/{machine}/query");
     let answer = client.post_until_final(&target, query.to_owned()).await;
     answer.expect(200).text().to_owned()

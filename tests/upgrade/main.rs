@@ -12,6 +12,7 @@ mod faults;
 mod foreign;
 mod guests;
 mod machines;
+mod neighbours;
 mod own_trouble;
 mod refusals;
 mod replay;

@@ -1,0 +1,210 @@
+//! What state machines share, while one of them is in trouble: snapshots, repairs, rights and the process.
+
+use futures::future::join_all;
+use reqwest::Method;
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Client, Cluster};
+use serde_json::{Value, json};
+
+use crate::deadly::{POISON, supervise};
+use crate::guests::{Fsm, faulty, fsm, queue};
+use crate::machines::{apply, query, start};
+
+const ROOT: [(&str, &str); 1] = [("authorization", "Basic cm9vdDpzZWNyZXQ=")];
+
+/// One node with a counter beside the store.
+async fn start_one(name: &str, flags: &[&str]) -> (Cluster, Client) {
+    let cluster = Cluster::start_with(1, flags).await;
+    let client = cluster.client(1);
+    client.add_machine(name, faulty(), "").await;
+    (cluster, client)
+}
+
+/// Makes the leader ask for a snapshot, as it does after each activation in the main machine. Returns the index of that.
+async fn ask_for_snapshot(client: &Client) -> u64 {
+    let module = fsm(client).await.active.module;
+    let target = format!("/fsm/activate?module={module}");
+    let switched: Value = client
+        .post_until_final(&target, "")
+        .await
+        .expect(200)
+        .json();
+    switched["index"].as_u64().expect("an index")
+}
+
+async fn wait_for_snapshot(client: &Client, index: u64) {
+    until("there is a snapshot", TIMEOUT, async || {
+        let newest = client.stats().await.snapshot_index;
+        check(newest >= Some(index), || format!("{newest:?}"))
+    })
+    .await;
+}
+
+async fn restart_with(cluster: &mut Cluster, id: u64, failpoints: Option<&str>) {
+    cluster.node_mut(id).kill9();
+    cluster.node_mut(id).spec_mut().failpoints = failpoints.map(str::to_owned);
+    cluster.restart(id).await;
+}
+
+async fn require_users(client: &Client) {
+    client.post("/users/root", "secret").await.expect(200);
+    for path in ["/users/root/roles/root", "/auth?enabled=true"] {
+        client.send(Method::PUT, path, "").await.expect(200);
+    }
+}
+
+/// The snapshot listed the machine and did not have its state, so the node never started again.
+#[tokio::test]
+async fn a_node_starts_after_a_removal_between_a_checkpoint_and_its_snapshot() {
+    let (mut cluster, client) = start(&["stays", "goes"], &["--snapshot-entries", "40"]).await;
+    let id = cluster.follower().await;
+    // So it gets both entries at once.
+    cluster.node_mut(id).kill9();
+    for _ in 0..40 {
+        apply(&client, "stays", "add").await;
+    }
+    wait_for_snapshot(&client, 1).await;
+    client.delete("/machines/goes").await.expect(200);
+    cluster.restart(id).await;
+    let follower = cluster.client(id);
+    wait_for_snapshot(&follower, 1).await;
+    restart_with(&mut cluster, id, None).await;
+    assert_eq!(query(&follower, "stays", "get").await, "40");
+}
+
+/// Each trap replaced the instance from which the state was being read.
+#[tokio::test]
+async fn a_large_machine_that_traps_all_the_time_prevents_no_snapshot() {
+    let mut cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.add_machine("jobs", queue(), "&fuel=20000000").await;
+    let job = json!({ "add": { "payload": "x".repeat(100_000) } }).to_string();
+    for _ in 0..40 {
+        apply(&client, "jobs", &job).await;
+    }
+    let counts = r#"{"queues":{}}"#;
+    let before = query(&client, "jobs", counts).await;
+    let too_long = " ".repeat(4_000_000) + counts;
+    let traps = (0..4).map(async |_| {
+        loop {
+            let answer = client.post("/machines/jobs/query?consistency=stale", too_long.clone());
+            assert_eq!(answer.await.problem(422).code, "trapped");
+        }
+    });
+    let snapshots = async {
+        wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
+        client.get("/backup").await.expect(200);
+    };
+    tokio::select! {
+        _ = join_all(traps) => {}
+        () = snapshots => {}
+    }
+    restart_with(&mut cluster, 1, None).await;
+    assert_eq!(query(&client, "jobs", counts).await, before);
+}
+
+/// The wrong state stayed in the node's snapshots, and was back after a restart.
+#[tokio::test]
+async fn the_repair_of_a_machine_lasts() {
+    // The snapshot comes before the difference is found.
+    let (mut cluster, client) = start(&["one", "two"], &["--checkpoint-interval-ms", "2000"]).await;
+    let id = cluster.follower().await;
+    restart_with(&mut cluster, id, Some("command-garbled=1*return->off")).await;
+    let wrong = cluster.client(id);
+    apply(&client, "one", "add").await;
+    wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
+    apply(&client, "two", "add").await;
+    until("the machine was repaired", TIMEOUT, async || {
+        let one = &wrong.stats().await.machines["one"];
+        check(one.repairs > 0 && one.quarantine.is_none(), || {
+            format!("{one:?}")
+        })
+    })
+    .await;
+    assert_eq!(query(&wrong, "one", "get").await, "1");
+    restart_with(&mut cluster, id, None).await;
+    for machine in ["one", "two"] {
+        assert_eq!(query(&wrong, machine, "get").await, "1");
+    }
+    cluster.assert_equal_digests().await;
+}
+
+/// Each start deleted the crash record of a machine that its snapshot did not have.
+#[tokio::test]
+async fn a_command_that_crashes_the_node_is_skipped_in_a_new_machine() {
+    let (mut cluster, client) = start_one("old", &["--checkpoint-interval-ms", "200"]).await;
+    wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
+    restart_with(&mut cluster, 1, Some(POISON)).await;
+    client.add_machine("new", faulty(), "").await;
+    apply(&client, "new", "add").await;
+    let sent = client.try_send(Method::POST, "/machines/new/apply", "add poison");
+    assert!(sent.await.is_err());
+    until("the machine serves again", TIMEOUT, async || {
+        supervise(&mut cluster);
+        let asked = client.try_send(Method::POST, "/machines/new/query", "get");
+        let answer = asked.await.map_err(|error| error.to_string())?;
+        check(answer.text() == "1", || answer.to_string())
+    })
+    .await;
+}
+
+/// Commands were checked by the rights as the main machine knew them, and waited for it.
+#[tokio::test]
+async fn a_change_of_rights_makes_no_machine_wait_for_the_main_one() {
+    let (mut cluster, client) = start_one("good", &["--request-timeout-ms", "3000"]).await;
+    let good: Fsm = client.get("/machines/good").await.expect(200).json();
+    let module = good.active.module;
+    let slow = format!("/fsm/activate?module={module}&state=reset&fuel=100000000000");
+    client.post_until_final(&slow, "").await.expect(200);
+    require_users(&client).await;
+    let post = async |path, body| client.send_with(Method::POST, path, &ROOT, body).await;
+    post("/fsm/apply", "spin").await.expect(504);
+    post("/roles/new", "").await.expect(504);
+    assert_eq!(
+        post("/machines/good/apply", "add").await.expect(200).text(),
+        "1"
+    );
+    cluster.node_mut(1).kill9();
+}
+
+#[tokio::test]
+async fn a_quarantine_ends_the_streams_of_its_machine_and_no_other() {
+    let (mut cluster, client) = start_one("bad", &[]).await;
+    client.add_machine("good", faulty(), "").await;
+    restart_with(&mut cluster, 1, Some("apply-fails=2*return->off")).await;
+    let listen = async |path: &str| client.listen(&format!("{path}/events"), None).await;
+    query(&client, "good", "get").await;
+    let mut good = listen("/machines/good").await.expect("a stream");
+    for machine in ["/machines/bad", "/fsm"] {
+        let mut events = listen(machine).await.expect("a stream");
+        client
+            .post(&format!("{machine}/apply"), "add")
+            .await
+            .problem(504);
+        assert_eq!(events.next().await.event, "failed");
+        assert_eq!(listen(machine).await.err().map(|it| it.status), Some(503));
+        let ready = client.get("/readyz").await;
+        assert!(
+            ready.text().contains("[!]machine bad: quarantine"),
+            "{ready}"
+        );
+    }
+    apply(&client, "good", "emit 1").await;
+    assert_eq!(good.next().await.json().key, "emitted");
+    listen("/machines/good").await.expect("a stream");
+}
+
+#[tokio::test]
+async fn a_stream_ends_with_its_machine_or_with_the_right_to_it() {
+    let (_cluster, client) = start_one("goes", &[]).await;
+    client.add_machine("stays", faulty(), "").await;
+    let listen = async |path| client.listen(path, None).await.expect("a stream");
+    let mut goes = listen("/machines/goes/events").await;
+    let mut stays = listen("/machines/stays/events").await;
+    client.delete("/machines/goes").await.expect(200);
+    assert!(goes.next().await.data.contains("was removed"));
+    require_users(&client).await;
+    let emitted = client.send_with(Method::POST, "/machines/stays/apply", &ROOT, "emit 1");
+    emitted.await.expect(200);
+    assert_eq!(stays.next().await.event, "failed");
+}
