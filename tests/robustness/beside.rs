@@ -10,7 +10,7 @@ use crate::guests;
 use crate::history::Request;
 use crate::jobs::Jobs;
 use crate::ledger::Ledger;
-use crate::nemesis::TROUBLED;
+use crate::nemesis::{LIMITS, TROUBLED};
 use crate::run::Run;
 
 /// Clients of the ledger.
@@ -27,8 +27,7 @@ impl Beside {
     pub(crate) async fn add(cluster: &mut Cluster) -> Self {
         add(cluster, "books", guests::ledger(), "").await;
         add(cluster, "jobs", guests::queue(), "").await;
-        let limits = "&memory_mb=64&fuel=2000000000";
-        add(cluster, TROUBLED, guests::faulty(), limits).await;
+        add(cluster, TROUBLED, guests::faulty(), LIMITS).await;
         Self {
             ledger: Ledger::open(cluster, "/machines/books", TELLERS).await,
             jobs: Jobs::new("/machines/jobs"),

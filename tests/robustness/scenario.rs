@@ -16,15 +16,12 @@ use crate::run::{Run, Violation};
 /// Number of nodes at the start.
 pub(crate) const NODES: u64 = 3;
 
-/// Frequent snapshots and purges, and a request timeout below that of the clients.
-const FLAGS: [&str; 6] = [
-    "--snapshot-entries",
-    "200",
-    "--keep-entries",
-    "20",
-    "--request-timeout-ms",
-    "2000",
-];
+/// Early purges, and a request timeout below that of the clients.
+const FLAGS: [&str; 4] = ["--keep-entries", "20", "--request-timeout-ms", "2000"];
+
+/// Entries between two snapshots. A longer run has one for each of its seconds: its state grows, and a node has to restore
+/// a snapshot before the log after it is purged.
+const MIN_SNAPSHOT_ENTRIES: u64 = 200;
 
 /// Size of the small disk. The fault fills what the node leaves free.
 pub(crate) const DISK_MIB: u32 = 256;
@@ -97,7 +94,10 @@ impl Setup {
     /// Starts the nodes. The last one gets a small disk, if that is permitted.
     pub(crate) async fn start(options: &Options, flags: &[&str]) -> Self {
         let links = Links::default();
-        let flags = [&FLAGS[..], flags].concat();
+        let entries = MIN_SNAPSHOT_ENTRIES
+            .max(options.duration.as_secs())
+            .to_string();
+        let flags = [&FLAGS[..], &["--snapshot-entries", &entries], flags].concat();
         let mut cluster = Cluster::with_links(links.clone(), &flags);
         cluster.set_failpoints(options.failpoints.clone());
         let disk = SmallDisk::mount(&cluster.data_dir(NODES), DISK_MIB);

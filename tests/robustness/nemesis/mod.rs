@@ -15,7 +15,7 @@ mod processes;
 mod restore;
 
 pub(crate) use inject::{Nemesis, Probe, Tally, Window};
-pub(crate) use machines::TROUBLED;
+pub(crate) use machines::{LIMITS, TROUBLED};
 
 /// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -61,7 +61,7 @@ pub(crate) enum Fault {
     Restore,
     /// The state machine is replaced and restored, while another fault occurs.
     SwitchModule,
-    /// All commands for one of several state machines fail.
+    /// Of ten state machines, one traps, one fills its memory, and one is activated every second.
     TroubleMachine,
     FullDisk,
     /// The wall clock of a node is an hour ahead while it can lead.
@@ -137,7 +137,7 @@ impl Fault {
             Self::Upgrade => "upgrade, and back",
             Self::Restore => "restore from a backup",
             Self::SwitchModule => "module: activate, roll back",
-            Self::TroubleMachine => "module: traps beside others",
+            Self::TroubleMachine => "3 of 10 machines in trouble",
             Self::FullDisk => "disk full",
             Self::ClockAhead => "wall clock an hour ahead",
         }
