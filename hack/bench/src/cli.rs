@@ -47,6 +47,8 @@ pub(crate) enum Scenario {
     Switch(LoadArgs),
     /// The longest interruption of other writers when a command traps
     Trap(LoadArgs),
+    /// What the trouble of a state machine costs the other machines, and its own other clients
+    Machines(MachinesArgs),
     /// Memory, disk space and restart time with many keys
     Scale(ScaleArgs),
     /// Writes of 64 clients with states of several sizes: rate, latency, snapshots, restart
@@ -60,7 +62,7 @@ pub(crate) enum Scenario {
     /// Serves a constant, for `compare`
     #[command(hide = true)]
     Constant,
-    /// All scenarios but compare, scale, proportion, watches and leases, some of them with several sizes
+    /// All scenarios but compare, machines, scale, proportion, watches and leases, some of them with several sizes
     All(SizeArgs),
 }
 
@@ -131,6 +133,16 @@ pub(crate) struct LeasesArgs {
     pub(crate) rounds: u64,
 }
 
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct MachinesArgs {
+    /// Number of nodes
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=7))]
+    pub(crate) nodes: u64,
+    /// Number of rounds, 1 to 100. Each measures without trouble, and then with it
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=100))]
+    pub(crate) rounds: u64,
+}
+
 /// A store and its writers.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(crate) struct LoadArgs {
@@ -174,6 +186,9 @@ impl Scenario {
             }
             Self::Leases(args) => fixed + seconds + Duration::from_secs(30 * args.rounds),
             Self::Watches(args) => fixed + seconds * 2 * args.rounds as u32,
+            Self::Machines(args) => {
+                fixed + (4 * seconds + Duration::from_secs(20)) * args.rounds as u32
+            }
             Self::Compare(args) => {
                 // The load generator prepares its requests first.
                 let run = seconds + Duration::from_secs(5);

@@ -74,6 +74,7 @@ async fn measure(cli: &Cli) -> Result<()> {
                 Scenario::Failover => scenarios::failover(&launch).await,
                 Scenario::Switch(args) => scenarios::switch(&launch, *args).await,
                 Scenario::Trap(args) => scenarios::trap(&launch, *args).await,
+                Scenario::Machines(args) => scenarios::machines(&launch, seconds, *args).await,
                 Scenario::Scale(args) => scenarios::scale(&launch, *args).await,
                 Scenario::Proportion(args) => scenarios::proportion(&launch, args).await,
                 Scenario::Watches(args) => scenarios::watches(&launch, seconds, *args).await,

@@ -30,11 +30,11 @@ struct NodeView {
     ready: Vec<String>,
 }
 
-/// Builds `quota`, the bundled store with quotas.
-pub(crate) fn build_quota(target_dir: &Path) -> Result<Vec<u8>> {
+/// Builds a state machine of this workspace.
+pub(crate) fn build(package: &str, target_dir: &Path) -> Result<Vec<u8>> {
     let bench = Path::new(env!("CARGO_MANIFEST_DIR"));
     let workspace = bench.ancestors().nth(2).context("no workspace")?;
-    rkv_guest_build::build(workspace, "rkv-quota", &target_dir.join("bench-guest"))
+    rkv_guest_build::build(workspace, package, &target_dir.join("bench-guest"))
         .map_err(anyhow::Error::msg)
 }
 

@@ -24,7 +24,7 @@ fn max_pause(keys: u64) -> Duration {
 /// Uploads a module, activates it and rolls back under load, `rounds` times. Then writes for the
 /// same time without a switch.
 pub(crate) async fn switch(launch: &Launch, args: LoadArgs) -> Result<Table> {
-    let component = modules::build_quota(&launch.target)?;
+    let component = modules::build("rkv-quota", &launch.target)?;
     let cluster = Cluster::start(launch, NODES, &[]).await?;
     let leader = &cluster.nodes()[cluster.leader().await?];
     store::load(leader, args.keys, &store::value(0)).await?;

@@ -1,0 +1,163 @@
+//! Measures what the trouble of a state machine costs the other machines, and its own other clients.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures::future::try_join_all;
+
+use super::modules;
+use crate::cli::MachinesArgs;
+use crate::cluster::{Cluster, Launch};
+use crate::node::Node;
+use crate::samples::{Samples, median};
+use crate::table::{Table, millis, verdict};
+
+const HEALTHY: [&str; 7] = ["a", "b", "c", "d", "e", "f", "g"];
+const TROUBLED: [&str; 3] = ["traps", "switched", "full"];
+/// Clients of each machine.
+const CLIENTS: usize = 8;
+const MEMORY_MB: u64 = 64;
+/// Commands of one machine after the newest snapshot, before its first trap.
+const BEHIND: usize = 100_000;
+const MAX_LATENCY: Duration = Duration::from_millis(200);
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The latencies of the clients that make no trouble, for each round without and with it.
+type Rounds = Vec<[Samples; 2]>;
+
+pub(crate) async fn machines(
+    launch: &Launch,
+    seconds: Duration,
+    args: MachinesArgs,
+) -> Result<Table> {
+    let faulty = modules::build("rkv-faulty", &launch.target)?;
+    let cluster = Cluster::start(launch, args.nodes, &[]).await?;
+    let leader = &cluster.nodes()[cluster.leader().await?];
+    let module = modules::upload(leader, &faulty).await?;
+    for name in HEALTHY.iter().chain(&TROUBLED) {
+        let target = format!("/machines/{name}?module={module}&memory_mb={MEMORY_MB}");
+        leader.connect()?.put(&target, b"").await?.success()?;
+    }
+
+    let (one, mut sent) = (&HEALTHY[..1], 0);
+    while sent < BEHIND {
+        sent += count(leader, &[one[0]; 8], SECOND).await?.len();
+    }
+    let behind = leader.stats().await?.entries_behind_snapshot();
+    let mut same = Rounds::new();
+    for _ in 0..args.rounds {
+        let calm = count(leader, one, seconds).await?;
+        let panics = send(leader, one[0], "panic", seconds);
+        same.push([
+            calm,
+            tokio::try_join!(count(leader, one, seconds), panics)?.0,
+        ]);
+    }
+
+    let mut others = Rounds::new();
+    let [traps, switched, full] = TROUBLED;
+    let healthy = || count(leader, &HEALTHY, seconds);
+    let all = |machine, command| {
+        try_join_all((0..CLIENTS).map(move |_| send(leader, machine, command, seconds)))
+    };
+    for _ in 0..args.rounds {
+        let (calm, _) = tokio::try_join!(healthy(), count(leader, &TROUBLED, seconds))?;
+        let (troubled, ..) = tokio::try_join!(
+            healthy(),
+            all(traps, "panic"),
+            all(full, "eat"),
+            all(switched, "add"),
+            activate(leader, switched, &module, seconds),
+        )?;
+        others.push([calm, troubled]);
+    }
+
+    let MachinesArgs { nodes, rounds } = args;
+    let mut table = Table::new(
+        format!(
+            "machines: {nodes} nodes, {CLIENTS} clients each, {rounds} rounds, {behind} log entries behind the snapshot \
+             at the first trap"
+        ),
+        &[
+            "",
+            "calm/s",
+            "slowest",
+            "in trouble/s",
+            "slowest",
+            "kept",
+            "worst round",
+        ],
+    );
+    let mut row = cells("seven machines beside three", &others, seconds, 80.0);
+    row.push(verdict("<= 200 ms", slowest(&others, 1) <= MAX_LATENCY));
+    table.row(&row);
+    table.row(&cells("beside a client that panics", &same, seconds, 50.0));
+    Ok(table)
+}
+
+/// A row of the table. `bar` is the share of the throughput that has to be kept, in percent.
+fn cells(what: &str, rounds: &Rounds, seconds: Duration, bar: f64) -> Vec<String> {
+    let rate = |part: usize| {
+        median(rounds.iter().map(|round| round[part].len() as f64)) / seconds.as_secs_f64()
+    };
+    let share = |[calm, troubled]: &[Samples; 2]| 100.0 * troubled.len() as f64 / calm.len() as f64;
+    let kept = median(rounds.iter().map(share));
+    vec![
+        what.to_owned(),
+        format!("{:.0}", rate(0)),
+        millis(slowest(rounds, 0)),
+        format!("{:.0}", rate(1)),
+        millis(slowest(rounds, 1)),
+        format!("{kept:.0} %"),
+        format!("{:.0} %", rounds.iter().map(share).fold(kept, f64::min)),
+        verdict(&format!(">= {bar} %"), kept >= bar),
+    ]
+}
+
+fn slowest(rounds: &Rounds, part: usize) -> Duration {
+    rounds
+        .iter()
+        .map(|round| round[part].max())
+        .max()
+        .unwrap_or_default()
+}
+
+/// Lets the clients of these machines count.
+async fn count(leader: &Node, machines: &[&str], time: Duration) -> Result<Samples> {
+    let clients = machines.repeat(CLIENTS).into_iter();
+    let clients = clients.map(|machine| send(leader, machine, "add", time));
+    let mut all = Samples::default();
+    for samples in try_join_all(clients).await? {
+        all.append(samples);
+    }
+    Ok(all)
+}
+
+/// One client that repeats a command without pauses. Only `add` may succeed.
+async fn send(leader: &Node, machine: &str, command: &str, time: Duration) -> Result<Samples> {
+    let (mut connection, mut samples) = (leader.connect()?, Samples::default());
+    let target = format!("/machines/{machine}/apply");
+    let expected: &[u16] = if command == "add" {
+        &[200]
+    } else {
+        &[422, 504]
+    };
+    let end = Instant::now() + time;
+    while Instant::now() < end {
+        let start = Instant::now();
+        let response = connection.post(&target, command.as_bytes()).await?;
+        ensure!(expected.contains(&response.status), response.summary());
+        samples.push(start.elapsed());
+    }
+    Ok(samples)
+}
+
+/// Activates a module every second.
+async fn activate(leader: &Node, machine: &str, module: &str, time: Duration) -> Result<()> {
+    let target = format!("/machines/{machine}/activate?module={module}");
+    for _ in 0..time.as_secs() {
+        let took = modules::switch(leader, &target).await?;
+        tokio::time::sleep(SECOND.saturating_sub(took)).await;
+    }
+    Ok(())
+}
