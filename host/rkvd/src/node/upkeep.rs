@@ -93,9 +93,12 @@ fn log_members(membership: &StoredMembership) {
 pub(super) async fn take_snapshots(consensus: Arc<Consensus>, policy: SnapshotPolicy) {
     let mut metrics = consensus.node.raft.metrics();
     let mut due = consensus.main.fsm.snapshots_due();
+    // The checkpoint may have been applied while the node started.
+    due.mark_changed();
     let mut kept = None;
     let mut tried = None;
-    while metrics.changed().await.is_ok() {
+    // With a timeout: one of several machines applies a checkpoint after the metrics have changed.
+    while !matches!(timeout(CHECK_INTERVAL, metrics.changed()).await, Ok(Err(_))) {
         let (applied, snapshot) = {
             let metrics = metrics.borrow_watched();
             let index = |id: &Option<rkv_wire::LogId>| id.as_ref().map(|id| id.index);
