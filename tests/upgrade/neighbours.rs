@@ -189,6 +189,12 @@ async fn a_quarantine_ends_the_streams_of_its_machine_and_no_other() {
             "{ready}"
         );
     }
+    let log = cluster.node(1).log();
+    let halted = log.lines().find(|line| line.contains("has halted"));
+    assert!(
+        halted.expect("a line").contains(r#""machine":"bad""#),
+        "{log}"
+    );
     apply(&client, "good", "emit 1").await;
     assert_eq!(good.next().await.json().key, "emitted");
     listen("/machines/good").await.expect("a stream");

@@ -13,7 +13,7 @@ use super::node::RaftNode;
 use super::peers::{ControlRequest, ControlResponse};
 use super::repairs::Repairs;
 use rkv_machine::{Divergence, FsmHandle, Quarantine, Subject};
-use rkv_types::{LogIndex, NodeId, StateDigest};
+use rkv_types::{LogIndex, MachineName, NodeId, StateDigest};
 
 /// How long a peer may take to send a digest.
 const DIGEST_DEADLINE: Duration = Duration::from_secs(1);
@@ -225,7 +225,12 @@ impl Auditor {
                     repairable: true,
                     crash: None,
                 };
-                tracing::error!(reason = quarantine.reason, "this node is quarantined");
+                let machine = self.fsm.name().map(MachineName::as_str);
+                tracing::error!(
+                    machine,
+                    reason = quarantine.reason,
+                    "this node is quarantined"
+                );
                 self.fsm.set_diverged(Some(quarantine.clone()));
                 tokio::time::sleep(delay).await;
                 self.repairs.recover(&quarantine, &donors).await;
@@ -241,7 +246,8 @@ impl Auditor {
              several times, for the first time at or before log index {first}. It is out of service until \
              another module is activated"
         );
-        tracing::error!(reason, "this node is quarantined");
+        let machine = self.fsm.name().map(MachineName::as_str);
+        tracing::error!(machine, reason, "this node is quarantined");
         self.fsm.set_diverged(Some(Quarantine {
             reason,
             repairable: false,

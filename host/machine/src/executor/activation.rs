@@ -52,8 +52,9 @@ impl Machine {
         let dropped = new.dropped;
         self.switch_to(new, activation, index)?;
         failpoint::crash_at("activate-after");
+        let machine = self.parts.scope.label();
         tracing::info!(
-            module = %activation.module,
+            machine, module = %activation.module,
             index,
             state = ?activation.state,
             elapsed = ?started.elapsed(),

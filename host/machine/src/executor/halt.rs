@@ -37,7 +37,8 @@ impl Executor {
 
     /// Continues without a state.
     pub(super) fn halt(&mut self, error: FsmError) {
-        tracing::error!(%error, "the state machine has halted: this node follows the log without a state");
+        let machine = self.machine.parts.scope.label();
+        tracing::error!(machine, %error, "the state machine has halted: this node follows the log without a state");
         self.halted = Some(Halt {
             quarantine: Quarantine {
                 reason: error.to_string(),

@@ -156,7 +156,8 @@ impl Executor {
             Err(ApplyError::Node(error)) => return Err(unavailable(error)),
             Err(ApplyError::Fault(fault)) => fault,
         };
-        tracing::warn!(queries = queries.len(), %fault, "queries failed");
+        let machine = self.machine.parts.scope.label();
+        tracing::warn!(machine, queries = queries.len(), %fault, "queries failed");
         if queries.len() > 1 {
             let mut answers = Vec::with_capacity(queries.len());
             for query in queries {

@@ -28,7 +28,8 @@ impl Recover for Executor {
         let applied = self.step(run);
         if let (Err(ApplyError::Fault(fault)), Some(first)) = (&applied, run.first()) {
             let index = first.log_id.index;
-            tracing::warn!(index, entries = run.len(), %fault, "commands failed");
+            let machine = self.machine.parts.scope.label();
+            tracing::warn!(machine, index, entries = run.len(), %fault, "commands failed");
         }
         applied
     }
@@ -63,7 +64,8 @@ impl Recover for Executor {
         if self.halted().is_none() && !self.machine.keep_base(next - first) {
             return self.try_rebuild(upto, batch);
         }
-        tracing::info!(index = upto, elapsed = ?started.elapsed(), "rebuilt the state machine");
+        let machine = self.machine.parts.scope.label();
+        tracing::info!(machine, index = upto, elapsed = ?started.elapsed(), "rebuilt the state machine");
         Ok(Replay::Done)
     }
 

@@ -38,6 +38,11 @@ impl Scope {
         }
     }
 
+    /// The name as a field of a log line. The main one has none.
+    pub(crate) fn label(&self) -> Option<&str> {
+        self.name().map(MachineName::as_str)
+    }
+
     /// A chunk of this machine's part of a snapshot file.
     pub(crate) fn section(&self, section: &Section<'_>) -> Vec<u8> {
         match self {
