@@ -156,6 +156,7 @@ impl Commands {
             command.timeout()
         };
         let timeout = timeout.min(self.node.request_timeout);
+        let proposed_at = Instant::now();
         let (index, reply) = match self.node.propose_within(proposal, timeout).await {
             Err(ProposeError::Unknown(_)) if is_unsafe => return Ok(Bytes::new()),
             proposed => proposed?,
@@ -166,9 +167,9 @@ impl Commands {
         if let Reply::Trapped(_) = reply {
             let recovery = self.fsm.view().recovery;
             let took = recovery.map_or(Duration::ZERO, |recovery| recovery.took);
-            let delay = self.hold_back.delay(Instant::now(), took);
             // The answer is known, and must not become an unknown one.
-            tokio::time::sleep(delay.min(timeout / 2)).await;
+            let limit = timeout.saturating_sub(proposed_at.elapsed()) / 2;
+            tokio::time::sleep(self.hold_back.delay(Instant::now(), took, limit)).await;
         }
         match reply {
             // A change of users has no response.

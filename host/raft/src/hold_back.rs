@@ -7,8 +7,11 @@ use parking_lot::Mutex;
 /// The longest time by which a trapped command delays the answers to later ones.
 const MAX_HOLD: Duration = Duration::from_secs(1);
 
-/// Delays the answer to a command that trapped by twice as long as everybody else had to wait for it. So clients that send
-/// such commands again and again leave two thirds of the time to the others, however many they are.
+/// The delay of an answer, as a multiple of the time that the recovery took.
+const FACTOR: u32 = 9;
+
+/// Delays the answer to a command that trapped. So clients that send such commands again and again leave nine tenths of the
+/// time to the others, unless they are so many that their answers cannot wait that long.
 #[derive(Debug)]
 pub(super) struct HoldBack {
     /// When the last delayed answer is sent.
@@ -22,11 +25,13 @@ impl HoldBack {
         }
     }
 
-    /// How long the answer has to wait, after a recovery that `took` this long.
-    pub(super) fn delay(&self, now: Instant, took: Duration) -> Duration {
+    /// How long the answer has to wait, after a recovery that `took` this long. At most `limit`.
+    pub(super) fn delay(&self, now: Instant, took: Duration, limit: Duration) -> Duration {
         let mut until = self.until.lock();
-        *until = now.max(*until) + (took * 2).min(MAX_HOLD);
-        *until - now
+        let queued = until.saturating_duration_since(now);
+        let delay = (queued + (took * FACTOR).min(MAX_HOLD)).min(limit);
+        *until = (now + delay).max(*until);
+        delay
     }
 }
 
@@ -39,9 +44,23 @@ mod tests {
         let hold = HoldBack::new();
         let now = Instant::now() + Duration::from_secs(9);
         let ms = Duration::from_millis;
-        assert_eq!(hold.delay(now, ms(10)), ms(20));
-        assert_eq!(hold.delay(now, ms(10)), ms(40));
-        assert_eq!(hold.delay(now + ms(30), ms(5)), ms(20));
-        assert_eq!(hold.delay(now + ms(100), ms(9_000)), MAX_HOLD);
+        let limit = ms(2_500);
+        assert_eq!(hold.delay(now, ms(10), limit), ms(90));
+        assert_eq!(hold.delay(now, ms(10), limit), ms(180));
+        assert_eq!(hold.delay(now + ms(170), ms(5), limit), ms(55));
+        assert_eq!(hold.delay(now + ms(300), ms(9_000), limit), MAX_HOLD);
+    }
+
+    #[test]
+    fn what_nobody_could_wait_for_is_forgotten() {
+        let hold = HoldBack::new();
+        let (now, limit) = (Instant::now(), MAX_HOLD / 2);
+        for _ in 0..100 {
+            assert_eq!(hold.delay(now, MAX_HOLD, limit), limit);
+        }
+        assert_eq!(
+            hold.delay(now + limit, Duration::ZERO, limit),
+            Duration::ZERO
+        );
     }
 }
