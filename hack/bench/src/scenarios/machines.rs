@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures::future::try_join_all;
+use serde_json::json;
 
 use super::modules;
 use crate::cli::MachinesArgs;
@@ -16,7 +17,9 @@ const HEALTHY: [&str; 7] = ["a", "b", "c", "d", "e", "f", "g"];
 const TROUBLED: [&str; 3] = ["traps", "switched", "full"];
 /// Clients of each machine.
 const CLIENTS: usize = 8;
-const MEMORY_MB: u64 = 64;
+/// Small enough for the jobs of a few seconds to fill it.
+const MEMORY_MB: u64 = 16;
+const JOB_BYTES: usize = 16 << 10;
 /// Commands of one machine after the newest snapshot, before its first trap.
 const BEHIND: usize = 100_000;
 const MAX_LATENCY: Duration = Duration::from_millis(200);
@@ -34,6 +37,9 @@ pub(crate) async fn machines(
     let cluster = Cluster::start(launch, args.nodes, &[]).await?;
     let leader = &cluster.nodes()[cluster.leader().await?];
     let module = modules::upload(leader, &faulty).await?;
+    let queue = modules::build("rkv-example-queue", &launch.target)?;
+    let queue = modules::upload(leader, &queue).await?;
+    let job = json!({ "add": { "payload": "x".repeat(JOB_BYTES) } }).to_string();
     for name in HEALTHY.iter().chain(&TROUBLED) {
         let target = format!("/machines/{name}?module={module}&memory_mb={MEMORY_MB}");
         leader.connect()?.put(&target, b"").await?.success()?;
@@ -54,7 +60,7 @@ pub(crate) async fn machines(
         ]);
     }
 
-    let mut others = Rounds::new();
+    let [mut filled, mut exhausted] = <[Rounds; 2]>::default();
     let [traps, switched, full] = TROUBLED;
     let healthy = || count(leader, &HEALTHY, seconds);
     let all = |machine, command| {
@@ -62,14 +68,21 @@ pub(crate) async fn machines(
     };
     for _ in 0..args.rounds {
         let (calm, _) = tokio::try_join!(healthy(), count(leader, &TROUBLED, seconds))?;
-        let (troubled, ..) = tokio::try_join!(
-            healthy(),
-            all(traps, "panic"),
-            all(full, "eat"),
-            all(switched, "add"),
-            activate(leader, switched, &module, seconds),
-        )?;
-        others.push([calm, troubled]);
+        for (rounds, hungry, allocate) in [
+            (&mut filled, &queue, job.as_str()),
+            (&mut exhausted, &module, "eat"),
+        ] {
+            let reset = format!("/machines/{full}/activate?module={hungry}&state=reset&force=true");
+            modules::switch(leader, &reset).await?;
+            let (troubled, ..) = tokio::try_join!(
+                healthy(),
+                all(traps, "panic"),
+                all(full, allocate),
+                all(switched, "add"),
+                activate(leader, switched, &module, seconds),
+            )?;
+            rounds.push([calm.clone(), troubled]);
+        }
     }
 
     let MachinesArgs { nodes, rounds } = args;
@@ -88,9 +101,14 @@ pub(crate) async fn machines(
             "worst round",
         ],
     );
-    let mut row = cells("seven machines beside three", &others, seconds, 80.0);
-    row.push(verdict("<= 200 ms", slowest(&others, 1) <= MAX_LATENCY));
-    table.row(&row);
+    for (what, rounds) in [
+        ("seven beside three, one fills up", filled),
+        ("the same, one runs out of memory", exhausted),
+    ] {
+        let mut row = cells(what, &rounds, seconds, 80.0);
+        row.push(verdict("<= 200 ms", slowest(&rounds, 1) <= MAX_LATENCY));
+        table.row(&row);
+    }
     table.row(&cells("beside a client that panics", &same, seconds, 50.0));
     Ok(table)
 }
@@ -133,14 +151,14 @@ async fn count(leader: &Node, machines: &[&str], time: Duration) -> Result<Sampl
     Ok(all)
 }
 
-/// One client that repeats a command without pauses. Only `add` may succeed.
+/// One client that repeats a command without pauses.
 async fn send(leader: &Node, machine: &str, command: &str, time: Duration) -> Result<Samples> {
     let (mut connection, mut samples) = (leader.connect()?, Samples::default());
     let target = format!("/machines/{machine}/apply");
-    let expected: &[u16] = if command == "add" {
-        &[200]
-    } else {
-        &[422, 504]
+    let expected: &[u16] = match command {
+        "add" => &[200],
+        "panic" | "eat" => &[422],
+        _ => &[200, 507],
     };
     let end = Instant::now() + time;
     while Instant::now() < end {
