@@ -18,7 +18,7 @@ pub enum Replay<I> {
     Done,
     /// A batch trapped that begins with this entry.
     Trapped(I, TrapKind),
-    /// A batch needed more memory than there was.
+    /// Entries needed more memory than there was, and will need less at the next attempt.
     OutOfMemory,
 }
 

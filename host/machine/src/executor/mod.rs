@@ -15,6 +15,7 @@ mod machine;
 mod recovery;
 mod snapshots;
 
+use std::collections::BTreeSet;
 use std::slice;
 use std::time::{Duration, Instant};
 
@@ -65,6 +66,8 @@ pub(crate) struct Executor {
     halted: Option<Halt>,
     /// The last recovery from a fault.
     recovery: Option<Recovery>,
+    /// Entries that a replay can only apply after it has compacted the memory.
+    tight: BTreeSet<LogIndex>,
 }
 
 /// A recovery from a fault of the module.
@@ -84,6 +87,7 @@ impl Executor {
             machine: Machine::new(parts, host),
             halted: None,
             recovery: None,
+            tight: BTreeSet::new(),
         }
     }
 

@@ -50,6 +50,7 @@ impl Recover for Executor {
         let restored = self.newest_state()?;
         self.set_state(restored);
         let first = self.machine.host.applied.map_or(0, |id| id.index + 1);
+        self.tight.retain(|index| *index >= first);
         let mut next = first;
         while next <= upto {
             let portion = self.machine.parts.read(next, upto + 1)?;
@@ -130,13 +131,24 @@ impl Executor {
     fn replay(&mut self, entries: &[Entry], batch: usize) -> Result<Replay<LogIndex>, FsmError> {
         let suspects = self.machine.parts.crashes.suspects();
         for run in runs(entries, suspects).flat_map(|run| run.chunks(batch)) {
-            match self.step(run) {
+            let index = run[0].log_id.index;
+            let is_tight = self.tight.contains(&index);
+            let compacted = match is_tight {
+                true => self.machine.compact().map_err(ApplyError::Node),
+                false => Ok(()),
+            };
+            match compacted.and_then(|()| self.step(run)) {
                 Ok(_) => {}
                 Err(ApplyError::Fault(Fault::Trap(kind))) => {
-                    return Ok(Replay::Trapped(run[0].log_id.index, kind));
+                    return Ok(Replay::Trapped(index, kind));
                 }
                 // Single commands need less memory.
                 Err(ApplyError::Fault(Fault::Memory)) if run.len() > 1 => {
+                    return Ok(Replay::OutOfMemory);
+                }
+                // It was applied before, so it fits into a heap that contains nothing but the state.
+                Err(ApplyError::Fault(Fault::Memory)) if !is_tight => {
+                    self.tight.insert(index);
                     return Ok(Replay::OutOfMemory);
                 }
                 Err(error) => {
