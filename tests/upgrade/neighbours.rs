@@ -103,6 +103,41 @@ async fn a_large_machine_that_traps_all_the_time_prevents_no_snapshot() {
     assert_eq!(query(&client, "jobs", counts).await, before);
 }
 
+/// No machine of the node has a new snapshot meanwhile.
+#[tokio::test]
+async fn a_machine_that_is_too_full_for_a_snapshot_is_named_and_can_get_more_memory() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.add_machine("jobs", queue(), "&memory_mb=16").await;
+    wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
+    let job = json!({ "add": { "payload": "x".repeat(100_000) } }).to_string();
+    for _ in 0..100 {
+        apply(&client, "jobs", &job).await;
+    }
+    let counts = r#"{"queues":{}}"#;
+    let before = query(&client, "jobs", counts).await;
+    let index = ask_for_snapshot(&client).await;
+    let warns = async || {
+        client
+            .get("/readyz")
+            .await
+            .text()
+            .contains("[!]machine jobs: snapshot")
+    };
+    until("the node warns", TIMEOUT, async || {
+        check(warns().await, String::new)
+    })
+    .await;
+
+    let jobs: Fsm = client.get("/machines/jobs").await.expect(200).json();
+    let module = jobs.active.module;
+    let more = format!("/machines/jobs/activate?module={module}&from=snapshot&memory_mb=128");
+    client.post_until_final(&more, "").await.expect(200);
+    wait_for_snapshot(&client, index).await;
+    assert!(!warns().await);
+    assert_eq!(query(&client, "jobs", counts).await, before);
+}
+
 /// The wrong state stayed in the node's snapshots, and was back after a restart.
 #[tokio::test]
 async fn the_repair_of_a_machine_lasts() {

@@ -72,8 +72,16 @@ impl FsmHandle {
         }
     }
 
-    /// The error with the name of the machine, if it needs one.
+    /// The error of a snapshot with the name of the machine, if it needs one. If the module has failed, the machine
+    /// warns of it until its next snapshot.
     pub(crate) fn blame(&self, error: FsmError) -> FsmError {
+        if let FsmError::Snapshot(_) = error {
+            self.actor.published.views.send_modify(|view| {
+                let view = Arc::make_mut(view);
+                view.snapshot_fault = Some(error.to_string());
+                view.proven_since = None;
+            });
+        }
         match (self.name(), error) {
             (Some(name), FsmError::Quarantined(reason)) => {
                 FsmError::Quarantined(format!("state machine {name}: {reason}"))

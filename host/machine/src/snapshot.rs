@@ -175,7 +175,7 @@ impl SnapshotBuilder {
             }
             let (started, applied) = (Instant::now(), fsm.view().applied);
             let read = fsm.actor.call(|worker| worker.read_frozen(frozen.ticket));
-            let chunk = match read.await? {
+            let chunk = match read.await.map_err(|error| fsm.blame(error))? {
                 SnapshotRead::Superseded => return Ok(None),
                 SnapshotRead::Chunk(chunk) if chunk.is_empty() => break,
                 SnapshotRead::Chunk(chunk) => chunk,

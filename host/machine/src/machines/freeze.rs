@@ -16,7 +16,8 @@ impl Machines {
                 true => worker.snapshots.open_due(&mut worker.executor),
                 false => worker.snapshots.open_present(&mut worker.executor),
             });
-            return Ok(vec![(self.main.clone(), frozen.await?)]);
+            let frozen = frozen.await.map_err(|error| self.main.blame(error))?;
+            return Ok(vec![(self.main.clone(), frozen)]);
         }
         let machines = self.all();
         if is_due {
