@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, build_guest};
+use rkv_tests::{Client, Cluster, assert_exit, build_guest};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::tools::{download, restored};
+use crate::tools::{destroy_others, download, recover, restored};
 
 /// Uploads a component and activates it with an empty state.
 pub(crate) async fn activate(client: &Client, bytes: Bytes) -> String {
@@ -105,4 +105,30 @@ async fn a_backup_has_all_machines() {
         }
     }
     assert_eq!(apply(&new.client(1), "two").await, "2");
+}
+
+#[tokio::test]
+async fn a_recovered_node_has_all_machines() {
+    let mut cluster = Cluster::start(2).await;
+    let client = cluster.client(1);
+    client
+        .add_machine("one", build_guest("rkv-faulty"), "")
+        .await;
+    let apply = async |command| {
+        client
+            .post_until_final("/machines/one/apply", command)
+            .await
+    };
+    apply("add").await.expect(200);
+    apply("panic").await.problem(422);
+    client.put("key", "value").await;
+    destroy_others(&mut cluster, 1);
+    assert_exit(
+        &recover(&cluster.data_dir(1), true, None).await,
+        0,
+        &["is alone"],
+    );
+    cluster.restart(1).await;
+    assert_eq!(apply("add").await.expect(200).text(), "2");
+    assert_eq!(client.value("key").await.expect("the key"), "value");
 }

@@ -89,10 +89,8 @@ pub fn recover(options: &RecoverOptions, out: &mut impl Write) -> Result<Outcome
 
 /// Replays the log, then starts a new one far above its end.
 fn found(dir: &DataDir, plan: &Plan) -> Result<(ClusterId, LogIndex), RecoveryError> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(async {
+    // State machines block their threads, which a runtime with only one does not allow.
+    crate::node::runtime()?.block_on(async {
         let replica = Replica::open(dir).await?;
         let (vote, founding) = plan.founding(now_ms());
         let (cluster, covered) = replica.found(founding, &vote).await?;
