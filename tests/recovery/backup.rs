@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, Connection, Workload};
+use rkv_tests::wait::{check, until};
+use rkv_tests::{Cluster, Workload};
 use tempfile::TempDir;
 
 use crate::tools::{download, fill, restored};
@@ -84,15 +84,15 @@ async fn a_second_backup_is_refused_while_the_first_is_running() {
             .await;
     }
     let address = cluster.node(1).spec().http_addr;
-    let (slow, second) = until("a slow backup is running", TIMEOUT, async || {
-        // If the second request is served first, try again.
-        let mut slow = Connection::open(address).await;
-        let asked = slow.send(b"GET /backup HTTP/1.1\r\nhost: x\r\n\r\n");
-        asked.await.map_err(|ended| ended.to_string())?;
-        let answer = cluster.client(1).send(Method::GET, "/backup", "").await;
-        check(answer.status == 429, || format!("{}", answer.status)).map(|()| (slow, answer))
-    })
-    .await;
+    // Its headers have arrived, and nobody reads its body.
+    let http = reqwest::Client::builder()
+        .no_proxy()
+        .build()
+        .expect("a client");
+    let slow = http.get(format!("http://{address}/backup")).send().await;
+    let slow = slow.expect("an answer");
+    assert_eq!(slow.status(), 200);
+    let second = cluster.client(1).send(Method::GET, "/backup", "").await;
     let problem = second.problem(429);
     assert!(problem.retryable && problem.limit == Some(1), "{problem:?}");
     assert_eq!(second.header("retry-after"), "1");
