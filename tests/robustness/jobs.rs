@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::caller::post;
-use crate::checker::Timestamp;
+use crate::checker::JobRules;
 use crate::history::Request;
 use crate::run::{Run, lock};
 
@@ -36,18 +36,15 @@ const DONE: &str = "queue: done";
 struct Job {
     /// The cluster has acknowledged that it was added.
     is_added: bool,
-    /// How often the cluster has acknowledged that it was done.
-    done: u32,
     /// Whether it may have been done without an acknowledgement.
     may_be_done: bool,
-    /// The highest token, and when a client had it.
-    newest: Option<(Timestamp, u64)>,
+    rules: JobRules,
 }
 
 #[derive(Debug, Deserialize)]
 struct Taken {
     id: String,
-    token: u64,
+    token: i64,
 }
 
 #[derive(Debug, Deserialize)]
@@ -141,17 +138,8 @@ impl Jobs {
                 run.violation(format!("nobody has added the job {job:?}"));
                 continue;
             };
-            let before = known.newest;
-            if before.is_some_and(|(had, token)| had < invoked && token >= job.token) {
-                run.violation(format!(
-                    "{job:?} has no higher token than before: {known:?}"
-                ));
-            }
-            if known.done > 0 {
-                run.violation(format!("{job:?} was taken after it was done: {known:?}"));
-            }
-            if before.is_none_or(|(_, token)| token < job.token) {
-                known.newest = Some((returned, job.token));
+            if let Err(found) = known.rules.take(invoked, returned, job.token) {
+                run.violation(format!("the job {}: {found}", job.id));
             }
         }
         taken
@@ -161,10 +149,11 @@ impl Jobs {
         let done = json!({"done": {"id": job.id, "token": job.token}});
         let (outcome, _) = self.send(run, node, DONE, &done).await;
         if let Some(known) = lock(&self.known).get_mut(&job.id) {
-            known.done += u32::from(outcome == Outcome::Acknowledged);
             known.may_be_done |= outcome == Outcome::Unknown;
-            if known.done > 1 {
-                run.violation(format!("{job:?} was done twice: {known:?}"));
+            if outcome == Outcome::Acknowledged
+                && let Err(found) = known.rules.finish(job.token)
+            {
+                run.violation(format!("the job {}: {found}", job.id));
             }
         }
     }
@@ -206,7 +195,7 @@ impl Jobs {
         .await;
         let known = lock(&self.known);
         for (id, job) in known.iter() {
-            if job.is_added && job.done == 0 && !job.may_be_done {
+            if job.is_added && !job.rules.is_done() && !job.may_be_done {
                 run.violation(format!("the job {id} is lost: {job:?}"));
             }
         }

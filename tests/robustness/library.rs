@@ -96,7 +96,8 @@ pub(crate) async fn count(run: Arc<Run>, history: Arc<History>, number: u32) {
                         "the library has counted {now} in {key} after {was}"
                     ));
                 }
-                (sum, unknown) = (now, 0);
+                // An addition without an answer can still take effect after this one.
+                (sum, unknown) = (now, unknown - (now - sum - 1));
             }
             Err(Error::Unknown { .. }) => unknown += 1,
             Err(_) => {}
@@ -187,10 +188,13 @@ pub(crate) async fn lock(run: Arc<Run>, history: Arc<History>, newest: Arc<Atomi
     let name = format!("{PREFIX}lock");
     while !run.is_over() {
         let taken = async |it: &Client| it.try_lock(&name, "x", TTL).await;
+        // Read before the request: its answer can be so late that another owner has followed.
+        let before = newest.load(Ordering::SeqCst);
         if let Ok(Ok(lock)) = user.call("library lock", taken).await {
-            let before = newest.fetch_max(lock.token(), Ordering::SeqCst);
-            if before >= lock.token() {
-                let token = lock.token();
+            let token = lock.token();
+            if newest.fetch_max(token, Ordering::SeqCst) == token {
+                run.violation(format!("two locks of the library have the token {token}"));
+            } else if before >= token {
                 run.violation(format!(
                     "a lock of the library has the token {token} after {before}"
                 ));
