@@ -126,7 +126,7 @@ fn print_summary(reports: Vec<Report>, seed: u64) -> bool {
         table.add(of_report);
         kinds.add(&report.requests);
         tally.add(report.tally);
-        violations.extend(&report.violations);
+        violations.extend(report.violations.clone());
     }
     table.print();
     kinds.print();
@@ -134,14 +134,16 @@ fn print_summary(reports: Vec<Report>, seed: u64) -> bool {
     for report in &reports {
         report.failovers.print();
     }
-    for violation in &violations {
-        println!("violation: {}", violation.what);
-    }
-    println!("seed {seed}: {} violations", violations.len());
     let passed = violations.is_empty();
     if !passed {
         reports.into_iter().for_each(Report::print);
     }
+    // After the logs, because a CI system may keep only the end of the output.
+    for violation in &violations {
+        let at = Duration::from_nanos(violation.at);
+        println!("violation at {at:.1?}: {}", violation.what);
+    }
+    println!("seed {seed}: {} violations", violations.len());
     passed
 }
 

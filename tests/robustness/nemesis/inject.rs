@@ -181,7 +181,11 @@ impl Nemesis {
             Fault::FullDisk => self.full_disk().await,
             Fault::ClockAhead => self.clock_ahead().await,
         };
-        self.recover().await;
+        let recovery = self.recover().await;
+        if happened {
+            let (from, name) = (Duration::from_nanos(from).as_secs_f64(), fault.name());
+            println!("{from:7.1} s  {name}; recovered in {recovery:.1?}");
+        }
         happened.then(|| Window {
             fault,
             from,
@@ -190,8 +194,8 @@ impl Nemesis {
     }
 
     /// Ends all network faults, starts stopped nodes, and checks that a write succeeds within
-    /// [`RECOVERY_TIMEOUT`].
-    pub(crate) async fn recover(&mut self) {
+    /// [`RECOVERY_TIMEOUT`]. Returns how long that took.
+    pub(crate) async fn recover(&mut self) -> Duration {
         self.links.heal();
         for id in std::mem::take(&mut self.down) {
             self.start(id);
@@ -211,9 +215,11 @@ impl Nemesis {
             }
             sleep(PAUSE).await;
         }
-        self.tally.slowest_recovery = self.tally.slowest_recovery.max(ordered.elapsed());
+        let took = ordered.elapsed();
+        self.tally.slowest_recovery = self.tally.slowest_recovery.max(took);
         let peace = self.random.u64(RECOVERY_PAUSE_MS);
         sleep(Duration::from_millis(peace)).await;
+        took
     }
 
     /// Waits for a condition that must become true. A timeout is a violation.
