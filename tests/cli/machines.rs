@@ -236,3 +236,18 @@ async fn a_role_may_call_one_state_machine() {
     said(&nodes, &revoke, 0).await;
     call("jobs", 1).await;
 }
+
+#[tokio::test]
+async fn a_core_module_that_is_cut_off_is_refused_by_its_name() {
+    let cluster = Cluster::start(1).await;
+    let file = cluster.folder().join("half.wasm");
+    fs::write(&file, b"\0asm\x01\0\0\0\x01\x7f").expect("writes");
+    let file = file.to_str().expect("a path");
+    let nodes = addresses(&cluster);
+    let reason = refused(&nodes, &["machine", "add", "jobs", file], 1).await;
+    assert!(
+        reason.contains(&format!("cannot make a component of {file}")),
+        "{reason}"
+    );
+    assert_eq!(machines(&nodes).await.len(), 1);
+}

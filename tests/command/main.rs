@@ -178,6 +178,25 @@ async fn a_new_folder_is_built_and_shipped() {
     let status = said(&nodes, &["status"], 0).await;
     assert!(status.contains("state machine: errands 1.0.0"), "{status}");
 
+    // The file that cargo has built is wrapped into the same component.
+    let core = format!("{folder}/target/wasm32-unknown-unknown/release/errands.wasm");
+    let id = said(
+        &nodes,
+        &["fsm", "upload", &format!("{folder}/errands.wasm")],
+        0,
+    )
+    .await;
+    assert_eq!(said(&nodes, &["fsm", "upload", &core], 0).await, id);
+    for add in [
+        &["machine", "add", "one", &core][..],
+        &["fsm", "ship", &core, "--machine", "two"],
+    ] {
+        assert_eq!(
+            said(&nodes, add, 0).await,
+            format!("{} is active\n", id.trim())
+        );
+    }
+
     let test = async || {
         let mut test = Command::new("cargo");
         test.args(["test", "--quiet", "--manifest-path"])

@@ -85,11 +85,16 @@ pub fn build(workspace: &Path, package: &str, target_dir: &Path) -> Result<Vec<u
     let file = format!("release/{}.wasm", package.replace('-', "_"));
     let module = target_dir.join(TARGET).join(file);
     let module = fs::read(&module).map_err(|error| cannot("read", &module, error))?;
+    wrap(&module).map_err(|error| format!("the state machine {package} is no component: {error}"))
+}
+
+/// Wraps a core module into a component, as `wasm-tools component new` does.
+pub fn wrap(module: &[u8]) -> Result<Vec<u8>, String> {
     wit_component::ComponentEncoder::default()
         .validate(true)
-        .module(&module)
+        .module(module)
         .and_then(|mut encoder| encoder.encode())
-        .map_err(|error| format!("the state machine {package} is no component: {error:#}"))
+        .map_err(|error| format!("{error:#}"))
 }
 
 /// A compiler for WebAssembly.

@@ -15,9 +15,10 @@ use tokio::process::{Child, ChildStderr, Command};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::Outcome;
+use crate::component::Component;
 use crate::daemon::daemon;
 use crate::keys::read;
-use crate::machine::{component, events, switched};
+use crate::machine::{events, switched};
 use crate::output::{Output, shown};
 
 /// How often the files are looked at.
@@ -87,7 +88,7 @@ async fn start(
         .args(["--id", "1", "--log-format", "json"])
         .args(["--raft-addr", "127.0.0.1:0", "--server-addr", "127.0.0.1:0"])
         .arg("--fsm")
-        .arg(component)
+        .arg(component.path())
         .arg("--data-dir")
         .arg(data)
         .stdout(Stdio::null())
@@ -147,7 +148,7 @@ async fn renew(client: &Client, output: Output, source: &Path, seen: &mut Files)
 }
 
 async fn take(client: &Client, output: Output, source: &Path) -> anyhow::Result<()> {
-    let module = client.upload(read(&built(source).await?)?).await?;
+    let module = client.upload(read(built(source).await?.path())?).await?;
     let tried = client.dry_run(&module.module).await?;
     let start = match tried.reason {
         None => {
@@ -165,9 +166,9 @@ async fn take(client: &Client, output: Output, source: &Path) -> anyhow::Result<
 }
 
 /// Builds the component beside the node, which goes on meanwhile.
-async fn built(source: &Path) -> anyhow::Result<PathBuf> {
+async fn built(source: &Path) -> anyhow::Result<Component> {
     let source = source.to_owned();
-    tokio::task::spawn_blocking(move || component(&source)).await?
+    tokio::task::spawn_blocking(move || Component::of(&source)).await?
 }
 
 /// Waits until the files differ from those that were seen.

@@ -1,7 +1,7 @@
 //! The state machine.
 
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::bail;
@@ -14,6 +14,7 @@ use serde_json::json;
 use crate::Outcome;
 use crate::args::Fsm;
 use crate::author;
+use crate::component::Component;
 use crate::context;
 use crate::daemon;
 use crate::dev;
@@ -59,7 +60,7 @@ pub(crate) async fn run(client: &Client, output: Output, fsm: Fsm) -> anyhow::Re
             }
         }
         Fsm::Upload { file } => {
-            let module = client.upload(read(&file)?).await?;
+            let module = client.upload(read(Component::of(&file)?.path())?).await?;
             output.print(&module, |module| module.module.clone())?;
         }
         Fsm::DryRun {
@@ -86,7 +87,7 @@ pub(crate) async fn run(client: &Client, output: Output, fsm: Fsm) -> anyhow::Re
             output.print(&client.roll_back(previous).await?, switched)?;
         }
         Fsm::Check { source, options } => {
-            let code = daemon::check(&component(&source)?, &options)?;
+            let code = daemon::check(Component::of(&source)?.path(), &options)?;
             return Ok(Outcome::Ended(code));
         }
         Fsm::Ship {
@@ -95,11 +96,12 @@ pub(crate) async fn run(client: &Client, output: Output, fsm: Fsm) -> anyhow::Re
             reset,
             on,
         } => {
-            let file = component(&file)?;
+            let component = Component::of(&file)?;
+            let file = component.path();
             if !unchecked {
-                daemon::check_before_shipping(&file)?;
+                daemon::check_before_shipping(file)?;
             }
-            ship(client, output, &file, reset, &context::machine(on)).await?;
+            ship(client, output, file, reset, &context::machine(on)).await?;
         }
         Fsm::Log { follow, on } => {
             let client = client.machine(&context::machine(on));
@@ -164,14 +166,6 @@ pub(crate) async fn events(
                 output.print(&json, |_| format!("{}\t{key}\t{data}", event.id))?;
             }
         }
-    }
-}
-
-/// The component, which is built first if the source is a folder.
-pub(crate) fn component(source: &Path) -> anyhow::Result<PathBuf> {
-    match source.is_dir() {
-        true => author::build(source),
-        false => Ok(source.to_owned()),
     }
 }
 

@@ -7,7 +7,8 @@ use rkv_client::machines::{self, Limits};
 
 use crate::Outcome;
 use crate::args::Machine;
-use crate::machine::{component, switched, upload};
+use crate::component::Component;
+use crate::machine::{switched, upload};
 use crate::output::{Output, shown};
 
 /// Digits of the sha256 that is the id of a module.
@@ -32,7 +33,7 @@ pub(crate) async fn run(
         } => {
             let module = match id(&module) {
                 Some(id) => id.to_owned(),
-                None => upload(client, &component(&module)?).await?.module,
+                None => upload(client, Component::of(&module)?.path()).await?.module,
             };
             let limits = Limits { memory_mb, fuel };
             let added = client.add_machine(&name, &module, limits).await?;

@@ -4,6 +4,7 @@ mod args;
 mod author;
 mod bench;
 mod cluster;
+mod component;
 mod context;
 mod daemon;
 mod dev;

@@ -23,7 +23,7 @@ pub(crate) enum Fsm {
     ///
     /// Runs `rkvd fsm check`, which explains its options. Exits with 1 if there is a problem.
     Check {
-        /// The component, or the folder to build it from
+        /// The component or core module, or the folder to build it from
         #[arg(default_value = ".")]
         source: PathBuf,
         /// Options of `rkvd fsm check`, such as --entries FILE
@@ -34,7 +34,7 @@ pub(crate) enum Fsm {
     ///
     /// Prints the module's log lines and events. The node and its state are gone at the end.
     Dev {
-        /// The component, or the folder to build it from
+        /// The component or core module, or the folder to build it from
         #[arg(default_value = ".")]
         source: PathBuf,
     },
@@ -70,7 +70,7 @@ pub(crate) enum Fsm {
     },
     /// Check, upload, try and activate a module. Adds the state machine if there is none of this name
     Ship {
-        /// The component, or the folder to build it from
+        /// The component or core module, or the folder to build it from
         file: PathBuf,
         /// Do not run `rkvd fsm check` before
         #[arg(long)]
@@ -128,7 +128,7 @@ pub(crate) enum Machine {
     /// Add a state machine with an empty state. Does nothing if it is there with this module
     Add {
         name: String,
-        /// The component, the folder to build it from, or the id of a module that was uploaded
+        /// The component or core module, the folder to build it from, or the id of a module that was uploaded
         module: PathBuf,
         /// Memory that it may use, in MiB [default: what the smallest node can give]
         #[arg(long, value_name = "NUMBER")]
