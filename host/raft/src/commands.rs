@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::client_command::ClientCommand;
 use super::hold_back::HoldBack;
 use super::node::RaftNode;
-use super::peers::{Forwarder, Target};
+use super::peers::{ForwardPool, Forwarder, Target};
 use super::propose_error::ProposeError;
 use super::steady_clock::{self, SteadyClock};
 use rkv_machine::FsmHandle;
@@ -36,8 +36,8 @@ pub struct Commands {
 }
 
 impl Commands {
-    pub(super) fn new(node: Arc<RaftNode>, fsm: FsmHandle) -> Self {
-        let forwarder = Arc::new(Forwarder::new(Arc::clone(&node.local)));
+    pub(super) fn new(node: Arc<RaftNode>, fsm: FsmHandle, pool: Arc<ForwardPool>) -> Self {
+        let forwarder = Arc::new(Forwarder::new(Arc::clone(&node.local), pool));
         Self {
             node,
             fsm,

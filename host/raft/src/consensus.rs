@@ -59,6 +59,7 @@ impl Consensus {
             machines: machines.clone(),
             status: status.clone(),
             leadership: leadership.clone(),
+            forward_pool: Arc::default(),
             snapshot_deadline,
             uploads: Arc::default(),
             removals: Arc::default(),

@@ -10,6 +10,7 @@ use super::commands::Commands;
 use super::leadership::LeadershipTransfer;
 use super::modules::Modules;
 use super::node::RaftNode;
+use super::peers::ForwardPool;
 use super::reads::Reads;
 use super::repairs::Repairs;
 use super::status::Status;
@@ -44,6 +45,7 @@ pub(super) struct Shared {
     pub(super) machines: Machines,
     pub(super) status: Status,
     pub(super) leadership: LeadershipTransfer,
+    pub(super) forward_pool: Arc<ForwardPool>,
     /// How long the receiver of a snapshot may make no progress.
     pub(super) snapshot_deadline: Duration,
     /// Held during an upload, whose pieces must follow each other.
@@ -62,7 +64,7 @@ impl Machine {
             snapshot_deadline,
             ..
         } = shared;
-        let commands = Commands::new(node.clone(), fsm.clone());
+        let commands = Commands::new(node.clone(), fsm.clone(), shared.forward_pool.clone());
         node.tasks.spawn("ticks", commands.clone().send_ticks());
         let checkpoints = Checkpoints {
             node: node.clone(),

@@ -24,9 +24,12 @@ use crate::local::Local;
 use crate::propose_error::ProposeError;
 use rkv_net::node_tls::{NetStream, socket};
 
-/// Commands in flight to the leader, each on a connection of its own. Half of the connections that a node
-/// accepts from a member.
+/// Commands of one state machine in flight to the leader, each on a connection of its own. Half of the connections that
+/// a node of commit bfa9e47 accepts from a member.
 const MAX_IN_FLIGHT: usize = 64;
+
+/// Connections for the commands of all state machines. Three machines can be stuck without delaying a fourth.
+pub(crate) const MAX_CONNECTIONS: usize = 4 * MAX_IN_FLIGHT;
 
 /// Bytes of the commands in flight to the leader. A command is at most half as large.
 const MAX_BYTES_IN_FLIGHT: usize = 64 << 20;
@@ -44,13 +47,29 @@ pub(crate) enum NotSent {
     Timeout,
 }
 
-/// Sends commands to the leader.
+/// Sends the commands of one state machine to the leader.
 #[derive(Debug)]
 pub(crate) struct Forwarder {
     local: Arc<Local>,
+    pool: Arc<ForwardPool>,
     in_flight: Semaphore,
     bytes_in_flight: Semaphore,
+}
+
+/// The connections to the leader. State machines share them, because the leader limits those of the whole node.
+#[derive(Debug)]
+pub(crate) struct ForwardPool {
+    in_use: Semaphore,
     idle: Mutex<IdleConnections>,
+}
+
+impl Default for ForwardPool {
+    fn default() -> Self {
+        Self {
+            in_use: Semaphore::new(MAX_CONNECTIONS),
+            idle: Mutex::default(),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -60,12 +79,12 @@ struct IdleConnections {
 }
 
 impl Forwarder {
-    pub(crate) fn new(local: Arc<Local>) -> Self {
+    pub(crate) fn new(local: Arc<Local>, pool: Arc<ForwardPool>) -> Self {
         Self {
             local,
+            pool,
             in_flight: Semaphore::new(MAX_IN_FLIGHT),
             bytes_in_flight: Semaphore::new(MAX_BYTES_IN_FLIGHT),
-            idle: Mutex::default(),
         }
     }
 
@@ -78,14 +97,16 @@ impl Forwarder {
         let until = Instant::now() + command.timeout();
         let bytes = command.bytes.len().min(MAX_BYTES_IN_FLIGHT) as u32;
         let permits = async {
-            let connection = self.in_flight.acquire().await;
-            (connection, self.bytes_in_flight.acquire_many(bytes).await)
+            let command = self.in_flight.acquire().await;
+            let bytes = self.bytes_in_flight.acquire_many(bytes).await;
+            // Last, so that commands which wait for their own machine take nothing from the others.
+            (command, bytes, self.pool.in_use.acquire().await)
         };
         let Ok(_permits) = timeout_at(until, permits).await else {
             let limit = MAX_IN_FLIGHT;
             return Ok(Err(ProposeError::Overloaded { limit }));
         };
-        let mut connection = match self.idle_connection(leader) {
+        let mut connection = match self.pool.idle_connection(leader) {
             Some(connection) => connection,
             None => {
                 let dialled = timeout_at(until, dial(&self.local, leader, Lane::Forward)).await;
@@ -99,14 +120,16 @@ impl Forwarder {
         };
         match timeout_at(until, exchange(&mut connection, &command)).await {
             Ok(Ok(ForwardedOutcome(outcome))) => {
-                self.keep(leader, connection);
+                self.pool.keep(leader, connection);
                 Ok(outcome)
             }
             Ok(Err(error)) => Ok(Err(unknown(error.to_string()))),
             Err(_) => Ok(Err(unknown("no answer in time".to_owned()))),
         }
     }
+}
 
+impl ForwardPool {
     /// A connection to this leader that is still open.
     fn idle_connection(&self, leader: &Target) -> Option<Connection<NetStream>> {
         let mut idle = self.idle.lock();
@@ -210,7 +233,7 @@ mod tests {
     #[tokio::test]
     async fn the_outcome_is_that_of_the_leader_and_the_connection_is_reused() {
         let dir = tempfile::tempdir().unwrap();
-        let forwarder = Forwarder::new(Arc::new(Local::for_test(dir.path())));
+        let forwarder = Forwarder::new(Arc::new(Local::for_test(dir.path())), Arc::default());
         let (leader, target) = Leader::start().await;
         let outcomes = [Ok(Bytes::from_static(b"done")), Err(ProposeError::NoLeader)];
         let serve = async {
@@ -234,7 +257,7 @@ mod tests {
     #[tokio::test]
     async fn without_an_answer_the_outcome_is_unknown_and_the_command_is_not_repeated() {
         let dir = tempfile::tempdir().unwrap();
-        let forwarder = Forwarder::new(Arc::new(Local::for_test(dir.path())));
+        let forwarder = Forwarder::new(Arc::new(Local::for_test(dir.path())), Arc::default());
         let (leader, target) = Leader::start().await;
         let serve = async {
             let mut connection = leader.accept().await;
@@ -264,7 +287,7 @@ mod tests {
     #[tokio::test]
     async fn a_connection_that_the_leader_has_closed_is_not_used() {
         let dir = tempfile::tempdir().unwrap();
-        let forwarder = Forwarder::new(Arc::new(Local::for_test(dir.path())));
+        let forwarder = Forwarder::new(Arc::new(Local::for_test(dir.path())), Arc::default());
         let (leader, target) = Leader::start().await;
         for _ in 0..2 {
             let serve = async {
@@ -281,7 +304,7 @@ mod tests {
     #[tokio::test]
     async fn nothing_is_sent_to_a_leader_that_is_down_or_does_not_know_the_lane() {
         let dir = tempfile::tempdir().unwrap();
-        let forwarder = Forwarder::new(Arc::new(Local::for_test(dir.path())));
+        let forwarder = Forwarder::new(Arc::new(Local::for_test(dir.path())), Arc::default());
         let (leader, target) = Leader::start().await;
         // An older build closes the connection when it cannot read the hello.
         let refuse = async { drop(leader.0.accept().await.unwrap()) };

@@ -19,7 +19,7 @@ pub(crate) mod transfer;
 
 pub(crate) use control::{CallError, ControlLane};
 pub(crate) use dial::{DialError, Target, dial};
-pub(crate) use forward::Forwarder;
+pub(crate) use forward::{ForwardPool, Forwarder};
 pub(crate) use handshake::{HandshakeError, Lane, Refusal};
 pub(crate) use message::{ControlRequest, ControlResponse};
 pub use peer::Network;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::peers::forward;
 use rkv_types::NodeId;
 
-/// Connections of one member. A busy one has about ten.
-const MAX_OF_MEMBER: usize = 128;
+/// Connections of one member: those for forwarded commands, and room for the other lanes.
+const MAX_OF_MEMBER: usize = forward::MAX_CONNECTIONS + 64;
 
 /// Connections of all nodes together that this node does not know as members. A new node is unknown here
 /// until its membership is applied.
