@@ -249,6 +249,13 @@ impl Cluster {
         self.ready().await;
     }
 
+    /// Kills a node, and [restarts](Self::restart) it with these failpoints.
+    pub async fn restart_with(&mut self, id: u64, failpoints: Option<&str>) {
+        self.node_mut(id).kill9();
+        self.node_mut(id).spec_mut().failpoints = failpoints.map(str::to_owned);
+        self.restart(id).await;
+    }
+
     /// Waits until every running node is healthy, a voter, and serves linearizable reads, and all
     /// know the same leader.
     ///

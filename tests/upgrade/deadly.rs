@@ -161,9 +161,7 @@ async fn a_single_node_that_crashes_takes_the_state_of_the_others() {
     let mut cluster = Cluster::start_with(3, &["--checkpoint-interval-ms", "200"]).await;
     activate_faulty(&mut cluster, "").await;
     let diverged = cluster.follower().await;
-    cluster.node_mut(diverged).kill9();
-    cluster.node_mut(diverged).spec_mut().failpoints = Some(POISON.to_owned());
-    cluster.restart(diverged).await;
+    cluster.restart_with(diverged, Some(POISON)).await;
     let leader = cluster.leader().await;
     let applied = cluster
         .client(leader)

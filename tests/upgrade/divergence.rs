@@ -18,11 +18,9 @@ const FLAGS: [&str; 4] = [
 
 /// Restarts a node so that it applies one later command wrongly.
 async fn corrupt_a_command(cluster: &mut Cluster, id: u64) {
-    cluster.node_mut(id).kill9();
     // The first ones are replayed from the log.
-    let failpoints = "command-garbled=150*off->1*return->off".to_owned();
-    cluster.node_mut(id).spec_mut().failpoints = Some(failpoints);
-    cluster.restart(id).await;
+    let failpoints = "command-garbled=150*off->1*return->off";
+    cluster.restart_with(id, Some(failpoints)).await;
 }
 
 async fn write(cluster: &mut Cluster, from: u32) {
@@ -110,9 +108,7 @@ async fn a_node_with_an_incompatible_engine_applies_nothing_and_reports_it() {
     let detail = refused.expect("an answer").problem(409).detail;
     assert!(detail.contains(&diverged.to_string()), "{detail}");
 
-    cluster.node_mut(diverged).kill9();
-    cluster.node_mut(diverged).spec_mut().failpoints = None;
-    cluster.restart(diverged).await;
+    cluster.restart_with(diverged, None).await;
     cluster.assert_equal_digests().await;
     cluster.assert_same_state().await;
 }
@@ -130,10 +126,8 @@ async fn a_node_without_a_state_gets_one_from_an_activation_from_a_snapshot() {
     let module = upload(&mut cluster, quota()).await.module;
     write(&mut cluster, 0).await;
     let diverged = cluster.follower().await;
-    cluster.node_mut(diverged).kill9();
-    let failpoints = "apply-fails=30*off->1*return->off".to_owned();
-    cluster.node_mut(diverged).spec_mut().failpoints = Some(failpoints);
-    cluster.restart(diverged).await;
+    let failpoints = "apply-fails=30*off->1*return->off";
+    cluster.restart_with(diverged, Some(failpoints)).await;
     let third = cluster.ids().into_iter().find(|id| *id != diverged);
     let client = cluster.client(third.expect("another node"));
     until("the node has lost its state", TIMEOUT, async || {

@@ -375,23 +375,3 @@ async fn a_module_that_cannot_restore_the_state_is_refused_on_every_node() {
     );
     cluster.assert_equal_digests().await;
 }
-
-/// The replay of such a command ran out of memory, so the next rebuild left every node without a state.
-#[tokio::test]
-async fn commands_that_fit_only_into_a_compacted_memory_are_replayed() {
-    let mut cluster = Cluster::start(3).await;
-    let client = cluster.client(1);
-    // Not the main machine: the snapshot after its activation could cover the commands.
-    client.add_machine("small", faulty(), "&memory_mb=16").await;
-    let apply = async |command| {
-        client
-            .post_until_final("/machines/small/apply", command)
-            .await
-    };
-    for command in ["add", "keep 9", "keep 9", "add"] {
-        apply(command).await.expect(200);
-    }
-    apply("panic").await.problem(422);
-    assert_eq!(apply("add").await.expect(200).text(), "3");
-    cluster.assert_equal_digests().await;
-}

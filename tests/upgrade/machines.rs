@@ -31,7 +31,7 @@ pub(crate) async fn start(names: &[&str], flags: &[&str]) -> (Cluster, Client) {
     (cluster, client)
 }
 
-pub(crate) async fn add(client: &Client, name: &str, module: &str) -> u16 {
+async fn add(client: &Client, name: &str, module: &str) -> u16 {
     let target = format!("/machines/{name}?module={module}&{LIMITS}");
     client
         .follow(reqwest::Method::PUT, &target, "")

@@ -4,6 +4,7 @@ mod activate;
 mod builds;
 mod callers;
 mod check;
+mod compaction;
 mod crash;
 mod deadly;
 mod divergence;

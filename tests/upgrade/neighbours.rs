@@ -21,7 +21,7 @@ async fn start_one(name: &str, flags: &[&str]) -> (Cluster, Client) {
 }
 
 /// Makes the leader ask for a snapshot, as it does after each activation in the main machine. Returns the index of that.
-async fn ask_for_snapshot(client: &Client) -> u64 {
+pub(crate) async fn ask_for_snapshot(client: &Client) -> u64 {
     let module = fsm(client).await.active.module;
     let target = format!("/fsm/activate?module={module}");
     let switched: Value = client
@@ -32,18 +32,12 @@ async fn ask_for_snapshot(client: &Client) -> u64 {
     switched["index"].as_u64().expect("an index")
 }
 
-async fn wait_for_snapshot(client: &Client, index: u64) {
+pub(crate) async fn wait_for_snapshot(client: &Client, index: u64) {
     until("there is a snapshot", TIMEOUT, async || {
         let newest = client.stats().await.snapshot_index;
         check(newest >= Some(index), || format!("{newest:?}"))
     })
     .await;
-}
-
-async fn restart_with(cluster: &mut Cluster, id: u64, failpoints: Option<&str>) {
-    cluster.node_mut(id).kill9();
-    cluster.node_mut(id).spec_mut().failpoints = failpoints.map(str::to_owned);
-    cluster.restart(id).await;
 }
 
 async fn require_users(client: &Client) {
@@ -68,7 +62,7 @@ async fn a_node_starts_after_a_removal_between_a_checkpoint_and_its_snapshot() {
     cluster.restart(id).await;
     let follower = cluster.client(id);
     wait_for_snapshot(&follower, 1).await;
-    restart_with(&mut cluster, id, None).await;
+    cluster.restart_with(id, None).await;
     assert_eq!(query(&follower, "stays", "get").await, "40");
 }
 
@@ -99,7 +93,7 @@ async fn a_large_machine_that_traps_all_the_time_prevents_no_snapshot() {
         _ = join_all(traps) => {}
         () = snapshots => {}
     }
-    restart_with(&mut cluster, 1, None).await;
+    cluster.restart_with(1, None).await;
     assert_eq!(query(&client, "jobs", counts).await, before);
 }
 
@@ -144,7 +138,9 @@ async fn the_repair_of_a_machine_lasts() {
     // The snapshot comes before the difference is found.
     let (mut cluster, client) = start(&["one", "two"], &["--checkpoint-interval-ms", "2000"]).await;
     let id = cluster.follower().await;
-    restart_with(&mut cluster, id, Some("command-garbled=1*return->off")).await;
+    cluster
+        .restart_with(id, Some("command-garbled=1*return->off"))
+        .await;
     let wrong = cluster.client(id);
     apply(&client, "one", "add").await;
     wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
@@ -157,7 +153,7 @@ async fn the_repair_of_a_machine_lasts() {
     })
     .await;
     assert_eq!(query(&wrong, "one", "get").await, "1");
-    restart_with(&mut cluster, id, None).await;
+    cluster.restart_with(id, None).await;
     for machine in ["one", "two"] {
         assert_eq!(query(&wrong, machine, "get").await, "1");
     }
@@ -169,7 +165,7 @@ async fn the_repair_of_a_machine_lasts() {
 async fn a_command_that_crashes_the_node_is_skipped_in_a_new_machine() {
     let (mut cluster, client) = start_one("old", &["--checkpoint-interval-ms", "200"]).await;
     wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
-    restart_with(&mut cluster, 1, Some(POISON)).await;
+    cluster.restart_with(1, Some(POISON)).await;
     client.add_machine("new", faulty(), "").await;
     apply(&client, "new", "add").await;
     let sent = client.try_send(Method::POST, "/machines/new/apply", "add poison");
@@ -206,7 +202,9 @@ async fn a_change_of_rights_makes_no_machine_wait_for_the_main_one() {
 async fn a_quarantine_ends_the_streams_of_its_machine_and_no_other() {
     let (mut cluster, client) = start_one("bad", &[]).await;
     client.add_machine("good", faulty(), "").await;
-    restart_with(&mut cluster, 1, Some("apply-fails=2*return->off")).await;
+    cluster
+        .restart_with(1, Some("apply-fails=2*return->off"))
+        .await;
     let listen = async |path: &str| client.listen(&format!("{path}/events"), None).await;
     query(&client, "good", "get").await;
     let mut good = listen("/machines/good").await.expect("a stream");
@@ -248,4 +246,23 @@ async fn a_stream_ends_with_its_machine_or_with_the_right_to_it() {
     let emitted = client.send_with(Method::POST, "/machines/stays/apply", &ROOT, "emit 1");
     emitted.await.expect(200);
     assert_eq!(stays.next().await.event, "failed");
+}
+
+/// Each machine kept its own connections to the leader. After two busy ones, the leader accepted no more from that node.
+#[tokio::test]
+async fn a_follower_forwards_for_a_machine_after_others_were_busy() {
+    const CLIENTS: usize = 64;
+    let names = ["one", "two", "three", "four", "five", "six"];
+    let (mut cluster, _) = start(&names, &["--request-timeout-ms", "20000"]).await;
+    let follower = cluster.follower().await;
+    let client = cluster.client(follower);
+    for name in names {
+        let target = format!("/machines/{name}/apply");
+        let commands = (0..CLIENTS).map(|_| client.send(Method::POST, &target, "add"));
+        for answer in join_all(commands).await {
+            answer.expect(200);
+        }
+        assert_eq!(query(&client, name, "get").await, CLIENTS.to_string());
+    }
+    client.send(Method::PUT, "/keys/a", "1").await.expect(200);
 }

@@ -66,6 +66,10 @@ impl StateMachine for Faulty {
                 self.kept.push(touched(MIB));
             },
             "keep" => self.kept.extend((0..number).map(|_| touched(MIB))),
+            "keep-and-add" => {
+                self.kept.extend((0..number).map(|_| touched(MIB)));
+                self.count += 1;
+            }
             "answer" => response = vec![b'x'; number],
             "emit" => (0..number).for_each(|number| events.emit("emitted", number.to_string())),
             "address" => response = format!("{:p}", black_box(Box::new(0_u64))).into_bytes(),

@@ -10,6 +10,7 @@
 //! | `recurse` | recurses until the stack overflows |
 //! | `eat` | allocates memory until that fails, then traps |
 //! | `keep N` | allocates N MiB that are not part of snapshots |
+//! | `keep-and-add N` | the same, and adds 1 to the count |
 //! | `answer N` | returns N bytes |
 //! | `emit N` | emits N events with the key `emitted` and their number, from 0, as data |
 //! | `address` | returns the address of an allocation, which can differ between nodes |

@@ -1,6 +1,6 @@
 //! One module applies commands again, beside the live state machine.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 use std::time::{Duration, Instant};
 
@@ -34,6 +34,8 @@ pub(super) struct Rehearsal<'a> {
     limits: &'a Limits,
     /// The commands that it does not get.
     traps: BTreeMap<LogIndex, TrapKind>,
+    /// Commands that a rebuild can only apply after it has compacted the memory.
+    tight: BTreeSet<LogIndex>,
     /// Traps during this replay.
     trapped: usize,
     applied: Option<LogIndex>,
@@ -57,6 +59,7 @@ impl<'a> Rehearsal<'a> {
             module,
             limits,
             traps,
+            tight: BTreeSet::new(),
             trapped: 0,
             applied: None,
             deadline,
@@ -169,13 +172,18 @@ impl Recover for Rehearsal<'_> {
         let mut script = Script::open(self.source, place, upto + 1, self.deadline);
         while let Some(run) = script.next_run(batch)? {
             let first = run.first().map_or(upto, Self::index);
+            if self.tight.contains(&first) {
+                self.compact()?;
+            }
             match self.try_apply(&run) {
                 Ok(_) => {}
                 Err(ApplyError::Fault(Fault::Trap(kind))) => {
                     return Ok(Replay::Trapped(first, kind));
                 }
-                // Single commands need less memory.
-                Err(ApplyError::Fault(Fault::Memory)) if run.len() > 1 => {
+                // Single commands need less memory, and least in a compacted one.
+                Err(ApplyError::Fault(Fault::Memory))
+                    if run.len() > 1 || self.tight.insert(first) =>
+                {
                     return Ok(Replay::OutOfMemory);
                 }
                 Err(ApplyError::Fault(Fault::Memory)) => {

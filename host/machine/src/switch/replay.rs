@@ -1,6 +1,8 @@
 //! State for a new module from an earlier snapshot and the commands after it. For an active module that is
 //! broken: it is not called.
 
+use std::collections::BTreeSet;
+
 use rkv_storage::StorageError;
 use rkv_types::clock::Time;
 use rkv_types::{Failure, LogIndex, TrapKind};
@@ -9,7 +11,8 @@ use rkv_wire::Entry;
 
 use super::{NewInstance, Switch};
 use crate::modules::{
-    Command, apply_commands, read_host, reply_of, restore_instance, runs, state_chunks,
+    Command, Copied, apply_commands, copy_state, read_host, reply_of, restore_instance, runs,
+    state_chunks,
 };
 use crate::recover::REPLAY_BATCH;
 use crate::state::{ApplyError, Frame, FsmError, KnownReplies};
@@ -33,6 +36,7 @@ impl Switch<'_> {
             Err(error) => return Err(error.into()),
         };
         let mut batch = REPLAY_BATCH;
+        let mut tight = BTreeSet::new();
         let replies = loop {
             let head = read_host(&file, &self.parts.scope)?;
             if let Some(saved) = &head.fsm.active {
@@ -52,9 +56,12 @@ impl Switch<'_> {
                     held_ms: None,
                 },
                 batch,
+                tight: &tight,
             };
             match self.replay(base + 1, &mut replay)? {
                 Ok(()) => break replay.replies,
+                // As when it was first applied, that only counts in a compacted memory.
+                Err((index, TrapKind::OutOfMemory)) if batch == 1 && tight.insert(index) => {}
                 // It trapped by itself, so the next attempt skips it.
                 Err((index, kind)) if batch == 1 => {
                     self.parts.record_trap(self.index, index, kind)?;
@@ -92,6 +99,9 @@ impl Switch<'_> {
                     continue;
                 };
                 let (index, steady_ms) = (first.context.index, first.context.time.steady_ms);
+                if replay.tight.contains(&index) && !self.compact(replay.instance)? {
+                    return Ok(Err((index, TrapKind::OutOfMemory)));
+                }
                 match apply_commands(replay.instance, commands.iter()) {
                     Ok(outcomes) => {
                         // A command with a key is a run of its own.
@@ -110,6 +120,17 @@ impl Switch<'_> {
             }
         }
         Ok(Ok(()))
+    }
+
+    /// Moves the state to a new instance, whose heap then has nothing else. Returns whether the module could do that.
+    fn compact(&self, instance: &mut Instance) -> Result<bool, FsmError> {
+        let Ok(mut compacted) = self.new_instance()? else {
+            return Ok(false);
+        };
+        let module = self.parts.registry.load(self.activation.module)?;
+        let copied = copy_state(instance, &mut compacted, module.description())?;
+        *instance = compacted;
+        Ok(matches!(copied, Copied::Done(_)))
     }
 
     /// The commands among `entries` that are to be applied: not those that failed with a trap, in the old module
@@ -148,4 +169,6 @@ struct Replay<'a> {
     frame: Frame,
     /// Commands in one call.
     batch: usize,
+    /// Commands before which the memory is compacted.
+    tight: &'a BTreeSet<LogIndex>,
 }

@@ -1,0 +1,49 @@
+//! Commands that fit only into a compacted memory. They were acknowledged, so every replay has to apply them.
+
+use rkv_tests::{Client, Cluster};
+use serde_json::Value;
+
+use crate::guests::{Fsm, faulty};
+use crate::machines::apply;
+use crate::neighbours::{ask_for_snapshot, wait_for_snapshot};
+
+/// A machine that has counted to 3 after its snapshot, with a rebuild before the last command. Returns its module too.
+async fn count_to_three(nodes: u64) -> (Cluster, Client, String) {
+    let cluster = Cluster::start(nodes).await;
+    let client = cluster.client(1);
+    client.add_machine("small", faulty(), "&memory_mb=16").await;
+    wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
+    for _ in 0..2 {
+        apply(&client, "small", "keep-and-add 9").await;
+    }
+    let trapped = client.post_until_final("/machines/small/apply", "panic");
+    trapped.await.problem(422);
+    assert_eq!(apply(&client, "small", "add").await, "3");
+    let small: Fsm = client.get("/machines/small").await.expect(200).json();
+    (cluster, client, small.active.module)
+}
+
+#[tokio::test]
+async fn a_rebuild_applies_them_on_every_node() {
+    let (mut cluster, ..) = count_to_three(3).await;
+    cluster.assert_equal_digests().await;
+}
+
+#[tokio::test]
+async fn an_activation_from_a_snapshot_applies_them() {
+    let (mut cluster, client, module) = count_to_three(1).await;
+    let target = format!("/machines/small/activate?module={module}&from=snapshot&memory_mb=16");
+    client.post_until_final(&target, "").await.expect(200);
+    assert_eq!(apply(&client, "small", "add").await, "4");
+    cluster.restart_with(1, None).await;
+    assert_eq!(apply(&client, "small", "add").await, "5");
+}
+
+#[tokio::test]
+async fn a_dry_run_applies_them() {
+    let (_cluster, client, module) = count_to_three(1).await;
+    let target = format!("/machines/small/modules/{module}/dry-run");
+    let tried: Value = client.post(&target, "").await.expect(200).json();
+    assert_eq!(tried["replay"]["commands"], 4, "{tried}");
+    assert_eq!(tried["replay"]["differences"], 0, "{tried}");
+}
