@@ -66,7 +66,7 @@ async fn serve(commands: Commands, mut waiting: mpsc::Receiver<Waiting>) {
     let mut batch = Vec::new();
     while waiting.recv_many(&mut batch, MAX_BATCH).await > 0 {
         let (ids, clients): (Vec<i64>, Vec<_>) = batch.drain(..).unzip();
-        let renewed = renew_all(&commands, ids).await;
+        let renewed = with_attempts(|| renew_once(&commands, ids.clone())).await;
         for (position, client) in clients.into_iter().enumerate() {
             let renewed = match &renewed {
                 Ok((revision, ttls)) => Ok(Renewed {
@@ -81,31 +81,37 @@ async fn serve(commands: Commands, mut waiting: mpsc::Receiver<Waiting>) {
     }
 }
 
-/// Renews leases. Returns the revision of the store and their TTLs.
-///
 /// Tries again each second while there is no answer, beside the earlier attempts: the leader may hang, and another one
 /// may have taken its place. A renewal may be repeated.
-async fn renew_all(commands: &Commands, ids: Vec<i64>) -> Result<(i64, Vec<i64>), ProposeError> {
-    let mut attempts = FuturesUnordered::from_iter([renew_once(commands, ids.clone())]);
+async fn with_attempts<T, F>(renew: impl Fn() -> F) -> Result<T, ProposeError>
+where
+    F: Future<Output = Result<T, ProposeError>>,
+{
+    let mut attempts = FuturesUnordered::from_iter([renew()]);
+    let mut unknown = None;
     loop {
         tokio::select! {
             Some(renewed) = attempts.next() => match renewed {
                 // This node has not applied the change yet.
                 Err(ProposeError::RightsChanged) => {
                     tokio::time::sleep(CHANGE_PAUSE).await;
-                    attempts.push(renew_once(commands, ids.clone()));
+                    attempts.push(renew());
                 }
                 // An earlier or a later attempt may still succeed.
+                Err(error @ ProposeError::Unknown(_)) if !attempts.is_empty() => unknown = Some(error),
                 Err(_) if !attempts.is_empty() => {}
+                // What another attempt may have done stays unknown.
+                Err(error) => return Err(unknown.unwrap_or(error)),
                 renewed => return renewed,
             },
             () = tokio::time::sleep(ATTEMPT_INTERVAL) => {
-                attempts.push(renew_once(commands, ids.clone()));
+                attempts.push(renew());
             }
         }
     }
 }
 
+/// Renews leases. Returns the revision of the store and their TTLs.
 async fn renew_once(commands: &Commands, ids: Vec<i64>) -> Result<(i64, Vec<i64>), ProposeError> {
     let command = Command::from(command::Kind::KeepAlive(KeepAlive { ids }));
     let proposed = commands.propose(ClientCommand {
@@ -180,5 +186,35 @@ impl Service {
             (revision, answer::Kind::Leases(leases)) => Ok((revision, leases.ids)),
             _ => Err(Error::BrokenModule),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    /// The result of two attempts that overlap.
+    async fn both(results: [Result<(), ProposeError>; 2]) -> Result<(), ProposeError> {
+        let attempts = RefCell::new(results.into_iter().zip([1_200, 500]));
+        with_attempts(|| {
+            let (result, ms) = attempts.borrow_mut().next().unwrap();
+            async move {
+                tokio::time::sleep(Duration::from_millis(ms)).await;
+                result
+            }
+        })
+        .await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_renewal_has_failed_only_if_each_attempt_has() {
+        let unknown = || Err(ProposeError::Unknown("no answer".to_owned()));
+        let failed = || Err(ProposeError::NoLeader);
+        assert_eq!(both([unknown(), failed()]).await, unknown());
+        assert_eq!(both([failed(), unknown()]).await, unknown());
+        assert_eq!(both([failed(), failed()]).await, failed());
+        assert_eq!(both([unknown(), Ok(())]).await, Ok(()));
     }
 }
