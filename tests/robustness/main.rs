@@ -61,9 +61,9 @@ struct Flags {
     #[arg(long)]
     scenario: Option<Scenario>,
 
-    /// Inject only this fault
-    #[arg(long)]
-    fault: Option<Fault>,
+    /// Inject only these faults, in turn
+    #[arg(long, value_delimiter = ',')]
+    fault: Vec<Fault>,
 
     /// Failpoints of all nodes, for example to enable a deliberate bug: NAME=ACTION;...
     #[arg(long)]
@@ -167,11 +167,11 @@ async fn run(flags: &Flags, seed: u64) -> Vec<Report> {
             duration,
             clients: flags.clients,
             failpoints: flags.failpoints.clone(),
-            only: flags.fault,
+            only: flags.fault.clone(),
         };
         let report = match scenario {
             Scenario::KeyValue => {
-                let failovers = if flags.fault.is_none() { FAILOVERS } else { 0 };
+                let failovers = if flags.fault.is_empty() { FAILOVERS } else { 0 };
                 run_scenario(key_value::run(options, failovers)).await
             }
             Scenario::Ledger => run_scenario(ledger::run(options)).await,

@@ -62,7 +62,7 @@ pub(crate) async fn find_all(seed: u64, clients: u32) -> bool {
             duration: SEARCH_TIME,
             clients,
             failpoints: Some(mutation.failpoints.to_owned()),
-            only: None,
+            only: Vec::new(),
         };
         let report = run_scenario(key_value::run(options, 0)).await;
         match report.violations.first() {

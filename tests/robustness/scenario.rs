@@ -34,8 +34,8 @@ pub(crate) struct Options {
     pub(crate) clients: u32,
     /// Failpoints that are always enabled in all nodes.
     pub(crate) failpoints: Option<String>,
-    /// Inject only this fault.
-    pub(crate) only: Option<Fault>,
+    /// Inject only these faults, in turn. Empty: all, in random order.
+    pub(crate) only: Vec<Fault>,
 }
 
 /// The result of a run.
@@ -131,12 +131,12 @@ pub(crate) async fn run_faults(
     let mut windows = Vec::new();
     let mut round = Vec::new();
     while Instant::now() < end && !run.is_over() {
-        let fault = match (options.only, round.pop()) {
-            (Some(fault), _) | (None, Some(fault)) => fault,
-            (None, None) => {
-                round = Fault::round(&mut order);
-                continue;
-            }
+        let Some(fault) = round.pop() else {
+            round = match &options.only[..] {
+                [] => Fault::round(&mut order),
+                only => only.iter().rev().copied().collect(),
+            };
+            continue;
         };
         windows.extend(nemesis.inject(fault).await);
         // A task only ends early if it panicked.
