@@ -10,6 +10,7 @@ mod connections;
 mod events;
 mod idempotency;
 mod keys;
+mod lagging;
 mod leases;
 mod limits;
 mod membership;

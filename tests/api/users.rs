@@ -24,29 +24,29 @@ const OPEN: [&str; 9] = [
 ];
 
 /// A client of one node as one user.
-struct As<'a> {
-    node: &'a Client,
-    header: String,
+pub(crate) struct As<'a> {
+    pub(crate) node: &'a Client,
+    pub(crate) header: String,
 }
 
 impl As<'_> {
-    async fn send(&self, method: Method, path: &str, body: &str) -> Answer {
+    pub(crate) async fn send(&self, method: Method, path: &str, body: &str) -> Answer {
         let headers = [("authorization", &self.header[..])];
         let node = self.node;
         node.send_with(method, path, &headers, body.to_owned())
             .await
     }
 
-    async fn put(&self, path: &str) -> Answer {
+    pub(crate) async fn put(&self, path: &str) -> Answer {
         self.send(Method::PUT, path, "").await
     }
 
-    async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> Answer {
         self.send(Method::GET, path, "").await
     }
 }
 
-async fn log_in<'a>(node: &'a Client, user: &str) -> As<'a> {
+pub(crate) async fn log_in<'a>(node: &'a Client, user: &str) -> As<'a> {
     let login = json!({ "user": user, "password": format!("{user} secret") });
     let answer = node.post("/login", login.to_string()).await.expect(200);
     let token: Value = answer.json();

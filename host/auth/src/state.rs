@@ -140,6 +140,11 @@ impl Auth {
         token.is_valid(now_ms).then_some(&token.user)
     }
 
+    /// The hash of a user's password. It has a salt of its own, so it also changes if the same password is set again.
+    pub fn password_of(&self, user: &str) -> Option<&str> {
+        self.users.get(user)?.password.as_deref()
+    }
+
     fn roles_of(&self, user: &str) -> impl Iterator<Item = &Role> {
         let roles = self.users.get(user).map_or(&[][..], |user| &user.roles);
         roles.iter().filter_map(|role| self.roles.get(role))

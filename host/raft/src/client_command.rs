@@ -48,6 +48,10 @@ pub struct ClientCommand {
     /// The state machine, if it is not the main one. [`Commands`](crate::Commands) sets it.
     #[prost(string, optional, tag = "11")]
     pub machine: Option<String>,
+    /// The digest of the named token with which the caller came. The leader looks it up again, because the end of a token
+    /// does not raise the revision.
+    #[prost(string, optional, tag = "12")]
+    pub token: Option<String>,
 }
 
 impl ClientCommand {

@@ -1,5 +1,6 @@
 //! Commands of clients for a state machine.
 
+use std::cmp::max_by_key;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -12,6 +13,7 @@ use super::node::RaftNode;
 use super::peers::{ForwardPool, Forwarder, Target};
 use super::propose_error::ProposeError;
 use super::steady_clock::{self, SteadyClock};
+use rkv_auth::Auth;
 use rkv_machine::FsmHandle;
 use rkv_types::clock::{self, Time};
 use rkv_types::failpoint;
@@ -63,6 +65,13 @@ impl Commands {
         let since = view.last_command_at.filter(|_| has_applied_log);
         let followed = since.map(|at| at.elapsed().saturating_sub(self.node.leader_contact_age()));
         steady_clock::continued(view.steady_ms, followed.unwrap_or_default())
+    }
+
+    /// The newest users, roles and tokens that this node knows. This machine and the main one each apply their changes,
+    /// and either may be behind.
+    pub fn auth(&self) -> Arc<Auth> {
+        let newer = max_by_key(self.node.fsm.view(), self.fsm.view(), |view| view.applied);
+        Arc::clone(&newer.auth)
     }
 
     /// The revision of users and roles that this node knows, 0 while nobody needs rights.
@@ -121,11 +130,14 @@ impl Commands {
         command: &ClientCommand,
     ) -> Result<Bytes, ProposeError> {
         self.node.expect_leader()?;
-        if command.auth_revision == 0 {
-            // The node that sent it may not know yet that requests need rights.
+        let is_unchecked = command.auth_revision == 0;
+        if is_unchecked || command.token.is_some() {
+            // The node that sent it may not know yet that requests need rights, or that the token has ended.
             let known = tokio::time::timeout(command.timeout(), self.catch_up()).await;
             known.map_err(|_| ProposeError::NoQuorum)?;
-            if self.fsm.view().auth.enabled {
+            let auth = self.auth();
+            let has_ended = |digest| !auth.tokens.contains_key(digest);
+            if auth.enabled && (is_unchecked || command.token.as_ref().is_some_and(has_ended)) {
                 return Err(ProposeError::RightsChanged);
             }
         }

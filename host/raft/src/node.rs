@@ -78,7 +78,7 @@ pub struct RaftNode {
     /// Whether enough voters refused this node for it to have been removed: see [`crate::removal`].
     pub(super) is_refused: AtomicBool,
     /// Applies the entries about the cluster itself: removed nodes and the log version.
-    fsm: FsmHandle,
+    pub(super) fsm: FsmHandle,
     proposer: Proposer,
     max_in_flight: usize,
     in_flight: Semaphore,

@@ -79,7 +79,7 @@ impl From<&Need> for Range {
 impl Notes {
     /// Notes who sends the request.
     pub(crate) fn caller(&mut self, caller: &Caller, by: &'static str) {
-        if let Caller::User(name) = caller {
+        if let Caller::User(name, _) = caller {
             self.user = name.to_string();
         }
         self.by = by;

@@ -3,21 +3,23 @@
 //! [`Access`] finds out who it is, once for each request, and the [`Caller`] travels with the call from there on. The
 //! services check its rights: `kv` by ranges of keys, the tables of routes and of etcd's methods everything else.
 
+mod caller;
 mod credentials;
 mod passwords;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::HeaderMap;
-use rkv_auth::{Auth, AuthError, Change, Invitation, Kind, NewToken, Right, Token};
+use rkv_auth::{Auth, AuthError, Change, Invitation, Kind, NewToken, Token};
 use rkv_net::authority::fingerprint;
 use rkv_raft::{ClientCommand, Consensus, ProposeError};
-use rkv_types::MachineName;
 use rkv_types::clock;
 use rkv_types::config::is_loopback;
 use sha2::{Digest, Sha256};
 
 use crate::audit::{self, Notes};
+pub(crate) use caller::{Caller, Certified, Needs, Proof, Refused};
 use credentials::Credentials;
 pub(crate) use credentials::remove_from;
 use passwords::Passwords;
@@ -28,99 +30,9 @@ pub(crate) const LOGIN_MS: u64 = 5 * 60 * 1_000;
 /// How long an invitation of a node is valid, in ms.
 const INVITATION_MS: u64 = 30 * 60 * 1_000;
 
-/// Who sends a request.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) enum Caller {
-    /// The request has no credentials.
-    #[default]
-    Nobody,
-    /// The request has credentials that are not valid, or no longer.
-    Unknown,
-    /// A user.
-    User(Arc<str>),
-}
-
-/// The common name in the certificate of a client. It stands for a user unless a request has other credentials.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Certified(pub(crate) Arc<str>);
-
-/// Why a request is not carried out. With the texts of etcd.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Refused {
-    #[error("user name is empty")]
-    Nobody,
-    #[error("invalid auth token")]
-    Unknown,
-    #[error("permission denied")]
-    Denied,
-}
-
-/// What a request needs beside rights for keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Needs {
-    /// Nothing: everybody may know it.
-    Nothing,
-    /// A user. The service of the key-value store looks for further needs in the request.
-    Keys,
-    /// Any user.
-    User,
-    /// A right of a role.
-    Right(Right),
-    /// The role root.
-    Root,
-}
-
-impl Needs {
-    /// Whether rights for keys are not enough.
-    pub(crate) fn is_privileged(self) -> bool {
-        matches!(self, Self::Right(_) | Self::Root)
-    }
-}
-
-impl Caller {
-    /// The name of the user.
-    pub(crate) fn user(&self) -> Result<&str, Refused> {
-        match self {
-            Self::Nobody => Err(Refused::Nobody),
-            Self::Unknown => Err(Refused::Unknown),
-            Self::User(name) => Ok(name),
-        }
-    }
-
-    /// Fails unless the caller is this user, or root.
-    pub(crate) fn expect_self(&self, auth: &Auth, user: &str) -> Result<(), Refused> {
-        if !auth.enabled {
-            return Ok(());
-        }
-        let caller = self.user()?;
-        let may = caller == user || auth.is_root(caller);
-        may.then_some(()).ok_or(Refused::Denied)
-    }
-
-    /// Fails unless the caller may call a state machine beside the main one.
-    pub(crate) fn expect_to_call(&self, auth: &Auth, machine: &MachineName) -> Result<(), Refused> {
-        if !auth.enabled {
-            return Ok(());
-        }
-        let may = auth.may_call(self.user()?, machine.as_str());
-        may.then_some(()).ok_or(Refused::Denied)
-    }
-
-    /// Fails unless the caller may send a request.
-    pub(crate) fn expect(&self, auth: &Auth, needs: Needs) -> Result<(), Refused> {
-        if !auth.enabled || needs == Needs::Nothing {
-            return Ok(());
-        }
-        let user = self.user()?;
-        let may = match needs {
-            Needs::Nothing => true,
-            Needs::Keys | Needs::User => auth.users.contains_key(user),
-            Needs::Right(right) => auth.has_right(user, right),
-            Needs::Root => auth.is_root(user),
-        };
-        may.then_some(()).ok_or(Refused::Denied)
-    }
-}
+/// How long a node tries to learn the newest changes of users. After that it decides by those that it knows: a cluster
+/// without a leader must remain open to repair.
+const CATCH_UP: Duration = Duration::from_secs(2);
 
 /// Why a login or a change of users failed.
 #[derive(Debug, thiserror::Error)]
@@ -167,17 +79,50 @@ impl Access {
         Arc::clone(&self.consensus.main.fsm.view().auth)
     }
 
+    /// Users, roles and tokens after [`catch_up`].
+    pub(crate) async fn current(&self) -> Arc<Auth> {
+        catch_up(&self.consensus).await;
+        self.auth()
+    }
+
+    /// Whether authentication is on, or could be turned on.
+    pub(crate) fn has_users(&self) -> bool {
+        !self.auth().users.is_empty()
+    }
+
+    /// Fails unless the caller may send a request. What this node knows is enough for a yes only if the request is
+    /// harmless, or if its service checks it again.
+    pub(crate) async fn admit(&self, caller: &Caller, needs: Needs) -> Result<(), Refused> {
+        let auth = self.auth();
+        let allowed = caller.expect(&auth, needs);
+        let is_in_doubt = match allowed {
+            Ok(()) => needs.is_privileged() && self.has_users(),
+            Err(Refused::Denied) => true,
+            Err(Refused::Nobody) => !auth.is_permanent,
+            // `identify` has caught up.
+            Err(Refused::Unknown) => false,
+        };
+        match is_in_doubt {
+            true => caller.expect(&*self.current().await, needs),
+            false => allowed,
+        }
+    }
+
     /// Who sends a request with these headers, by a client with this certificate. Without authentication, nobody asks.
     pub(crate) async fn identify(
         &self,
         headers: &HeaderMap,
         certified: Option<&Certified>,
     ) -> Caller {
-        let auth = self.auth();
+        let credentials = Credentials::of(headers);
+        let mut auth = self.auth();
+        if !auth.enabled && credentials.is_some() {
+            // The client may know of a switch that this node has not applied yet.
+            auth = self.current().await;
+        }
         if !auth.enabled {
             return Caller::Nobody;
         }
-        let credentials = Credentials::of(headers);
         let by = match &credentials {
             None => certified.map_or("", |_| "certificate"),
             Some(Credentials::Token(_)) => "token",
@@ -197,34 +142,40 @@ impl Access {
         match credentials {
             // The name need not be that of a user.
             None => certified.map_or(Caller::Nobody, |Certified(name)| {
-                Caller::User(Arc::clone(name))
+                Caller::User(Arc::clone(name), Proof::Vouched)
             }),
             Some(Credentials::Token(token)) => {
                 let digest = digest(&token);
                 let now_ms = clock::now_ms();
-                if let Some(user) = auth.user_of(&digest, now_ms) {
-                    return Caller::User(user.into());
+                if let Some(caller) = Caller::of_token(auth, &digest, now_ms) {
+                    return caller;
                 }
                 // Another node may have issued it a moment ago.
-                let is_current = self.consensus.main.reads.catch_up().await.is_ok();
-                let auth = self.auth();
-                match auth.user_of(&digest, now_ms).filter(|_| is_current) {
-                    Some(user) => Caller::User(user.into()),
-                    None => Caller::Unknown,
-                }
+                let _ = self.consensus.main.reads.catch_up().await;
+                Caller::of_token(&self.auth(), &digest, now_ms).unwrap_or(Caller::Unknown)
             }
             Some(Credentials::Password { user, password }) => {
-                match self.check_password(auth, &user, password).await {
-                    true => Caller::User(user.into()),
-                    false => Caller::Unknown,
+                let mut proof = self.check_password(auth, &user, &password).await;
+                if proof.is_none() {
+                    // Another node may have set it a moment ago.
+                    let current = self.current().await;
+                    if current.password_of(&user) != auth.password_of(&user) {
+                        proof = self.check_password(&current, &user, &password).await;
+                    }
                 }
+                proof.map_or(Caller::Unknown, |proof| Caller::User(user.into(), proof))
             }
         }
     }
 
-    async fn check_password(&self, auth: &Auth, user: &str, password: String) -> bool {
-        let hash = auth.users.get(user).and_then(|user| user.password.clone());
-        self.passwords.is_correct(password, hash).await
+    async fn check_password(&self, auth: &Auth, user: &str, password: &str) -> Option<Proof> {
+        let hash = auth.password_of(user);
+        let checked = self
+            .passwords
+            .is_correct(password.to_owned(), hash.map(str::to_owned));
+        let is_correct = checked.await;
+        hash.filter(|_| is_correct)
+            .map(|hash| Proof::Password(hash.into()))
     }
 
     /// A new token for a user with this password.
@@ -235,11 +186,11 @@ impl Access {
         client: ClientCommand,
     ) -> Result<String, AccessError> {
         audit::note(|notes| notes.login(&user));
-        let auth = self.auth();
+        let auth = self.current().await;
         if !auth.enabled {
             return Err(AuthError::NotEnabled.into());
         }
-        if !self.check_password(&auth, &user, password).await {
+        if self.check_password(&auth, &user, &password).await.is_none() {
             return Err(AccessError::WrongPassword);
         }
         let expires_ms = clock::now_ms() + LOGIN_MS;
@@ -248,7 +199,7 @@ impl Access {
             name: String::new(),
             expires_ms,
         };
-        self.add_token(token, client).await
+        self.add_token(&auth, token, client).await
     }
 
     /// Invites a node. Returns a secret, and when it ends.
@@ -275,19 +226,25 @@ impl Access {
         self.change(Kind::EndInvitation(digest), client).await
     }
 
-    /// Makes a token, which only the caller gets to know.
+    /// Makes a token, which only the caller gets to know. `checked` is the state by which the caller may have it.
     pub(crate) async fn add_token(
         &self,
+        checked: &Auth,
         token: Token,
         client: ClientCommand,
     ) -> Result<String, AccessError> {
         let secret = new_secret::<32>()?;
+        let user = token.user.clone();
         let new = Kind::AddToken(NewToken {
             digest: digest(&secret),
             token: Some(token),
             now_ms: clock::now_ms(),
         });
         self.change(new, client).await?;
+        // A new password that came first in the log has not ended this token, so nobody may learn it.
+        if self.auth().password_of(&user) != checked.password_of(&user) {
+            return Err(Refused::Unknown.into());
+        }
         Ok(secret)
     }
 
@@ -318,6 +275,16 @@ impl Access {
         let _ = self.consensus.main.reads.catch_up().await;
         Ok(())
     }
+}
+
+/// Waits until this node has applied all changes of users that were acknowledged, but no longer than [`CATCH_UP`].
+pub(crate) async fn catch_up(consensus: &Consensus) {
+    // Boxed, or every request would have room for this future.
+    let _ = Box::pin(tokio::time::timeout(
+        CATCH_UP,
+        consensus.main.reads.catch_up(),
+    ))
+    .await;
 }
 
 /// A random password, and its hash for the log.

@@ -55,7 +55,7 @@ impl Auth for Etcd {
         &self,
         _: Request<AuthStatusRequest>,
     ) -> Result<Response<AuthStatusResponse>, Status> {
-        let auth = self.shared.access.auth();
+        let auth = self.shared.access.current().await;
         Ok(Response::new(AuthStatusResponse {
             header: self.present().await,
             enabled: auth.enabled,
@@ -83,7 +83,7 @@ impl Auth for Etcd {
         &self,
         _: Request<AuthUserListRequest>,
     ) -> Result<Response<AuthUserListResponse>, Status> {
-        let auth = self.shared.access.auth();
+        let auth = self.shared.access.current().await;
         Ok(Response::new(AuthUserListResponse {
             header: self.present().await,
             users: auth.users.keys().cloned().collect(),
@@ -94,7 +94,7 @@ impl Auth for Etcd {
         &self,
         _: Request<AuthRoleListRequest>,
     ) -> Result<Response<AuthRoleListResponse>, Status> {
-        let auth = self.shared.access.auth();
+        let auth = self.shared.access.current().await;
         Ok(Response::new(AuthRoleListResponse {
             header: self.present().await,
             roles: auth.roles.keys().cloned().collect(),
@@ -126,7 +126,7 @@ impl Auth for Etcd {
         &self,
         request: Request<AuthUserGetRequest>,
     ) -> Result<Response<AuthUserGetResponse>, Status> {
-        let auth = self.shared.access.auth();
+        let auth = self.shared.access.current().await;
         let name = request.into_inner().name;
         let caller = self.kv.caller();
         caller.expect_self(&auth, &name).map_err(refused_access)?;
@@ -191,10 +191,10 @@ impl Auth for Etcd {
         &self,
         request: Request<AuthRoleGetRequest>,
     ) -> Result<Response<AuthRoleGetResponse>, Status> {
-        let auth = self.shared.access.auth();
+        let auth = self.shared.access.current().await;
         let role = request.into_inner().role;
         if auth.enabled {
-            let caller = self.kv.caller().user().map_err(refused_access)?;
+            let caller = self.kv.caller().user(&auth).map_err(refused_access)?;
             let own = auth.users.get(caller).map_or(&[][..], |user| &user.roles);
             if !own.contains(&role) && !auth.is_root(caller) {
                 return Err(refused_access(Refused::Denied));

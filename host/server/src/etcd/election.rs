@@ -124,7 +124,7 @@ impl Election for Etcd {
         let observer = Observer {
             door: self.clone(),
             name,
-            watch: watch.map_err(status)?,
+            watch: watch.await.map_err(status)?,
             seen: 0,
         };
         let leaders = stream::unfold(observer, async |mut observer| {

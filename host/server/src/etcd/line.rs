@@ -172,7 +172,7 @@ impl Etcd {
 
     async fn wait_deleted(&self, kv: KeyValue, revision: i64) -> Result<(), Status> {
         let watch = self.kv.watch(kv.key, Vec::new(), false);
-        let mut watch = watch.map_err(status)?;
+        let mut watch = watch.await.map_err(status)?;
         watch.seek(revision + 1);
         loop {
             let interval = self.shared.limits.watch_progress_interval;

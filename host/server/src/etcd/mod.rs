@@ -139,15 +139,14 @@ impl Etcd {
             if needs.is_privileged() {
                 audit::note(Notes::log);
             }
-            let allowed = caller.expect(&door.shared.access.auth(), needs);
             let door = Self {
                 kv: door.kv.of(caller),
                 shared: Arc::clone(&door.shared),
             };
-            let service = make(door);
+            let make = make.clone();
             async move {
-                match allowed {
-                    Ok(()) => service.oneshot(request).await,
+                match door.shared.access.admit(door.kv.caller(), needs).await {
+                    Ok(()) => make(door).oneshot(request).await,
                     Err(refused) => Ok(errors::refused_access(refused).into_http()),
                 }
             }

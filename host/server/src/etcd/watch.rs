@@ -143,7 +143,7 @@ impl Session {
             created: true,
             ..WatchResponse::default()
         };
-        match self.begin(&request, revision) {
+        match self.begin(&request, revision).await {
             Ok(id) => response.watch_id = id,
             Err(reason) => {
                 response.watch_id = NO_WATCH;
@@ -156,7 +156,7 @@ impl Session {
     }
 
     /// Begins a watch and returns its id, or why there is none.
-    fn begin(&mut self, request: &WatchCreateRequest, revision: i64) -> Result<i64, String> {
+    async fn begin(&mut self, request: &WatchCreateRequest, revision: i64) -> Result<i64, String> {
         let end = &request.range_end[..];
         let is_empty = !matches!(end, [] | [0]) && &request.key[..] >= end;
         if is_empty {
@@ -170,7 +170,7 @@ impl Session {
             [] => vec![0],
             key => key.to_vec(),
         };
-        let watch = self.door.kv.watch(key, end.to_vec(), request.prev_kv);
+        let watch = self.door.kv.watch(key, end.to_vec(), request.prev_kv).await;
         let watch = watch.map_err(|error: Error| status(error).message().to_owned())?;
         let id = match request.watch_id {
             0 => self.free_id(),

@@ -36,7 +36,7 @@ pub(super) async fn listen(
     let range = key_range(&parameters)?;
     let after = starting_point(&parameters, &headers)?;
     expect_fit(&api, &machine)?;
-    let (reader, permit) = api.kv.listen(&machine, range, after)?;
+    let (reader, permit) = api.kv.listen(&machine, range, after).await?;
     let listener = (
         Feed::new(reader, permit),
         api.kv.clone(),

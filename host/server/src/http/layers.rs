@@ -88,7 +88,7 @@ pub(super) async fn pass(
     let checked = checked.and_then(|()| content::check(request.method(), request.headers()));
     let checked = checked.and_then(|()| route.map_or(Ok(()), |route| route.check(&request)));
     let is_private = tls.map_or(Ok(()), |tls| tls.check(path));
-    let checked = match gate.access.as_ref().filter(|access| access.auth().enabled) {
+    let checked = match gate.access.as_ref().filter(|access| access.has_users()) {
         // Boxed, or every request would have room for this future.
         Some(access) if is_private.is_ok() => Box::pin(identify(access, &mut request, route))
             .await
@@ -157,7 +157,7 @@ async fn identify(
     };
     // etcd's API has a table and errors of its own.
     let allowed = match route {
-        Some(route) => caller.expect(&access.auth(), route.needs),
+        Some(route) => access.admit(&caller, route.needs).await,
         None => Ok(()),
     };
     request.extensions_mut().insert(caller);

@@ -16,7 +16,7 @@ use rkv_types::NodeId;
 
 use super::layers::REQUEST_ID;
 use super::problem::Problem;
-use crate::access::{self, Caller};
+use crate::access::{self, Caller, Proof};
 
 /// How long a former leader has to answer: it may have handed over because of the request.
 const LAST_ANSWER: Duration = Duration::from_secs(5);
@@ -43,7 +43,9 @@ pub(super) fn voucher(request: &mut Request) -> Option<Caller> {
     let name = request.headers_mut().remove(CALLER);
     request.extensions().get::<Relayed>()?;
     let name = name.and_then(|name| String::from_utf8(name.as_bytes().to_vec()).ok());
-    Some(name.map_or(Caller::Nobody, |name| Caller::User(name.into())))
+    Some(name.map_or(Caller::Nobody, |name| {
+        Caller::User(name.into(), Proof::Vouched)
+    }))
 }
 
 /// Lets the leader carry out a request, whichever node got it.
@@ -59,7 +61,7 @@ pub(super) async fn carry_out(node: &RaftNode, id: &str, request: Request, next:
     // The leader need not know with what the caller has identified itself.
     access::remove_from(&mut parts.headers);
     parts.headers.remove(CALLER);
-    if let Some(Caller::User(name)) = parts.extensions.get()
+    if let Some(Caller::User(name, _)) = parts.extensions.get()
         && let Ok(name) = HeaderValue::from_bytes(name.as_bytes())
     {
         parts.headers.insert(CALLER, name);

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::Path;
 use rkv_auth::{
-    Kind, NewUser, Permission, Right, RoleOfUser, RolePermission, RoleRight, Token, TokenOf,
+    Auth, Kind, NewUser, Permission, Right, RoleOfUser, RolePermission, RoleRight, Token, TokenOf,
 };
 use rkv_kv_api::prefix_end;
 use rkv_types::clock;
@@ -103,7 +103,7 @@ pub(super) struct User {
 }
 
 pub(super) async fn list(api: Api) -> Json<Vec<User>> {
-    let auth = api.access.auth();
+    let auth = api.access.current().await;
     let user = |(name, user): (&String, &rkv_auth::User)| User {
         name: name.clone(),
         roles: user.roles.clone(),
@@ -204,7 +204,7 @@ impl From<&Permission> for Range {
 }
 
 pub(super) async fn roles(api: Api) -> Json<Vec<Role>> {
-    let auth = api.access.auth();
+    let auth = api.access.current().await;
     let role = |(name, role): (&String, &rkv_auth::Role)| Role {
         name: name.clone(),
         keys: role.permissions.iter().map(Into::into).collect(),
@@ -333,7 +333,7 @@ pub(super) struct TokenView {
 }
 
 pub(super) async fn tokens(api: Api) -> Json<Vec<TokenView>> {
-    let auth = api.access.auth();
+    let auth = api.access.current().await;
     let now_ms = clock::now_ms();
     let tokens = auth.tokens.values();
     let caller = api.kv.caller();
@@ -348,10 +348,10 @@ pub(super) async fn tokens(api: Api) -> Json<Vec<TokenView>> {
 }
 
 /// The user and the name of a token that the caller may make and end.
-fn named(api: &Api, parameters: &Parameters) -> Result<(String, String), Problem> {
+fn named(api: &Api, auth: &Auth, parameters: &Parameters) -> Result<(String, String), Problem> {
     match (parameters.text("user")?, parameters.text("name")?) {
         (Some(user), Some(name)) if !name.is_empty() => {
-            api.kv.caller().expect_self(&api.access.auth(), &user)?;
+            api.kv.caller().expect_self(auth, &user)?;
             Ok((user, name))
         }
         _ => Err(Problem::bad_request(
@@ -365,7 +365,8 @@ pub(super) async fn add_token(
     Forwarded(command): Forwarded,
     parameters: Parameters,
 ) -> Result<Json<NewToken>, Problem> {
-    let (user, name) = named(&api, &parameters)?;
+    let auth = api.access.current().await;
+    let (user, name) = named(&api, &auth, &parameters)?;
     let expires_in = parameters.ttl()?;
     let expires_in = expires_in.and_then(|seconds| u64::try_from(seconds).ok());
     let token = Token {
@@ -376,7 +377,7 @@ pub(super) async fn add_token(
         }),
     };
     Ok(Json(NewToken {
-        token: api.access.add_token(token, command).await?,
+        token: api.access.add_token(&auth, token, command).await?,
         expires_in,
     }))
 }
@@ -386,7 +387,8 @@ pub(super) async fn end_token(
     Forwarded(command): Forwarded,
     parameters: Parameters,
 ) -> Result<(), Problem> {
-    let (user, name) = named(&api, &parameters)?;
+    let auth = api.access.current().await;
+    let (user, name) = named(&api, &auth, &parameters)?;
     let end = Kind::EndToken(TokenOf { user, name });
     Ok(api.access.change(end, command).await?)
 }

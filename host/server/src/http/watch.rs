@@ -55,8 +55,8 @@ pub(super) async fn stream(
 ) -> Result<Response, Problem> {
     expect_fit(&api, &api.consensus.main)?;
     let watch = match is_prefix {
-        true => api.kv.watch_prefix(key)?,
-        false => api.kv.watch(key.to_vec(), Vec::new(), false)?,
+        true => api.kv.watch_prefix(key).await?,
+        false => api.kv.watch(key.to_vec(), Vec::new(), false).await?,
     };
     let mut feed = Feed {
         watch,

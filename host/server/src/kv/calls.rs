@@ -1,6 +1,5 @@
 //! Commands, queries and events of a state machine in its own encoding.
 
-use std::cmp::max_by_key;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -26,14 +25,11 @@ impl Service {
         }
         audit::note(Notes::log);
         self.wait_for_module(&machine.fsm).await?;
-        let mut command = ClientCommand {
-            bytes,
-            caller: self.caller.user().ok().map(str::to_owned),
-            ..client
-        };
+        let command = ClientCommand { bytes, ..client };
         loop {
-            command.auth_revision = self.expect_right_to_call(machine)?;
-            match machine.commands.propose(command.clone()).await {
+            let auth_revision = self.confirm_right_to_call(machine).await?;
+            let command = self.caller.sign(command.clone(), auth_revision);
+            match machine.commands.propose(command).await {
                 // This node has not applied the change yet.
                 Err(ProposeError::RightsChanged) => machine.reads.catch_up().await?,
                 written => return Ok(written?),
@@ -49,9 +45,9 @@ impl Service {
         consistency: Consistency,
     ) -> Result<Bytes, Error> {
         self.wait_for_module(&machine.fsm).await?;
-        self.expect_right_to_call(machine)?;
+        self.confirm_right_to_call(machine).await?;
         let caller = match &self.caller {
-            Caller::User(name) => Some(Arc::clone(name)),
+            Caller::User(name, _) => Some(Arc::clone(name)),
             Caller::Nobody | Caller::Unknown => None,
         };
         let answer = self.read_of(machine, caller, query, consistency).await;
@@ -61,24 +57,26 @@ impl Service {
     }
 
     /// Events that commands emit, from the one after `after` on. The permit is held while the client listens.
-    pub(crate) fn listen(
+    pub(crate) async fn listen(
         &self,
         machine: &Machine,
         range: KeyRange,
         after: Option<EventId>,
     ) -> Result<(EventReader, OwnedSemaphorePermit), Error> {
-        self.expect_right_to_call(machine)?;
+        self.confirm_right_to_call(machine).await?;
         let permit = self.listener()?;
         let reader = machine.fsm.events().read(after, range)?;
         Ok((reader, permit))
     }
 
+    async fn confirm_right_to_call(&self, machine: &Machine) -> Result<u64, Refused> {
+        self.confirmed(|| self.expect_right_to_call(machine)).await
+    }
+
     /// Fails unless the caller may use the raw interface of a module. With that of the key-value store, one could go
     /// around the rights for keys.
     pub(crate) fn expect_right_to_call(&self, machine: &Machine) -> Result<u64, Refused> {
-        // Each machine applies changes of rights by itself, and either may be behind.
-        let main = self.consensus.main.fsm.view();
-        let auth = &max_by_key(main, machine.fsm.view(), |view| view.applied).auth;
+        let auth = &machine.commands.auth();
         let needs = match machine.fsm.name() {
             Some(name) => {
                 self.caller.expect_to_call(auth, name)?;

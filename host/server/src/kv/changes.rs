@@ -54,13 +54,13 @@ impl Watch {
 impl Service {
     /// Begins to watch a range of keys, which is written as etcd does. The events may have what the keys were
     /// before, and have it if `prev_kv` is set.
-    pub(crate) fn watch(
+    pub(crate) async fn watch(
         &self,
         key: Vec<u8>,
         range_end: Vec<u8>,
         prev_kv: bool,
     ) -> Result<Watch, Error> {
-        let auth_revision = self.expect_readable(&key, &range_end)?;
+        let auth_revision = self.expect_readable(&key, &range_end).await?;
         let range = match &range_end[..] {
             [] => KeyRange::key(&key[..]),
             [0] => KeyRange::between(key.clone(), None),
@@ -83,10 +83,10 @@ impl Service {
     }
 
     /// Begins to watch all keys with a prefix.
-    pub(crate) fn watch_prefix(&self, prefix: &[u8]) -> Result<Watch, Error> {
+    pub(crate) async fn watch_prefix(&self, prefix: &[u8]) -> Result<Watch, Error> {
         // A key has at least one byte.
         let first = if prefix.is_empty() { &[0] } else { prefix };
-        self.watch(first.to_vec(), prefix_end(prefix), false)
+        self.watch(first.to_vec(), prefix_end(prefix), false).await
     }
 
     /// Waits for the next changes, whole revisions in order. Returns nothing after the timeout.
@@ -120,7 +120,7 @@ impl Service {
                         let _ = tokio::time::timeout_at(deadline, subscriber.woken()).await;
                     } else {
                         // Checked now: a right may have ended before these changes.
-                        self.expect_still_readable(watch)?;
+                        self.check_again(watch)?;
                         return Ok(revisions);
                     }
                 }
@@ -129,11 +129,9 @@ impl Service {
     }
 
     /// Fails if the caller may no longer read what it watches.
-    fn expect_still_readable(&self, watch: &mut Watch) -> Result<(), Error> {
-        if watch.auth_revision != self.auth_revision() {
-            let Changes { key, range_end, .. } = &watch.request;
-            watch.auth_revision = self.expect_readable(key, range_end)?;
-        }
+    fn check_again(&self, watch: &mut Watch) -> Result<(), Error> {
+        let Changes { key, range_end, .. } = &watch.request;
+        watch.auth_revision = self.expect_still_readable(key, range_end, watch.auth_revision)?;
         Ok(())
     }
 

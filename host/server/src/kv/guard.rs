@@ -1,5 +1,7 @@
 //! Checks the rights of callers, while authentication is on.
 
+use std::sync::Arc;
+
 use rkv_auth::{Access, Auth, Need};
 use rkv_kv_api::etcd::LeaseTimeToLiveRequest;
 use rkv_kv_api::{answer, query};
@@ -7,12 +9,12 @@ use rkv_raft::{ClientCommand, ProposeError};
 
 use super::rights::Rights;
 use super::{Consistency, Error, Service};
-use crate::access::Refused;
+use crate::access::{self, Refused};
 use crate::audit;
 
 impl Service {
-    pub(super) fn auth(&self) -> std::sync::Arc<Auth> {
-        std::sync::Arc::clone(&self.consensus.main.fsm.view().auth)
+    pub(super) fn auth(&self) -> Arc<Auth> {
+        Arc::clone(&self.consensus.main.fsm.view().auth)
     }
 
     /// Whether requests need rights.
@@ -33,18 +35,8 @@ impl Service {
             false => Consistency::Linearizable,
         };
         loop {
-            let auth_revision = match self.authorize(rights.clone(), consistency).await {
-                Err(Error::Access(_)) if consistency == Consistency::Stale => {
-                    consistency = Consistency::Linearizable;
-                    continue;
-                }
-                allowed => allowed?,
-            };
-            let written = self.write(ClientCommand {
-                caller: self.caller.user().ok().map(str::to_owned),
-                auth_revision,
-                ..command.clone()
-            });
+            let auth_revision = self.authorize(rights, consistency).await?;
+            let written = self.write(self.caller.sign(command.clone(), auth_revision));
             match written.await {
                 // This node has not applied the change yet.
                 Err(Error::Write(ProposeError::RightsChanged)) => {
@@ -58,28 +50,49 @@ impl Service {
     /// Fails unless the caller has the rights. Returns the revision at which it has them.
     pub(super) async fn authorize(
         &self,
-        rights: Rights,
+        rights: &Rights,
         consistency: Consistency,
     ) -> Result<u64, Error> {
         if consistency != Consistency::Stale {
             // A right that was taken away before the request began is gone on every node.
             self.consensus.main.reads.catch_up().await?;
         }
-        let auth = self.auth();
+        let auth = match consistency {
+            Consistency::Stale => self.confirmed(|| self.expect_keys(rights)).await,
+            _ => self.expect_keys(rights),
+        };
+        let auth = auth.inspect_err(|_| {
+            audit::note(|notes| notes.keys(&rights.keys));
+        })?;
         if !auth.enabled {
             return Ok(0);
         }
-        let user = self.caller.user()?;
-        if !rights.are_had_by(&auth, user) {
-            audit::note(|notes| notes.keys(&rights.keys));
-            return Err(Refused::Denied.into());
-        }
+        let user = self.caller.user(&auth)?;
         if !auth.is_root(user) {
-            for (lease, access) in rights.leases {
+            for &(lease, access) in &rights.leases {
                 self.expect_lease(&auth, user, lease, access).await?;
             }
         }
         Ok(auth.revision())
+    }
+
+    /// Runs a check of rights. A refusal counts only after this node has caught up: the right may be new.
+    pub(super) async fn confirmed<T>(
+        &self,
+        check: impl Fn() -> Result<T, Refused>,
+    ) -> Result<T, Refused> {
+        if let Ok(allowed) = check() {
+            return Ok(allowed);
+        }
+        access::catch_up(&self.consensus).await;
+        check()
+    }
+
+    /// Fails unless the caller has the rights for keys, as far as this node knows. Returns what it knows.
+    fn expect_keys(&self, rights: &Rights) -> Result<Arc<Auth>, Refused> {
+        let auth = self.auth();
+        let may = !auth.enabled || rights.are_had_by(&auth, self.caller.user(&auth)?);
+        may.then_some(auth).ok_or(Refused::Denied)
     }
 
     /// Fails unless the caller may access every key of a lease.
@@ -107,29 +120,55 @@ impl Service {
     }
 
     /// Fails unless the caller may read a range of keys. Returns the revision at which it may.
-    pub(super) fn expect_readable(&self, key: &[u8], range_end: &[u8]) -> Result<u64, Refused> {
+    pub(super) async fn expect_readable(
+        &self,
+        key: &[u8],
+        range_end: &[u8],
+    ) -> Result<u64, Refused> {
+        let rights = to_read(key, range_end);
+        let checked = self.confirmed(|| self.expect_keys(&rights)).await;
+        self.audited(&rights, checked)
+    }
+
+    /// Fails if the caller may no longer read a range that it could at the revision `since`. Returns the present one.
+    pub(super) fn expect_still_readable(
+        &self,
+        key: &[u8],
+        range_end: &[u8],
+        since: u64,
+    ) -> Result<u64, Refused> {
         let auth = self.auth();
-        if !auth.enabled {
-            return Ok(0);
+        // The end of a token has no revision.
+        if !auth.enabled || (since == auth.revision() && self.caller.user(&auth).is_ok()) {
+            return Ok(auth.checked_revision());
         }
-        let mut rights = Rights::default();
-        rights.range(Access::Read, key, range_end);
-        let checked = self.caller.user();
-        let checked = checked.and_then(|user| match rights.are_had_by(&auth, user) {
-            true => Ok(auth.revision()),
-            false => Err(Refused::Denied),
+        let rights = to_read(key, range_end);
+        let checked = self.expect_keys(&rights).map_err(|refused| match refused {
+            // A watch ends with one reason, whether its right, its token or its user is gone.
+            Refused::Unknown => Refused::Denied,
+            refused => refused,
         });
+        self.audited(&rights, checked)
+    }
+
+    /// Logs the refusal of a watch.
+    fn audited(
+        &self,
+        rights: &Rights,
+        checked: Result<Arc<Auth>, Refused>,
+    ) -> Result<u64, Refused> {
         if checked.is_err()
             && !audit::note(|notes| notes.keys(&rights.keys))
             && let Some(audit) = &self.audit
         {
             audit.refused_watch(&self.caller, &rights.keys);
         }
-        checked
+        Ok(checked?.checked_revision())
     }
+}
 
-    /// The revision of users and roles, 0 while nobody needs rights.
-    pub(super) fn auth_revision(&self) -> u64 {
-        self.consensus.main.commands.auth_revision()
-    }
+fn to_read(key: &[u8], range_end: &[u8]) -> Rights {
+    let mut rights = Rights::default();
+    rights.range(Access::Read, key, range_end);
+    rights
 }

@@ -154,7 +154,7 @@ impl Service {
         if self.is_guarded() {
             let renew = command::Kind::KeepAlive(KeepAlive { ids: vec![id] });
             let rights = Rights::of_command(&renew);
-            self.authorize(rights, Consistency::Stale).await?;
+            self.authorize(&rights, Consistency::Stale).await?;
         }
         Ok(self.keep_alives.renew(id).await?)
     }

@@ -151,9 +151,13 @@ impl Service {
         self.expect_kv().await?;
         let query = query.into();
         if self.is_guarded() {
-            let rights = query.kind.as_ref().map(Rights::of_query);
+            let rights = query
+                .kind
+                .as_ref()
+                .map(Rights::of_query)
+                .unwrap_or_default();
             // Boxed, or every read would have room for this future.
-            let may = Box::pin(self.authorize(rights.unwrap_or_default(), consistency));
+            let may = Box::pin(self.authorize(&rights, consistency));
             may.await?;
             // The check has waited for every earlier write, and the state of this node never goes back.
             return self.ask_unguarded(query, Consistency::Stale).await;

@@ -230,6 +230,7 @@ mod tests {
                 auth_revision: 7,
                 change: Some(Kind::AddRole("r".to_owned()).into()),
                 machine: Some("jobs".to_owned()),
+                token: Some("9f".to_owned()),
             };
             let read = ClientCommand::read(command.to_wire().into());
             assert_eq!(read, Ok(command));

@@ -1,0 +1,153 @@
+//! The sender of a request, and the checks of its rights.
+
+use std::fmt;
+use std::sync::Arc;
+
+use rkv_auth::{Auth, Right};
+use rkv_raft::ClientCommand;
+use rkv_types::MachineName;
+
+/// Who sends a request.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) enum Caller {
+    /// The request has no credentials.
+    #[default]
+    Nobody,
+    /// The request has credentials that are not valid, or no longer.
+    Unknown,
+    /// A user.
+    User(Arc<str>, Proof),
+}
+
+/// By what a caller is its user. Each check of rights looks at it again: the node may have been behind when it identified
+/// the caller.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Proof {
+    /// A certificate, or the word of another node.
+    Vouched,
+    /// The password with this hash, or a login with it. So a stream outlasts the five minutes of a login.
+    Password(Arc<str>),
+    /// The named token with this digest.
+    Token(Arc<str>),
+}
+
+// Without hashes.
+impl fmt::Debug for Proof {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Vouched => "Vouched",
+            Self::Password(_) => "Password",
+            Self::Token(_) => "Token",
+        })
+    }
+}
+
+/// The common name in the certificate of a client. It stands for a user unless a request has other credentials.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Certified(pub(crate) Arc<str>);
+
+/// Why a request is not carried out. With the texts of etcd.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Refused {
+    #[error("user name is empty")]
+    Nobody,
+    #[error("invalid auth token")]
+    Unknown,
+    #[error("permission denied")]
+    Denied,
+}
+
+/// What a request needs beside rights for keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Needs {
+    /// Nothing: everybody may know it.
+    Nothing,
+    /// A user. The service of the key-value store looks for further needs in the request.
+    Keys,
+    /// Any user.
+    User,
+    /// A right of a role.
+    Right(Right),
+    /// The role root.
+    Root,
+}
+
+impl Needs {
+    /// Whether rights for keys are not enough.
+    pub(crate) fn is_privileged(self) -> bool {
+        matches!(self, Self::Right(_) | Self::Root)
+    }
+}
+
+impl Caller {
+    /// The user of a token, if that is valid at `now_ms`.
+    pub(super) fn of_token(auth: &Auth, digest: &str, now_ms: u64) -> Option<Self> {
+        let user = auth.user_of(digest, now_ms)?;
+        let proof = match auth.tokens.get(digest)?.name.is_empty() {
+            true => Proof::Password(auth.password_of(user)?.into()),
+            false => Proof::Token(digest.into()),
+        };
+        Some(Self::User(user.into(), proof))
+    }
+
+    /// The name of the user. Fails if its credentials have ended in `auth`.
+    pub(crate) fn user(&self, auth: &Auth) -> Result<&str, Refused> {
+        let (name, proof) = match self {
+            Self::Nobody => return Err(Refused::Nobody),
+            Self::Unknown => return Err(Refused::Unknown),
+            Self::User(name, proof) => (&**name, proof),
+        };
+        let holds = match proof {
+            Proof::Vouched => true,
+            Proof::Password(hash) => auth.password_of(name) == Some(hash),
+            Proof::Token(digest) => auth.tokens.contains_key(&**digest),
+        };
+        holds.then_some(name).ok_or(Refused::Unknown)
+    }
+
+    /// A command of this caller, whose rights were checked at `auth_revision`.
+    pub(crate) fn sign(&self, mut command: ClientCommand, auth_revision: u64) -> ClientCommand {
+        command.auth_revision = auth_revision;
+        if let Self::User(name, proof) = self {
+            command.caller = Some(name.to_string());
+            if let Proof::Token(digest) = proof {
+                command.token = Some(digest.to_string());
+            }
+        }
+        command
+    }
+
+    /// Fails unless the caller is this user, or root.
+    pub(crate) fn expect_self(&self, auth: &Auth, user: &str) -> Result<(), Refused> {
+        if !auth.enabled {
+            return Ok(());
+        }
+        let caller = self.user(auth)?;
+        let may = caller == user || auth.is_root(caller);
+        may.then_some(()).ok_or(Refused::Denied)
+    }
+
+    /// Fails unless the caller may call a state machine beside the main one.
+    pub(crate) fn expect_to_call(&self, auth: &Auth, machine: &MachineName) -> Result<(), Refused> {
+        if !auth.enabled {
+            return Ok(());
+        }
+        let may = auth.may_call(self.user(auth)?, machine.as_str());
+        may.then_some(()).ok_or(Refused::Denied)
+    }
+
+    /// Fails unless the caller may send a request.
+    pub(crate) fn expect(&self, auth: &Auth, needs: Needs) -> Result<(), Refused> {
+        if !auth.enabled || needs == Needs::Nothing {
+            return Ok(());
+        }
+        let user = self.user(auth)?;
+        let may = match needs {
+            Needs::Nothing => true,
+            Needs::Keys | Needs::User => auth.users.contains_key(user),
+            Needs::Right(right) => auth.has_right(user, right),
+            Needs::Root => auth.is_root(user),
+        };
+        may.then_some(()).ok_or(Refused::Denied)
+    }
+}
