@@ -73,7 +73,7 @@ impl Cluster {
             let mut all = BTreeSet::new();
             for &id in &running {
                 let machines = self.client(id).stats().await.machines.into_iter();
-                // The index is that of the last entry that concerned the machine on that node.
+                // Without the index, which also grows with the timers of other machines.
                 let digests = machines.map(|(name, machine)| {
                     let digest = machine.digest.map(|mark| mark.digest);
                     (name, digest, machine.quarantine)

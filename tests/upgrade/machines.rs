@@ -81,6 +81,16 @@ async fn machines_have_their_own_states_modules_and_events() {
         assert_eq!(client.value("key").await.expect("the key"), "value");
     }
 
+    // Also a machine that has had no command for a while.
+    until("all digests name the same entry", TIMEOUT, async || {
+        let stats = client.stats().await;
+        let all = stats.machines.into_values().chain([stats.fsm]);
+        let marks: Vec<_> = all.map(|it| it.digest.expect("a digest")).collect();
+        let is_same = marks.iter().all(|mark| mark.index == marks[0].index);
+        check(is_same, || format!("{marks:?}"))
+    })
+    .await;
+
     let metrics = client.get("/metrics").await.expect(200);
     let info = r#"rkv_fsm_module_info{machine="books",name="ledger","#;
     assert!(metrics.text().contains(info), "{metrics}");

@@ -143,6 +143,12 @@ impl Lane {
         self.waiting.lock().settled()
     }
 
+    /// [`Self::settled`], unless the machine has failed and dropped its entries.
+    pub(crate) fn completed(&self) -> Option<LogIndex> {
+        let waiting = self.waiting.lock();
+        waiting.settled().filter(|_| waiting.failure.is_none())
+    }
+
     /// Waits until there is news about [`Self::settled`]. Create the future before asking for it.
     pub(crate) fn progress(&self) -> tokio::sync::futures::Notified<'_> {
         self.progress.notified()

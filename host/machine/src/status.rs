@@ -33,7 +33,8 @@ pub struct FsmStatus {
     pub traps: u64,
     /// Queries answered since this process started.
     pub queries: u64,
-    /// The digest of all outcomes at the last entry applied.
+    /// The digest of all outcomes at the last entry applied. That may be one of another machine, so that nodes at rest
+    /// name the same entry however they have cut the log into batches.
     pub digest: Option<Mark>,
     /// The sha256 of the module's part of the newest snapshot, if this process wrote it.
     pub state_digest: Option<Mark>,
@@ -58,6 +59,8 @@ pub struct FsmStatus {
 impl FsmStatus {
     /// The present figures of a state machine.
     pub fn of(fsm: &FsmHandle) -> Self {
+        // Before the view, which then has all entries of this machine up to there.
+        let completed = fsm.lane.completed().unwrap_or_default();
         let (view, counters) = (fsm.view(), &fsm.actor.published.counters);
         let (registry, snapshots) = (fsm.registry(), &fsm.snapshots);
         let active = view.active.as_deref();
@@ -81,7 +84,10 @@ impl FsmStatus {
             batches: count(&counters.batches),
             traps: count(&counters.traps),
             queries: count(&counters.queries),
-            digest: view.digest,
+            digest: view.digest.map(|mark| Mark {
+                index: mark.index.max(completed),
+                ..mark
+            }),
             state_digest: view.newest_snapshot(),
             quarantine: quarantine.map(|quarantine| quarantine.reason.clone()),
             crashed_at: quarantine.and_then(|quarantine| quarantine.crash),
