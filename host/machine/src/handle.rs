@@ -12,8 +12,8 @@ use tokio::sync::watch;
 use crate::actor::{Actor, Divergence, Worker};
 use crate::events::Events;
 use crate::executor::{Answers, Quarantine, QueryError};
-use crate::lane::Lane;
 use crate::modules::{MachineParts, Registry, Scope};
+use crate::queue::Queue;
 use crate::state::{ActiveModule, FsmError, HostState};
 use crate::view::View;
 
@@ -21,7 +21,7 @@ use crate::view::View;
 #[derive(Debug, Clone)]
 pub struct FsmHandle {
     pub(crate) actor: Arc<Actor>,
-    pub(crate) lane: Arc<Lane>,
+    pub(crate) queue: Arc<Queue>,
     pub(crate) scope: Scope,
     registry: Registry,
     pub(crate) snapshots: SnapshotStore,
@@ -38,7 +38,7 @@ impl FsmHandle {
     /// A state machine that has no module yet.
     pub(crate) fn with_state(parts: MachineParts, host: HostState) -> Self {
         Self {
-            lane: Arc::default(),
+            queue: Arc::default(),
             scope: parts.scope.clone(),
             registry: parts.registry.clone(),
             snapshots: parts.snapshots.clone(),
@@ -47,11 +47,11 @@ impl FsmHandle {
         }
     }
 
-    /// Applies what is passed to the lane, on a task of its own.
+    /// Applies what is passed to the queue, on a task of its own.
     #[allow(clippy::disallowed_methods, reason = "it ends with the machine")]
     pub(crate) fn run(&self) {
         self.actor.set_apart();
-        tokio::spawn(Arc::clone(&self.lane).run(Arc::clone(&self.actor)));
+        tokio::spawn(Arc::clone(&self.queue).run(Arc::clone(&self.actor)));
     }
 
     /// The name. `None` for the main one.
@@ -116,7 +116,7 @@ impl FsmHandle {
 
     /// The last entry that needs nothing more from this machine.
     pub fn applied(&self) -> Option<LogIndex> {
-        self.lane
+        self.queue
             .settled()
             .max(self.actor.published.views.borrow().applied)
     }
@@ -125,7 +125,7 @@ impl FsmHandle {
     pub async fn wait_applied(&self, index: LogIndex) {
         let mut views = self.actor.published.views.subscribe();
         loop {
-            let progress = self.lane.progress();
+            let progress = self.queue.progress();
             tokio::pin!(progress);
             progress.as_mut().enable();
             views.mark_unchanged();

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! raft_state_machine  openraft's traits     snapshot, dry_run  read frozen states     proof  reads them back
-//! machines  lane      hands each state machine its entries
+//! machines  queue     hands each state machine its entries
 //! handle  view        what the rest of the node calls
 //! actor               owns an executor, publishes the view and events
 //! executor/           applies entries, recovers from faults
@@ -23,10 +23,10 @@ mod executor;
 #[doc(hidden)]
 pub mod fuzz;
 mod handle;
-mod lane;
 mod machines;
 mod modules;
 mod proof;
+mod queue;
 mod raft_state_machine;
 mod recover;
 mod snapshot;

@@ -1,7 +1,7 @@
 //! The state machines of a node: hands each its entries of the log.
 //!
 //! As long as the main one is alone, its entries are applied where openraft hands them over, which needs no other task. With
-//! several machines, each has a task and a queue ([`Lane`]), so that the troubles of one delay no other.
+//! several machines, each has a task and a queue ([`Queue`]), so that the troubles of one delay no other.
 
 mod freeze;
 
@@ -164,8 +164,8 @@ impl Machines {
                     Arc::make_mut(&mut state.machines).remove(machine);
                     if let Some(removed) = Arc::make_mut(&mut others).remove(machine) {
                         let own = parts.remove(machine).unwrap_or_default();
-                        removed.lane.pass(from, entry.log_id, own);
-                        removed.lane.end();
+                        removed.queue.pass(from, entry.log_id, own);
+                        removed.queue.end();
                     }
                 }
                 proposal => {
@@ -185,14 +185,14 @@ impl Machines {
         }
         // Before the main one answers: then the client can call a machine that it has added.
         self.publish(Arc::clone(&others), upto.index);
-        self.main.lane.pass(from, upto, main);
+        self.main.queue.pass(from, upto, main);
         for (name, machine) in others.iter() {
             let own = parts.remove(name).unwrap_or_default();
-            machine.lane.pass(from, upto, own);
+            machine.queue.pass(from, upto, own);
         }
-        self.main.lane.room().await?;
+        self.main.queue.room().await?;
         for machine in others.values() {
-            machine.lane.room().await?;
+            machine.queue.room().await?;
         }
         Ok(())
     }
@@ -204,7 +204,7 @@ impl Machines {
             Ok((host.applied, host.cluster.clone()))
         });
         let (applied, cluster) = read.await?;
-        self.main.lane.restart(applied).await;
+        self.main.queue.restart(applied).await;
         self.main.run();
         Ok(cluster)
     }
@@ -239,7 +239,7 @@ impl Machines {
             Some(host) => FsmHandle::with_state(parts, host),
             None => FsmHandle::new(parts),
         };
-        machine.lane.restart(seen).await;
+        machine.queue.restart(seen).await;
         machine.run();
         // Publishes its first view.
         machine.actor.call(|_| Ok(())).await?;
@@ -251,14 +251,14 @@ impl Machines {
         let mut cluster = self.shared.cluster.lock().await;
         // All stop first: a rebuild starts from the newest snapshot, and must not be followed by older entries.
         for machine in self.all() {
-            machine.lane.restart(None).await;
+            machine.queue.restart(None).await;
         }
         // The file has to be durable before the state is replaced: openraft then purges the log before it.
         let file = &block_in_place(|| self.shared.stores.snapshots.keep(file))?;
         let host = read_head(file)?;
         let covered = host.applied;
         self.main.install(file).await?;
-        self.main.lane.restart(covered).await;
+        self.main.queue.restart(covered).await;
         if cluster.is_none() && host.cluster.machines.is_empty() {
             return Ok(());
         }
@@ -274,7 +274,7 @@ impl Machines {
                 None => self.create(name, *since, None).await?,
             };
             machine.install(file).await?;
-            machine.lane.restart(covered).await;
+            machine.queue.restart(covered).await;
             others.insert(name.clone(), machine);
         }
         for (name, machine) in before.iter() {
@@ -282,7 +282,7 @@ impl Machines {
                 .get(name)
                 .is_none_or(|now| now.since() != machine.since())
             {
-                machine.lane.end();
+                machine.queue.end();
             }
         }
         *cluster = Some(host.cluster);
@@ -293,7 +293,7 @@ impl Machines {
     /// Ends all machines once their present calls have ended.
     pub async fn close(&self) {
         for machine in self.all() {
-            machine.lane.end();
+            machine.queue.end();
             machine.close().await;
         }
     }
@@ -307,7 +307,7 @@ impl Machines {
 
     /// Waits until each machine has applied everything that was handed over.
     pub async fn settle(&self) {
-        if let Some(index) = self.main.lane.seen() {
+        if let Some(index) = self.main.queue.seen() {
             self.wait_applied(index).await;
         }
     }

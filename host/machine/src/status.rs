@@ -60,7 +60,7 @@ impl FsmStatus {
     /// The present figures of a state machine.
     pub fn of(fsm: &FsmHandle) -> Self {
         // Before the view, which then has all entries of this machine up to there.
-        let completed = fsm.lane.completed().unwrap_or_default();
+        let completed = fsm.queue.completed().unwrap_or_default();
         let (view, counters) = (fsm.view(), &fsm.actor.published.counters);
         let (registry, snapshots) = (fsm.registry(), &fsm.snapshots);
         let active = view.active.as_deref();

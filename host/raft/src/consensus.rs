@@ -8,7 +8,7 @@ use super::activation::{ActivateRequest, StartWith, Switched};
 use super::backup::Backups;
 use super::elections::Elections;
 use super::leadership::LeadershipTransfer;
-use super::machine::{Machine, Shared};
+use super::machine::{MachineHandle, Shared};
 use super::members::Members;
 use super::modules::{ModuleCallError, carry_out};
 use super::node::{NodeParts, RaftNode};
@@ -34,9 +34,9 @@ pub struct Consensus {
     /// Writes backups.
     pub backups: Backups,
     /// The state machine that every cluster has.
-    pub main: Arc<Machine>,
+    pub main: Arc<MachineHandle>,
     shared: Shared,
-    others: Mutex<BTreeMap<MachineName, Arc<Machine>>>,
+    others: Mutex<BTreeMap<MachineName, Arc<MachineHandle>>>,
     /// Locked while a state machine is added.
     adding: tokio::sync::Mutex<()>,
 }
@@ -64,7 +64,7 @@ impl Consensus {
             uploads: Arc::default(),
             removals: Arc::default(),
         };
-        let main = Arc::new(Machine::new(&shared, fsm.clone()));
+        let main = Arc::new(MachineHandle::new(&shared, fsm.clone()));
         Self {
             members: Members {
                 node: node.clone(),
@@ -91,7 +91,7 @@ impl Consensus {
     }
 
     /// A state machine, `None` stands for the main one.
-    pub fn machine(&self, name: Option<&MachineName>) -> Option<Arc<Machine>> {
+    pub fn machine(&self, name: Option<&MachineName>) -> Option<Arc<MachineHandle>> {
         let Some(name) = name else {
             return Some(Arc::clone(&self.main));
         };
@@ -104,7 +104,7 @@ impl Consensus {
         Some(match current {
             Some(machine) => Arc::clone(machine),
             None => {
-                let machine = Arc::new(Machine::new(&self.shared, fsm));
+                let machine = Arc::new(MachineHandle::new(&self.shared, fsm));
                 others.insert(name.clone(), Arc::clone(&machine));
                 machine
             }
@@ -112,7 +112,7 @@ impl Consensus {
     }
 
     /// All state machines, the main one first.
-    pub fn machines(&self) -> Vec<Arc<Machine>> {
+    pub fn machines(&self) -> Vec<Arc<MachineHandle>> {
         let all = self.shared.machines.all().into_iter();
         all.filter_map(|fsm| self.machine(fsm.name())).collect()
     }
@@ -170,24 +170,26 @@ impl Consensus {
     }
 
     /// The state machines of this node whose state is wrong or missing.
-    pub(crate) fn damaged(&self) -> Vec<Arc<Machine>> {
+    pub(crate) fn damaged(&self) -> Vec<Arc<MachineHandle>> {
         let mut all = self.machines();
         all.retain(|machine| machine.fsm.quarantine().is_some());
         all
     }
 
     /// Looks after the state machines beside the main one as they come and go. Compares their results at this interval.
-    pub async fn follow_machines(self: Arc<Self>, audit_interval: Duration) {
+    pub async fn follow_machines(self: Arc<Self>, check_interval: Duration) {
         let mut changes = self.shared.machines.others();
-        let mut audited = BTreeSet::new();
+        let mut checked = BTreeSet::new();
         loop {
             let now = changes.borrow_and_update().clone();
             for name in now.keys() {
                 if let Some(machine) = self.machine(Some(name))
-                    && audited.insert(machine.fsm.since())
+                    && checked.insert(machine.fsm.since())
                 {
-                    let auditor = machine.auditor.clone();
-                    self.node.tasks.spawn("audit", auditor.run(audit_interval));
+                    let digest_checker = machine.digest_checker.clone();
+                    self.node
+                        .tasks
+                        .spawn("digests", digest_checker.run(check_interval));
                 }
             }
             self.others.lock().retain(|name, _| now.contains_key(name));

@@ -1,11 +1,11 @@
 //! Consensus: proposals, reads, members, elections, and the connections between nodes.
 //!
-//! [`Consensus`] holds one part for each of these, and in [`Machine`] those that each state machine has. Parts use those
+//! [`Consensus`] holds one part for each of these, and in [`MachineHandle`] those that each state machine has. Parts use those
 //! below them:
 //!
 //! ```text
 //! serve (answers other nodes)
-//! auditor  activation  backup
+//! digest_checker  activation  backup
 //! repairs  members  elections  modules  reads  ticks  commands
 //! status  leadership  checkpoints
 //! node (openraft, proposals, view of the cluster)
@@ -13,7 +13,6 @@
 //! ```
 
 mod activation;
-mod auditor;
 mod backup;
 mod batch;
 mod certificates;
@@ -23,6 +22,7 @@ mod commands;
 mod consensus;
 mod contacts;
 mod differences;
+mod digest_checker;
 mod elections;
 mod health;
 mod hold_back;
@@ -51,17 +51,17 @@ mod ticks;
 mod view;
 
 pub use activation::{ActivateRequest, Activations, StartWith, Switched};
-pub use auditor::Auditor;
 pub use backup::{BackupError, BackupFile, Backups};
 pub use checkpoints::Checkpoints;
 pub use client_command::ClientCommand;
 pub use commands::Commands;
 pub use consensus::Consensus;
+pub use digest_checker::DigestChecker;
 pub use elections::Elections;
 pub use health::Check;
 pub use leadership::LeadershipTransfer;
 pub use local::Local;
-pub use machine::Machine;
+pub use machine::MachineHandle;
 pub use members::Members;
 pub use membership_error::MembershipError;
 pub use modules::{ModuleCallError, ModuleInfo, Modules};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::activation::Activations;
-use super::auditor::Auditor;
 use super::checkpoints::Checkpoints;
 use super::commands::Commands;
+use super::digest_checker::DigestChecker;
 use super::leadership::LeadershipTransfer;
 use super::modules::Modules;
 use super::node::RaftNode;
@@ -19,7 +19,7 @@ use tokio::sync::{Mutex, RwLock};
 
 /// A state machine, and everything that is needed once for each.
 #[derive(Debug)]
-pub struct Machine {
+pub struct MachineHandle {
     /// The state machine on this node.
     pub fsm: FsmHandle,
     /// Proposes commands.
@@ -33,7 +33,7 @@ pub struct Machine {
     /// Proposes checkpoints.
     pub checkpoints: Checkpoints,
     /// Finds wrong state.
-    pub auditor: Auditor,
+    pub digest_checker: DigestChecker,
     /// Replaces wrong state.
     pub(crate) repairs: Repairs,
 }
@@ -54,7 +54,7 @@ pub(super) struct Shared {
     pub(super) removals: Arc<RwLock<()>>,
 }
 
-impl Machine {
+impl MachineHandle {
     /// The state machine `fsm`, which may be one of several.
     pub(super) fn new(shared: &Shared, fsm: FsmHandle) -> Self {
         let Shared {
@@ -98,7 +98,7 @@ impl Machine {
                 checkpoints: checkpoints.clone(),
                 removals: shared.removals.clone(),
             },
-            auditor: Auditor {
+            digest_checker: DigestChecker {
                 node: node.clone(),
                 fsm: fsm.clone(),
                 checkpoints: checkpoints.clone(),

@@ -122,7 +122,7 @@ impl Status {
         match check {
             Check::Running => self.node.stopped().map_or(Ok(()), Err),
             Check::FsmThread if self.fsm.is_alive() => Ok(()),
-            Check::FsmThread => Err("the state machine's thread has ended".to_owned()),
+            Check::FsmThread => Err("the state machine has shut down".to_owned()),
             Check::LogWriter => self.expect_commits_within(STUCK_AFTER),
             Check::Leader => match self.node.view().leader() {
                 Some(_) => Ok(()),

@@ -6,7 +6,7 @@
 mod access;
 mod admin;
 mod audit;
-mod authority;
+mod authority_header;
 mod etcd;
 mod http;
 mod kv;

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::audit::Audit;
-use crate::authority;
+use crate::authority_header;
 use crate::http::{self, Api, Relayed, tls};
 use rkv_metrics::HttpMetrics;
 use rkv_net::limiter::{ConnectionLimiter, Slot};
@@ -243,7 +243,7 @@ impl Server {
                 }
                 router.call(request)
             });
-            let stream = TokioIo::new(authority::Connection::new(stream));
+            let stream = TokioIo::new(authority_header::Connection::new(stream));
             let connection = builder.serve_connection_with_upgrades(stream, service);
             watcher.watch(connection.into_owned()).await
         };

@@ -41,14 +41,14 @@ const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
 /// The host's data for an instance.
 #[derive(Debug)]
-pub(super) struct HostState {
+pub(super) struct StoreData {
     pub(super) limiter: Limiter,
     module: ModuleId,
     messages: Messages,
     messages_left: u32,
 }
 
-impl HostState {
+impl StoreData {
     pub(super) fn new(module: ModuleId, messages: Messages, limits: &Limits) -> Self {
         Self {
             limiter: Limiter::new(limits),
@@ -66,20 +66,20 @@ impl HostState {
 
 /// Defines `rkv:fsm/log`. Not by the generated trait, which would copy the whole message first, and
 /// trap if it is not UTF-8.
-pub(super) fn add_imports(linker: &mut Linker<HostState>) -> wasmtime::Result<()> {
+pub(super) fn add_imports(linker: &mut Linker<StoreData>) -> wasmtime::Result<()> {
     let (package, version) = INTERFACE.split_once('@').unwrap_or((INTERFACE, ""));
     linker
         .instance(&format!("{package}/log@{version}"))?
         .func_wrap(
             "write",
-            |mut store: StoreContextMut<'_, HostState>, (level, message): (u32, WasmStr)| {
+            |mut store: StoreContextMut<'_, StoreData>, (level, message): (u32, WasmStr)| {
                 log(&mut store, level, &message);
                 Ok(())
             },
         )
 }
 
-fn log(store: &mut StoreContextMut<'_, HostState>, level: u32, message: &WasmStr) {
+fn log(store: &mut StoreContextMut<'_, StoreData>, level: u32, message: &WasmStr) {
     let Some(left) = store.data().messages_left.checked_sub(1) else {
         return;
     };

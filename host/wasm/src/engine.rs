@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Config, Inlining, OperatorCost, OptLevel, Strategy};
 
-use super::bindings::{self, HostState};
+use super::bindings::{self, StoreData};
 use super::cache::CompiledCache;
 use super::instance;
 use super::limits::TABLES;
@@ -40,7 +40,7 @@ pub struct Engine {
 
 struct Shared {
     wasmtime: wasmtime::Engine,
-    linker: Linker<HostState>,
+    linker: Linker<StoreData>,
     cache: Option<CompiledCache>,
     compilations: AtomicU64,
 }
@@ -136,7 +136,7 @@ impl Engine {
         &self.shared.wasmtime
     }
 
-    pub(super) fn linker(&self) -> &Linker<HostState> {
+    pub(super) fn linker(&self) -> &Linker<StoreData> {
         &self.shared.linker
     }
 

@@ -4,8 +4,8 @@ use wasmtime::Store;
 use wasmtime::component::ResourceAny;
 
 use super::bindings::{
-    DescriptionParam, DescriptionResult, Entry, Fsm, FsmPre, Guest, HostState, RawContext,
-    RawFailure, RawOutcome,
+    DescriptionParam, DescriptionResult, Entry, Fsm, FsmPre, Guest, RawContext, RawFailure,
+    RawOutcome, StoreData,
 };
 use super::messages::Messages;
 use super::trap::{Fault, shorten};
@@ -45,7 +45,7 @@ pub struct Instance {
 }
 
 struct Live {
-    store: Store<HostState>,
+    store: Store<StoreData>,
     fsm: Fsm,
 }
 
@@ -80,13 +80,13 @@ pub(super) enum StartError {
 
 impl Instance {
     pub(super) fn new(
-        pre: &FsmPre<HostState>,
+        pre: &FsmPre<StoreData>,
         module: ModuleId,
         messages: &Messages,
         limits: &Limits,
     ) -> Result<Self, StartError> {
         static SERIAL: AtomicU64 = AtomicU64::new(0);
-        let state = HostState::new(module, messages.clone(), limits);
+        let state = StoreData::new(module, messages.clone(), limits);
         let mut store = Store::new(pre.engine(), state);
         store.limiter(|state| &mut state.limiter);
         store.set_hostcall_fuel(MAX_RESPONSE_BYTES);
@@ -316,7 +316,7 @@ impl Instance {
     fn call<R>(
         &mut self,
         fuel: u64,
-        run: impl FnOnce(&mut Store<HostState>, &Guest) -> wasmtime::Result<R>,
+        run: impl FnOnce(&mut Store<StoreData>, &Guest) -> wasmtime::Result<R>,
     ) -> Result<R, Fault> {
         let Live { store, fsm } = self.live.as_mut().ok_or(Fault::Poisoned)?;
         store.data_mut().allow_messages();

@@ -5,7 +5,7 @@ use wasmparser::{Parser, Payload};
 use wasmtime::component::Component;
 use wasmtime::component::types::ComponentItem;
 
-use super::bindings::{FsmPre, HostState};
+use super::bindings::{FsmPre, StoreData};
 use super::engine::{Engine, INTERFACE};
 use super::instance::{Instance, StartError};
 use super::limits::{MEMORIES, TABLES};
@@ -53,7 +53,7 @@ struct Shared {
     id: ModuleId,
     size: usize,
     description: Description,
-    pre: FsmPre<HostState>,
+    pre: FsmPre<StoreData>,
 }
 
 /// Why a module was refused. The messages tell the author how to fix it.
@@ -307,7 +307,7 @@ fn check_resources(component: &Component) -> Result<(), ModuleError> {
 
 /// Calls `describe` on a temporary instance with the default limits.
 fn describe(
-    pre: &FsmPre<HostState>,
+    pre: &FsmPre<StoreData>,
     id: ModuleId,
     messages: &Messages,
 ) -> Result<Description, ModuleError> {

@@ -30,7 +30,7 @@ impl Machines {
         // Passed to all before any later entry.
         let waiting: Vec<_> = machines
             .iter()
-            .map(|machine| machine.lane.freeze())
+            .map(|machine| machine.queue.freeze())
             .collect();
         drop(cluster);
         let mut frozen = Vec::new();

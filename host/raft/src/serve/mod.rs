@@ -281,7 +281,7 @@ async fn answer(request: ControlRequest, consensus: &Arc<Consensus>) -> ControlR
             machine,
         } => {
             let machine = consensus.machine(machine.as_ref());
-            let digest = machine.and_then(|machine| machine.auditor.digest(subject, index));
+            let digest = machine.and_then(|machine| machine.digest_checker.digest(subject, index));
             Ok(ControlResponse::Digest(digest))
         }
         ControlRequest::Donate { to, least } => consensus

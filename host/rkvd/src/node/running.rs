@@ -115,7 +115,7 @@ impl Node {
         tasks.spawn("snapshots", snapshots);
         let integrity = consensus
             .main
-            .auditor
+            .digest_checker
             .clone()
             .run(config.checkpoint_interval);
         tasks.spawn("integrity", integrity);

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use rkv_raft::{BackupError, BackupFile, Consensus, DryRun, Leadership, Machine, ProposeError};
+use rkv_raft::{
+    BackupError, BackupFile, Consensus, DryRun, Leadership, MachineHandle, ProposeError,
+};
 use rkv_types::{ModuleId, NodeId};
 
 pub(crate) use error::Error;
@@ -66,7 +68,7 @@ impl Service {
     /// Runs a module on a copy of a machine's state, also with up to `commands` of its newest commands.
     pub(crate) async fn dry_run(
         &self,
-        machine: &Machine,
+        machine: &MachineHandle,
         module: ModuleId,
         commands: u32,
     ) -> Result<DryRun, Error> {

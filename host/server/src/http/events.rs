@@ -19,7 +19,7 @@ use super::machines::Target;
 use super::parameters::Parameters;
 use super::problem::Problem;
 use crate::streams::{End, until};
-use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange, Machine, ReadError};
+use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange, MachineHandle, ReadError};
 
 /// The longest silence of a stream. Proxies close connections that are silent for a minute.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
@@ -54,7 +54,7 @@ pub(super) async fn listen(
 }
 
 /// Fails if a new stream would end at once.
-pub(super) fn expect_fit(api: &Api, machine: &Machine) -> Result<(), Problem> {
+pub(super) fn expect_fit(api: &Api, machine: &MachineHandle) -> Result<(), Problem> {
     if api.streams.is_stopping() {
         let reason = api.kv.stopped();
         let reason = reason.unwrap_or_else(|| "it is shutting down".to_owned());
@@ -66,7 +66,7 @@ pub(super) fn expect_fit(api: &Api, machine: &Machine) -> Result<(), Problem> {
 /// Sends events until this node cannot know the next one.
 pub(super) fn serve(
     api: &Api,
-    machine: &Machine,
+    machine: &MachineHandle,
     events: impl Stream<Item = Result<sse::Event, axum::Error>> + Send + 'static,
 ) -> Response {
     let last = |end| match end {

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::{FromRequestParts, Path, RawPathParams};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use rkv_raft::{Machine, Switched};
+use rkv_raft::{MachineHandle, Switched};
 use rkv_types::{LogIndex, MAIN_MACHINE, MachineName, ModuleId};
 use serde::Serialize;
 
@@ -16,7 +16,7 @@ use super::parameters::Parameters;
 use super::problem::Problem;
 
 /// The state machine that the path of a request names, or else the main one.
-pub(super) struct Target(pub(super) Arc<Machine>);
+pub(super) struct Target(pub(super) Arc<MachineHandle>);
 
 impl FromRequestParts<Api> for Target {
     type Rejection = Problem;
@@ -53,7 +53,7 @@ pub(super) fn machine_name(text: &str) -> Result<MachineName, Problem> {
     name.map_err(|error| Problem::bad_request(format!("`{text}`: {error}")))
 }
 
-async fn find(api: &Api, name: &str) -> Result<Arc<Machine>, Problem> {
+async fn find(api: &Api, name: &str) -> Result<Arc<MachineHandle>, Problem> {
     if name == MAIN_MACHINE {
         return Ok(Arc::clone(&api.consensus.main));
     }
@@ -87,8 +87,8 @@ pub(super) struct Listed {
     quarantine: Option<String>,
 }
 
-impl From<&Machine> for Listed {
-    fn from(machine: &Machine) -> Self {
+impl From<&MachineHandle> for Listed {
+    fn from(machine: &MachineHandle) -> Self {
         let (fsm, view) = (&machine.fsm, machine.fsm.view());
         let name = fsm.name().map(MachineName::as_str);
         let active = view.active.as_deref();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rkv_auth::Right;
 use rkv_kv_api::PROTOCOL;
-use rkv_raft::{ClientCommand, EventId, EventReader, KeyRange, Machine, ProposeError};
+use rkv_raft::{ClientCommand, EventId, EventReader, KeyRange, MachineHandle, ProposeError};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Consistency, Error, Service};
@@ -16,7 +16,7 @@ impl Service {
     /// Applies a command.
     pub(crate) async fn apply(
         &self,
-        machine: &Machine,
+        machine: &MachineHandle,
         bytes: Bytes,
         client: ClientCommand,
     ) -> Result<Bytes, Error> {
@@ -40,7 +40,7 @@ impl Service {
     /// Answers a query.
     pub(crate) async fn query(
         &self,
-        machine: &Machine,
+        machine: &MachineHandle,
         query: Bytes,
         consistency: Consistency,
     ) -> Result<Bytes, Error> {
@@ -59,7 +59,7 @@ impl Service {
     /// Events that commands emit, from the one after `after` on. The permit is held while the client listens.
     pub(crate) async fn listen(
         &self,
-        machine: &Machine,
+        machine: &MachineHandle,
         range: KeyRange,
         after: Option<EventId>,
     ) -> Result<(EventReader, OwnedSemaphorePermit), Error> {
@@ -69,13 +69,13 @@ impl Service {
         Ok((reader, permit))
     }
 
-    async fn confirm_right_to_call(&self, machine: &Machine) -> Result<u64, Refused> {
+    async fn confirm_right_to_call(&self, machine: &MachineHandle) -> Result<u64, Refused> {
         self.confirmed(|| self.expect_right_to_call(machine)).await
     }
 
     /// Fails unless the caller may use the raw interface of a module. With that of the key-value store, one could go
     /// around the rights for keys.
-    pub(crate) fn expect_right_to_call(&self, machine: &Machine) -> Result<u64, Refused> {
+    pub(crate) fn expect_right_to_call(&self, machine: &MachineHandle) -> Result<u64, Refused> {
         let auth = &machine.commands.auth();
         let needs = match machine.fsm.name() {
             Some(name) => {

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use crate::access::{Caller, Refused};
 use crate::audit::{self, Audit};
 use rights::Rights;
-use rkv_raft::{ClientCommand, Consensus, FsmHandle, Machine, ReadError, Reads};
+use rkv_raft::{ClientCommand, Consensus, FsmHandle, MachineHandle, ReadError, Reads};
 use rkv_types::config::RequestLimits;
 
 pub(crate) use changes::Watch;
@@ -231,7 +231,7 @@ impl Service {
 
     async fn read_of(
         &self,
-        machine: &Machine,
+        machine: &MachineHandle,
         caller: Option<Arc<str>>,
         query: Bytes,
         consistency: Consistency,

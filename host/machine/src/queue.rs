@@ -58,24 +58,24 @@ impl Waiting {
 
 /// The way to a state machine of several.
 #[derive(Default)]
-pub(crate) struct Lane {
+pub(crate) struct Queue {
     waiting: Mutex<Waiting>,
     more: Notify,
     /// Something was done, or nothing is to be done for newer entries.
     progress: Notify,
 }
 
-impl std::fmt::Debug for Lane {
+impl std::fmt::Debug for Queue {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let waiting = self.waiting.lock();
-        f.debug_struct("Lane")
+        f.debug_struct("Queue")
             .field("waiting", &waiting.work.len())
             .field("seen", &waiting.seen)
             .finish()
     }
 }
 
-impl Lane {
+impl Queue {
     /// Continues after `seen`, without what waits. Returns once the present call has ended.
     pub(crate) async fn restart(&self, seen: Option<LogId>) {
         loop {
@@ -257,27 +257,27 @@ mod tests {
 
     #[tokio::test]
     async fn a_state_is_not_frozen_after_a_restart() {
-        let lane = Lane::default();
-        let frozen = lane.freeze();
-        lane.restart(None).await;
+        let queue = Queue::default();
+        let frozen = queue.freeze();
+        queue.restart(None).await;
         assert!(frozen.await.is_err());
     }
 
     #[tokio::test]
     async fn what_is_done_never_goes_back() {
         let id = |index| LogId::new_term_index(1, index);
-        let lane = Lane::default();
-        assert_eq!(lane.settled(), None);
-        lane.pass(1, id(7), Vec::new());
-        assert_eq!(lane.settled(), Some(7));
+        let queue = Queue::default();
+        assert_eq!(queue.settled(), None);
+        queue.pass(1, id(7), Vec::new());
+        assert_eq!(queue.settled(), Some(7));
         // Before a snapshot is installed.
-        lane.restart(None).await;
-        assert_eq!(lane.settled(), Some(7));
-        lane.restart(Some(id(9))).await;
-        assert_eq!(lane.settled(), Some(9));
+        queue.restart(None).await;
+        assert_eq!(queue.settled(), Some(7));
+        queue.restart(Some(id(9))).await;
+        assert_eq!(queue.settled(), Some(9));
         // Nothing takes this from the queue.
-        let _frozen = lane.freeze();
-        lane.pass(10, id(12), Vec::new());
-        assert_eq!(lane.settled(), Some(9));
+        let _frozen = queue.freeze();
+        queue.pass(10, id(12), Vec::new());
+        assert_eq!(queue.settled(), Some(9));
     }
 }

@@ -41,7 +41,7 @@ enum Verdict {
     Undecided,
 }
 
-/// What the auditor remembers between two checks.
+/// What the checker remembers between two checks.
 #[derive(Debug, Default)]
 struct Progress {
     commands: u64,
@@ -61,14 +61,14 @@ struct Progress {
 
 /// Compares this node's results with those of the other voters, and repairs its state.
 #[derive(Debug, Clone)]
-pub struct Auditor {
+pub struct DigestChecker {
     pub(super) node: Arc<RaftNode>,
     pub(super) fsm: FsmHandle,
     pub(super) checkpoints: Checkpoints,
     pub(super) repairs: Repairs,
 }
 
-impl Auditor {
+impl DigestChecker {
     /// Proposes checkpoints as the leader, compares digests, and repairs this node's state. Returns only when
     /// the state machine has ended or was removed.
     pub async fn run(self, interval: Duration) {
