@@ -7,7 +7,7 @@ use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rkv_guest_build::cannot;
+use rkv_guest_build::{SHARED_FOLDER, cannot};
 
 const OVERRIDE: &str = "RKV_BUNDLED_FSM";
 
@@ -54,7 +54,9 @@ fn bundle() -> Result<(), String> {
                     workspace.join(source).display()
                 );
             }
-            rkv_guest_build::build(workspace, "rkv-kv", &out_dir.join("guest")).map_err(
+            // OUT_DIR is {target}/{profile}/build/{package}/out, and another one for each profile and for clippy.
+            let target = out_dir.ancestors().nth(4).unwrap_or(&out_dir);
+            rkv_guest_build::build(workspace, "rkv-kv", &target.join(SHARED_FOLDER)).map_err(
                 |error| format!("{error}\n{OVERRIDE} names a component to bundle instead"),
             )?
         }

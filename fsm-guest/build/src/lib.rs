@@ -10,6 +10,10 @@ use std::process::Command;
 
 const TARGET: &str = "wasm32-unknown-unknown";
 
+/// The folder in a workspace's target folder for all its state machines. They share their dependencies there, which take a
+/// minute to compile.
+pub const SHARED_FOLDER: &str = "guest";
+
 /// The compiler of Debian's package rustc-web.
 const DEBIAN_RUSTC: &str = "/usr/bin/rustc";
 
@@ -58,14 +62,7 @@ pub fn build(workspace: &Path, package: &str, target_dir: &Path) -> Result<Vec<u
     cargo
         .current_dir(workspace)
         // `rustc` instead of `build`: for link-time optimisation the cdylib must be built alone.
-        .args([
-            "rustc",
-            "--locked",
-            "--release",
-            "--package",
-            package,
-            "--lib",
-        ])
+        .args(["rustc", "--release", "--package", package, "--lib"])
         .args(["--crate-type", "cdylib", "--target", TARGET, "--target-dir"])
         .arg(target_dir)
         .envs(PROFILE)

@@ -2,9 +2,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
+use serde::Deserialize;
 
 /// What a new folder has: the state machine of `docs/first-state-machine.md`.
 const MANIFEST: &str = include_str!("../template/manifest.toml");
@@ -52,27 +53,61 @@ pub(crate) fn new(folder: &Path, sdk: Option<&str>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Builds the state machine in a folder, and returns the path of the component.
+/// What `cargo metadata` says about the workspace of a folder.
+#[derive(Deserialize)]
+struct Workspace {
+    workspace_root: PathBuf,
+    target_directory: PathBuf,
+    packages: Vec<Package>,
+}
+
+#[derive(Deserialize)]
+struct Package {
+    name: String,
+    manifest_path: PathBuf,
+}
+
+impl Workspace {
+    fn of(manifest: &Path) -> anyhow::Result<Self> {
+        let mut cargo = Command::new("cargo");
+        cargo.args(["metadata", "--no-deps", "--format-version", "1"]);
+        cargo.current_dir(manifest.parent().unwrap_or(manifest));
+        let output = cargo.stderr(Stdio::inherit()).output();
+        let output = output.context("cannot run cargo")?;
+        if !output.status.success() {
+            bail!("cargo cannot read {}", manifest.display());
+        }
+        serde_json::from_slice(&output.stdout).context("cannot read the output of cargo metadata")
+    }
+}
+
+/// Builds the state machine in a folder, and returns the path of the component. The folder may be a member of a workspace.
 pub(crate) fn build(folder: &Path) -> anyhow::Result<PathBuf> {
     let manifest = folder.join("Cargo.toml");
-    let text = fs::read_to_string(&manifest);
-    let text = text.with_context(|| format!("cannot read {}", manifest.display()))?;
-    let name = text
-        .lines()
-        .find_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'))
-        .with_context(|| format!("{} names no package", manifest.display()))?;
-    if !folder.join("Cargo.lock").exists() {
-        let mut lock = Command::new("cargo");
-        let locked = lock.arg("generate-lockfile").current_dir(folder).status();
-        if !locked.context("cannot run cargo")?.success() {
-            bail!("cargo cannot resolve the dependencies");
-        }
-    }
+    let unreadable = || format!("cannot read {}", manifest.display());
+    // cargo runs in another folder, where a relative path would mean another place.
+    let place = fs::canonicalize(folder).with_context(unreadable)?;
+    let own = place.join("Cargo.toml");
+    fs::metadata(&own).with_context(unreadable)?;
+    let workspace = Workspace::of(&own)?;
+    let mut packages = workspace.packages.iter();
+    let package = packages.find(|package| package.manifest_path == own);
+    let package = package.with_context(|| format!("{} names no package", manifest.display()))?;
+    let (root, name) = (&workspace.workspace_root, &package.name);
     eprintln!("building {name}, the first time takes about a minute");
-    // cargo runs in the folder, so a relative path would mean another place.
-    let target = fs::canonicalize(folder)?.join("target");
-    let built = rkv_guest_build::build(folder, name, &target);
-    let component = built.map_err(anyhow::Error::msg)?;
+    let target = if *root == place {
+        place.join("target")
+    } else {
+        workspace
+            .target_directory
+            .join(rkv_guest_build::SHARED_FOLDER)
+    };
+    let built = rkv_guest_build::build(root, name, &target);
+    let component = built.map_err(|reason| {
+        // An error is printed on one line, and the compiler's messages need theirs.
+        eprintln!("{}", reason.trim_end());
+        anyhow!("cannot build {name}")
+    })?;
     let path = folder.join(format!("{name}.wasm"));
     fs::write(&path, component).with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path)

@@ -47,7 +47,7 @@ pub(crate) async fn run(client: &Client, output: Output, fsm: Fsm) -> anyhow::Re
             author::new(&folder, sdk.as_deref())?;
             let place = folder.display();
             eprintln!(
-                "{place}/src/lib.rs has the state machine. Next: rkv fsm ship {place} --reset"
+                "{place}/src/lib.rs has the state machine. Next: rkv fsm ship {place} --machine NAME"
             );
         }
         Fsm::Build { folder } => {

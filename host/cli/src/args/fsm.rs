@@ -130,7 +130,7 @@ pub(crate) enum Machine {
         name: String,
         /// The component or core module, the folder to build it from, or the id of a module that was uploaded
         module: PathBuf,
-        /// Memory that it may use, in MiB [default: what the smallest node can give]
+        /// Memory that it may use, in MiB [default: an eighth of what the smallest node can give]
         #[arg(long, value_name = "NUMBER")]
         memory_mb: Option<u64>,
         /// Instructions that one command may run
