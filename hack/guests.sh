@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the example state machines in C and Python as components, and prints their paths.
 # Usage: hack/guests.sh [--out FOLDER] [c] [python]
-# Default: both, in target/guests/. Components that are newer than their sources are not built again.
+# Default: both, in target/guests/. A component is built again only if its sources have changed.
 #
 # The tools are installed from PyPI, with fixed versions, to target/guests/tools/. Exits with 3 if that
 # fails.
@@ -43,10 +43,12 @@ while (($# > 0)); do
 done
 ((${#wanted[@]} > 0)) || wanted=(c python)
 
-# is_current FILE FOLDER: whether FILE exists and is newer than its sources.
-is_current() {
-    local -a newer=(-type f -newer "$1" -not -name '*.md' -print -quit)
-    [[ -f $1 && -z $(find "$2" wit hack/guests hack/guests.sh Cargo.lock "${newer[@]}") ]]
+# sources LANGUAGE: prints a hash of all that a component is built from. Times of files would not do: they are new in
+# each clone, and each build of the Python module has another id and must be compiled again.
+sources() {
+    local -a places=("fsm-guest/examples/counter-$1" wit hack/guests.sh)
+    [[ $1 != c ]] || places+=(hack/guests/src/main.rs Cargo.lock)
+    find "${places[@]}" -type f -not -name '*.md' -print0 | LC_ALL=C sort -z | xargs -0 sha256sum | sha256sum
 }
 
 # tool PACKAGE==VERSION: installs a package if necessary and prints the path of its Python. The file
@@ -71,13 +73,6 @@ tool() {
     echo "$venv/bin/python"
 }
 
-# publish FILE NAME: moves a complete component to the output folder.
-publish() {
-    mkdir -p "$out"
-    mv -f "$1" "$out/$2"
-    say "built $out/$2"
-}
-
 build_c() {
     local source=fsm-guest/examples/counter-c/src bindings=$work/c/bindings python guest_tools
     python=$(tool $ZIG)
@@ -93,7 +88,6 @@ build_c() {
         -std=c11 -O2 -s -Wall -Wextra -Werror -I "$bindings" -o "$work/c/core.wasm" \
         "$source"/*.c "$bindings/fsm.c" "$bindings/fsm_component_type.o"
     "$guest_tools" component "$work/c/core.wasm" "$work/c/component.wasm"
-    publish "$work/c/component.wasm" counter-c.wasm
 }
 
 build_python() {
@@ -110,15 +104,23 @@ build_python() {
         cat "$log" >&2
         fail 1 "componentize-py did not build the component"
     fi
-    publish "$work/python/component.wasm" counter-python.wasm
 }
 
-mkdir -p "$work/tools" "$work/c" "$work/python"
-# Tests of two packages can build the same component at the same time.
+mkdir -p "$work/tools" "$work/c" "$work/python" "$out"
+# Two calls would write the same files.
 exec 9>"$work/lock"
 flock 9
 for language in "${wanted[@]}"; do
     component=$out/counter-$language.wasm
-    is_current "$component" "fsm-guest/examples/counter-$language" || "build_$language"
+    built=$work/$language/component.wasm
+    stamp=$work/$language/sources
+    hash=$(sources "$language")
+    if [[ ! -f $built || ! -f $stamp || $(<"$stamp") != "$hash" ]]; then
+        rm -f "$stamp"
+        "build_$language"
+        echo "$hash" >"$stamp"
+        say "built $component"
+    fi
+    cp "$built" "$component"
     echo "$component"
 done

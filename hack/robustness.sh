@@ -11,6 +11,12 @@ source hack/lib/tested.sh
 what=(--minutes "${1:-3}")
 [[ ${1:-} != --mutations ]] || what=(--mutations)
 
+if ((EUID != 0)); then
+    echo "robustness: no disk is filled, because that needs root" >&2
+    what+=(--without full-disk)
+fi
+
 hack/setup.sh
-build_tested
-exec "${CARGO_TARGET_DIR:-target}/debug/rkv-robustness" "${what[@]}" ${2:+--seed "$2"}
+build_programs
+"$prepare"
+exec "$target/debug/rkv-robustness" "${what[@]}" ${2:+--seed "$2"}

@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Installs missing tools for building rkv. Prints nothing if there is nothing to do.
-# Usage: hack/setup.sh [--guests | --metrics | --etcd | --patroni | --nginx | --lint | --kubernetes | --bench]
+# Usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --nginx | --lint | --kubernetes | --bench]
+# --all installs what `hack/test.sh --all` needs, and lists it first.
 # --guests installs tools for hack/guests.sh: state machines in C and Python.
 # --metrics installs Prometheus for tests, without starting it.
 # --etcd installs etcd, its command line, and what its published clients need, for tests.
 # --patroni installs PostgreSQL and Patroni for hack/patroni.py, without starting them.
 # --nginx installs nginx for tests, without starting it.
-# --lint installs the checkers of scripts that .ci/run uses.
+# --lint installs what .ci/run needs: the checkers of scripts, and a C++ compiler for hack/fuzz.
 # --kubernetes installs what hack/kubernetes.sh needs: Go and tools for source packages.
 # --bench installs what hack/bench.sh needs: the load generator, etcd, NATS and ZooKeeper.
 set -euo pipefail
@@ -19,6 +20,9 @@ readonly DEBIAN_LIBRARY=/usr/lib/rustlib/src/rust/library/Cargo.lock
 readonly DEBIAN_LINKER=/usr/bin/rust-lld
 # On Debian, this script decides whether packages may start services.
 readonly SERVICE_POLICY=/usr/sbin/policy-rc.d
+
+# Whether missing packages are printed instead of installed.
+only_list=false
 
 say() { printf 'setup: %s\n' "$*"; }
 
@@ -42,6 +46,10 @@ version_at_least() {
 apt_install() {
   local what=$1 log
   shift
+  if $only_list; then
+    echo "  $what: $*"
+    return
+  fi
   has apt-get || fail "$what: apt-get is not available; install the equivalent of: $*"
   local -a apt=(env DEBIAN_FRONTEND=noninteractive apt-get --quiet)
   if [[ $EUID -ne 0 ]]; then
@@ -128,6 +136,10 @@ install_metrics() {
 install_stopped() {
   local what=$1 service=$2
   shift 2
+  if $only_list; then
+    apt_install "$what" "$@"
+    return
+  fi
   [[ $EUID -eq 0 ]] || has sudo || fail "$what: needs root"
   if [[ ! -e $SERVICE_POLICY ]]; then
     trap 'as_root rm -f "$SERVICE_POLICY"' EXIT
@@ -159,17 +171,46 @@ install_nginx() {
   has nginx || install_stopped "nginx" nginx nginx-light
 }
 
+install_for_all_tests() {
+  install_etcd
+  install_metrics
+  install_patroni
+  install_nginx
+  local -a packages=()
+  has go || packages+=(golang-go)
+  [[ -d /usr/share/gocode/src/go.etcd.io/etcd/tests ]] || packages+=(golang-etcd-server-dev)
+  [[ ${#packages[@]} -eq 0 ]] || apt_install "etcd's own tests" "${packages[@]}"
+  has openssl || apt_install "openssl" openssl
+  has objdump || apt_install "objdump" binutils
+  has systemd-analyze || apt_install "systemd-analyze" systemd
+}
+
+install_all() {
+  local missing
+  say "tests download their tools from PyPI and crates.io into the target folder"
+  missing=$(only_list=true install_for_all_tests)
+  if [[ -n $missing ]]; then
+    say "these Debian packages are installed now, as root. Their services are not started:"$'
+'"$missing"
+    install_for_all_tests
+    missing=$(only_list=true install_for_all_tests)
+    [[ -z $missing ]] || fail "programs of these packages are still not on the PATH:"$'
+'"$missing"
+  fi
+  docker info >/dev/null 2>&1 || fail "no Docker engine answers. Install and start one yourself: it is a service"
+  [[ $EUID -eq 0 ]] || fail "tests that fill a disk, limit memory or read packets need root"
+}
+
 install_lint() {
   has shellcheck || apt_install "shellcheck" shellcheck
-  if ! has ruff; then
+  has c++ || apt_install "C++ compiler for libFuzzer" g++
+  # In a folder of their own: Debian's Python does not let pip install programs.
+  local place=${XDG_DATA_HOME:-$HOME/.local/share}/rkv/lint
+  if [[ ! -x $place/bin/ruff || ! -x $place/bin/mypy ]]; then
     install_python
-    # In a folder of its own: Debian's Python does not let pip install programs.
-    local place=${XDG_DATA_HOME:-$HOME/.local/share}/rkv/lint
-    if [[ ! -x $place/bin/ruff ]]; then
-      say "ruff: installing ruff with pip"
-      python3 -m venv "$place"
-      "$place/bin/pip" --quiet --disable-pip-version-check install "ruff==0.14.*"
-    fi
+    say "ruff and mypy: installing with pip"
+    python3 -m venv "$place"
+    "$place/bin/pip" --quiet --disable-pip-version-check install "ruff==0.14.*" "mypy==1.18.*"
   fi
 }
 
@@ -203,6 +244,7 @@ case "$*" in
   install_tools
   install_target
   ;;
+--all) install_all ;;
 --guests) install_python ;;
 --metrics) install_metrics ;;
 --etcd) install_etcd ;;
@@ -212,7 +254,7 @@ case "$*" in
 --kubernetes) install_kubernetes ;;
 --bench) install_bench ;;
 *)
-  echo "usage: hack/setup.sh [--guests | --metrics | --etcd | --patroni | --nginx | --lint | --kubernetes | --bench]" >&2
+  echo "usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --nginx | --lint | --kubernetes | --bench]" >&2
   exit 2
   ;;
 esac

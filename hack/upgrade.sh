@@ -19,22 +19,22 @@ commit=$(git rev-parse --verify --quiet "$1^{commit}") || {
 }
 
 hack/setup.sh
-target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 old=$target/upgrade/rkvd-$commit
 
 if [[ ! -x $old ]]; then
     source=$target/upgrade/source
-    git worktree remove --force "$source" 2>/dev/null || true
-    git worktree add --quiet --detach "$source" "$commit"
-    trap 'git worktree remove --force "$source"' EXIT
-    # Use the same target folder, so that unchanged dependencies are not compiled again.
-    (cd "$source" && CARGO_TARGET_DIR=$target cargo build --locked --workspace --bin rkvd)
+    rm -rf "$source"
+    mkdir -p "$source"
+    git archive "$commit" | tar --extract --touch --directory "$source"
+    # The same target folder, so that unchanged dependencies are not compiled again. But another setting for our own crates:
+    # cargo would otherwise take those of the other commit for the present ones.
+    (cd "$source" && CARGO_TARGET_DIR=$target CARGO_PROFILE_DEV_DEBUG=limited cargo build --locked --workspace --bin rkvd)
     cp "$target/debug/rkvd" "$old"
-    # Cargo compares times: without this, it would use crates of the other commit for the present build.
-    git ls-files -z '*.rs' '*.proto' '*.wit' | xargs -0 touch
+    rm -rf "$source"
 fi
 
-build_tested
+build_programs
+"$prepare"
 if git grep --quiet 'package rkv:fsm@0\.2' "$commit" -- wit/fsm.wit; then
     "$target/debug/rkv-replace" --from "$old" --to "$target/debug/rkvd"
 else

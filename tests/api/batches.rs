@@ -1,10 +1,8 @@
 //! `POST /keys`: up to a hundred keys in one atomic log entry.
 
 use reqwest::Method;
-use rkv_tests::{Client, Cluster};
+use rkv_tests::{Client, Cluster, SteadyCluster};
 use serde_json::{Map, Value, json};
-
-use crate::shared::shared_cluster;
 
 /// The documented limit.
 const MAX_ENTRIES: usize = 100;
@@ -26,8 +24,8 @@ async fn listed(node: &Client, prefix: &str) -> usize {
 
 #[tokio::test]
 async fn a_batch_of_a_hundred_keys_is_written() {
-    let shared = shared_cluster().await;
-    for (node, prefix) in shared.roles().into_iter().zip(["hundred-l", "hundred-f"]) {
+    let steady = SteadyCluster::start().await;
+    for (node, prefix) in steady.roles().into_iter().zip(["hundred-l", "hundred-f"]) {
         let body = entries(prefix, MAX_ENTRIES);
         node.follow(Method::POST, "/keys", body).await.expect(200);
         assert_eq!(listed(&node, prefix).await, MAX_ENTRIES);
@@ -53,8 +51,8 @@ async fn a_batch_is_one_entry_of_the_log() {
 
 #[tokio::test]
 async fn a_batch_of_more_than_a_hundred_is_refused_with_the_limit() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         let body = entries("too-many", MAX_ENTRIES + 1);
         let problem = node.follow(Method::POST, "/keys", body).await.problem(413);
         assert_eq!(problem.limit, Some(MAX_ENTRIES as u64));
@@ -64,7 +62,7 @@ async fn a_batch_of_more_than_a_hundred_is_refused_with_the_limit() {
 
 #[tokio::test]
 async fn a_body_that_is_not_an_object_of_strings_is_refused_and_writes_nothing() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let bad = [
         "",
         "not json",
@@ -77,7 +75,7 @@ async fn a_body_that_is_not_an_object_of_strings_is_refused_and_writes_nothing()
         r#"{"bad-json":"x","bad-json-2":{"a":"b"}}"#,
         r#"{"bad-json":"x"} trailing"#,
     ];
-    for node in shared.roles() {
+    for node in steady.roles() {
         for body in bad {
             node.follow(Method::POST, "/keys", body).await.problem(400);
         }
@@ -87,7 +85,7 @@ async fn a_body_that_is_not_an_object_of_strings_is_refused_and_writes_nothing()
 
 #[tokio::test]
 async fn one_bad_key_refuses_the_whole_batch() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let long = "k".repeat(4097);
     let batches = [
         (json!({"atomic-a": "x", "": "y", "atomic-b": "z"}), 400),
@@ -97,7 +95,7 @@ async fn one_bad_key_refuses_the_whole_batch() {
             413,
         ),
     ];
-    for node in shared.roles() {
+    for node in steady.roles() {
         for (batch, status) in &batches {
             node.follow(Method::POST, "/keys", batch.to_string())
                 .await
@@ -109,8 +107,8 @@ async fn one_bad_key_refuses_the_whole_batch() {
 
 #[tokio::test]
 async fn a_batch_overwrites_and_adds_keys() {
-    let shared = shared_cluster().await;
-    let node = shared.leader();
+    let steady = SteadyCluster::start().await;
+    let node = steady.leader();
     node.put("mixed-old", "old").await;
     let batch = json!({"mixed-old": "new", "mixed/é": "also"}).to_string();
     node.post("/keys", batch).await.expect(200);

@@ -4,17 +4,15 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use reqwest::Method;
-use rkv_tests::key_path;
+use rkv_tests::{SteadyCluster, key_path};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-
-use crate::shared::shared_cluster;
 
 /// `curl -C 10 -T file` sends the rest of a file, which would replace the whole value.
 #[tokio::test]
 async fn a_body_that_is_not_the_whole_value_is_refused() {
-    let shared = shared_cluster().await;
-    let leader = shared.leader();
+    let steady = SteadyCluster::start().await;
+    let leader = steady.leader();
     leader.put("bodies-part", "0123456789").await;
     let path = "/keys/bodies-part";
     for (header, status) in [
@@ -37,8 +35,8 @@ async fn a_body_that_is_not_the_whole_value_is_refused() {
 
 #[tokio::test]
 async fn a_byte_order_mark_before_json_is_skipped() {
-    let shared = shared_cluster().await;
-    let leader = shared.leader();
+    let steady = SteadyCluster::start().await;
+    let leader = steady.leader();
     let marked = |text: &str| format!("\u{feff}{text}");
     let pairs = marked(r#"{"bodies-mark":"1"}"#);
     leader.post("/keys", pairs).await.expect(200);
@@ -51,8 +49,8 @@ async fn a_byte_order_mark_before_json_is_skipped() {
 /// Proxies decode `%2F`, or refuse it.
 #[tokio::test]
 async fn a_key_may_have_slashes_in_the_path() {
-    let shared = shared_cluster().await;
-    let [leader, follower] = shared.roles();
+    let steady = SteadyCluster::start().await;
+    let [leader, follower] = steady.roles();
     for key in ["bodies/a/b", "bodies/a/", "/bodies", "bodies//a"] {
         let path = format!("/keys/{key}");
         let written = follower.send(Method::PUT, &path, key.to_owned()).await;
@@ -67,8 +65,8 @@ async fn a_key_may_have_slashes_in_the_path() {
 
 #[tokio::test]
 async fn the_wait_of_a_preference_may_be_quoted() {
-    let shared = shared_cluster().await;
-    let leader = shared.leader();
+    let steady = SteadyCluster::start().await;
+    let leader = steady.leader();
     for (key, prefer) in [("quoted", "wait=\"60\""), ("capital", "Wait=60")] {
         let key = format!("bodies-wait-{key}");
         leader.put(&key, "1").await;
@@ -89,14 +87,14 @@ async fn the_wait_of_a_preference_may_be_quoted() {
 /// A cache may keep what is not marked, and the next reader would get an old value.
 #[tokio::test]
 async fn answers_are_not_kept_by_caches_and_proxies() {
-    let shared = shared_cluster().await;
-    let leader = shared.leader();
+    let steady = SteadyCluster::start().await;
+    let leader = steady.leader();
     leader.put("bodies-cache", "1").await;
     let answer = leader.get("/keys/bodies-cache").await;
     assert_eq!(answer.header("cache-control"), "no-cache");
     let missing = leader.get("/keys/bodies-none").await;
     assert_eq!(missing.header("cache-control"), "no-cache");
-    let node = shared.cluster().node(1).spec().http_addr;
+    let node = steady.cluster().node(1).spec().http_addr;
     for path in ["/keys?watch=true&prefix=bodies-", "/fsm/events"] {
         let head = head_of(node, path).await;
         assert!(head.contains("x-accel-buffering: no\r\n"), "{head}");

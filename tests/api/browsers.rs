@@ -1,10 +1,9 @@
 //! Web pages of other sites cannot use a node through a visitor's browser.
 
 use reqwest::Method;
-use rkv_tests::{Answer, Client, Cluster};
+use rkv_tests::{Answer, Client, Cluster, SteadyCluster};
 
 use crate::routes;
-use crate::shared::shared_cluster;
 
 /// Headers of a request that a page of another site makes.
 const CROSS_SITE: &[(&str, &str)] = &[
@@ -27,12 +26,12 @@ fn assert_refused(answer: &Answer, method: &Method, code: &str) {
 
 #[tokio::test]
 async fn every_route_refuses_pages_of_other_sites() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let elsewhere = [
         (Method::GET, "/".to_owned()),
         (Method::POST, "/console".to_owned()),
     ];
-    for node in shared.roles() {
+    for node in steady.roles() {
         for (method, path) in routes::all().chain(elsewhere.clone()) {
             for (headers, code) in [
                 (CROSS_SITE, "foreign_page"),
@@ -47,10 +46,10 @@ async fn every_route_refuses_pages_of_other_sites() {
 
 #[tokio::test]
 async fn a_stale_read_is_refused_like_other_requests() {
-    let shared = shared_cluster().await;
-    shared.leader().put("browser-stale", "secret").await;
+    let steady = SteadyCluster::start().await;
+    steady.leader().put("browser-stale", "secret").await;
     let path = "/keys/browser-stale?consistency=stale";
-    for node in shared.roles() {
+    for node in steady.roles() {
         let answer = node.send_with(Method::GET, path, DNS_REBINDING, "").await;
         assert_refused(&answer, &Method::GET, "unknown_host");
     }
@@ -60,8 +59,8 @@ async fn a_stale_read_is_refused_like_other_requests() {
 /// the answer arrives before the body was read.
 #[tokio::test]
 async fn a_page_of_another_origin_writes_nothing() {
-    let shared = shared_cluster().await;
-    let leader = shared.leader();
+    let steady = SteadyCluster::start().await;
+    let leader = steady.leader();
     for origin in ["null", "http://localhost:3000", "https://evil.example"] {
         let headers = [("origin", origin)];
         let body = vec![b'x'; 1 << 20];
@@ -101,13 +100,13 @@ async fn a_page_of_the_node_itself_can_write() {
 
 #[tokio::test]
 async fn a_link_on_another_site_can_read_and_not_write() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let link = [
         ("sec-fetch-site", "cross-site"),
         ("sec-fetch-mode", "navigate"),
         ("sec-fetch-dest", "document"),
     ];
-    let leader = shared.leader();
+    let leader = steady.leader();
     leader
         .send_with(Method::GET, "/servers", &link, "")
         .await
@@ -121,10 +120,10 @@ async fn a_link_on_another_site_can_read_and_not_write() {
 /// Load balancers, SDKs and scripts use names that the nodes do not know.
 #[tokio::test]
 async fn clients_other_than_browsers_can_use_any_host_name() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let headers = [("host", "rkv.example.org"), ("user-agent", "curl/8.5.0")];
     let path = "/keys/browser-none?val=x";
-    let answer = shared
+    let answer = steady
         .leader()
         .send_with(Method::POST, path, &headers, "")
         .await;

@@ -1,15 +1,13 @@
 //! Broken clients do not affect others. `hostile/` tests slow and malicious ones.
 
-use rkv_tests::Connection;
 use rkv_tests::wait::TIMEOUT;
-
-use crate::shared::shared_cluster;
+use rkv_tests::{Connection, SteadyCluster};
 
 #[tokio::test]
 async fn a_too_large_content_length_is_refused_before_the_body_is_sent() {
-    let shared = shared_cluster().await;
-    for id in shared.role_ids() {
-        let address = shared.cluster().node(id).spec().http_addr;
+    let steady = SteadyCluster::start().await;
+    for id in steady.role_ids() {
+        let address = steady.cluster().node(id).spec().http_addr;
         let mut connection = Connection::open(address).await;
         let head = format!(
             "POST /keys/announced HTTP/1.1\r\nhost: {address}\r\ncontent-length: 1000000000\r\n\r\n"
@@ -24,14 +22,14 @@ async fn a_too_large_content_length_is_refused_before_the_body_is_sent() {
             answer.problem(413);
         }
     }
-    assert_eq!(shared.leader().value("announced").await, None);
+    assert_eq!(steady.leader().value("announced").await, None);
 }
 
 #[tokio::test]
 async fn data_that_is_not_http_does_not_affect_other_clients() {
-    let shared = shared_cluster().await;
-    let [leader, _] = shared.role_ids();
-    let spec = shared.cluster().node(leader).spec();
+    let steady = SteadyCluster::start().await;
+    let [leader, _] = steady.role_ids();
+    let spec = steady.cluster().node(leader).spec();
     for address in [spec.http_addr, spec.raft_addr] {
         for noise in [
             &b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"[..],
@@ -43,9 +41,9 @@ async fn data_that_is_not_http_does_not_affect_other_clients() {
             let _ = connection.send(noise).await;
         }
     }
-    shared.leader().put("after-noise", "x").await;
+    steady.leader().put("after-noise", "x").await;
     assert_eq!(
-        shared
+        steady
             .follower()
             .value("after-noise")
             .await
@@ -56,9 +54,9 @@ async fn data_that_is_not_http_does_not_affect_other_clients() {
 
 #[tokio::test]
 async fn a_connection_serves_several_requests() {
-    let shared = shared_cluster().await;
-    let [leader, _] = shared.role_ids();
-    let address = shared.cluster().node(leader).spec().http_addr;
+    let steady = SteadyCluster::start().await;
+    let [leader, _] = steady.role_ids();
+    let address = steady.cluster().node(leader).spec().http_addr;
     let mut connection = Connection::open(address).await;
     let request = format!("GET /health HTTP/1.1\r\nhost: {address}\r\n\r\n");
     for _ in 0..3 {

@@ -1,14 +1,12 @@
 //! `/fsm/events` before any event was emitted.
 
-use rkv_tests::Cluster;
 use rkv_tests::wait::{TIMEOUT, check, until};
-
-use crate::shared::shared_cluster;
+use rkv_tests::{Cluster, SteadyCluster};
 
 #[tokio::test]
 async fn a_listener_first_gets_the_id_from_which_it_starts() {
-    let shared = shared_cluster().await;
-    for client in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for client in steady.roles() {
         let mut from_now = client.listen("/fsm/events", None).await.expect("served");
         let start = from_now.next_block().await.expect("an id");
         assert!(!start.is_message(), "{start:?}");
@@ -25,8 +23,8 @@ async fn a_listener_first_gets_the_id_from_which_it_starts() {
 
 #[tokio::test]
 async fn an_invalid_event_id_is_refused_with_the_expected_format() {
-    let shared = shared_cluster().await;
-    for client in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for client in steady.roles() {
         for bad in ["", "x", "-1", "1.", "1.2.3", "1.4294967296", "%ff"] {
             let path = format!("/fsm/events?after={bad}");
             let answer = client.listen(&path, None).await.expect_err(bad);

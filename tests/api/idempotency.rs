@@ -1,9 +1,7 @@
 //! A write that is repeated with its `Idempotency-Key` is applied once.
 
 use reqwest::Method;
-use rkv_tests::{Client, Cluster};
-
-use crate::shared::shared_cluster;
+use rkv_tests::{Client, Cluster, SteadyCluster};
 
 async fn add(client: &Client, key: &str, number: u32) -> rkv_tests::Answer {
     let path = format!("/keys/idempotent?add={number}");
@@ -13,8 +11,8 @@ async fn add(client: &Client, key: &str, number: u32) -> rkv_tests::Answer {
 
 #[tokio::test]
 async fn a_repeated_write_has_the_first_answer_on_every_node() {
-    let shared = shared_cluster().await;
-    let [leader, follower] = shared.roles();
+    let steady = SteadyCluster::start().await;
+    let [leader, follower] = steady.roles();
     assert_eq!(add(&follower, "first", 1).await.expect(200).text(), "1");
     assert_eq!(add(&leader, "second", 1).await.expect(200).text(), "2");
     for client in [&leader, &follower] {

@@ -1,14 +1,12 @@
 //! `/keys/{key}`: write, read and remove one key.
 
 use reqwest::Method;
-use rkv_tests::{Connection, key_path};
-
-use crate::shared::shared_cluster;
+use rkv_tests::{Connection, SteadyCluster, key_path};
 
 #[tokio::test]
 async fn a_value_comes_from_the_query_or_from_the_body() {
-    let shared = shared_cluster().await;
-    for (node, name) in shared.roles().into_iter().zip(["leader", "follower"]) {
+    let steady = SteadyCluster::start().await;
+    for (node, name) in steady.roles().into_iter().zip(["leader", "follower"]) {
         let path = key_path(&format!("value-from-{name}"));
         node.follow(Method::POST, &format!("{path}?val=in%20the%20query"), "")
             .await
@@ -23,8 +21,8 @@ async fn a_value_comes_from_the_query_or_from_the_body() {
 
 #[tokio::test]
 async fn a_value_in_both_query_and_body_is_refused() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         node.follow(Method::POST, "/keys/two-values?val=a", "b")
             .await
             .problem(400);
@@ -34,8 +32,8 @@ async fn a_value_in_both_query_and_body_is_refused() {
 
 #[tokio::test]
 async fn a_write_without_a_value_is_refused() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         node.follow(Method::POST, "/keys/no-value", "")
             .await
             .problem(400);
@@ -45,8 +43,8 @@ async fn a_write_without_a_value_is_refused() {
 
 #[tokio::test]
 async fn a_value_can_be_empty() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         node.follow(Method::POST, "/keys/empty-value?val=", "")
             .await
             .expect(200);
@@ -63,20 +61,20 @@ async fn a_value_can_be_empty() {
 
 #[tokio::test]
 async fn a_value_can_have_any_bytes() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let value: Vec<u8> = (0..=255).cycle().take(10_000).collect();
-    shared.leader().put("any-bytes", value.clone()).await;
-    for node in shared.roles() {
+    steady.leader().put("any-bytes", value.clone()).await;
+    for node in steady.roles() {
         assert_eq!(node.value("any-bytes").await.expect("written"), value);
     }
 }
 
 #[tokio::test]
 async fn a_later_write_replaces_an_earlier_one() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     for value in ["first", "second"] {
-        shared.leader().put("replaced", value).await;
-        for node in shared.roles() {
+        steady.leader().put("replaced", value).await;
+        for node in steady.roles() {
             assert_eq!(node.value("replaced").await.expect("written"), value);
         }
     }
@@ -84,8 +82,8 @@ async fn a_later_write_replaces_an_earlier_one() {
 
 #[tokio::test]
 async fn a_missing_key_is_a_404() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         let problem = node.get("/keys/was-never-written").await.problem(404);
         assert!(!problem.retryable, "{problem:?}");
     }
@@ -93,9 +91,9 @@ async fn a_missing_key_is_a_404() {
 
 #[tokio::test]
 async fn head_returns_the_status_and_headers_of_get() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let key = "headed/é";
-    shared.leader().put(key, "twelve bytes").await;
+    steady.leader().put(key, "twelve bytes").await;
     let present = key_path(key);
     let too_long = key_path(&"k".repeat(5_000));
     for (path, status) in [
@@ -110,7 +108,7 @@ async fn head_returns_the_status_and_headers_of_get() {
         ("/keys/".to_owned(), 404),
         ("/keys/%FF".to_owned(), 400),
     ] {
-        for node in shared.roles() {
+        for node in steady.roles() {
             let of_get = node.get(&path).await;
             let of_head = node.send(Method::HEAD, &path, "").await;
             assert_eq!((of_get.status, of_head.status), (status, status), "{path}");
@@ -128,8 +126,8 @@ async fn head_returns_the_status_and_headers_of_get() {
 
 #[tokio::test]
 async fn deleting_a_missing_key_succeeds() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         node.put("removed", "x").await;
         for _ in 0..2 {
             node.follow(Method::DELETE, "/keys/removed", "")
@@ -142,8 +140,8 @@ async fn deleting_a_missing_key_succeeds() {
 
 #[tokio::test]
 async fn key_and_keys_are_the_same_route() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         node.follow(Method::POST, "/key/both-spellings?val=x", "")
             .await
             .expect(200);
@@ -159,7 +157,7 @@ async fn key_and_keys_are_the_same_route() {
 
 #[tokio::test]
 async fn a_key_can_be_any_text_if_percent_encoded() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let keys = [
         "with/slash",
         "with space",
@@ -171,8 +169,8 @@ async fn a_key_can_be_any_text_if_percent_encoded() {
     ];
     for key in keys {
         let key = format!("any-text {key}");
-        shared.follower().put(&key, key.clone()).await;
-        for node in shared.roles() {
+        steady.follower().put(&key, key.clone()).await;
+        for node in steady.roles() {
             assert_eq!(
                 node.value(&key).await.as_deref(),
                 Some(key.as_bytes()),
@@ -185,9 +183,9 @@ async fn a_key_can_be_any_text_if_percent_encoded() {
 
 #[tokio::test]
 async fn dots_are_ordinary_keys() {
-    let shared = shared_cluster().await;
-    let [leader, _] = shared.role_ids();
-    let address = shared.cluster().node(leader).spec().http_addr;
+    let steady = SteadyCluster::start().await;
+    let [leader, _] = steady.role_ids();
+    let address = steady.cluster().node(leader).spec().http_addr;
     // Client libraries normalise these paths, so send them raw.
     for target in ["/keys/%2E", "/keys/%2E%2E"] {
         Connection::ask(address, "POST", &format!("{target}?val=dots"))
@@ -201,10 +199,10 @@ async fn dots_are_ordinary_keys() {
 
 #[tokio::test]
 async fn a_key_that_is_not_utf8_is_refused() {
-    let shared = shared_cluster().await;
-    let [leader, follower] = shared
+    let steady = SteadyCluster::start().await;
+    let [leader, follower] = steady
         .role_ids()
-        .map(|id| shared.cluster().node(id).spec().http_addr);
+        .map(|id| steady.cluster().node(id).spec().http_addr);
     for method in ["GET", "POST", "DELETE"] {
         Connection::ask(leader, method, "/keys/%FF%FE?val=x")
             .await
@@ -217,12 +215,12 @@ async fn a_key_that_is_not_utf8_is_refused() {
 
 #[tokio::test]
 async fn keys_are_listed_in_order_and_without_values() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let written = ["listed-b", "listed-a", "listed-é", "listed-B", "listed-a/1"];
     for key in written {
-        shared.leader().put(key, "a-value-that-is-not-listed").await;
+        steady.leader().put(key, "a-value-that-is-not-listed").await;
     }
-    for node in shared.roles() {
+    for node in steady.roles() {
         let answer = node.get("/keys").await.expect(200);
         assert!(
             !answer.text().contains("a-value-that-is-not-listed"),

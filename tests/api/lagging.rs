@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use reqwest::Method;
 use rkv_tests::wait::TIMEOUT;
-use rkv_tests::{Client, Cluster, build_guest};
+use rkv_tests::{Client, Cluster, guest};
 use serde_json::Value;
 
 use crate::users::{As, log_in};
@@ -24,7 +24,7 @@ const REQUESTS: [(Method, &str, &str); 6] = [
 
 /// A cluster in which alice has the role root, its leader, and a follower that applies everything late.
 async fn start() -> (Cluster, Client, Client) {
-    let module = build_guest("rkv-faulty");
+    let module = guest("rkv-faulty");
     let mut cluster = Cluster::start(2).await;
     let leader = cluster.client(1);
     leader.add_machine("counter", module, "").await;

@@ -3,22 +3,23 @@
 use std::time::{Duration, Instant};
 
 use reqwest::Method;
+use rkv_tests::SteadyCluster;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use serde_json::Value;
 
-use crate::shared::shared_cluster;
-
 #[tokio::test]
 async fn a_lease_deletes_its_keys_when_nobody_renews_it() {
-    let shared = shared_cluster().await;
-    let client = shared.follower();
-    let lease: Value = client.post("/leases?ttl=2s", "").await.expect(200).json();
+    let steady = SteadyCluster::start().await;
+    let client = steady.follower();
+    let lease: Value = client.post("/leases?ttl=6s", "").await.expect(200).json();
+    let granted = Instant::now();
     let id = lease["id"].as_str().expect("an id").to_owned();
     let path = format!("/keys/lease-a?lease={id}");
     client.send(Method::PUT, &path, "x").await.expect(200);
     let lease = format!("/leases/{id}");
     let mut renewed = Instant::now();
-    for _ in 0..6 {
+    // Without renewals it would have expired by then.
+    while granted.elapsed() < Duration::from_secs(7) {
         tokio::time::sleep(Duration::from_millis(500)).await;
         renewed = Instant::now();
         client.send(Method::PUT, &lease, "").await.expect(200);
@@ -26,14 +27,14 @@ async fn a_lease_deletes_its_keys_when_nobody_renews_it() {
     let view: Value = client.get(&lease).await.expect(200).json();
     assert_eq!(
         (&view["keys"][0]["key"], &view["granted_ttl"]),
-        (&"lease-a".into(), &2.into())
+        (&"lease-a".into(), &6.into())
     );
     until("the lease ends", TIMEOUT, async || {
         let value = client.value("lease-a").await;
         check(value.is_none(), || format!("{value:?}"))
     })
     .await;
-    assert!(renewed.elapsed() >= Duration::from_secs(2));
+    assert!(renewed.elapsed() >= Duration::from_secs(6));
     assert_eq!(client.get(&lease).await.problem(404).code, "no_such_lease");
     client.send(Method::PUT, &lease, "").await.problem(404);
     client.send(Method::PUT, &path, "x").await.problem(404);
@@ -41,8 +42,8 @@ async fn a_lease_deletes_its_keys_when_nobody_renews_it() {
 
 #[tokio::test]
 async fn a_key_with_a_ttl_has_a_lease_of_its_own() {
-    let shared = shared_cluster().await;
-    let client = shared.leader();
+    let steady = SteadyCluster::start().await;
+    let client = steady.leader();
     let put = async |query: &str| {
         let path = format!("/keys/lease-ttl{query}");
         client.send(Method::PUT, &path, "x").await.expect(200);
@@ -63,8 +64,8 @@ async fn a_key_with_a_ttl_has_a_lease_of_its_own() {
 
 #[tokio::test]
 async fn a_revoked_lease_ends_at_once() {
-    let shared = shared_cluster().await;
-    let client = shared.leader();
+    let steady = SteadyCluster::start().await;
+    let client = steady.leader();
     client.post("/leases?ttl=1h&id=4711", "").await.expect(200);
     let again = client.post("/leases?ttl=1h&id=4711", "").await;
     assert_eq!(again.problem(409).code, "lease_exists");

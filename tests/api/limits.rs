@@ -1,10 +1,8 @@
 //! Requests up to a limit are accepted, larger ones refused with the limit.
 
 use reqwest::Method;
-use rkv_tests::{Cluster, key_path};
+use rkv_tests::{Cluster, SteadyCluster, key_path};
 use serde_json::json;
-
-use crate::shared::shared_cluster;
 
 const MAX_KEY_BYTES: usize = 4 << 10;
 const MAX_VALUE_BYTES: usize = 3 << 19;
@@ -12,8 +10,8 @@ const MAX_BODY_BYTES: usize = 8 << 20;
 
 #[tokio::test]
 async fn a_key_can_have_at_most_4_kib() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         let longest = "k".repeat(MAX_KEY_BYTES);
         node.put(&longest, "x").await;
         assert_eq!(node.value(&longest).await.expect("written"), "x");
@@ -27,18 +25,18 @@ async fn a_key_can_have_at_most_4_kib() {
 
 #[tokio::test]
 async fn the_limit_of_a_key_counts_bytes_and_not_characters() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let fits = "é".repeat(MAX_KEY_BYTES / 2);
-    shared.leader().put(&fits, "x").await;
-    shared.leader().remove(&fits).await;
+    steady.leader().put(&fits, "x").await;
+    steady.leader().remove(&fits).await;
     let path = key_path(&format!("{fits}é"));
-    shared.leader().post(&path, "x").await.problem(413);
+    steady.leader().post(&path, "x").await.problem(413);
 }
 
 #[tokio::test]
 async fn a_value_can_have_at_most_1_5_mib() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         let largest = vec![7; MAX_VALUE_BYTES];
         node.put("value-limit", largest.clone()).await;
         assert!(node.value("value-limit").await.expect("written") == largest);
@@ -56,7 +54,7 @@ async fn a_value_can_have_at_most_1_5_mib() {
 
 #[tokio::test]
 async fn a_body_can_have_at_most_8_mib() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let value = "v".repeat(1 << 20);
     let seven: serde_json::Map<_, _> = (0..7)
         .map(|n| (format!("body-limit-{n}"), json!(value)))
@@ -64,7 +62,7 @@ async fn a_body_can_have_at_most_8_mib() {
     let fits = json!(seven).to_string();
     let over = format!("{fits}{}", " ".repeat(MAX_BODY_BYTES + 1 - fits.len()));
 
-    let node = shared.leader();
+    let node = steady.leader();
     assert_eq!(
         node.post("/keys", over).await.problem(413).limit,
         Some(MAX_BODY_BYTES as u64)

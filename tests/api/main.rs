@@ -1,7 +1,4 @@
 //! The answer to each request, on a leader and on a follower.
-//!
-//! Tests that only need a healthy cluster share one, see [`shared`]. Their keys begin with the name
-//! of the test.
 
 mod batches;
 mod bodies;
@@ -22,7 +19,6 @@ mod reads;
 mod recipes;
 mod redirects;
 mod routes;
-mod shared;
 mod status;
 mod store;
 mod tls;

@@ -1,106 +1,104 @@
 //! `/nodes/{id}` and `/leader`: requests that are refused or change nothing.
 
 use reqwest::Method;
-use rkv_tests::Loopback;
+use rkv_tests::{Loopback, SteadyCluster};
 
-use crate::shared::{SharedCluster, shared_cluster};
-
-async fn assert_unchanged(shared: &SharedCluster) {
-    let mut voters = shared.leader().stats().await.voters;
+async fn assert_unchanged(steady: &SteadyCluster) {
+    let mut voters = steady.leader().stats().await.voters;
     voters.sort_unstable();
     assert_eq!(voters, [1, 2, 3]);
 }
 
 #[tokio::test]
 async fn adding_a_member_again_changes_nothing() {
-    let shared = shared_cluster().await;
-    let [_, member] = shared.role_ids();
-    let address = shared.cluster().node(member).spec().raft_addr;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    let [_, member] = steady.role_ids();
+    let address = steady.cluster().node(member).spec().raft_addr;
+    for node in steady.roles() {
         for path in ["nodes", "node"] {
             let target = format!("/{path}/{member}?addr={address}");
             node.follow(Method::POST, &target, "").await.expect(200);
         }
     }
-    assert_unchanged(&shared).await;
+    assert_unchanged(&steady).await;
 }
 
 #[tokio::test]
 async fn a_node_that_does_not_answer_is_not_added() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let unused = Loopback::random().free().expect("a port");
-    for node in shared.roles() {
+    for node in steady.roles() {
         let target = format!("/nodes/9?addr={unused}");
         let problem = node.follow(Method::POST, &target, "").await.problem(409);
         assert!(problem.detail.contains(&unused.to_string()), "{problem:?}");
     }
-    assert_unchanged(&shared).await;
+    assert_unchanged(&steady).await;
 }
 
 #[tokio::test]
 async fn a_node_is_not_added_with_the_address_of_another() {
-    let shared = shared_cluster().await;
-    let [leader, follower] = shared.role_ids();
+    let steady = SteadyCluster::start().await;
+    let [leader, follower] = steady.role_ids();
     for id in [leader, follower] {
-        let address = shared.cluster().node(id).spec().raft_addr;
+        let address = steady.cluster().node(id).spec().raft_addr;
         let target = format!("/nodes/9?addr={address}");
-        shared.leader().post(&target, "").await.problem(409);
+        steady.leader().post(&target, "").await.problem(409);
     }
-    assert_unchanged(&shared).await;
+    assert_unchanged(&steady).await;
 }
 
 #[tokio::test]
 async fn a_member_is_not_removed_with_a_wrong_address() {
-    let shared = shared_cluster().await;
-    let [leader, follower] = shared.role_ids();
-    let wrong = shared.cluster().node(leader).spec().raft_addr;
+    let steady = SteadyCluster::start().await;
+    let [leader, follower] = steady.role_ids();
+    let wrong = steady.cluster().node(leader).spec().raft_addr;
     for path in ["nodes", "node", "join"] {
         let target = format!("/{path}/{follower}?addr={wrong}");
-        for node in shared.roles() {
+        for node in steady.roles() {
             node.follow(Method::DELETE, &target, "").await.problem(409);
         }
     }
-    assert_unchanged(&shared).await;
+    assert_unchanged(&steady).await;
 }
 
 #[tokio::test]
 async fn requests_without_a_usable_id_or_address_are_refused() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let unusable = [
         "/nodes/9",
         "/nodes/9?addr=",
         "/nodes/nine?addr=127.0.0.1:1",
         "/nodes/-1?addr=127.0.0.1:1",
     ];
-    for node in shared.roles() {
+    for node in steady.roles() {
         for method in [Method::POST, Method::DELETE] {
             for target in unusable {
                 node.follow(method.clone(), target, "").await.problem(400);
             }
         }
     }
-    assert_unchanged(&shared).await;
+    assert_unchanged(&steady).await;
 }
 
 #[tokio::test]
 async fn leadership_is_not_transferred_to_an_unknown_node() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         for target in ["/leader", "/leader?id=", "/leader?id=one", "/leader?id=-1"] {
             node.post(target, "").await.problem(400);
         }
         let unknown = node.follow(Method::POST, "/leader?id=99", "").await;
         assert_eq!(unknown.problem(404).code, "no_such_node");
     }
-    assert_unchanged(&shared).await;
+    assert_unchanged(&steady).await;
 }
 
 #[tokio::test]
 async fn an_invalid_address_is_a_bad_request() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     for address in ["no-port", "127.0.0.1:99999", "http://127.0.0.1:1"] {
         let target = format!("/nodes/9?addr={address}");
-        shared.leader().post(&target, "").await.problem(400);
+        steady.leader().post(&target, "").await.problem(400);
     }
-    assert_unchanged(&shared).await;
+    assert_unchanged(&steady).await;
 }

@@ -3,13 +3,12 @@
 use std::path::Path;
 use std::process::Command;
 
-use rkv_tests::{Cluster, find_program, run_program};
+use rkv_tests::{Cluster, require_program, run_program};
 
 #[tokio::test]
+#[ignore = "needs schemathesis"]
 async fn schemathesis_finds_no_difference_from_the_description() {
-    if find_program("python3", "hack/setup.sh --guests").is_none() {
-        return;
-    }
+    require_program("python3", "hack/setup.sh --guests");
     let cluster = Cluster::start(1).await;
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../hack/schemathesis.sh");
     let mut schemathesis = Command::new(script);

@@ -2,14 +2,14 @@
 //! believe that its condition held.
 
 use reqwest::Method;
+use rkv_tests::SteadyCluster;
 
 use crate::routes;
-use crate::shared::shared_cluster;
 
 #[tokio::test]
 async fn every_route_refuses_unknown_parameters() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         for (method, path) in routes::all() {
             let path = format!("{path}?nonsense=1");
             let answer = node.send(method, &path, "").await;
@@ -21,8 +21,8 @@ async fn every_route_refuses_unknown_parameters() {
 
 #[tokio::test]
 async fn an_unsupported_condition_is_refused() {
-    let shared = shared_cluster().await;
-    let leader = shared.leader();
+    let steady = SteadyCluster::start().await;
+    let leader = steady.leader();
     for parameter in ["cas=0", "ttl=1", "consistency=stale", "Val=y"] {
         let path = format!("/keys/parameters?val=x&{parameter}");
         let problem = leader.post(&path, "").await.problem(400);
@@ -45,13 +45,13 @@ async fn an_unsupported_condition_is_refused() {
 
 #[tokio::test]
 async fn a_watch_refuses_parameters_of_a_single_read() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     for path in [
         "/keys/parameters?watch=true&wait=",
         "/keys/parameters?watch=true&consistency=stale",
         "/keys?watch=true&limit=1",
     ] {
-        let problem = shared.leader().get(path).await.problem(400);
+        let problem = steady.leader().get(path).await.problem(400);
         assert!(problem.detail.contains("watch=true"), "{problem:?}");
     }
 }
@@ -59,18 +59,18 @@ async fn a_watch_refuses_parameters_of_a_single_read() {
 /// A misspelt `expect` once activated a module without the check.
 #[tokio::test]
 async fn the_error_for_a_misspelt_parameter_lists_the_valid_ones() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let path = format!("/fsm/activate?module={0}&expct={0}", "0".repeat(64));
-    let problem = shared.leader().post(&path, "").await.problem(400);
+    let problem = steady.leader().post(&path, "").await.problem(400);
     assert!(problem.detail.contains("`expct`"), "{problem:?}");
     assert!(problem.detail.contains("expect"), "{problem:?}");
 }
 
 #[tokio::test]
 async fn an_error_of_the_module_contains_its_code() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     for path in ["/fsm/apply", "/fsm/query"] {
-        let problem = shared.leader().post(path, "no command").await.problem(422);
+        let problem = steady.leader().post(path, "no command").await.problem(422);
         let failure = problem.failure.clone().expect("the module's reason");
         assert!(!failure.message.is_empty(), "{problem:?}");
         let code = format!("(code {})", failure.code);

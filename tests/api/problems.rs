@@ -1,13 +1,12 @@
 //! Every error has an `application/problem+json` body.
 
 use reqwest::Method;
-
-use crate::shared::shared_cluster;
+use rkv_tests::SteadyCluster;
 
 #[tokio::test]
 async fn an_unknown_route_is_a_404_with_a_body() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         for target in ["/", "/nothing/here", "/keys/a/b", "/Keys/a"] {
             node.get(target).await.problem(404);
         }
@@ -16,7 +15,7 @@ async fn an_unknown_route_is_a_404_with_a_body() {
 
 #[tokio::test]
 async fn a_wrong_method_is_a_405_with_the_allowed_ones() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let cases = [
         (Method::PUT, "/key/a", &["GET", "POST", "DELETE"][..]),
         (Method::PATCH, "/key/a", &["GET", "POST", "DELETE"][..]),
@@ -29,7 +28,7 @@ async fn a_wrong_method_is_a_405_with_the_allowed_ones() {
         (Method::DELETE, "/stats", &["GET"][..]),
         (Method::POST, "/state", &["GET"][..]),
     ];
-    for node in shared.roles() {
+    for node in steady.roles() {
         for (method, target, right) in &cases {
             let answer = node.send(method.clone(), target, "").await;
             answer.problem(405);
@@ -43,8 +42,8 @@ async fn a_wrong_method_is_a_405_with_the_allowed_ones() {
 
 #[tokio::test]
 async fn an_error_names_the_wrong_parameter() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         let problem = node.get("/stats?scope=universe").await.problem(400);
         assert!(problem.detail.contains("scope"), "{problem:?}");
         let problem = node

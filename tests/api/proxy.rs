@@ -5,20 +5,17 @@ use std::process::Command;
 
 use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Loopback, Process, find_program};
+use rkv_tests::{Client, Loopback, Process, SteadyCluster, require_program};
 use tempfile::TempDir;
 
-use crate::shared::shared_cluster;
-
 #[tokio::test]
+#[ignore = "needs nginx"]
 async fn nginx_needs_nothing_but_proxy_pass() {
-    let Some(nginx) = find_program("nginx", "hack/setup.sh --nginx") else {
-        return;
-    };
-    let shared = shared_cluster().await;
-    let nodes = shared.cluster().ids().into_iter();
+    let nginx = require_program("nginx", "hack/setup.sh --nginx");
+    let steady = SteadyCluster::start().await;
+    let nodes = steady.cluster().ids().into_iter();
     let servers: String = nodes
-        .map(|id| format!("server {};", shared.cluster().node(id).spec().http_addr))
+        .map(|id| format!("server {};", steady.cluster().node(id).spec().http_addr))
         .collect();
     let address = Loopback::random().free().expect("a port");
     let folder = TempDir::new().expect("a folder");
@@ -57,7 +54,7 @@ async fn nginx_needs_nothing_but_proxy_pass() {
         assert_eq!(watch.next().await.event, "change");
         assert_eq!(client.get(path).await.expect(200).text(), "1");
     }
-    let written = shared.leader().value("proxy/a/b").await;
+    let written = steady.leader().value("proxy/a/b").await;
     assert_eq!(written.expect("the key has slashes"), "1");
     process.terminate();
     process.exit(TIMEOUT).await;

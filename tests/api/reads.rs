@@ -1,19 +1,17 @@
 //! Reads are linearizable on every node. `?consistency=stale` returns the node's local state.
 
 use reqwest::Method;
-use rkv_tests::key_path;
 use rkv_tests::wait::{TIMEOUT, check, until};
-
-use crate::shared::shared_cluster;
+use rkv_tests::{SteadyCluster, key_path};
 
 #[tokio::test]
 async fn every_node_returns_a_value_once_it_was_acknowledged() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     for round in 0..50 {
         let value = round.to_string();
-        shared.leader().put("read-your-writes", value.clone()).await;
-        for id in shared.cluster().ids() {
-            let read = shared.cluster().client(id).value("read-your-writes").await;
+        steady.leader().put("read-your-writes", value.clone()).await;
+        for id in steady.cluster().ids() {
+            let read = steady.cluster().client(id).value("read-your-writes").await;
             assert_eq!(read.expect("written"), value, "node {id}, round {round}");
         }
     }
@@ -21,13 +19,13 @@ async fn every_node_returns_a_value_once_it_was_acknowledged() {
 
 #[tokio::test]
 async fn every_node_lists_a_key_once_it_was_acknowledged() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     for round in 0..20 {
         let key = format!("list-your-writes-{round}");
-        shared.leader().put(&key, "x").await;
-        for id in shared.cluster().ids() {
+        steady.leader().put(&key, "x").await;
+        for id in steady.cluster().ids() {
             assert!(
-                shared.cluster().client(id).keys().await.contains(&key),
+                steady.cluster().client(id).keys().await.contains(&key),
                 "node {id}, {key}"
             );
         }
@@ -36,9 +34,9 @@ async fn every_node_lists_a_key_once_it_was_acknowledged() {
 
 #[tokio::test]
 async fn a_stale_read_eventually_returns_a_write() {
-    let shared = shared_cluster().await;
-    shared.leader().put("stale-read", "x").await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    steady.leader().put("stale-read", "x").await;
+    for node in steady.roles() {
         until("the node has applied the write", TIMEOUT, async || {
             let value = node.stale_value("stale-read").await;
             check(value.as_deref() == Some(b"x"), || format!("{value:?}"))
@@ -50,8 +48,8 @@ async fn a_stale_read_eventually_returns_a_write() {
 
 #[tokio::test]
 async fn stale_and_linearizable_reads_have_the_same_answer() {
-    let shared = shared_cluster().await;
-    let leader = shared.leader();
+    let steady = SteadyCluster::start().await;
+    let leader = steady.leader();
     leader.put("same-answer", "twelve bytes").await;
     // Repeated, because a node answers differently once it knows that the module is fast.
     for _ in 0..100 {
@@ -92,9 +90,9 @@ async fn stale_and_linearizable_reads_have_the_same_answer() {
 
 #[tokio::test]
 async fn an_unknown_consistency_is_refused() {
-    let shared = shared_cluster().await;
-    shared.leader().put("consistency", "x").await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    steady.leader().put("consistency", "x").await;
+    for node in steady.roles() {
         for target in ["/keys/consistency", "/keys"] {
             node.get(&format!("{target}?consistency=linearizable"))
                 .await

@@ -8,9 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Process};
-
-use crate::shared::shared_cluster;
+use rkv_tests::{Client, Process, SteadyCluster};
 
 /// Far longer than any of them takes.
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -74,8 +72,8 @@ fn turns(lines: &[String]) -> Vec<&str> {
 
 #[tokio::test]
 async fn one_process_leads_after_the_other() {
-    let shared = shared_cluster().await;
-    let lines = run("leader-election.md", 3, shared.roles()).await;
+    let steady = SteadyCluster::start().await;
+    let lines = run("leader-election.md", 3, steady.roles()).await;
     assert_eq!((lines.len(), turns(&lines).len()), (9, 3), "{lines:#?}");
     let token = |line: &String| {
         let (_, rest) = line.split_once("token ").expect("a token");
@@ -89,8 +87,8 @@ async fn one_process_leads_after_the_other() {
 /// A leader that is suspended for longer than its lease must not go on when it continues.
 #[tokio::test]
 async fn a_leader_that_was_suspended_stops() {
-    let shared = shared_cluster().await;
-    let node = shared.leader();
+    let steady = SteadyCluster::start().await;
+    let node = steady.leader();
     // A key of its own, because another test runs the same script.
     let script = script("leader-election.md")
         .replace("/keys/leader", "/keys/suspended")
@@ -125,23 +123,23 @@ async fn a_leader_that_was_suspended_stops() {
 
 #[tokio::test]
 async fn one_process_has_the_lock() {
-    let shared = shared_cluster().await;
-    let lines = run("lock.md", 3, shared.roles()).await;
+    let steady = SteadyCluster::start().await;
+    let lines = run("lock.md", 3, steady.roles()).await;
     assert_eq!((lines.len(), turns(&lines).len()), (6, 3), "{lines:#?}");
 }
 
 #[tokio::test]
 async fn a_new_configuration_is_noticed() {
-    let shared = shared_cluster().await;
-    let lines = run("configuration.md", 1, shared.roles()).await;
+    let steady = SteadyCluster::start().await;
+    let lines = run("configuration.md", 1, steady.roles()).await;
     let expected = ["log=info", "log=debug"].map(|value| format!("new configuration: {value}"));
     assert_eq!(lines, expected);
 }
 
 #[tokio::test]
 async fn a_dead_instance_disappears() {
-    let shared = shared_cluster().await;
-    let lines = run("service-discovery.md", 1, shared.roles()).await;
+    let steady = SteadyCluster::start().await;
+    let lines = run("service-discovery.md", 1, steady.roles()).await;
     assert!(
         lines[0].contains("10.0.0.7") && lines[0].contains("10.0.0.8"),
         "{lines:#?}"
@@ -154,16 +152,16 @@ async fn a_dead_instance_disappears() {
 
 #[tokio::test]
 async fn each_number_is_given_out_once() {
-    let shared = shared_cluster().await;
-    let lines = run("counter.md", 3, shared.roles()).await;
+    let steady = SteadyCluster::start().await;
+    let lines = run("counter.md", 3, steady.roles()).await;
     let numbers: BTreeSet<&String> = lines.iter().collect();
     assert_eq!((lines.len(), numbers.len()), (9, 9), "{lines:#?}");
 }
 
 #[tokio::test]
 async fn each_job_is_done_once() {
-    let shared = shared_cluster().await;
-    let lines = run("work-queue.md", 3, shared.roles()).await;
+    let steady = SteadyCluster::start().await;
+    let lines = run("work-queue.md", 3, steady.roles()).await;
     let jobs = lines.iter().filter_map(|line| line.split_once(": "));
     let jobs: BTreeSet<&str> = jobs.map(|(_, job)| job).collect();
     assert_eq!((lines.len(), jobs.len()), (9, 9), "{lines:#?}");

@@ -1,15 +1,14 @@
 //! A follower redirects writes to the leader, with the complete path and query. It passes administration on.
 
 use reqwest::Method;
+use rkv_tests::SteadyCluster;
 use serde_json::Value;
-
-use crate::shared::shared_cluster;
 
 #[tokio::test]
 async fn a_follower_redirects_writes_to_the_leader() {
-    let shared = shared_cluster().await;
-    let [leader, _] = shared.role_ids();
-    let leader = shared.cluster().node(leader).spec().http_addr;
+    let steady = SteadyCluster::start().await;
+    let [leader, _] = steady.role_ids();
+    let leader = steady.cluster().node(leader).spec().http_addr;
     let writes = [
         (Method::POST, "/keys/redirected?val=x"),
         (Method::POST, "/key/redirected?val=x"),
@@ -24,7 +23,7 @@ async fn a_follower_redirects_writes_to_the_leader() {
         } else {
             ""
         };
-        let answer = shared.follower().send(method, target, body).await;
+        let answer = steady.follower().send(method, target, body).await;
         assert_eq!(
             answer.location(),
             format!("http://{leader}{target}"),
@@ -32,7 +31,7 @@ async fn a_follower_redirects_writes_to_the_leader() {
         );
     }
     assert_eq!(
-        shared.leader().value("redirected").await,
+        steady.leader().value("redirected").await,
         None,
         "a redirect writes nothing"
     );
@@ -41,7 +40,7 @@ async fn a_follower_redirects_writes_to_the_leader() {
 /// Clients that follow a redirect drop their credentials.
 #[tokio::test]
 async fn administration_has_the_same_answer_on_every_node() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let unknown = "0".repeat(64);
     let calls = [
         (Method::DELETE, "/nodes/9?addr=127.0.0.1:1".to_owned()),
@@ -52,9 +51,9 @@ async fn administration_has_the_same_answer_on_every_node() {
         (Method::POST, format!("/fsm/activate?module={unknown}")),
     ];
     for (method, target) in calls {
-        let on_leader = shared.leader().send(method.clone(), &target, "").await;
+        let on_leader = steady.leader().send(method.clone(), &target, "").await;
         let headers = [("x-request-id", "my-own")];
-        let follower = shared.follower();
+        let follower = steady.follower();
         let on_follower = follower.send_with(method, &target, &headers, "").await;
         assert!(
             on_leader.status >= 400 && on_leader.status < 500,
@@ -72,8 +71,8 @@ async fn administration_has_the_same_answer_on_every_node() {
 /// The body travels on while it arrives.
 #[tokio::test]
 async fn a_follower_takes_a_module() {
-    let shared = shared_cluster().await;
-    let follower = shared.follower();
+    let steady = SteadyCluster::start().await;
+    let follower = steady.follower();
     let fsm: Value = follower.get("/fsm").await.json();
     let module = fsm["active"]["module"].as_str().expect("an id").to_owned();
     let path = format!("/fsm/modules/{module}");
@@ -87,23 +86,23 @@ async fn a_follower_takes_a_module() {
 
 #[tokio::test]
 async fn a_write_with_a_body_succeeds_after_the_redirect() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let value = "x".repeat(100_000);
-    let answer = shared
+    let answer = steady
         .follower()
         .follow(Method::POST, "/keys/followed", value.clone())
         .await;
     answer.expect(200);
     assert_eq!(
-        shared.follower().value("followed").await.expect("written"),
+        steady.follower().value("followed").await.expect("written"),
         value
     );
 }
 
 #[tokio::test]
 async fn reads_are_not_redirected() {
-    let shared = shared_cluster().await;
-    shared.leader().put("read-anywhere", "x").await;
+    let steady = SteadyCluster::start().await;
+    steady.leader().put("read-anywhere", "x").await;
     for target in [
         "/keys/read-anywhere",
         "/keys",
@@ -112,6 +111,6 @@ async fn reads_are_not_redirected() {
         "/state",
         "/health",
     ] {
-        shared.follower().get(target).await.expect(200);
+        steady.follower().get(target).await.expect(200);
     }
 }

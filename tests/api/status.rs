@@ -1,21 +1,20 @@
 //! `/health`, `/state`, `/servers` and `/stats`.
 
+use rkv_tests::SteadyCluster;
 use rkv_tests::wait::{TIMEOUT, check, until};
-
-use crate::shared::shared_cluster;
 
 #[tokio::test]
 async fn the_body_of_health_is_health() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         assert_eq!(node.get("/health").await.expect(200).text(), "health");
     }
 }
 
 #[tokio::test]
 async fn state_returns_the_role_as_plain_text() {
-    let shared = shared_cluster().await;
-    for (node, role) in shared.roles().into_iter().zip(["Leader", "Follower"]) {
+    let steady = SteadyCluster::start().await;
+    for (node, role) in steady.roles().into_iter().zip(["Leader", "Follower"]) {
         let answer = node.get("/state").await.expect(200);
         assert_eq!(answer.text(), role);
         assert!(
@@ -27,14 +26,14 @@ async fn state_returns_the_role_as_plain_text() {
 
 #[tokio::test]
 async fn servers_lists_every_node_with_both_addresses() {
-    let shared = shared_cluster().await;
-    let [leader, _] = shared.role_ids();
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    let [leader, _] = steady.role_ids();
+    for node in steady.roles() {
         let mut servers = node.servers().await;
         servers.sort_by_key(|server| server.id);
         assert_eq!(servers.len(), 3, "{servers:?}");
         for server in servers {
-            let spec = shared.cluster().node(server.id).spec();
+            let spec = steady.cluster().node(server.id).spec();
             assert_eq!(server.addr, spec.raft_addr.to_string());
             assert_eq!(server.http_addr, spec.http_addr.to_string());
             assert_eq!(server.role, "voter");
@@ -47,13 +46,13 @@ async fn servers_lists_every_node_with_both_addresses() {
 
 #[tokio::test]
 async fn stats_are_those_of_the_queried_node() {
-    let shared = shared_cluster().await;
-    shared.leader().put("stats", "x").await;
-    let [leader, _] = shared.role_ids();
-    for ((node, id), state) in shared
+    let steady = SteadyCluster::start().await;
+    steady.leader().put("stats", "x").await;
+    let [leader, _] = steady.role_ids();
+    for ((node, id), state) in steady
         .roles()
         .iter()
-        .zip(shared.role_ids())
+        .zip(steady.role_ids())
         .zip(["Leader", "Follower"])
     {
         let stats = node.stats().await;
@@ -72,10 +71,10 @@ async fn stats_are_those_of_the_queried_node() {
 
 #[tokio::test]
 async fn the_applied_index_includes_acknowledged_writes() {
-    let shared = shared_cluster().await;
-    let before = shared.leader().stats().await.applied_index;
-    shared.leader().put("applied", "x").await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    let before = steady.leader().stats().await.applied_index;
+    steady.leader().put("applied", "x").await;
+    for node in steady.roles() {
         until("the write is applied", TIMEOUT, async || {
             let applied = node.stats().await.applied_index;
             check(applied > before, || {
@@ -88,8 +87,8 @@ async fn the_applied_index_includes_acknowledged_writes() {
 
 #[tokio::test]
 async fn cluster_stats_contain_every_node() {
-    let shared = shared_cluster().await;
-    for node in shared.roles() {
+    let steady = SteadyCluster::start().await;
+    for node in steady.roles() {
         let mut nodes = node.cluster_stats().await.nodes;
         nodes.sort_by_key(|node| node.id);
         assert_eq!(

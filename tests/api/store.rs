@@ -1,10 +1,8 @@
 //! Compare-and-set, numbers, transactions, ranges with values and the history, on a leader and on a follower.
 
 use reqwest::Method;
-use rkv_tests::{Answer, Client};
+use rkv_tests::{Answer, Client, SteadyCluster};
 use serde_json::{Value, json};
-
-use crate::shared::shared_cluster;
 
 async fn put(client: &Client, key: &str, headers: &[(&str, &str)], value: &str) -> Answer {
     let path = format!("/keys/{key}");
@@ -22,8 +20,8 @@ async fn txn(client: &Client, txn: Value) -> Value {
 
 #[tokio::test]
 async fn a_write_with_a_precondition_takes_effect_only_if_that_holds() {
-    let shared = shared_cluster().await;
-    for (number, client) in shared.roles().into_iter().enumerate() {
+    let steady = SteadyCluster::start().await;
+    for (number, client) in steady.roles().into_iter().enumerate() {
         let key = format!("store-cas-{number}");
         let created = put(&client, &key, &[("if-none-match", "*")], "1").await;
         let first = created.expect(200).header("etag").to_owned();
@@ -59,8 +57,8 @@ async fn a_write_with_a_precondition_takes_effect_only_if_that_holds() {
 
 #[tokio::test]
 async fn an_invalid_precondition_is_refused() {
-    let shared = shared_cluster().await;
-    let client = shared.leader();
+    let steady = SteadyCluster::start().await;
+    let client = steady.leader();
     for headers in [
         [("if-match", "812")],
         [("if-match", "\"1\", \"2\"")],
@@ -76,12 +74,12 @@ async fn an_invalid_precondition_is_refused() {
 
 #[tokio::test]
 async fn numbers_are_added_up() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     let add = async |client: &Client, key: &str, number: &str| {
         let path = format!("/keys/{key}?add={number}");
         client.send(Method::PATCH, &path, "").await
     };
-    let [leader, follower] = shared.roles();
+    let [leader, follower] = steady.roles();
     assert_eq!(add(&leader, "store-sum", "5").await.expect(200).text(), "5");
     assert_eq!(
         add(&follower, "store-sum", "-7").await.expect(200).text(),
@@ -97,8 +95,8 @@ async fn numbers_are_added_up() {
 
 #[tokio::test]
 async fn a_transaction_does_one_branch_as_a_whole() {
-    let shared = shared_cluster().await;
-    let follower = shared.follower();
+    let steady = SteadyCluster::start().await;
+    let follower = steady.follower();
     let transfer = json!({
         "if": [{ "key": "store-from", "value": "10" }, { "key": "store-to", "exists": false }],
         "then": [
@@ -132,8 +130,8 @@ async fn a_transaction_does_one_branch_as_a_whole() {
 
 #[tokio::test]
 async fn a_range_with_values_is_of_one_revision() {
-    let shared = shared_cluster().await;
-    let client = shared.leader();
+    let steady = SteadyCluster::start().await;
+    let client = steady.leader();
     for number in 0..5 {
         client
             .put(&format!("store-range/{number}"), number.to_string())
@@ -148,7 +146,7 @@ async fn a_range_with_values_is_of_one_revision() {
     client.put("store-range/3", "later").await;
     let revision = page["revision"].as_i64().expect("a revision");
     let path = format!("{path}&after=store-range/1&revision={revision}");
-    let page: Value = shared.follower().get(&path).await.expect(200).json();
+    let page: Value = steady.follower().get(&path).await.expect(200).json();
     assert_eq!(page["items"][1]["value"], "3");
     assert_eq!(page["revision"], revision);
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use reqwest::Method;
 use rkv_client::{Client, Error};
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Ca, Cluster, find_program, node_files, run_program};
+use rkv_tests::{Ca, Cluster, node_files, require_program, run_program};
 use tempfile::TempDir;
 
 /// Nodes with a certificate that serve clients with and without TLS.
@@ -121,9 +121,7 @@ async fn a_cluster_changes_over_to_tls_without_an_outage() {
 
 #[tokio::test]
 async fn redirects_keep_tls() {
-    let Some(curl) = find_program("curl", "install curl") else {
-        return;
-    };
+    let curl = require_program("curl", "hack/setup.sh");
     let (mut cluster, _folder, ca) = cluster(3).await;
     let follower = cluster.follower().await;
     let url = format!(

@@ -303,21 +303,16 @@ async fn a_watch_ends_with_the_right_to_read() {
     let cluster = secured().await;
     let node = cluster.client(1);
     let (root, alice) = (log_in(&node, "root").await, log_in(&node, "alice").await);
-    let watch = alice.get("/keys?prefix=a/&watch=true");
-    let change = async {
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        root.send(Method::DELETE, "/roles/reader", "")
-            .await
-            .expect(200);
-        root.send(Method::PUT, "/keys/a%2F2", "hidden")
-            .await
-            .expect(200);
-    };
-    let (watched, ()) = tokio::join!(tokio::time::timeout(TIMEOUT, watch), change);
-    let watched = watched.expect("it ends");
-    let events = watched.text();
-    assert!(
-        events.contains("one") && !events.contains("hidden"),
-        "{events}"
-    );
+    let headers = [("authorization", &alice.header[..])];
+    let watch = node.listen_with("/keys?prefix=a/&watch=true", &headers);
+    let mut watch = watch.await.expect("a stream");
+    assert!(watch.next().await.data.contains("one"));
+    assert_eq!(watch.next().await.event, "synced");
+    let removed = root.send(Method::DELETE, "/roles/reader", "");
+    removed.await.expect(200);
+    let written = root.send(Method::PUT, "/keys/a%2F2", "hidden");
+    written.await.expect(200);
+    while let Ok(event) = watch.next_block().await {
+        assert!(!event.data.contains("hidden"), "{event:?}");
+    }
 }

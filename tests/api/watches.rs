@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use reqwest::Method;
-use rkv_tests::{Client, Cluster, SentEvent};
+use rkv_tests::{Client, Cluster, SentEvent, SteadyCluster};
 use serde_json::{Value, json};
-
-use crate::shared::shared_cluster;
 
 fn data(event: &SentEvent) -> Value {
     serde_json::from_str(&event.data).unwrap_or_else(|error| panic!("{error}: {event:?}"))
@@ -14,8 +12,8 @@ fn data(event: &SentEvent) -> Value {
 
 #[tokio::test]
 async fn a_read_waits_until_the_key_has_another_revision() {
-    let shared = shared_cluster().await;
-    let [leader, follower] = shared.roles();
+    let steady = SteadyCluster::start().await;
+    let [leader, follower] = steady.roles();
     let read = async |client: &Client, query: &str| {
         let path = format!("/keys/watch-wait{query}");
         client.send(Method::GET, &path, "").await
@@ -46,8 +44,8 @@ async fn a_read_waits_until_the_key_has_another_revision() {
 
 #[tokio::test]
 async fn a_watch_sends_the_state_and_then_each_change() {
-    let shared = shared_cluster().await;
-    let [leader, follower] = shared.roles();
+    let steady = SteadyCluster::start().await;
+    let [leader, follower] = steady.roles();
     leader.put("watch/a", "1").await;
     leader.put("watch/b", "2").await;
     let path = "/keys?prefix=watch/&watch=true";

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use rkv_tests::command_line::{addresses, command, run, said};
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, Process, build_guest, rkvd, run_program};
+use rkv_tests::{Cluster, Process, guest, rkvd, run_program};
 use serde_json::Value;
 
 const ADD: &str = r#"{"add":{"queue":"mail","payload":{"to":"ann@example.com"}}}"#;
@@ -16,7 +16,7 @@ const QUEUES: &str = r#"{"queues":{}}"#;
 /// The component of a state machine of this workspace, in a file.
 fn component(folder: &Path, package: &str) -> String {
     let file = folder.join(format!("{package}.wasm"));
-    fs::write(&file, build_guest(package)).expect("writes");
+    fs::write(&file, guest(package)).expect("writes");
     file.to_str().expect("a path").to_owned()
 }
 

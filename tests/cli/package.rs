@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Loopback, Process, find_program, rkvd, run_program};
+use rkv_tests::{Loopback, Process, require_program, rkvd, run_program};
 use tempfile::TempDir;
 
 use crate::hack;
@@ -32,14 +32,10 @@ async fn copy_libraries(root: &Path, program: &Path, others: &[&Path]) {
 }
 
 #[tokio::test]
+#[ignore = "needs root and dpkg"]
 async fn the_package_runs_in_an_empty_root() {
-    if !rustix::process::geteuid().is_root() {
-        eprintln!("SKIPPED: chroot needs root");
-        return;
-    }
-    if find_program("dpkg-deb", "this is not Debian").is_none() {
-        return;
-    }
+    assert!(rustix::process::geteuid().is_root(), "chroot needs root");
+    require_program("dpkg-deb", "this is not Debian");
     let folder = TempDir::new().expect("a folder");
     let programs = rkvd();
     let mut build = Command::new(hack("package.sh"));

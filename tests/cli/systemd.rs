@@ -1,5 +1,4 @@
-//! The systemd unit and the example configuration. Some tests are skipped if `systemd-analyze` is
-//! not installed.
+//! The systemd unit and the example configuration.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,7 +6,7 @@ use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Output};
 
 use rkv_tests::wait::TIMEOUT;
-use rkv_tests::{Loopback, NodeSpec, Process};
+use rkv_tests::{Loopback, NodeSpec, Process, require_program};
 use tempfile::TempDir;
 
 use crate::{described, hack};
@@ -19,8 +18,8 @@ const MAX_EXPOSURE: &str = "20";
 /// Settings for which systemd before version 254 prints a warning.
 const NEWER_SETTINGS: [&str; 2] = ["RestartSteps", "RestartMaxDelaySec"];
 
-/// Runs `systemd-analyze` on the unit. Prints a reason and returns `None` if it is not installed.
-fn analyze(arguments: &[&str]) -> Option<Output> {
+/// Runs `systemd-analyze` on the unit.
+fn analyze(arguments: &[&str]) -> Output {
     let unit = fs::read_to_string(hack("systemd/rkvd.service")).expect("the unit");
     let daemon = NodeSpec::bare_command();
     let daemon = daemon.get_program().to_str().expect("a path");
@@ -32,22 +31,15 @@ fn analyze(arguments: &[&str]) -> Option<Output> {
     let folder = TempDir::new().expect("a folder");
     let path = folder.path().join("rkvd.service");
     fs::write(&path, unit).expect("write");
-    let mut command = Command::new("systemd-analyze");
+    let mut command = Command::new(require_program("systemd-analyze", "hack/setup.sh --all"));
     command.args(arguments).arg("--no-pager").arg(&path);
-    match command.output() {
-        Ok(output) => Some(output),
-        Err(error) => {
-            eprintln!("SKIPPED: systemd-analyze cannot be run: {error}");
-            None
-        }
-    }
+    command.output().expect("it starts")
 }
 
 #[test]
+#[ignore = "needs systemd-analyze"]
 fn the_unit_is_valid() {
-    let Some(output) = analyze(&["verify", "--man=no"]) else {
-        return;
-    };
+    let output = analyze(&["verify", "--man=no"]);
     let warnings = String::from_utf8_lossy(&output.stderr);
     // The output includes other units of this machine.
     let ours = warnings.lines().filter(|line| {
@@ -59,16 +51,11 @@ fn the_unit_is_valid() {
 }
 
 #[test]
+#[ignore = "needs systemd-analyze"]
 fn the_unit_is_sandboxed() {
     let threshold = format!("--threshold={MAX_EXPOSURE}");
-    let Some(output) = analyze(&["security", "--offline=true", &threshold]) else {
-        return;
-    };
+    let output = analyze(&["security", "--offline=true", &threshold]);
     let warnings = String::from_utf8_lossy(&output.stderr);
-    if warnings.contains("unrecognized option") {
-        eprintln!("SKIPPED: systemd-analyze is older than 250: {warnings}");
-        return;
-    }
     let table = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{warnings}{table}");
 }

@@ -12,7 +12,7 @@ const MANY_WRITERS: usize = 16;
 
 #[tokio::test]
 async fn each_node_killed_in_turn_loses_no_acknowledged_write() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let workload = Workload::start(&cluster, "in-turn", WRITERS);
     for id in cluster.ids() {
         workload.progress(50).await;
@@ -27,7 +27,7 @@ async fn each_node_killed_in_turn_loses_no_acknowledged_write() {
 
 #[tokio::test]
 async fn a_leader_killed_again_and_again_loses_no_acknowledged_write() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let workload = Workload::start(&cluster, "leaders", WRITERS);
     for _ in 0..5 {
         workload.progress(30).await;
@@ -45,7 +45,7 @@ async fn a_leader_killed_again_and_again_loses_no_acknowledged_write() {
 /// others and continues its old term, it assigns the lost log ids to other commands.
 #[tokio::test]
 async fn all_nodes_killed_at_once_lose_no_acknowledged_write() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let workload = Workload::start(&cluster, "at-once", MANY_WRITERS);
     for _ in 0..4 {
         workload.progress(200).await;
@@ -86,7 +86,7 @@ async fn a_single_node_killed_under_load_loses_no_acknowledged_write() {
 #[tokio::test]
 async fn crashes_while_snapshots_are_written_lose_no_acknowledged_write() {
     let flags = ["--snapshot-entries", "50", "--keep-entries", "10"];
-    let mut cluster = Cluster::start_with(3, &flags).await;
+    let mut cluster = Cluster::start_electing(3, &flags).await;
     let workload = Workload::start(&cluster, "snapshotting", WRITERS);
     for id in cluster.ids() {
         workload.progress(150).await;

@@ -84,22 +84,20 @@ async fn recovers(mut cluster: Cluster, node: u64, filler: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_follower_with_a_full_disk_does_not_stop_the_cluster() {
     let cluster = Cluster::empty(&[]);
-    let Some(disk) = SmallDisk::mount(&cluster.data_dir(3), DISK_MIB) else {
-        return;
-    };
+    let disk = SmallDisk::mount(&cluster.data_dir(3), DISK_MIB);
     let (cluster, filler) = with_a_full_disk(&disk, cluster, 3).await;
     recovers(cluster, 3, &filler).await;
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_leader_with_a_full_disk_is_replaced() {
     let cluster = Cluster::empty(&[]);
     // The first node is the leader.
-    let Some(disk) = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB) else {
-        return;
-    };
+    let disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB);
     let (cluster, filler) = with_a_full_disk(&disk, cluster, 1).await;
     recovers(cluster, 1, &filler).await;
 }

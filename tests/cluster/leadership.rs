@@ -27,7 +27,7 @@ async fn lose_one(cluster: &mut Cluster) -> (u64, u64, u64) {
 
 #[tokio::test]
 async fn leadership_transfers_lose_no_write() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let workload = Workload::start(&cluster, "transfer", 4);
     let mut term = 0;
     for _ in 0..3 {
@@ -64,7 +64,7 @@ async fn leadership_transfers_lose_no_write() {
 /// slower disks never elected a leader.
 #[tokio::test]
 async fn nodes_with_slow_disks_elect_a_leader() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let ids = cluster.ids();
     cluster.kill_together(&ids);
     for &id in &ids {
@@ -78,7 +78,7 @@ async fn nodes_with_slow_disks_elect_a_leader() {
 
 #[tokio::test]
 async fn a_transfer_to_the_current_leader_succeeds_at_once() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let leader = cluster.leader().await;
     let term = cluster.client(leader).stats().await.term;
     let target = format!("/leader?id={leader}");
@@ -88,7 +88,7 @@ async fn a_transfer_to_the_current_leader_succeeds_at_once() {
 
 #[tokio::test]
 async fn leadership_is_not_transferred_to_a_dead_node() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let dead = cluster.follower().await;
     let leader = cluster.leader().await;
     let term = cluster.client(leader).stats().await.term;
@@ -134,7 +134,7 @@ async fn leadership_is_not_transferred_to_a_learner() {
 
 #[tokio::test]
 async fn a_leader_transfers_leadership_before_it_is_removed() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let old = cluster.leader().await;
     let rest: Vec<_> = cluster.ids().into_iter().filter(|&id| id != old).collect();
     let workload = Workload::start(&cluster, "removed", 4);
@@ -157,7 +157,7 @@ async fn a_leader_transfers_leadership_before_it_is_removed() {
 
 #[tokio::test]
 async fn a_removal_that_would_lose_the_quorum_is_refused() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let (leader, alive, dead) = lose_one(&mut cluster).await;
     for id in [alive, leader] {
         let target = removal(&cluster, id);
@@ -181,7 +181,7 @@ async fn a_removal_that_would_lose_the_quorum_is_refused() {
 
 #[tokio::test]
 async fn a_forced_removal_completes_once_there_is_a_quorum() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let (leader, alive, dead) = lose_one(&mut cluster).await;
     let target = format!("{}&force=true", removal(&cluster, alive));
     let problem = cluster.client(leader).delete(&target).await.problem(504);
@@ -206,7 +206,7 @@ async fn a_forced_removal_completes_once_there_is_a_quorum() {
 /// The client was told after the whole timeout that the outcome is unknown, and its lease had ended.
 #[tokio::test]
 async fn a_lease_is_renewed_although_the_leader_hangs() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     let client = cluster.client(follower);

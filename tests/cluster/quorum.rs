@@ -73,7 +73,7 @@ async fn check_without_quorum(node: &Client) {
 }
 
 async fn cluster_with_a_key() -> Cluster {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let leader = cluster.leader().await;
     cluster.client(leader).put("written", "x").await;
     cluster.assert_same_state().await;

@@ -4,7 +4,7 @@ use rkv_tests::{Clients, Cluster};
 
 #[tokio::test]
 async fn every_error_during_a_rolling_restart_is_retryable() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let clients = Clients::start(&cluster, 16);
     clients.replace_nodes(&mut cluster, |_| ()).await;
     let report = clients.stop().await;

@@ -8,8 +8,8 @@ use std::time::Duration;
 use rkv_client::{Client, Error};
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{
-    Capture, Cluster, HandshakeReply, NodeSpec, RaftHello, RaftSocket, command_line, find_program,
-    run_program,
+    Capture, Cluster, HandshakeReply, NodeSpec, RaftHello, RaftSocket, command_line,
+    require_program, run_program,
 };
 
 /// A client of all nodes as root, with the files of the first node.
@@ -114,6 +114,7 @@ async fn one_flag_makes_a_cluster_with_certificates_and_users() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn nothing_readable_is_on_the_wire() {
     let cluster = secure(3).await;
     let client = root(&cluster);
@@ -121,9 +122,7 @@ async fn nothing_readable_is_on_the_wire() {
     let IpAddr::V4(address) = cluster.node(1).spec().http_addr.ip() else {
         panic!("the harness uses IPv4");
     };
-    let Some(capture) = Capture::start(address) else {
-        return;
-    };
+    let capture = Capture::start(address);
     client.put(&key, value.as_str()).await.expect("a write");
     assert!(client.get(&key).await.expect("a read").is_some());
     let user = format!("/users/{key}");
@@ -176,11 +175,18 @@ async fn only_nodes_of_the_cluster_reach_the_port_for_nodes() {
         refuses_strangers(&cluster, 2).await
     })
     .await;
-    // The certificate of a client is none of a node.
+}
+
+#[tokio::test]
+#[ignore = "needs openssl"]
+async fn the_certificate_of_a_client_does_not_open_the_port_for_nodes() {
+    let cluster = secure(2).await;
+    until("strangers are refused", TIMEOUT, async || {
+        refuses_strangers(&cluster, 2).await
+    })
+    .await;
     let files = cluster.data_dir(1).join("client");
-    let Some(openssl) = find_program("openssl", "apt-get install openssl") else {
-        return;
-    };
+    let openssl = require_program("openssl", "hack/setup.sh --all");
     let mut client = Command::new(openssl);
     let address = cluster.node(2).spec().raft_addr.to_string();
     client.args(["s_client", "-ign_eof", "-connect", &address, "-cert"]);

@@ -24,7 +24,7 @@ async fn terminate(cluster: &mut Cluster, id: u64) {
 
 #[tokio::test]
 async fn nodes_that_stop_one_after_the_other_exit_with_0() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     cluster.client(1).put("stopped", "x").await;
     for id in cluster.ids() {
         terminate(&mut cluster, id).await;
@@ -38,7 +38,7 @@ async fn nodes_that_stop_one_after_the_other_exit_with_0() {
 
 #[tokio::test]
 async fn a_leader_transfers_leadership_before_it_exits() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let old = cluster.leader().await;
     cluster.client(old).put("before", "x").await;
     let rest: Vec<_> = cluster.ids().into_iter().filter(|&id| id != old).collect();
@@ -56,7 +56,7 @@ async fn a_leader_transfers_leadership_before_it_exits() {
 
 #[tokio::test]
 async fn a_rolling_restart_under_load_loses_no_acknowledged_write() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let workload = Workload::start(&cluster, "rolling", 4);
     for id in cluster.ids() {
         workload.progress(50).await;
@@ -70,7 +70,7 @@ async fn a_rolling_restart_under_load_loses_no_acknowledged_write() {
 
 #[tokio::test]
 async fn a_node_without_a_quorum_exits() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let last = cluster.leader().await;
     for id in cluster.ids() {
         if id != last {

@@ -7,7 +7,7 @@ use rkv_tests::{Client, Cluster, NodeSpec, Process};
 
 #[tokio::test]
 async fn a_port_in_use_is_reported_with_its_address() {
-    let mut cluster = Cluster::empty(&[]);
+    let mut cluster = Cluster::electing(&[]);
     let id = cluster.prepare();
     let spec = cluster.node(id).spec().clone();
     for address in [spec.raft_addr, spec.http_addr] {
@@ -26,7 +26,7 @@ async fn a_port_in_use_is_reported_with_its_address() {
 
 #[tokio::test]
 async fn an_invalid_state_machine_is_reported_with_its_path() {
-    let mut cluster = Cluster::empty(&[]);
+    let mut cluster = Cluster::electing(&[]);
     let id = cluster.prepare();
     let file = cluster.folder().join("machine.wasm");
     let path = file.display().to_string();
@@ -62,7 +62,7 @@ async fn contradictory_settings_are_refused() {
         ["--election-timeout-min-ms", "500", "--heartbeat-ms", "600"],
     ];
     for flags in contradictions {
-        let mut cluster = Cluster::empty(&flags);
+        let mut cluster = Cluster::electing(&flags);
         let id = cluster.prepare();
         cluster.node_mut(id).start();
         let exit = cluster.node_mut(id).exit(TIMEOUT).await;
@@ -72,7 +72,7 @@ async fn contradictory_settings_are_refused() {
 
 #[tokio::test]
 async fn settings_can_come_from_environment_variables() {
-    let mut cluster = Cluster::empty(&[]);
+    let mut cluster = Cluster::electing(&[]);
     let id = cluster.prepare();
     let spec = cluster.node(id).spec();
     let mut command = NodeSpec::bare_command();
@@ -106,7 +106,7 @@ async fn settings_can_come_from_environment_variables() {
 
 #[tokio::test]
 async fn the_default_data_directory_is_in_the_current_folder() {
-    let mut cluster = Cluster::empty(&[]);
+    let mut cluster = Cluster::electing(&[]);
     let id = cluster.prepare();
     let spec = cluster.node(id).spec();
     let mut command = NodeSpec::bare_command();

@@ -1,18 +1,21 @@
 //! What the documentation shows, as it is written there.
 
+use rkv_tests::SteadyCluster;
+
 use super::*;
 
 /// The ports of `hack/startup.sh`.
 const PORTS: [&str; 3] = ["127.0.0.1:10002", "127.0.0.1:10004", "127.0.0.1:10006"];
 
-/// The commands of a section, with what they print.
-fn transcript(page: &str, heading: &str) -> Vec<(String, String)> {
-    let (_, section) = page.split_once(heading).expect("the section");
-    let section = section.split("\n## ").next().unwrap_or_default();
-    let mut commands: Vec<(String, String)> = Vec::new();
-    for line in section.split("```").skip(1).step_by(2).flat_map(str::lines) {
+/// Separates the outputs of two commands.
+const NEXT: &str = "<next command>";
+
+/// The commands of a page, with what they print.
+fn transcript(page: &str) -> Vec<(&str, String)> {
+    let mut commands: Vec<(&str, String)> = Vec::new();
+    for line in page.split("```").skip(1).step_by(2).flat_map(str::lines) {
         if let Some(command) = line.strip_prefix("$ ") {
-            commands.push((command.to_owned(), String::new()));
+            commands.push((command, String::new()));
         } else if let Some((_, output)) = commands.last_mut() {
             *output += line;
             output.push('\n');
@@ -21,39 +24,49 @@ fn transcript(page: &str, heading: &str) -> Vec<(String, String)> {
     commands
 }
 
+/// Whether the page shows this output. `...` stands for any text.
+fn shows(page: &str, output: &str) -> bool {
+    let Some((first, rest)) = page.split_once("...") else {
+        return page == output;
+    };
+    output.strip_prefix(first).is_some_and(|output| {
+        (0..=output.len()).any(|skipped| output.get(skipped..).is_some_and(|end| shows(rest, end)))
+    })
+}
+
 #[tokio::test]
-async fn the_first_screen_of_the_readme_is_true() {
-    let mut cluster = Cluster::start(3).await;
-    // As `hack/startup.sh` leaves it.
-    let leader = cluster.leader().await;
-    if leader != 1 {
-        let target = "/leader?id=1";
-        let moved = cluster.client(leader).post(target, "").await;
-        moved.expect(200);
-    }
-    let nodes = addresses(&cluster);
-    let page = include_str!("../../README.md");
-    let commands = transcript(page, "## Try it");
-    assert!(commands.len() > 4, "{commands:?}");
-    for (command, expected) in commands {
-        if command.starts_with("./hack/") {
-            continue;
-        }
-        let places = PORTS.iter().zip(&nodes);
-        let command = places.clone().fold(command, |text, (port, node)| {
-            text.replace(port, &node.to_string())
-        });
-        let mut shell = Command::new("bash");
-        let programs = rkvd().parent().expect("a folder").to_owned();
-        shell
-            .args(["-c", &format!("PATH=$0:$PATH; {command}")])
-            .arg(programs)
-            .env("RKV_ENDPOINTS", nodes[0].to_string());
-        let printed = run_program(shell).await;
-        let printed = places.fold(printed, |text, (port, node)| {
-            text.replace(&node.to_string(), port)
-        });
-        assert_eq!(printed.trim_end(), expected.trim_end(), "{command}");
+async fn each_line_of_the_readme_works_in_a_new_shell() {
+    // Node 1 leads, as after `hack/startup.sh`.
+    let steady = SteadyCluster::start().await;
+    let nodes = addresses(steady.cluster());
+    let places = || PORTS.iter().zip(nodes.iter().map(ToString::to_string));
+    let checkout = TempDir::new().expect("a folder");
+    let place = |name| checkout.path().join(name);
+    fs::create_dir(place("target")).expect("a folder");
+    symlink(rkvd().parent().expect("a folder"), place("target/quick")).expect("a link");
+    let guests = concat!(env!("CARGO_MANIFEST_DIR"), "/../fsm-guest");
+    symlink(guests, place("fsm-guest")).expect("a link");
+
+    let mut commands = transcript(include_str!("../../README.md"));
+    commands.retain(|(command, _)| !command.starts_with("./hack/"));
+    assert!(commands.len() > 15, "{commands:?}");
+    let lines: Vec<&str> = commands.iter().map(|(command, _)| *command).collect();
+    let script = lines.join(&format!("\necho '{NEXT}'\n"));
+    let script = places().fold(script, |text, (port, node)| text.replace(port, &node));
+    let mut shell = Command::new("bash");
+    shell
+        .args(["-e", "-c", &script])
+        .current_dir(checkout.path())
+        .env("RKV_ENDPOINTS", nodes[0].to_string());
+    let printed = run_program(shell).await;
+    let printed = places().fold(printed, |text, (port, node)| text.replace(&node, port));
+    assert_eq!(printed.split(NEXT).count(), commands.len(), "{printed}");
+    for ((command, shown), printed) in commands.iter().zip(printed.split(NEXT)) {
+        let (shown, printed) = (shown.trim(), printed.trim());
+        assert!(
+            shows(shown, printed),
+            "$ {command}\n{printed}\nthe README has\n{shown}"
+        );
     }
 }
 
@@ -75,7 +88,7 @@ async fn the_examples_of_the_library_run() {
     assert_eq!(printed, "nobody else has written: true\n1\ndebug\n");
     assert!(run_example("lock").await.ends_with("\ndone\n"));
     let file = folder.path().join("ledger.wasm");
-    fs::write(&file, build_guest("rkv-example-ledger")).expect("writes");
+    fs::write(&file, guest("rkv-example-ledger")).expect("writes");
     let file = file.to_str().expect("a path");
     let printed = run_example("machines").await;
     assert_eq!(printed, "alice has 0\nmain: kv\naccounts: ledger\n");

@@ -6,11 +6,13 @@ mod tools;
 use std::fs;
 use std::io::Write;
 use std::net::SocketAddr;
+use std::os::unix::fs::symlink;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use rkv_tests::command_line::{addresses, command, run, said};
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, Process, build_guest, rkvd, run_program};
+use rkv_tests::{Cluster, Process, guest, rkvd, run_program};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -141,7 +143,7 @@ async fn a_state_machine_is_shipped_and_taken_back() {
     said(&nodes, &["put", "kept", "1"], 0).await;
     let folder = TempDir::new().expect("a folder");
     let file = folder.path().join("ledger.wasm");
-    fs::write(&file, build_guest("rkv-example-ledger")).expect("writes");
+    fs::write(&file, guest("rkv-example-ledger")).expect("writes");
     let file = file.to_str().expect("a path");
     let refused = run(&nodes, &["fsm", "ship", file], b"").await;
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");
@@ -165,13 +167,22 @@ async fn a_state_machine_is_shipped_and_taken_back() {
 async fn a_new_folder_is_built_and_shipped() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
-    let place = TempDir::new().expect("a folder");
-    let folder = place.path().join("errands");
+    // Always the same place, because cargo uses what it has compiled for a folder only there.
+    let place = Path::new(env!("CARGO_TARGET_TMPDIR")).join("new-folder");
+    let (folder, kept) = (place.join("errands"), place.join("target"));
+    if folder.exists() {
+        fs::remove_dir_all(&folder).expect("the folder of the last run is removed");
+    }
     let folder = folder.to_str().expect("a path");
     said(&nodes, &["fsm", "new", folder], 0).await;
     said(&nodes, &["fsm", "new", folder], 1).await;
+    // The versions of this workspace need no download.
+    let lock = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.lock");
+    fs::copy(lock, format!("{folder}/Cargo.lock")).expect("a copy");
+    fs::create_dir_all(&kept).expect("a folder");
+    symlink(&kept, format!("{folder}/target")).expect("a link");
     let mut ship = command(&nodes, &["fsm", "ship", "errands", "--reset"]);
-    ship.current_dir(place.path());
+    ship.current_dir(&place);
     run_program(ship).await;
     let add = r#"{"add":{"task":"sweep"}}"#;
     assert_eq!(said(&nodes, &["fsm", "call", add], 0).await, "1");
@@ -200,13 +211,13 @@ async fn a_new_folder_is_built_and_shipped() {
     let test = async || {
         let mut test = Command::new("cargo");
         test.args(["test", "--quiet", "--manifest-path"])
-            .arg(place.path().join("errands/Cargo.toml"))
-            .env("CARGO_TARGET_DIR", place.path().join("tests"));
+            .arg(place.join("errands/Cargo.toml"))
+            .env("CARGO_TARGET_DIR", &kept);
         let tested = run_program(test).await;
         assert!(tested.contains("test result: ok"), "{tested}");
     };
     test().await;
-    let folder_of = |file: &str| place.path().join("errands").join(file);
+    let folder_of = |file: &str| place.join("errands").join(file);
     let second = fs::read_to_string(folder_of("version-2.rs")).expect("a second version");
     // The usual slip: nobody could read its state after the next restart.
     let slip = second.replace("vec![1, 2]", "vec![1]");
@@ -223,7 +234,17 @@ async fn a_new_folder_is_built_and_shipped() {
         let said = String::from_utf8_lossy(&refused.stderr);
         assert!(said.contains(reason), "{said}");
     }
+    fs::write(folder_of("src/lib.rs"), "fn broken(").expect("writes");
+    let refused = run(&nodes, &["fsm", "ship", folder], b"").await;
+    let errors = String::from_utf8_lossy(&refused.stderr);
+    assert_eq!(refused.status.code(), Some(1), "{errors}");
+    assert!(errors.contains("\n1 | fn broken(\n"), "{errors}");
+
     fs::write(folder_of("src/lib.rs"), second).expect("writes");
+    // A new version makes the lock file out of date.
+    let manifest = fs::read_to_string(folder_of("Cargo.toml")).expect("a manifest");
+    fs::write(folder_of("Cargo.toml"), manifest.replace("1.0.0", "2.0.0")).expect("writes");
+    said(&nodes, &["fsm", "build", folder], 0).await;
     test().await;
     said(&nodes, &["fsm", "ship", folder], 0).await;
     let query = async |query| said(&nodes, &["fsm", "query", query], 0).await;

@@ -183,7 +183,7 @@ async fn alone_on_a_terminal_it_is_a_shell() {
 async fn a_saved_state_machine_is_taken_anew() {
     let folder = TempDir::new().expect("a folder");
     let file = folder.path().join("machine.wasm");
-    fs::write(&file, build_guest("rkv-example-ledger")).expect("writes");
+    fs::write(&file, guest("rkv-example-ledger")).expect("writes");
     let developing = command(&[], &["fsm", "dev", file.to_str().expect("a path")]);
     let mut developing = Process::spawn(developing, &folder.path().join("log")).expect("it starts");
     let node = until("the node is ready", TIMEOUT, async || {
@@ -207,7 +207,7 @@ async fn a_saved_state_machine_is_taken_anew() {
         .await;
     };
     expect("rkv: ").await;
-    fs::write(&file, build_guest("rkv-example-lock")).expect("writes");
+    fs::write(&file, guest("rkv-example-lock")).expect("writes");
     expect("begins with an empty one").await;
     expect("is active").await;
     let status = said(&nodes, &["status"], 0).await;
@@ -225,7 +225,7 @@ async fn a_module_has_a_log() {
     let nodes = addresses(&cluster);
     let folder = TempDir::new().expect("a folder");
     let file = folder.path().join("faulty.wasm");
-    fs::write(&file, build_guest("rkv-faulty")).expect("writes");
+    fs::write(&file, guest("rkv-faulty")).expect("writes");
     let file = file.to_str().expect("a path");
     said(&nodes, &["fsm", "check", file, "--", "--count", "10"], 0).await;
     let no_module = folder.path().join("log");

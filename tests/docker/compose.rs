@@ -9,7 +9,7 @@ use std::thread;
 use rkv_tests::wait::{check, until};
 
 use crate::engine::{
-    STARTUP_TIMEOUT, assert_confined, docker, health, inspect, is_available, pause, run,
+    STARTUP_TIMEOUT, assert_confined, docker, health, inspect, pause, require_engine, run,
     unique_name,
 };
 use crate::image::{Image, repository};
@@ -30,11 +30,9 @@ struct Project {
 }
 
 impl Project {
-    /// Creates a project without starting it. `None` if Docker or compose is missing.
-    fn new() -> Option<Self> {
-        if !is_available() {
-            return None;
-        }
+    /// Creates a project without starting it.
+    fn new() -> Self {
+        require_engine();
         let programs: [&'static [&'static str]; 2] = [&["docker", "compose"], &["docker-compose"]];
         let installed = |words: &&&[&str]| {
             let version = Command::new(words[0])
@@ -43,16 +41,14 @@ impl Project {
                 .output();
             version.is_ok_and(|output| output.status.success())
         };
-        let Some(program) = programs.iter().find(installed) else {
-            eprintln!("SKIPPED: there is neither docker compose nor docker-compose");
-            return None;
-        };
-        Some(Self {
+        let program = programs.iter().find(installed);
+        let program = program.expect("docker compose or docker-compose is installed");
+        Self {
             name: unique_name(),
             program,
             ports: free_ports(),
             image: Image::shared(),
-        })
+        }
     }
 
     fn compose(&self, words: &[&str]) -> Result<String, String> {
@@ -157,10 +153,9 @@ fn free_ports() -> Vec<u16> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn three_services_form_a_cluster_with_host_names_that_resolve_here() {
-    let Some(project) = Project::new() else {
-        return;
-    };
+    let project = Project::new();
     project.up();
     project.ready().await;
     for id in NODES {
@@ -181,10 +176,9 @@ async fn three_services_form_a_cluster_with_host_names_that_resolve_here() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn recreated_services_keep_their_data_until_the_volumes_are_removed() {
-    let Some(project) = Project::new() else {
-        return;
-    };
+    let project = Project::new();
     let down = |words: &[&str]| {
         let done = project.compose(&[&["down"], words].concat());
         done.unwrap_or_else(|failed| panic!("{failed}"));

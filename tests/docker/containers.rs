@@ -11,7 +11,7 @@ use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Names, Workload};
 
 use crate::engine::{
-    STARTUP_TIMEOUT, docker, inspect, is_available, pause, try_docker, unique_name,
+    STARTUP_TIMEOUT, docker, inspect, pause, require_engine, try_docker, unique_name,
 };
 use crate::image::Image;
 
@@ -30,11 +30,9 @@ pub(crate) struct Containers {
 }
 
 impl Containers {
-    /// Starts `size` voters. `None` if there is no Docker engine.
-    pub(crate) async fn start(size: u64) -> Option<Self> {
-        if !is_available() {
-            return None;
-        }
+    /// Starts `size` voters.
+    pub(crate) async fn start(size: u64) -> Self {
+        require_engine();
         let mut cluster = Self {
             name: unique_name(),
             nodes: BTreeSet::new(),
@@ -48,7 +46,7 @@ impl Containers {
             cluster.add(id, &members);
         }
         cluster.ready().await;
-        Some(cluster)
+        cluster
     }
 
     /// The container name of a node, which is also its host name.

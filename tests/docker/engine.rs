@@ -21,9 +21,8 @@ pub(crate) async fn pause() {
 /// cannot be reached then.
 const DESKTOP: &str = "Docker Desktop";
 
-/// Whether there is a Docker engine whose containers can be reached. If not, prints why the test is
-/// skipped.
-pub(crate) fn is_available() -> bool {
+/// Panics unless there is a Docker engine whose containers can be reached.
+pub(crate) fn require_engine() {
     let asked = Command::new("docker")
         .args(["info", "--format", "{{.OperatingSystem}}"])
         .output();
@@ -33,10 +32,9 @@ pub(crate) fn is_available() -> bool {
         Ok(output) if text_of(&output) == DESKTOP => {
             format!("{DESKTOP} does not let the containers' addresses be reached")
         }
-        Ok(_) => return true,
+        Ok(_) => return,
     };
-    eprintln!("SKIPPED: no Docker engine to test with: {why_not}");
-    false
+    panic!("no Docker engine to test with: {why_not}");
 }
 
 /// A name that is unique on this machine.
@@ -97,10 +95,8 @@ pub(crate) fn assert_confined(container: &str) {
     assert_eq!(seen["Config"]["User"], "10001:10001");
     assert_eq!(seen["HostConfig"]["ReadonlyRootfs"], true);
     let status = format!("/proc/{}/status", seen["State"]["Pid"]);
-    // The process is visible only if the engine runs on this machine.
-    let Ok(status) = std::fs::read_to_string(Path::new(&status)) else {
-        return;
-    };
+    let status = std::fs::read_to_string(Path::new(&status));
+    let status = status.expect("the engine runs on this machine");
     let field = |name: &str| {
         let line = status.lines().find_map(|line| line.strip_prefix(name));
         line.unwrap_or_else(|| panic!("no {name} in\n{status}"))

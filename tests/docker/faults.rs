@@ -8,10 +8,9 @@ use crate::engine::{health, inspect};
 /// Nodes resolve each other's names for each connection. So it does no harm if another container
 /// gets the old address.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn a_disconnected_container_rejoins_with_a_new_address() {
-    let Some(mut cluster) = Containers::start(3).await else {
-        return;
-    };
+    let mut cluster = Containers::start(3).await;
     let workload = cluster.workload("cut-off");
     workload.progress(20).await;
 
@@ -46,10 +45,9 @@ async fn a_disconnected_container_rejoins_with_a_new_address() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn a_killed_container_restarts_with_its_volume() {
-    let Some(cluster) = Containers::start(3).await else {
-        return;
-    };
+    let cluster = Containers::start(3).await;
     let workload = cluster.workload("killed");
     workload.progress(20).await;
 
@@ -67,10 +65,9 @@ async fn a_killed_container_restarts_with_its_volume() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn a_rolling_restart_loses_no_acknowledged_write() {
-    let Some(cluster) = Containers::start(3).await else {
-        return;
-    };
+    let cluster = Containers::start(3).await;
     let workload = cluster.workload("rolling");
     for id in cluster.ids() {
         workload.progress(20).await;

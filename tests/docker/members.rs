@@ -6,10 +6,9 @@ use crate::containers::Containers;
 use crate::engine::assert_confined;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn a_node_runs_without_root_capabilities_and_a_writable_root_file_system() {
-    let Some(cluster) = Containers::start(1).await else {
-        return;
-    };
+    let cluster = Containers::start(1).await;
     assert_confined(&cluster.host(1));
     cluster.client(1).put("kept", "x").await;
     assert_eq!(cluster.stop(1), 0);
@@ -20,10 +19,9 @@ async fn a_node_runs_without_root_capabilities_and_a_writable_root_file_system()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn a_container_can_join_by_host_name_and_another_one_leave() {
-    let Some(mut cluster) = Containers::start(3).await else {
-        return;
-    };
+    let mut cluster = Containers::start(3).await;
     let leader = cluster.leader(&cluster.ids()).await;
     let follower = cluster.others(leader)[0];
     let redirect = cluster

@@ -2,15 +2,14 @@
 
 use std::process::Command;
 
-use rkv_tests::{Cluster, find_program, run_program};
+use rkv_tests::{Cluster, require_program, run_program};
 
 use crate::{INSTALL, file};
 
 #[tokio::test]
+#[ignore = "needs etcd's published clients"]
 async fn published_clients_pass_their_tests() {
-    if find_program("protoc", INSTALL).is_none() {
-        return;
-    }
+    require_program("protoc", INSTALL);
     let cluster = Cluster::start(1).await;
     let mut clients = Command::new(file("hack/clients.sh"));
     clients.arg(cluster.node(1).spec().http_addr.to_string());
@@ -20,10 +19,9 @@ async fn published_clients_pass_their_tests() {
 /// Through a switchover, the death of rkv's leader, and that of PostgreSQL's leader. By TLS, and as a user who may only use
 /// its own keys.
 #[tokio::test]
+#[ignore = "needs Patroni"]
 async fn patroni_keeps_postgresql_alive() {
-    if find_program("patroni", "hack/setup.sh --patroni").is_none() {
-        return;
-    }
+    require_program("patroni", "hack/setup.sh --patroni");
     let mut patroni = Command::new(file("hack/patroni.py"));
     patroni.arg("--secure").arg(rkv_tests::rkvd());
     let report = run_program(patroni).await;

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use rkv_tests::{Client, Cluster, find_program, run_program};
+use rkv_tests::{Client, Cluster, require_program, run_program};
 
 use crate::INSTALL;
 
@@ -15,16 +15,15 @@ pub(crate) struct Etcdctl {
 }
 
 impl Etcdctl {
-    /// `None` if it is not installed.
-    pub(crate) fn of(cluster: &Cluster) -> Option<Self> {
+    pub(crate) fn of(cluster: &Cluster) -> Self {
         let ids = cluster.ids().into_iter();
         let endpoints: Vec<String> = ids
             .map(|id| cluster.node(id).spec().http_addr.to_string())
             .collect();
-        Some(Self {
-            program: find_program("etcdctl", INSTALL)?,
+        Self {
+            program: require_program("etcdctl", INSTALL),
             endpoints: endpoints.join(","),
-        })
+        }
     }
 
     pub(crate) fn command(&self, arguments: &str) -> Command {
@@ -47,17 +46,16 @@ impl Etcdctl {
     }
 }
 
-async fn start() -> Option<(Cluster, Etcdctl)> {
+async fn start() -> (Cluster, Etcdctl) {
     let cluster = Cluster::start(3).await;
-    let etcdctl = Etcdctl::of(&cluster)?;
-    Some((cluster, etcdctl))
+    let etcdctl = Etcdctl::of(&cluster);
+    (cluster, etcdctl)
 }
 
 #[tokio::test]
+#[ignore = "needs etcd and etcdctl"]
 async fn keys_are_the_same_for_etcdctl_and_curl() {
-    let Some((cluster, etcdctl)) = start().await else {
-        return;
-    };
+    let (cluster, etcdctl) = start().await;
     let node: Client = cluster.client(3);
     assert_eq!(etcdctl.run("put a/1 one").await, "OK\n");
     assert_eq!(node.get("/keys/a%2F1").await.text(), "one");
@@ -85,10 +83,9 @@ async fn keys_are_the_same_for_etcdctl_and_curl() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd and etcdctl"]
 async fn transactions_compare_first() {
-    let Some((_cluster, etcdctl)) = start().await else {
-        return;
-    };
+    let (_cluster, etcdctl) = start().await;
     etcdctl.run("put a 1").await;
     let mut command = etcdctl.command("txn");
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -102,10 +99,9 @@ async fn transactions_compare_first() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd and etcdctl"]
 async fn leases_locks_and_elections_work() {
-    let Some((_cluster, etcdctl)) = start().await else {
-        return;
-    };
+    let (_cluster, etcdctl) = start().await;
     let granted = etcdctl.run("lease grant 100").await;
     let id = granted.split(' ').nth(1).expect("an id").to_owned();
     etcdctl.run(&format!("put leased 1 --lease={id}")).await;
@@ -124,6 +120,7 @@ async fn leases_locks_and_elections_work() {
 
 /// The health as etcd has it, for probes. Without parameters it is rkv's own.
 #[tokio::test]
+#[ignore = "needs etcd and etcdctl"]
 async fn health_has_the_form_of_etcd() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);
@@ -135,10 +132,9 @@ async fn health_has_the_form_of_etcd() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd and etcdctl"]
 async fn members_and_their_state_are_reported() {
-    let Some((mut cluster, etcdctl)) = start().await else {
-        return;
-    };
+    let (mut cluster, etcdctl) = start().await;
     let members = etcdctl.run("member list").await;
     for id in cluster.ids() {
         let address = cluster.node(id).spec().http_addr.to_string();

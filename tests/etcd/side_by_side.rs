@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, Loopback, Process, find_program, run_program};
+use rkv_tests::{Client, Cluster, Loopback, Process, require_program, run_program};
 
 use crate::etcdctl::Etcdctl;
 use crate::{INSTALL, file};
@@ -35,13 +35,12 @@ async fn start_etcd(program: &Path, folder: &Path) -> (Process, Client) {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd and etcdctl"]
 async fn random_requests_have_the_answers_of_etcd() {
-    let (Some(etcd), Some(python)) = (
-        find_program("etcd", INSTALL),
-        find_program("python3", INSTALL),
-    ) else {
-        return;
-    };
+    let (etcd, python) = (
+        require_program("etcd", INSTALL),
+        require_program("python3", INSTALL),
+    );
     let cluster = Cluster::start(1).await;
     let folder = tempfile::tempdir().expect("a folder");
     let (_etcd, etcd) = start_etcd(&etcd, folder.path()).await;
@@ -75,16 +74,13 @@ async fn mirror(source: &Etcdctl, target: &Etcdctl, from: &str, to: &str, log: &
 }
 
 #[tokio::test]
+#[ignore = "needs etcd and etcdctl"]
 async fn keys_move_from_etcd_and_back() {
-    let Some(etcd) = find_program("etcd", INSTALL) else {
-        return;
-    };
+    let etcd = require_program("etcd", INSTALL);
     let cluster = Cluster::start(1).await;
     let folder = tempfile::tempdir().expect("a folder");
     let (_etcd, etcd) = start_etcd(&etcd, folder.path()).await;
-    let Some(rkv) = Etcdctl::of(&cluster) else {
-        return;
-    };
+    let rkv = Etcdctl::of(&cluster);
     let etcd = Etcdctl {
         endpoints: etcd.base().replace("http://", ""),
         ..rkv.clone()

@@ -121,7 +121,7 @@ async fn write(cluster: &mut Cluster, value: &'static str) {
 /// The Go client does not resume a watch after "no leader", so a Kubernetes API server would build all its caches anew.
 #[tokio::test]
 async fn a_watch_survives_a_short_loss_of_the_quorum_and_of_the_leader() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let mut watches = Vec::new();
     for id in cluster.ids() {
         let channel = connect(cluster.node(id).spec().http_addr).await;
@@ -151,7 +151,7 @@ async fn a_watch_survives_a_short_loss_of_the_quorum_and_of_the_leader() {
 /// It was open for ever, and a new one was served and silent.
 #[tokio::test]
 async fn streams_of_a_removed_node_end() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let follower = cluster.follower().await;
     let spec = cluster.node(follower).spec();
     let (node, raft_addr) = (spec.http_addr, spec.raft_addr);

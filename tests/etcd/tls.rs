@@ -6,6 +6,7 @@ use rkv_tests::{Ca, Cluster, node_files};
 use crate::etcdctl::Etcdctl;
 
 #[tokio::test]
+#[ignore = "needs etcd and etcdctl"]
 async fn etcdctl_uses_tls_with_each_member() {
     let folder = tempfile::tempdir().expect("a folder");
     let ca = Ca::new(folder.path());
@@ -15,9 +16,7 @@ async fn etcdctl_uses_tls_with_each_member() {
     let address = cluster.node(id).spec().http_addr;
     ca.issue(address.ip());
     cluster.node_mut(id).start();
-    let Some(mut etcdctl) = Etcdctl::of(&cluster) else {
-        return;
-    };
+    let mut etcdctl = Etcdctl::of(&cluster);
     let url = format!("https://{address}");
     etcdctl.endpoints.clone_from(&url);
     let trust = format!("--cacert {}", ca.file().display());
@@ -39,13 +38,12 @@ async fn etcdctl_uses_tls_with_each_member() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd and etcdctl"]
 async fn a_certificate_stands_for_its_user() {
     let mut cluster = Cluster::empty(&["--secure"]);
     let id = cluster.prepare();
     cluster.node_mut(id).start();
-    let Some(mut etcdctl) = Etcdctl::of(&cluster) else {
-        return;
-    };
+    let mut etcdctl = Etcdctl::of(&cluster);
     etcdctl.endpoints = format!("https://{}", cluster.node(id).spec().http_addr);
     until("the node is ready", TIMEOUT, async || {
         cluster.client(id).passes("/readyz").await

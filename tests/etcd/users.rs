@@ -5,11 +5,10 @@ use rkv_tests::Cluster;
 use crate::etcdctl::Etcdctl;
 
 #[tokio::test]
+#[ignore = "needs etcd and etcdctl"]
 async fn users_and_roles_are_those_of_etcd() {
     let cluster = Cluster::start(3).await;
-    let Some(etcdctl) = Etcdctl::of(&cluster) else {
-        return;
-    };
+    let etcdctl = Etcdctl::of(&cluster);
     for (arguments, output) in [
         ("user add root:pw", "User root created\n"),
         ("user add alice:secret", "User alice created\n"),

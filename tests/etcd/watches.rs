@@ -63,14 +63,19 @@ impl Watches {
 
 /// Writes `count` values to each of `prefixes`, over several connections.
 async fn write(node: &Client, prefixes: usize, count: usize) {
-    const WRITERS: usize = 16;
+    const WRITERS: usize = 64;
+    // With connections that stay: a new one for each write costs more than the write.
+    let http = reqwest::Client::builder()
+        .no_proxy()
+        .timeout(TIMEOUT)
+        .build();
+    let http = http.expect("a client");
     let writers = (0..WRITERS).map(async |writer| {
         for number in 0..count {
             for prefix in (writer..prefixes).step_by(WRITERS) {
-                let path = format!("/keys/{prefix:05}%2Fkey");
-                node.follow(reqwest::Method::POST, &path, number.to_string())
-                    .await
-                    .expect(200);
+                let url = format!("{}/keys/{prefix:05}%2Fkey", node.base());
+                let answer = http.post(url).body(number.to_string()).send().await;
+                assert_eq!(answer.expect("an answer").status(), 200);
             }
         }
     });

@@ -7,43 +7,33 @@ use crate::wait::{self, TIMEOUT, check};
 
 impl Cluster {
     /// Waits until every running node has applied the leader's log, and checks that all have the
-    /// same keys and values.
+    /// same keys, values and revisions.
     ///
     /// # Panics
     ///
     /// If a node does not catch up, or the states differ.
     pub async fn assert_same_state(&mut self) {
-        self.assert_same_keys_and_values(usize::MAX).await;
-    }
-
-    /// [`Self::assert_same_state`] for large states: compares all keys, and the values of at most
-    /// `max_values` keys, spread over all.
-    ///
-    /// # Panics
-    ///
-    /// If a node does not catch up, or the states differ.
-    pub async fn assert_same_keys_and_values(&mut self, max_values: usize) {
         let leader = self.wait_until_applied().await;
-        let running = self.running();
-        let expected = self.client(leader).stale_keys().await;
-        for &id in &running {
-            assert!(
-                self.client(id).stale_keys().await == expected,
-                "the keys of node {id} differ from those of leader {leader}"
-            );
-        }
-        for key in expected
-            .iter()
-            .step_by(expected.len().div_ceil(max_values).max(1))
-        {
-            let value = self.client(leader).stale_value(key).await;
-            for &id in &running {
-                let here = self.client(id).stale_value(key).await;
-                assert!(
-                    here == value,
-                    "'{key}' on node {id} differs from leader {leader}"
+        let expected = self.client(leader).lines("stale").await;
+        for id in self.running().into_iter().filter(|id| *id != leader) {
+            let here = self.client(id).lines("stale").await;
+            let difference = here
+                .iter()
+                .zip(&expected)
+                .find(|(here, there)| here != there);
+            if let Some((here, there)) = difference {
+                panic!(
+                    "node {id} has
+{here:.500}
+where leader {leader} has
+{there:.500}"
                 );
             }
+            assert_eq!(
+                here.len(),
+                expected.len(),
+                "keys of node {id} and of leader {leader}"
+            );
         }
     }
 

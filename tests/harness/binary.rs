@@ -4,11 +4,13 @@ use std::env;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use rkv_guest_tools::profile_folder;
+
 /// Environment variable with the path of another daemon to test.
 const OVERRIDE: &str = "RKVD";
 
 /// Builds the daemons and the tests.
-const BUILD: &str = "cargo test --workspace --features rkvd/failpoints --no-run";
+const BUILD: &str = "hack/test.sh --build";
 
 /// The path of `rkvd`: `$RKVD`, else the one in the target folder of this test.
 ///
@@ -18,37 +20,6 @@ const BUILD: &str = "cargo test --workspace --features rkvd/failpoints --no-run"
 pub fn rkvd() -> PathBuf {
     let test = env::current_exe().expect("a running test has a path");
     locate(&test, env::var_os(OVERRIDE)).unwrap_or_else(|missing| panic!("{missing}"))
-}
-
-/// The path of `rkvd-failpoints`, in the same folder.
-///
-/// # Panics
-///
-/// If there is none. The message says how to build it.
-pub(crate) fn rkvd_failpoints() -> PathBuf {
-    let path = rkvd().with_file_name("rkvd-failpoints");
-    assert!(
-        path.is_file(),
-        "no daemon at '{}': run `{BUILD}` first",
-        path.display()
-    );
-    path
-}
-
-/// The folder of the profile, such as `target/debug`, in which cargo has put this program.
-fn profile_folder(program: &Path) -> Option<&Path> {
-    let folder = program.parent()?;
-    // Tests are in {target}/{profile}/deps, binaries in {target}/{profile}.
-    if folder.ends_with("deps") {
-        folder.parent()
-    } else {
-        Some(folder)
-    }
-}
-
-/// Cargo's target folder, in which this program was built.
-pub(crate) fn target_folder(program: &Path) -> Option<&Path> {
-    profile_folder(program)?.parent()
 }
 
 fn locate(test: &Path, chosen: Option<OsString>) -> Result<PathBuf, String> {

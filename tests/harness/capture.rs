@@ -23,18 +23,16 @@ pub struct Capture {
 }
 
 impl Capture {
-    /// Begins to read. `None` if this user may not read packets: that needs root.
+    /// Begins to read.
     ///
     /// # Panics
     ///
-    /// If the system refuses the filter.
-    pub fn start(address: Ipv4Addr) -> Option<Self> {
+    /// If this user may not read packets, which needs root.
+    pub fn start(address: Ipv4Addr) -> Self {
         let all = (ETH_P_ALL as u16).to_be();
         let protocol = Protocol::from(i32::from(all));
-        let Ok(mut socket) = Socket::new(Domain::from(AF_PACKET), Type::RAW, Some(protocol)) else {
-            eprintln!("SKIPPED: reading packets needs root");
-            return None;
-        };
+        let socket = Socket::new(Domain::from(AF_PACKET), Type::RAW, Some(protocol));
+        let mut socket = socket.expect("reading packets needs root");
         // The kernel drops packets when nobody reads them quickly enough, so it must not keep those of other tests.
         socket
             .attach_filter(&only(address))
@@ -53,7 +51,7 @@ impl Capture {
             }
             packets
         });
-        Some(Self { must_end, reader })
+        Self { must_end, reader }
     }
 
     /// Those of these texts that were in a packet.

@@ -1,5 +1,6 @@
 //! An HTTP client of one node.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -241,10 +242,26 @@ impl Client {
     ///
     /// If the node does not answer.
     pub async fn listen(&self, path: &str, last: Option<&str>) -> Result<EventStream, Answer> {
-        match self.try_listen(path, last).await {
-            Ok(opened) => opened,
-            Err(error) => panic!("{error}"),
-        }
+        let last = last.map(|id| ("last-event-id", id));
+        self.listen_with(path, last.as_slice()).await
+    }
+
+    /// [`Self::listen`] with these headers.
+    ///
+    /// # Errors
+    ///
+    /// The answer, if its status is not 200.
+    ///
+    /// # Panics
+    ///
+    /// If the node does not answer.
+    pub async fn listen_with(
+        &self,
+        path: &str,
+        headers: &[(&str, &str)],
+    ) -> Result<EventStream, Answer> {
+        let opened = self.open_stream(path, headers).await;
+        opened.unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// [`Self::listen`] for a node that may not answer.
@@ -257,11 +274,20 @@ impl Client {
         path: &str,
         last: Option<&str>,
     ) -> Result<Result<EventStream, Answer>, Unreachable> {
+        let last = last.map(|id| ("last-event-id", id));
+        self.open_stream(path, last.as_slice()).await
+    }
+
+    async fn open_stream(
+        &self,
+        path: &str,
+        headers: &[(&str, &str)],
+    ) -> Result<Result<EventStream, Answer>, Unreachable> {
         let url = format!("{}{path}", self.base);
         let request = format!("GET {url}");
         let mut asked = self.http.get(url).timeout(LISTEN_TIMEOUT);
-        if let Some(id) = last {
-            asked = asked.header("last-event-id", id);
+        for (name, value) in headers {
+            asked = asked.header(*name, *value);
         }
         let response = match asked.send().await {
             Ok(response) if response.status() == 200 => return Ok(Ok(EventStream::new(response))),
@@ -365,6 +391,42 @@ impl Client {
     /// Lists all keys of this node's local state.
     pub async fn stale_keys(&self) -> Vec<String> {
         self.get("/keys?consistency=stale").await.expect(200).json()
+    }
+
+    /// Reads all keys with their values linearizably, in one request.
+    ///
+    /// # Panics
+    ///
+    /// If the list is not complete, or a key or value is not text.
+    pub async fn pairs(&self) -> BTreeMap<String, String> {
+        #[derive(serde::Deserialize)]
+        struct Pair {
+            key: String,
+            value: String,
+        }
+        let pair = |line: String| {
+            let pair: Pair = serde_json::from_str(&line).unwrap_or_else(|_| panic!("{line}"));
+            (pair.key, pair.value)
+        };
+        self.lines("linearizable")
+            .await
+            .into_iter()
+            .map(pair)
+            .collect()
+    }
+
+    /// A line of JSON for each key, with its value and revisions.
+    pub(crate) async fn lines(&self, consistency: &str) -> Vec<String> {
+        let path = format!("/keys?values=true&consistency={consistency}");
+        let headers = [("accept", "application/x-ndjson")];
+        let list = self
+            .send_with(Method::GET, &path, &headers, "")
+            .await
+            .expect(200);
+        let mut lines = list.text().lines();
+        let last = lines.next_back().unwrap_or_default();
+        assert!(last.contains(r#""complete":true"#), "{last:.500}");
+        lines.map(str::to_owned).collect()
     }
 
     /// `GET /servers`.

@@ -17,6 +17,17 @@ use crate::wait::{self, TIMEOUT, check};
 /// Environment variable that keeps the files of successful tests, too.
 const KEEP: &str = "RKV_TEST_KEEP";
 
+/// Environment variable with a time in ms: node 2 then applies each batch that much later, unless it has other failpoints.
+const LAG: &str = "RKV_TEST_LAG";
+
+/// Longer than the daemon's defaults, so that a busy machine does not cause an election that the test does not expect.
+const SLOW_ELECTIONS: [&str; 4] = [
+    "--election-timeout-min-ms",
+    "2500",
+    "--election-timeout-max-ms",
+    "3000",
+];
+
 /// A key that no test writes. Reading it needs a leader with a quorum and a working state machine.
 const PROBE: &str = "/keys/-";
 
@@ -38,7 +49,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `size` voters with default flags and waits until they are [ready](Self::ready).
+    /// Starts `size` voters and waits until they are [ready](Self::ready).
     pub async fn start(size: u64) -> Self {
         Self::start_with(size, &[]).await
     }
@@ -50,12 +61,24 @@ impl Cluster {
         cluster
     }
 
-    /// A cluster without nodes.
+    /// [`Self::start_with`] for tests about elections, see [`Self::electing`].
+    pub async fn start_electing(size: u64, flags: &[&str]) -> Self {
+        let mut cluster = Self::electing(flags);
+        cluster.grow_to(size).await;
+        cluster
+    }
+
+    /// A cluster without nodes. It takes some seconds to replace a leader.
+    pub fn empty(flags: &[&str]) -> Self {
+        Self::electing(&[&SLOW_ELECTIONS, flags].concat())
+    }
+
+    /// A cluster without nodes, with the daemon's own election timeouts unless `flags` has others.
     ///
     /// # Panics
     ///
     /// If no temporary folder can be created.
-    pub fn empty(flags: &[&str]) -> Self {
+    pub fn electing(flags: &[&str]) -> Self {
         let folder = tempfile::Builder::new().prefix("rkv-test-").tempdir();
         let mut loopback = Loopback::random();
         let unused = loopback.free().expect("a port on this address");
@@ -72,9 +95,9 @@ impl Cluster {
         }
     }
 
-    /// A cluster without nodes, whose nodes will connect to each other through `links`.
+    /// A cluster without nodes, whose nodes will connect to each other through `links`. It is [electing](Self::electing).
     pub fn with_links(links: Links, flags: &[&str]) -> Self {
-        let mut cluster = Self::empty(flags);
+        let mut cluster = Self::electing(flags);
         cluster.links = Some(links);
         cluster
     }
@@ -125,7 +148,7 @@ impl Cluster {
                 .map(|node| node.spec().http_addr)
                 .collect(),
             flags: self.flags.clone(),
-            failpoints: self.failpoints.clone(),
+            failpoints: self.failpoints.clone().or_else(|| lag(id)),
             daemon: self.daemon.clone(),
             cgroup: None,
         };
@@ -364,6 +387,11 @@ impl Cluster {
         }
         Ok(())
     }
+}
+
+fn lag(id: u64) -> Option<String> {
+    let ms = std::env::var(LAG).ok().filter(|_| id == 2)?;
+    Some(format!("apply-before=sleep({ms})"))
 }
 
 impl Drop for Cluster {

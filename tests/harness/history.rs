@@ -97,9 +97,9 @@ impl History {
     ///
     /// If one of these does not hold.
     pub async fn verify(&self, node: &Client) {
-        // This read is linearizable, so the node has applied every acknowledged write. Stale reads
-        // are enough after it.
-        let present: BTreeSet<_> = node.keys().await.into_iter().collect();
+        // This read is linearizable, so the node has applied every acknowledged write.
+        let values = node.pairs().await;
+        let present: BTreeSet<_> = values.keys().cloned().collect();
         let wrong = self.contradictions(&present);
         assert!(
             wrong.is_empty(),
@@ -107,13 +107,10 @@ impl History {
             wrong.len(),
             self.writes.len()
         );
-        for write in self
-            .writes
-            .iter()
-            .filter(|write| present.contains(&write.key))
-        {
-            let value = node.stale_value(&write.key).await;
-            assert_eq!(value.as_deref(), Some(write.value.as_bytes()), "{write:?}");
+        for write in &self.writes {
+            if let Some(value) = values.get(&write.key) {
+                assert_eq!(*value, write.value, "{write:?}");
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! - [`Cluster`] starts nodes with their own loopback address and folder, and kills them when it is
 //!   dropped.
+//! - [`SteadyCluster`] is one of three nodes whose leader does not change.
 //! - [`NodeProcess`] is one node. A restart keeps its addresses and data directory.
 //! - [`Client`] sends a request and returns the [`Answer`]. Redirects are followed only on request,
 //!   so that tests see which node answered. [`Names`] resolves host names for it.
@@ -34,7 +35,6 @@ mod guest;
 mod history;
 mod loopback;
 mod memory_limit;
-mod module_cache;
 mod names;
 mod node;
 mod process;
@@ -44,6 +44,7 @@ mod raft_socket;
 mod report;
 mod rolling;
 mod small_disk;
+mod steady;
 pub mod views;
 pub mod wait;
 mod workload;
@@ -56,16 +57,17 @@ pub use client::{Client, Unreachable, key_path};
 pub use cluster::Cluster;
 pub use connection::{Connection, Ended};
 pub use event_stream::{EventData, EventStream, SentEvent, StreamEnd};
-pub use guest::build_guest;
+pub use guest::guest;
 pub use history::{History, Outcome, Write};
 pub use loopback::Loopback;
 pub use memory_limit::MemoryLimit;
 pub use names::Names;
 pub use node::{NodeProcess, NodeSpec};
 pub use process::{Exit, Process, assert_exit, raise_open_files};
-pub use programs::{find_program, run_program};
+pub use programs::{require_program, run_program};
 pub use proxy::{Links, Traffic};
 pub use raft_socket::{HandshakeReply, RaftHello, RaftLane, RaftSocket, frame};
 pub use rolling::{ClientReport, Clients};
 pub use small_disk::SmallDisk;
+pub use steady::SteadyCluster;
 pub use workload::Workload;

@@ -16,9 +16,12 @@ const HIERARCHIES: [(&str, &str); 2] = [
 pub struct MemoryLimit(PathBuf);
 
 impl MemoryLimit {
-    /// Creates a cgroup with this memory limit. Prints a reason and returns `None` if that is not
-    /// permitted: it needs root.
-    pub fn new(mebibytes: u64) -> Option<Self> {
+    /// Creates a cgroup with this memory limit.
+    ///
+    /// # Panics
+    ///
+    /// If that is not permitted: it needs root.
+    pub fn new(mebibytes: u64) -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let name = format!("rkv-test-{}-{number}", process::id());
@@ -31,11 +34,10 @@ impl MemoryLimit {
             let limit = group.0.join(file);
             // Without version 2, `/sys/fs/cgroup` is an ordinary folder.
             if limit.exists() && fs::write(limit, (mebibytes << 20).to_string()).is_ok() {
-                return Some(group);
+                return group;
             }
         }
-        eprintln!("SKIPPED: no cgroup with a limit on memory can be made here");
-        None
+        panic!("a cgroup with a limit on memory needs root");
     }
 
     /// The file to which a process writes its id to join the group.

@@ -2,14 +2,14 @@
 
 use std::env;
 use std::ffi::OsString;
+use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use crate::binary::{rkvd, rkvd_failpoints};
+use crate::binary::rkvd;
 use crate::client::Client;
-use crate::module_cache;
 use crate::process::{Exit, Process};
 
 /// The prefix of the daemon's environment variables.
@@ -32,8 +32,7 @@ pub struct NodeSpec {
     pub join: Vec<SocketAddr>,
     /// Additional flags.
     pub flags: Vec<String>,
-    /// Failpoints, in the format of the variable `FAILPOINTS`. The node then runs
-    /// `rkvd-failpoints`.
+    /// Failpoints, in the format of the variable `FAILPOINTS`.
     pub failpoints: Option<String>,
     /// Another daemon instead of the one under test.
     pub daemon: Option<PathBuf>,
@@ -97,14 +96,24 @@ impl NodeSpec {
         Self::bare_command_of(&rkvd())
     }
 
-    /// [`Self::bare_command`], or `rkvd-failpoints` if there are failpoints.
+    /// [`Self::bare_command`] with these failpoints.
     pub fn bare_command_with(failpoints: Option<&str>) -> Command {
-        let Some(failpoints) = failpoints else {
-            return Self::bare_command();
-        };
-        let mut command = Self::bare_command_of(&rkvd_failpoints());
-        command.env("FAILPOINTS", failpoints);
+        let mut command = Self::bare_command();
+        command.envs(failpoints.map(|failpoints| ("FAILPOINTS", failpoints)));
         command
+    }
+
+    /// Saves the node the seconds that it takes to compile a module. Leaves alone a cache that has entries, and a folder
+    /// that is not a data directory.
+    fn link_compiled(&self) {
+        let is_empty =
+            |folder| fs::read_dir(folder).map_or(true, |mut files| files.next().is_none());
+        let is_ours = is_empty(&self.data_dir) || self.data_dir.join("node.redb").exists();
+        let cache = self.data_dir.join("cache");
+        // Some tests give the node a folder that cannot be made.
+        if is_ours && is_empty(&cache) && fs::create_dir_all(&cache).is_ok() {
+            rkv_guest_tools::link_compiled(&cache);
+        }
     }
 
     fn bare_command_of(daemon: &Path) -> Command {
@@ -163,7 +172,7 @@ impl NodeProcess {
     /// If it runs already, or the daemon cannot be executed.
     pub fn start(&mut self) {
         assert!(!self.is_running(), "node {} runs already", self.spec.id);
-        module_cache::load(&self.spec.data_dir);
+        self.spec.link_compiled();
         let process = Process::spawn(self.spec.command(), &self.log)
             .unwrap_or_else(|error| panic!("start node {}: {error}", self.spec.id));
         self.process = Some(process);
@@ -185,7 +194,6 @@ impl NodeProcess {
     pub fn kill9(&mut self) {
         if let Some(mut process) = self.process.take() {
             process.kill9();
-            module_cache::save(&self.spec.data_dir);
         }
     }
 

@@ -4,19 +4,19 @@ use std::env;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
-/// The path of a program. If it is not installed, prints how to `install` it and returns `None`: the test is
-/// skipped.
-pub fn find_program(name: &str, install: &str) -> Option<PathBuf> {
+/// The path of a program.
+///
+/// # Panics
+///
+/// If it is not installed. The message says how to `install` it.
+#[track_caller]
+pub fn require_program(name: &str, install: &str) -> PathBuf {
     let path = env::var_os("PATH").unwrap_or_default();
-    let mut folders = env::split_paths(&path);
-    let found = folders.find_map(|folder| {
-        let program = folder.join(name);
-        program.is_file().then_some(program)
-    });
-    if found.is_none() {
-        eprintln!("SKIPPED: {name} is not installed: {install}");
+    let mut programs = env::split_paths(&path).map(|folder| folder.join(name));
+    match programs.find(|program| program.is_file()) {
+        Some(program) => program,
+        None => panic!("{name} is not installed: {install}"),
     }
-    found
 }
 
 /// Runs a program without blocking the other tests of this thread, and returns what it printed. Panics if the

@@ -12,28 +12,23 @@ use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Mounts a tmpfs of this size on `path`. Prints a reason and returns `None` if that is not
-    /// permitted: it needs root.
+    /// Mounts a tmpfs of this size on `path`.
     ///
     /// # Panics
     ///
-    /// If the folder cannot be created.
-    pub fn mount(path: &Path, mebibytes: u32) -> Option<Self> {
+    /// If that is not permitted: it needs root.
+    pub fn mount(path: &Path, mebibytes: u32) -> Self {
         fs::create_dir_all(path).expect("a mount point");
-        let options = CString::new(format!("size={mebibytes}m,mode=0700")).ok()?;
-        match mount(
+        let options = CString::new(format!("size={mebibytes}m,mode=0700")).expect("no zero byte");
+        let mounted = mount(
             "tmpfs",
             path,
             "tmpfs",
             MountFlags::NOSUID,
             options.as_c_str(),
-        ) {
-            Ok(()) => Some(Self(path.to_owned())),
-            Err(error) => {
-                eprintln!("SKIPPED: a tmpfs cannot be mounted here: {error}");
-                None
-            }
-        }
+        );
+        mounted.expect("mounting a tmpfs needs root");
+        Self(path.to_owned())
     }
 
     /// Fills the disk with one file and returns its path. Deleting the file frees the space.

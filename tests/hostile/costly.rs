@@ -39,7 +39,7 @@ fn count_refused(answers: Vec<Answer>) -> usize {
 /// peer accepts, so heartbeats failed.
 #[tokio::test]
 async fn requests_for_cluster_stats_do_not_block_heartbeats() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_electing(3, &[]).await;
     let leader = cluster.leader().await;
     let paused = cluster.follower().await;
     // A paused node keeps all requests waiting at the same time.

@@ -2,13 +2,12 @@
 
 use std::net::SocketAddr;
 
-use rkv_tests::{Cluster, Loopback, frame};
+use rkv_tests::{Cluster, Loopback, SteadyCluster, frame};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use crate::health::{assert_healthy, wait_for_log};
-use crate::shared::shared_cluster;
 
 /// Listens on a port and sends the same reply on each connection. `None`: closes it at once.
 async fn listen(reply: Option<Vec<u8>>, listeners: &mut JoinSet<()>) -> SocketAddr {
@@ -28,8 +27,8 @@ async fn listen(reply: Option<Vec<u8>>, listeners: &mut JoinSet<()>) -> SocketAd
 
 #[tokio::test]
 async fn a_program_that_is_not_a_node_is_not_added() {
-    let shared = shared_cluster().await;
-    let before = shared.leader().stats().await;
+    let steady = SteadyCluster::start().await;
+    let before = steady.leader().stats().await;
     let members = (before.voters, before.learners);
     let mut listeners = JoinSet::new();
     for (what, reply) in [
@@ -48,7 +47,7 @@ async fn a_program_that_is_not_a_node_is_not_added() {
         ("is cut off", Some(frame(b"rkvR\x08\x01\x2a\x09"))),
     ] {
         let address = listen(reply, &mut listeners).await;
-        let answer = shared
+        let answer = steady
             .leader()
             .post(&format!("/nodes/99?addr={address}"), "")
             .await;
@@ -57,18 +56,18 @@ async fn a_program_that_is_not_a_node_is_not_added() {
         let problem = answer.problem(status);
         assert!(!problem.detail.is_empty(), "{what}: {problem:?}");
     }
-    let after = shared.leader().stats().await;
+    let after = steady.leader().stats().await;
     assert_eq!((after.voters, after.learners), members);
-    assert_healthy(&shared, "after-dialling").await;
+    assert_healthy(&steady, "after-dialling").await;
 }
 
 #[tokio::test]
 async fn a_node_of_another_cluster_is_refused_and_both_log_it() {
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     // The other cluster has a node 1, too.
-    let node = shared.role_ids().into_iter().find(|id| *id != 1);
+    let node = steady.role_ids().into_iter().find(|id| *id != 1);
     let node = node.expect("two different nodes");
-    let address = shared.cluster().node(node).spec().raft_addr;
+    let address = steady.cluster().node(node).spec().raft_addr;
     let other = Cluster::start(1).await;
     let path = format!("/nodes/{node}?addr={address}");
     let problem = other.client(1).post(&path, "").await.problem(409);
@@ -76,8 +75,8 @@ async fn a_node_of_another_cluster_is_refused_and_both_log_it() {
         problem.detail.contains("it belongs to cluster"),
         "{problem:?}"
     );
-    wait_for_log(&shared, node, "it belongs to cluster").await;
-    assert_healthy(&shared, "after-another-cluster").await;
+    wait_for_log(&steady, node, "it belongs to cluster").await;
+    assert_healthy(&steady, "after-another-cluster").await;
     let written = other.client(1);
     written.put("there", "x").await;
     assert_eq!(written.value("there").await.expect("written"), "x");

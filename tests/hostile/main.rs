@@ -9,6 +9,4 @@ mod join_targets;
 mod memory;
 mod raft_port;
 mod requests;
-#[path = "../api/shared.rs"]
-mod shared;
 mod slow_clients;

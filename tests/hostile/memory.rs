@@ -6,23 +6,22 @@ use rkv_tests::{Cluster, MemoryLimit, key_path};
 
 const MIB: usize = 1 << 20;
 
-/// A node with this much memory. `None` if cgroups cannot be used here.
-async fn start(mebibytes: u64) -> Option<(MemoryLimit, Cluster)> {
-    let group = MemoryLimit::new(mebibytes)?;
+/// A node with this much memory.
+async fn start(mebibytes: u64) -> (MemoryLimit, Cluster) {
+    let group = MemoryLimit::new(mebibytes);
     let mut cluster = Cluster::empty(&[]);
     let id = cluster.prepare();
     cluster.node_mut(id).spec_mut().cgroup = Some(group.members());
     cluster.node_mut(id).start();
     cluster.ready().await;
-    Some((group, cluster))
+    (group, cluster)
 }
 
 /// The process was killed at 34 MB of values.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_small_node_refuses_writes_before_its_memory_ends() {
-    let Some((_group, mut cluster)) = start(128).await else {
-        return;
-    };
+    let (_group, mut cluster) = start(128).await;
     let client = cluster.client(1);
     let mut number = 0;
     until("writes are refused", 2 * TIMEOUT, async || {
@@ -43,11 +42,10 @@ async fn a_small_node_refuses_writes_before_its_memory_ends() {
 
 /// An answer of 30 MB needs five times its size as JSON.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_large_answer_does_not_end_a_small_node() {
     const VALUES: usize = 30;
-    let Some((_group, mut cluster)) = start(256).await else {
-        return;
-    };
+    let (_group, mut cluster) = start(256).await;
     let client = cluster.client(1);
     for number in 0..VALUES {
         let path = key_path(&format!("key-{number}"));

@@ -5,10 +5,9 @@ use std::net::IpAddr;
 use std::sync::OnceLock;
 
 use rkv_tests::wait::TIMEOUT;
-use rkv_tests::{HandshakeReply, Loopback, RaftHello, RaftLane, RaftSocket, frame};
+use rkv_tests::{HandshakeReply, Loopback, RaftHello, RaftLane, RaftSocket, SteadyCluster, frame};
 
 use crate::health::{assert_healthy, wait_for_log};
-use crate::shared::{SharedCluster, shared_cluster};
 
 /// One address for all clients of this file, because the log repeats equal refusals from the same
 /// address only once.
@@ -25,8 +24,8 @@ fn unused_ip() -> IpAddr {
 
 /// A handshake that the node accepts, from an unknown node. The cluster id comes from a refusal: it
 /// is not secret.
-async fn valid_hello(shared: &SharedCluster, node: u64) -> RaftHello {
-    let address = shared.cluster().node(node).spec().raft_addr;
+async fn valid_hello(steady: &SteadyCluster, node: u64) -> RaftHello {
+    let address = steady.cluster().node(node).spec().raft_addr;
     let mut socket = RaftSocket::open(client_ip(), address).await;
     let hello = RaftHello::to(node);
     match socket.handshake(&hello, TIMEOUT).await.expect("an answer") {
@@ -72,38 +71,38 @@ fn invalid_messages(node: u64, valid_hello: &RaftHello) -> Vec<(Vec<u8>, String)
     words.into_iter().map(owned).collect()
 }
 
-async fn send_invalid_messages(shared: &SharedCluster, node: u64) {
-    let address = shared.cluster().node(node).spec().raft_addr;
-    let valid_hello = valid_hello(shared, node).await;
+async fn send_invalid_messages(steady: &SteadyCluster, node: u64) {
+    let address = steady.cluster().node(node).spec().raft_addr;
+    let valid_hello = valid_hello(steady, node).await;
     for (bytes, reason) in invalid_messages(node, &valid_hello) {
         let mut socket = RaftSocket::open(client_ip(), address).await;
         // Fails if the node has already closed the connection.
         let _ = socket.send(&bytes).await;
         let closed = socket.closed(TIMEOUT).await;
         closed.unwrap_or_else(|ended| panic!("{reason}: {ended}"));
-        wait_for_log(shared, node, &reason).await;
+        wait_for_log(steady, node, &reason).await;
     }
 }
 
 #[tokio::test]
 async fn connections_that_are_not_from_members_are_refused_with_a_logged_reason() {
-    let shared = shared_cluster().await;
-    let [leader, follower] = shared.role_ids();
+    let steady = SteadyCluster::start().await;
+    let [leader, follower] = steady.role_ids();
     tokio::join!(
-        send_invalid_messages(&shared, leader),
-        send_invalid_messages(&shared, follower)
+        send_invalid_messages(&steady, leader),
+        send_invalid_messages(&steady, follower)
     );
-    assert_healthy(&shared, "after-refusals").await;
+    assert_healthy(&steady, "after-refusals").await;
 }
 
 #[tokio::test]
 async fn a_peer_that_sends_garbage_is_disconnected_with_a_logged_reason() {
     // The request id, session 1, and the vote of a leader of term 0.
     const EMPTY_APPEND: [u8; 12] = [0, 0, 0, 0, 0, 0, 0, 0, 0x08, 1, 0x12, 0];
-    let shared = shared_cluster().await;
-    let [node, _] = shared.role_ids();
-    let address = shared.cluster().node(node).spec().raft_addr;
-    let valid_hello = valid_hello(&shared, node).await;
+    let steady = SteadyCluster::start().await;
+    let [node, _] = steady.role_ids();
+    let address = steady.cluster().node(node).spec().raft_addr;
+    let valid_hello = valid_hello(&steady, node).await;
     let over = |most: u32| (most + 1).to_be_bytes().to_vec();
     let garbage = frame(&[0xff; 64]);
     for (lane, bytes, reason) in [
@@ -137,19 +136,19 @@ async fn a_peer_that_sends_garbage_is_disconnected_with_a_logged_reason() {
         socket.send(&bytes).await.expect("sent");
         let closed = socket.closed(TIMEOUT).await;
         closed.unwrap_or_else(|ended| panic!("{lane:?}, {reason}: {ended}"));
-        wait_for_log(&shared, node, reason).await;
+        wait_for_log(&steady, node, reason).await;
     }
-    assert_healthy(&shared, "after-garbage").await;
+    assert_healthy(&steady, "after-garbage").await;
 }
 
 /// 512 silent connections once used all places, for five seconds each.
 #[tokio::test]
 async fn silent_connections_do_not_block_peers() {
     const SILENT: usize = 600;
-    let shared = shared_cluster().await;
-    let [node, _] = shared.role_ids();
-    let address = shared.cluster().node(node).spec().raft_addr;
-    let hello = valid_hello(&shared, node).await;
+    let steady = SteadyCluster::start().await;
+    let [node, _] = steady.role_ids();
+    let address = steady.cluster().node(node).spec().raft_addr;
+    let hello = valid_hello(&steady, node).await;
     let flood_ip = unused_ip();
     let mut silent = Vec::new();
     for _ in 0..SILENT {
@@ -161,7 +160,7 @@ async fn silent_connections_do_not_block_peers() {
         let greeted = greeted.unwrap_or_else(|ended| panic!("a peer from {source}: {ended}"));
         assert!(matches!(greeted, HandshakeReply::Welcome(_)), "{greeted:?}");
     }
-    assert_healthy(&shared, "meanwhile-silence").await;
+    assert_healthy(&steady, "meanwhile-silence").await;
     for socket in &mut silent {
         socket
             .closed(TIMEOUT)
@@ -173,11 +172,11 @@ async fn silent_connections_do_not_block_peers() {
 #[tokio::test]
 async fn unknown_nodes_do_not_use_the_places_of_members() {
     const MANY: usize = 100;
-    let shared = shared_cluster().await;
+    let steady = SteadyCluster::start().await;
     // Not the node to which other tests of this file connect.
-    let [member, node] = shared.role_ids();
-    let address = shared.cluster().node(node).spec().raft_addr;
-    let hello = valid_hello(&shared, node).await;
+    let [member, node] = steady.role_ids();
+    let address = steady.cluster().node(node).spec().raft_addr;
+    let hello = valid_hello(&steady, node).await;
     let mut unknown = Vec::new();
     let mut refused = 0;
     for _ in 0..MANY {
@@ -189,9 +188,9 @@ async fn unknown_nodes_do_not_use_the_places_of_members() {
         }
     }
     assert!(refused > 0, "{} unknown nodes were accepted", unknown.len());
-    wait_for_log(&shared, node, "hold 64 connections already").await;
+    wait_for_log(&steady, node, "hold 64 connections already").await;
 
-    let address_of_member = shared.cluster().node(member).spec().raft_addr;
+    let address_of_member = steady.cluster().node(member).spec().raft_addr;
     let to_member = RaftHello {
         to: u8::try_from(member).expect("a small id"),
         ..hello.clone()
@@ -211,5 +210,5 @@ async fn unknown_nodes_do_not_use_the_places_of_members() {
         .await
         .expect("an answer");
     assert!(matches!(greeted, HandshakeReply::Welcome(_)), "{greeted:?}");
-    assert_healthy(&shared, "meanwhile-unknown").await;
+    assert_healthy(&steady, "meanwhile-unknown").await;
 }

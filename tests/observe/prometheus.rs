@@ -9,14 +9,14 @@ use std::process::{Command, Output, Stdio};
 
 use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, Loopback, Process, find_program};
+use rkv_tests::{Client, Cluster, Loopback, Process, require_program};
 use serde_json::Value;
 
 use crate::page::Page;
 
-/// The path of a program, if it is installed.
-fn find(name: &str) -> Option<PathBuf> {
-    find_program(name, "hack/setup.sh --metrics")
+/// The path of a program.
+fn find(name: &str) -> PathBuf {
+    require_program(name, "hack/setup.sh --metrics")
 }
 
 fn hack(folder: &str) -> PathBuf {
@@ -40,10 +40,9 @@ fn run<I: AsRef<OsStr>>(program: &Path, arguments: &[I], input: &str) -> Output 
 }
 
 #[tokio::test]
+#[ignore = "needs Prometheus"]
 async fn promtool_accepts_the_metrics() {
-    let Some(promtool) = find("promtool") else {
-        return;
-    };
+    let promtool = find("promtool");
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     cluster.client(leader).put("checked", "x").await;
@@ -56,10 +55,9 @@ async fn promtool_accepts_the_metrics() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn the_alert_rules_are_valid_and_pass_their_tests() {
-    let Some(promtool) = find("promtool") else {
-        return;
-    };
+    let promtool = find("promtool");
     let folder = hack("prometheus");
     for arguments in [
         ["check", "config", "prometheus.yml"],
@@ -143,10 +141,9 @@ impl Server {
 }
 
 #[tokio::test]
+#[ignore = "needs Prometheus"]
 async fn prometheus_scrapes_all_nodes_without_an_alert() {
-    let Some(prometheus) = find("prometheus") else {
-        return;
-    };
+    let prometheus = find("prometheus");
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     for number in 0..20 {

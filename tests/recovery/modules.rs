@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, assert_exit, build_guest};
+use rkv_tests::{Client, Cluster, assert_exit, guest};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -34,7 +34,7 @@ async fn a_restored_cluster_runs_the_same_module_and_can_roll_back() {
     let mut old = Cluster::start(1).await;
     let client = old.client(1);
     client.put("kept", "from before").await;
-    let module = activate(&client, build_guest("rkv-example-ledger")).await;
+    let module = activate(&client, guest("rkv-example-ledger")).await;
     for command in [
         r#"{"open":{"account":"alice"}}"#,
         r#"{"deposit":{"account":"alice","amount":100}}"#,
@@ -83,9 +83,7 @@ async fn a_backup_has_all_machines() {
     };
     client.put("key", "value").await;
     for machine in ["one", "two"] {
-        client
-            .add_machine(machine, build_guest("rkv-faulty"), "")
-            .await;
+        client.add_machine(machine, guest("rkv-faulty"), "").await;
         apply(&client, machine).await;
     }
     apply(&client, "one").await;
@@ -111,9 +109,7 @@ async fn a_backup_has_all_machines() {
 async fn a_recovered_node_has_all_machines() {
     let mut cluster = Cluster::start(2).await;
     let client = cluster.client(1);
-    client
-        .add_machine("one", build_guest("rkv-faulty"), "")
-        .await;
+    client.add_machine("one", guest("rkv-faulty"), "").await;
     let apply = async |command| {
         client
             .post_until_final("/machines/one/apply", command)

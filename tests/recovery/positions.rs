@@ -2,7 +2,7 @@
 //! old one.
 
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, assert_exit, build_guest};
+use rkv_tests::{Client, Cluster, assert_exit, guest};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -61,7 +61,7 @@ async fn a_restored_cluster_does_not_reuse_positions_from_after_the_backup() {
     let folder = TempDir::new().expect("a folder");
     let old = Cluster::start(1).await;
     let client = old.client(1);
-    activate(&client, build_guest("rkv-example-lock")).await;
+    activate(&client, guest("rkv-example-lock")).await;
     take_locks(&client, "before", 3).await;
     let file = folder.path().join("backup.rkv");
     download(&client, &file).await;
@@ -89,7 +89,7 @@ async fn a_restored_cluster_does_not_reuse_positions_from_after_the_backup() {
 async fn a_recovered_cluster_does_not_reuse_positions_of_the_lost_majority() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "40"]).await;
     let leader = cluster.leader().await;
-    activate(&cluster.client(leader), build_guest("rkv-example-lock")).await;
+    activate(&cluster.client(leader), guest("rkv-example-lock")).await;
     let kept = take_locks(&cluster.client(leader), "kept", 60).await;
     cluster.wait_until_applied().await;
     let survivor = cluster.follower().await;

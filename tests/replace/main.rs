@@ -38,7 +38,7 @@ async fn can_go_back(cluster: &mut Cluster, before: u32) -> bool {
 #[tokio::main]
 async fn main() -> ExitCode {
     let flags = Flags::parse();
-    let mut cluster = Cluster::empty(&["--checkpoint-interval-ms", "1000"]);
+    let mut cluster = Cluster::electing(&["--checkpoint-interval-ms", "1000"]);
     cluster.set_daemon(flags.from.clone());
     cluster.grow_to(3).await;
     let leader = cluster.leader().await;

@@ -24,9 +24,6 @@ use crate::traffic::{
     register_path, register_read,
 };
 
-/// The number of values that are compared between nodes at the end. Keys are all compared.
-const COMPARED_VALUES: usize = 2_000;
-
 /// Users of the client library, for each thing that they do.
 const LIBRARY_USERS: u32 = 2;
 
@@ -55,7 +52,7 @@ pub(crate) async fn run(options: Options, failovers: usize) -> Report {
         }
         beside.check(&run, &mut cluster).await;
         wait_for_leases(&cluster).await;
-        cluster.assert_same_keys_and_values(COMPARED_VALUES).await;
+        cluster.assert_same_state().await;
         cluster.assert_equal_digests().await;
     }
     if run.violations().is_empty() {

@@ -65,6 +65,10 @@ struct Flags {
     #[arg(long, value_delimiter = ',')]
     fault: Vec<Fault>,
 
+    /// Leave out these faults. Without root, full-disk must be among them
+    #[arg(long, value_delimiter = ',', conflicts_with = "fault")]
+    without: Vec<Fault>,
+
     /// Failpoints of all nodes, for example to enable a deliberate bug: NAME=ACTION;...
     #[arg(long)]
     failpoints: Option<String>,
@@ -88,7 +92,7 @@ async fn main() -> ExitCode {
     println!("seed {seed}");
     let passes = async {
         if flags.mutations {
-            mutations::find_all(seed, flags.clients).await
+            mutations::find_all(seed, flags.clients, &flags.without).await
         } else {
             print_summary(run(&flags, seed).await, seed)
         }
@@ -168,6 +172,7 @@ async fn run(flags: &Flags, seed: u64) -> Vec<Report> {
             clients: flags.clients,
             failpoints: flags.failpoints.clone(),
             only: flags.fault.clone(),
+            without: flags.without.clone(),
         };
         let report = match scenario {
             Scenario::KeyValue => {

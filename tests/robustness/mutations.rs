@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::key_value;
+use crate::nemesis::Fault;
 use crate::scenario::{Options, run_scenario};
 
 /// A deliberate bug, and the failpoints that enable it.
@@ -54,7 +55,7 @@ const MUTATIONS: [Mutation; 9] = [
 const SEARCH_TIME: Duration = Duration::from_secs(120);
 
 /// Looks for each bug. Returns whether all were found.
-pub(crate) async fn find_all(seed: u64, clients: u32) -> bool {
+pub(crate) async fn find_all(seed: u64, clients: u32, without: &[Fault]) -> bool {
     let mut all_found = true;
     for mutation in MUTATIONS {
         let options = Options {
@@ -63,6 +64,7 @@ pub(crate) async fn find_all(seed: u64, clients: u32) -> bool {
             clients,
             failpoints: Some(mutation.failpoints.to_owned()),
             only: Vec::new(),
+            without: without.to_vec(),
         };
         let report = run_scenario(key_value::run(options, 0)).await;
         match report.violations.first() {

@@ -36,6 +36,14 @@ pub(crate) struct Options {
     pub(crate) failpoints: Option<String>,
     /// Inject only these faults, in turn. Empty: all, in random order.
     pub(crate) only: Vec<Fault>,
+    /// Never inject these faults.
+    pub(crate) without: Vec<Fault>,
+}
+
+impl Options {
+    fn has(&self, fault: Fault) -> bool {
+        (self.only.is_empty() || self.only.contains(&fault)) && !self.without.contains(&fault)
+    }
 }
 
 /// The result of a run.
@@ -91,7 +99,7 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    /// Starts the nodes. The last one gets a small disk, if that is permitted.
+    /// Starts the nodes. The last one gets a small disk, if that is to be filled.
     pub(crate) async fn start(options: &Options, flags: &[&str]) -> Self {
         let links = Links::default();
         let entries = MIN_SNAPSHOT_ENTRIES
@@ -100,7 +108,8 @@ impl Setup {
         let flags = [&FLAGS[..], &["--snapshot-entries", &entries], flags].concat();
         let mut cluster = Cluster::with_links(links.clone(), &flags);
         cluster.set_failpoints(options.failpoints.clone());
-        let disk = SmallDisk::mount(&cluster.data_dir(NODES), DISK_MIB);
+        let mount = || SmallDisk::mount(&cluster.data_dir(NODES), DISK_MIB);
+        let disk = options.has(Fault::FullDisk).then(mount);
         cluster.grow_to(NODES).await;
         Self {
             cluster,
@@ -136,6 +145,8 @@ pub(crate) async fn run_faults(
                 [] => Fault::round(&mut order),
                 only => only.iter().rev().copied().collect(),
             };
+            round.retain(|fault| options.has(*fault));
+            assert!(!round.is_empty(), "every fault is left out");
             continue;
         };
         windows.extend(nemesis.inject(fault).await);

@@ -30,7 +30,7 @@ fn this_build(spec: &mut NodeSpec) {
 
 #[tokio::test]
 async fn a_rolling_upgrade_and_downgrade_cause_no_outage() {
-    let mut cluster = Cluster::start_with(3, &FLAGS).await;
+    let mut cluster = Cluster::start_electing(3, &FLAGS).await;
     let clients = Clients::start(&cluster, 16);
     clients.replace_nodes(&mut cluster, next_build).await;
     clients.replace_nodes(&mut cluster, this_build).await;

@@ -78,18 +78,17 @@ async fn start_with_memory(groups: &[MemoryLimit]) -> Cluster {
     cluster
 }
 
-fn memory_limits() -> Option<Vec<MemoryLimit>> {
+fn memory_limits() -> Vec<MemoryLimit> {
     (0..3).map(|_| MemoryLimit::new(1536)).collect()
 }
 
 /// A module could once use 4 GiB on any machine. The system killed every node that ran this
 /// command, and again at each start.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_command_that_uses_all_memory_fails_without_a_crash() {
     let _turn = MEMORY.lock().await;
-    let Some(groups) = memory_limits() else {
-        return;
-    };
+    let groups = memory_limits();
     let mut cluster = start_with_memory(&groups).await;
     activate_faulty(&mut cluster, "").await;
     wait_for_count(&mut cluster, 1).await;
@@ -124,11 +123,10 @@ async fn a_command_that_uses_all_memory_fails_without_a_crash() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_command_that_makes_the_system_kill_every_node_is_skipped() {
     let _turn = MEMORY.lock().await;
-    let Some(groups) = memory_limits() else {
-        return;
-    };
+    let groups = memory_limits();
     let mut cluster = start_with_memory(&groups).await;
     activate_faulty(&mut cluster, "&memory_mb=4096&force=true").await;
     wait_for_count(&mut cluster, 1).await;

@@ -55,10 +55,9 @@ async fn upload_large(cluster: &mut Cluster, bytes: Bytes) -> ModuleView {
 }
 
 #[tokio::test]
+#[ignore = "needs the tools for C and Python"]
 async fn the_state_of_a_c_module_survives_restarts_and_snapshots() {
-    let Some(module) = counter(Language::C) else {
-        return;
-    };
+    let module = counter(Language::C);
     let flags = ["--snapshot-entries", "50", "--keep-entries", "5"];
     let mut cluster = Cluster::start_with(3, &flags).await;
     let module = upload(&mut cluster, module.into()).await.module;
@@ -100,10 +99,9 @@ async fn the_state_of_a_c_module_survives_restarts_and_snapshots() {
 
 /// One node only, because each node compiles the module.
 #[tokio::test]
+#[ignore = "needs the tools for C and Python"]
 async fn a_python_module_takes_over_the_state_of_a_c_module_and_back() {
-    let (Some(c), Some(python)) = (counter(Language::C), counter(Language::Python)) else {
-        return;
-    };
+    let (c, python) = (counter(Language::C), counter(Language::Python));
     let mut cluster = Cluster::start(1).await;
     let c = upload(&mut cluster, c.into()).await.module;
     let began = Instant::now();

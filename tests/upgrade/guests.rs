@@ -1,55 +1,40 @@
 //! Builds and uploads the components for these tests.
 
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, build_guest};
+use rkv_tests::{Client, Cluster, guest};
 use serde::Deserialize;
 
 /// `fsm-guest/examples/quota`, whose state is compatible with the bundled store in both directions.
 pub(crate) fn quota() -> Bytes {
-    static MODULE: OnceLock<Bytes> = OnceLock::new();
-    MODULE.get_or_init(|| build_guest("rkv-quota")).clone()
+    guest("rkv-quota")
 }
 
 /// `fsm-guest/examples/ledger`, whose state is not compatible with the store.
 pub(crate) fn ledger() -> Bytes {
-    static MODULE: OnceLock<Bytes> = OnceLock::new();
-    MODULE
-        .get_or_init(|| build_guest("rkv-example-ledger"))
-        .clone()
+    guest("rkv-example-ledger")
 }
 
 /// `fsm-guest/examples/lock`, which emits events.
 pub(crate) fn lock() -> Bytes {
-    static MODULE: OnceLock<Bytes> = OnceLock::new();
-    MODULE
-        .get_or_init(|| build_guest("rkv-example-lock"))
-        .clone()
+    guest("rkv-example-lock")
 }
 
 /// `fsm-guest/examples/queue`, whose state grows with its jobs.
 pub(crate) fn queue() -> Bytes {
-    static MODULE: OnceLock<Bytes> = OnceLock::new();
-    MODULE
-        .get_or_init(|| build_guest("rkv-example-queue"))
-        .clone()
+    guest("rkv-example-queue")
 }
 
 /// `fsm-guest/faulty`, which fails on command.
 pub(crate) fn faulty() -> Bytes {
-    static MODULE: OnceLock<Bytes> = OnceLock::new();
-    MODULE.get_or_init(|| build_guest("rkv-faulty")).clone()
+    guest("rkv-faulty")
 }
 
 /// `fsm-guest/faulty-next`, which reads the state of [`faulty`] and has other results.
 pub(crate) fn faulty_next() -> Bytes {
-    static MODULE: OnceLock<Bytes> = OnceLock::new();
-    MODULE
-        .get_or_init(|| build_guest("rkv-faulty-next"))
-        .clone()
+    guest("rkv-faulty-next")
 }
 
 #[derive(Debug, Deserialize)]

@@ -1,15 +1,11 @@
-//! Builds the example state machines in C and Python for tests, with `hack/guests.sh`.
+//! The state machines that `rkv-prepare` has built and compiled for the tests, so that no test runs a compiler beside
+//! the nodes of others.
 
-use std::io::{self, Write};
-use std::path::Path;
-use std::process::{Command, Stdio};
-use std::sync::OnceLock;
-use std::{fmt, fs};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::{env, fmt, fs};
 
-/// Exit code of the script if the tools cannot be installed.
-const NO_TOOLS: i32 = 3;
-
-/// The language of an example.
+/// The language of an example that is not written in Rust.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Language {
     /// `fsm-guest/examples/counter-c`.
@@ -27,38 +23,65 @@ impl fmt::Display for Language {
     }
 }
 
-/// The counter in this language, as a component. Prints a reason and returns `None` if the tools
-/// cannot be installed.
+/// The folder of the profile, such as `target/debug`, in which cargo has put this program.
+pub fn profile_folder(program: &Path) -> Option<&Path> {
+    let folder = program.parent()?;
+    // Tests are in {target}/{profile}/deps, binaries in {target}/{profile}.
+    if folder.ends_with("deps") {
+        folder.parent()
+    } else {
+        Some(folder)
+    }
+}
+
+/// The folder with a file `{name}.wasm` for each component, in the profile's folder.
 ///
 /// # Panics
 ///
-/// If the build fails.
-pub fn counter(language: Language) -> Option<&'static [u8]> {
-    static BUILT: [OnceLock<Option<Vec<u8>>>; 2] = [OnceLock::new(), OnceLock::new()];
-    let built = &BUILT[language as usize];
-    built.get_or_init(|| build(language)).as_deref()
+/// If the running program has no path.
+pub fn components() -> PathBuf {
+    let program = env::current_exe().expect("a running test has a path");
+    let profile = profile_folder(&program).expect("tests run in a target folder");
+    profile.join("prepared")
 }
 
-fn build(language: Language) -> Option<Vec<u8>> {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let output = Command::new("bash")
-        .current_dir(&repository)
-        .args(["hack/guests.sh", &language.to_string()])
-        .stdin(Stdio::null())
-        .output()
-        .expect("bash runs");
-    let log = String::from_utf8_lossy(&output.stderr);
-    if output.status.code() == Some(NO_TOOLS) {
-        // Not `eprintln`, whose output is hidden if the test passes.
-        let line = format!("SKIPPED: no counter in {language}: {}\n", log.trim());
-        io::stderr().write_all(line.as_bytes()).expect("stderr");
-        return None;
+/// The folder with their native code, in the format of a node's `cache/`.
+pub fn compiled() -> PathBuf {
+    components().join("compiled")
+}
+
+/// The component of a package, such as `rkv-example-ledger`.
+///
+/// # Panics
+///
+/// If it was not built.
+pub fn guest(package: &str) -> Vec<u8> {
+    read(package, "hack/test.sh --build")
+}
+
+/// The counter in this language, as a component.
+///
+/// # Panics
+///
+/// If it was not built.
+pub fn counter(language: Language) -> Vec<u8> {
+    read(&format!("counter-{language}"), "hack/test.sh --all --build")
+}
+
+fn read(name: &str, command: &str) -> Vec<u8> {
+    let path = components().join(format!("{name}.wasm"));
+    fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}: run `{command}`", path.display()))
+}
+
+/// Fills an engine's empty cache with links to the compiled modules. The links are symbolic, because the cache may be on
+/// another file system. An engine replaces and removes entries, and never writes into one.
+///
+/// # Panics
+///
+/// If `cache` cannot be written.
+pub fn link_compiled(cache: &Path) {
+    // Without them, the engine compiles.
+    for entry in fs::read_dir(compiled()).into_iter().flatten().flatten() {
+        symlink(entry.path(), cache.join(entry.file_name())).expect("a link in the cache");
     }
-    assert!(
-        output.status.success(),
-        "hack/guests.sh {language} failed:\n{log}"
-    );
-    let path = String::from_utf8_lossy(&output.stdout);
-    let path = repository.join(path.trim_end());
-    Some(fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display())))
 }

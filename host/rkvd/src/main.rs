@@ -21,7 +21,9 @@ use tokio::signal::unix::{SignalKind, signal};
 /// line.
 const NOT_DONE: u8 = 2;
 
-pub(crate) fn main() -> ExitCode {
+fn main() -> ExitCode {
+    #[cfg(feature = "failpoints")]
+    let _armed = fail::FailScenario::setup();
     let invocation = match Invocation::read() {
         Ok(invocation) => invocation,
         // Prints help to standard output, and errors to standard error.

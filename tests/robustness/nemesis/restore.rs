@@ -36,8 +36,8 @@ impl Nemesis {
         for id in ids {
             self.forget(id);
         }
-        self.disk = None;
-        self.restore_cluster(&backup);
+        let had_small_disk = self.disk.take().is_some();
+        self.restore_cluster(&backup, had_small_disk);
         while self.ids().len() < NODES as usize {
             self.grow().await;
         }
@@ -51,12 +51,12 @@ impl Nemesis {
     }
 
     /// Restores the backup and starts the first node of the new cluster.
-    fn restore_cluster(&mut self, backup: &Bytes) {
+    fn restore_cluster(&mut self, backup: &Bytes, on_small_disk: bool) {
         let id = self.cluster.prepare();
         let file = self.cluster.folder().join(format!("backup-{id}.rkv"));
         std::fs::write(&file, backup).expect("room for a backup");
         let data_dir = self.cluster.data_dir(id);
-        self.disk = SmallDisk::mount(&data_dir, DISK_MIB).map(|disk| (id, disk));
+        self.disk = on_small_disk.then(|| (id, SmallDisk::mount(&data_dir, DISK_MIB)));
         let restored = NodeSpec::bare_command()
             .arg("restore")
             .arg(&file)

@@ -38,6 +38,7 @@ fn seen(outcome: Outcome) -> Expected {
 }
 
 #[test]
+#[ignore = "needs the tools for C and Python"]
 fn random_histories_in_batches_of_any_size_do_what_the_model_does() {
     for_each_counter(|module| {
         let mut numbers = Numbers(1);
@@ -70,6 +71,7 @@ fn random_histories_in_batches_of_any_size_do_what_the_model_does() {
 }
 
 #[test]
+#[ignore = "needs the tools for C and Python"]
 fn what_is_no_command_is_refused_and_changes_nothing() {
     let long = format!("add {} 1", "n".repeat(65));
     let cases: [(&[u8], u32); 25] = [
@@ -112,6 +114,7 @@ fn what_is_no_command_is_refused_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "needs the tools for C and Python"]
 fn a_tick_is_accepted_and_changes_nothing() {
     for_each_counter(|module| {
         let mut instance = start(module);
@@ -128,6 +131,7 @@ fn a_tick_is_accepted_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "needs the tools for C and Python"]
 fn values_go_to_the_ends_of_64_bits_and_not_beyond() {
     let longest = "n".repeat(64);
     let mut cases: Vec<(String, Result<&str, u32>)> = [
@@ -163,6 +167,7 @@ fn values_go_to_the_ends_of_64_bits_and_not_beyond() {
 }
 
 #[test]
+#[ignore = "needs the tools for C and Python"]
 fn lists_come_in_pages_of_a_thousand() {
     let commands: Vec<_> = (0..1_500).map(|n| format!("add c{n:04} {n}")).collect();
     for_each_counter(|module| {
@@ -193,11 +198,10 @@ fn is_accepted(outcome: &Outcome) -> bool {
 }
 
 #[test]
+#[ignore = "needs the tools for C and Python"]
 fn there_is_a_bound_to_the_number_of_counters() {
     // In C alone: that it takes Python some seconds teaches nothing.
-    let Some(module) = load(Language::C) else {
-        return;
-    };
+    let module = load(Language::C);
     on_guest_stack(|| {
         let mut instance = start(&module);
         for thousands in 0..65 {
@@ -220,11 +224,10 @@ fn there_is_a_bound_to_the_number_of_counters() {
 }
 
 #[test]
+#[ignore = "needs the tools for C and Python"]
 fn memory_stays_as_it_is_over_a_hundred_thousand_commands() {
     for (language, rounds) in [(Language::C, 100), (Language::Python, 20)] {
-        let Some(module) = load(language) else {
-            continue;
-        };
+        let module = load(language);
         on_guest_stack(|| {
             let mut instance = start(&module);
             // Changes, removals and refusals, of all sizes; and no counters at the end of a round.

@@ -11,6 +11,7 @@ const SOME: [&str; 4] = ["add b -2", "add a 1", "add c 30", "add a 9"];
 const SAVED: &[u8] = b"3\na 10\nb -2\nc 30\n";
 
 #[test]
+#[ignore = "needs the tools for C and Python"]
 fn a_snapshot_is_the_same_however_it_is_cut_and_restores_however_it_is_cut() {
     for_each_counter(|module| {
         let mut instance = start(module);
@@ -29,6 +30,7 @@ fn a_snapshot_is_the_same_however_it_is_cut_and_restores_however_it_is_cut() {
 }
 
 #[test]
+#[ignore = "needs the tools for C and Python"]
 fn a_snapshot_is_of_the_moment_in_which_it_was_opened() {
     for_each_counter(|module| {
         let mut instance = start(module);
@@ -45,6 +47,7 @@ fn a_snapshot_is_of_the_moment_in_which_it_was_opened() {
 }
 
 #[test]
+#[ignore = "needs the tools for C and Python"]
 fn what_is_no_snapshot_is_refused_and_the_state_stays() {
     let long = [b"1\n", "x".repeat(10_000).as_bytes()].concat();
     let mut cases: Vec<&[u8]> = vec![
@@ -98,10 +101,9 @@ fn what_is_no_snapshot_is_refused_and_the_state_stays() {
 }
 
 #[test]
+#[ignore = "needs the tools for C and Python"]
 fn one_language_takes_over_the_state_of_the_other() {
-    let (Some(c), Some(python)) = (load(Language::C), load(Language::Python)) else {
-        return;
-    };
+    let (c, python) = (load(Language::C), load(Language::Python));
     for (from, to) in [(&c, &python), (&python, &c)] {
         on_guest_stack(|| {
             let mut old = start(from);

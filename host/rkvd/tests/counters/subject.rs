@@ -1,9 +1,6 @@
 //! A counter component, loaded, and what tests do with an instance of it.
 
-use std::path::Path;
-use std::sync::{Mutex, PoisonError};
-
-use rkv_guest_tools::{Language, counter};
+use rkv_guest_tools::{Language, counter, link_compiled};
 use rkv_types::clock::Time;
 use rkv_types::{Description, Limits};
 use rkv_wasm::{
@@ -21,27 +18,22 @@ pub(crate) const NOW: Context = Context {
     seed: 42,
 };
 
-/// Runs `test` once for each language that can be built here.
+/// Runs `test` once for each language.
 pub(crate) fn for_each_counter(test: impl Fn(&Module) + Sync) {
     for language in [Language::C, Language::Python] {
-        if let Some(module) = load(language) {
-            eprintln!("the counter in {language}");
-            on_guest_stack(|| test(&module));
-        }
+        let module = load(language);
+        eprintln!("the counter in {language}");
+        on_guest_stack(|| test(&module));
     }
 }
 
-/// The component, compiled. `None` where it cannot be built.
-pub(crate) fn load(language: Language) -> Option<Module> {
-    // The compiled form of a module in Python takes many seconds to make, so it is kept, and one
-    // test at a time looks for it.
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    let bytes = counter(language)?;
-    let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("counters");
-    let engine = Engine::new(Some(cache)).expect("an engine");
-    let module = engine.load(bytes, MAX_MODULE_BYTES);
-    Some(module.expect("a state machine"))
+/// The component, compiled.
+pub(crate) fn load(language: Language) -> Module {
+    let cache = tempfile::tempdir().expect("a folder");
+    link_compiled(cache.path());
+    let engine = Engine::new(Some(cache.path().to_owned())).expect("an engine");
+    let module = engine.load(&counter(language), MAX_MODULE_BYTES);
+    module.expect("a state machine")
 }
 
 pub(crate) fn on_guest_stack<R: Send>(test: impl FnOnce() -> R + Send) -> R {

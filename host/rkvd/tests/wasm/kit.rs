@@ -1,8 +1,5 @@
 //! Small faulty state machines, and the thread to run them on.
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
-
 use rkv_types::clock::Time;
 use rkv_types::{Limits, TrapKind};
 use rkv_wasm::{
@@ -69,16 +66,13 @@ fn component(wit: &str, mut text: String, bodies: &[(&str, &str)]) -> Vec<u8> {
         .expect("the guest becomes a component")
 }
 
-/// Compiles a module, once for all tests: the bundled store takes a debug build some seconds.
+/// Compiles a module, unless that was done before the tests: the bundled store takes a debug build some seconds.
 pub(crate) fn load(wasm: &[u8]) -> Module {
-    static COMPILED: Mutex<BTreeMap<Vec<u8>, Module>> = Mutex::new(BTreeMap::new());
-    let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
-    let module = compiled.entry(wasm.to_vec()).or_insert_with(|| {
-        let engine = Engine::new(None).expect("an engine");
-        let module = engine.load(wasm, MAX_MODULE_BYTES);
-        module.expect("the module is good")
-    });
-    module.clone()
+    let cache = tempfile::tempdir().expect("a folder");
+    rkv_guest_tools::link_compiled(cache.path());
+    let engine = Engine::new(Some(cache.path().to_owned())).expect("an engine");
+    let module = engine.load(wasm, MAX_MODULE_BYTES);
+    module.expect("the module is good")
 }
 
 /// Runs `test` on an instance of the guest with these bodies, on a thread with enough stack.

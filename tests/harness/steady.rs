@@ -1,0 +1,58 @@
+//! A cluster for tests that only need a leader and a follower.
+
+use crate::client::Client;
+use crate::cluster::Cluster;
+
+/// Only a machine that stands still for this long causes an election.
+const FLAGS: [&str; 4] = [
+    "--election-timeout-min-ms",
+    "10000",
+    "--election-timeout-max-ms",
+    "12000",
+];
+
+/// Three voters whose leader does not change.
+#[derive(Debug)]
+pub struct SteadyCluster {
+    cluster: Cluster,
+    leader: u64,
+    follower: u64,
+}
+
+impl SteadyCluster {
+    /// Starts the nodes and waits until they serve.
+    pub async fn start() -> Self {
+        let mut cluster = Cluster::start_electing(3, &FLAGS).await;
+        let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+        Self {
+            cluster,
+            leader,
+            follower,
+        }
+    }
+
+    /// A client of the leader.
+    pub fn leader(&self) -> Client {
+        self.cluster.client(self.leader)
+    }
+
+    /// A client of a follower.
+    pub fn follower(&self) -> Client {
+        self.cluster.client(self.follower)
+    }
+
+    /// Clients of the leader and of a follower.
+    pub fn roles(&self) -> [Client; 2] {
+        [self.leader(), self.follower()]
+    }
+
+    /// The ids of the leader and of a follower.
+    pub fn role_ids(&self) -> [u64; 2] {
+        [self.leader, self.follower]
+    }
+
+    /// The nodes.
+    pub fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+}
