@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Process, SteadyCluster};
+use rustix::process::{Pid, Signal, kill_process_group};
 
 /// Far longer than any of them takes.
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -19,6 +21,12 @@ fn script(recipe: &str) -> String {
     let (_, script) = page.split_once("```bash\n").expect("a script");
     let (script, _) = script.split_once("```\n").expect("its end");
     script.to_owned()
+}
+
+/// Ends a script, and what it has started and not waited for.
+fn end_group(script: &Child) {
+    // Fails if none of them is left.
+    let _ = kill_process_group(Pid::from_child(script), Signal::KILL);
 }
 
 /// Runs copies of a recipe at the same time, on different nodes. Returns their lines in the order in which they
@@ -36,6 +44,7 @@ async fn run(recipe: &str, copies: usize, nodes: [Client; 2]) -> Vec<String> {
                 .env("RKV", nodes[copy % 2].base())
                 .stdin(Stdio::null())
                 .stdout(append)
+                .process_group(0)
                 .spawn()
                 .expect("bash runs")
         })
@@ -44,13 +53,14 @@ async fn run(recipe: &str, copies: usize, nodes: [Client; 2]) -> Vec<String> {
         tokio::time::sleep(Duration::from_millis(50)).await;
         running.retain_mut(|child| match child.try_wait().expect("a child") {
             Some(status) => {
+                end_group(child);
                 assert!(status.success(), "{recipe}: {status}");
                 false
             }
             None => true,
         });
         if started.elapsed() > DEADLINE {
-            running.iter_mut().for_each(|child| drop(child.kill()));
+            running.iter().for_each(end_group);
             panic!("{recipe} does not end");
         }
     }

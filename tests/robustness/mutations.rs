@@ -10,44 +10,55 @@ use crate::scenario::{Options, run_scenario};
 struct Mutation {
     bug: &'static str,
     failpoints: &'static str,
+    /// The faults that show it, if too few of a random order would. Empty: all.
+    faults: &'static [Fault],
 }
 
 const MUTATIONS: [Mutation; 9] = [
     Mutation {
         bug: "a leader reads without asking whether it still leads",
         failpoints: "read-not-confirmed=return",
+        faults: &[Fault::IsolateLeader],
     },
     Mutation {
         bug: "entries are acknowledged before they are on disk (a slow one)",
         failpoints: "append-not-awaited=return;log-before-commit=sleep(20)",
+        faults: &[],
     },
     Mutation {
         bug: "a leader acknowledges before a quorum has the entry",
         failpoints: "quorum-not-awaited=return",
+        faults: &[],
     },
     Mutation {
         bug: "votes are not saved",
         failpoints: "vote-not-saved=return",
+        faults: &[],
     },
     Mutation {
         bug: "a node applies one command in two hundred wrongly",
         failpoints: "command-garbled=0.5%return",
+        faults: &[],
     },
     Mutation {
         bug: "the leader's steady clock runs twice as fast",
         failpoints: "lease-ends-early=return",
+        faults: &[],
     },
     Mutation {
         bug: "a watch that continues loses a revision",
         failpoints: "watch-skips=10%return",
+        faults: &[],
     },
     Mutation {
         bug: "a transaction is applied as two commands",
         failpoints: "txn-torn=return",
+        faults: &[],
     },
     Mutation {
         bug: "an idempotency key answers another command, too",
         failpoints: "replays-for-another-body=return",
+        faults: &[],
     },
 ];
 
@@ -63,7 +74,7 @@ pub(crate) async fn find_all(seed: u64, clients: u32, without: &[Fault]) -> bool
             duration: SEARCH_TIME,
             clients,
             failpoints: Some(mutation.failpoints.to_owned()),
-            only: Vec::new(),
+            only: mutation.faults.to_vec(),
             without: without.to_vec(),
         };
         let report = run_scenario(key_value::run(options, 0)).await;

@@ -126,7 +126,8 @@ async fn a_node_without_a_state_gets_one_from_an_activation_from_a_snapshot() {
     let module = upload(&mut cluster, quota()).await.module;
     write(&mut cluster, 0).await;
     let diverged = cluster.follower().await;
-    let failpoints = "apply-fails=30*off->1*return->off";
+    // More than the 200 writes: after a failure during their replay, the first check would repair the node.
+    let failpoints = "apply-fails=230*off->1*return->off";
     cluster.restart_with(diverged, Some(failpoints)).await;
     let third = cluster.ids().into_iter().find(|id| *id != diverged);
     let client = cluster.client(third.expect("another node"));
