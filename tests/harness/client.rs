@@ -260,8 +260,10 @@ impl Client {
         path: &str,
         headers: &[(&str, &str)],
     ) -> Result<EventStream, Answer> {
-        let opened = self.open_stream(path, headers).await;
-        opened.unwrap_or_else(|error| panic!("{error}"))
+        match self.open_stream(path, headers).await {
+            Ok(opened) => opened,
+            Err(error) => panic!("{error}"),
+        }
     }
 
     /// [`Self::listen`] for a node that may not answer.
