@@ -15,6 +15,8 @@ const SECOND_SOURCE: &str = include_str!("../template/version-2.rs");
 /// The place of the SDK in the manifest of the template.
 const SDK: &str = "git = \"https://example.com/rkv.git\"";
 
+const OWN_WORKSPACE: &str = "\n# Not a member of the workspace around this folder.\n[workspace]\n";
+
 /// The SDK in the checkout from which this program was built.
 const BUILT_FROM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fsm-guest/sdk");
 
@@ -46,11 +48,22 @@ pub(crate) fn new(folder: &Path, sdk: Option<&str>) -> anyhow::Result<()> {
     let source = folder.join("src");
     fs::create_dir_all(&source).with_context(|| format!("cannot make {}", source.display()))?;
     let named = |text: &str| text.replace("\"jobs\"", &format!("{name:?}"));
-    fs::write(folder.join("Cargo.toml"), manifest)?;
+    fs::write(folder.join("Cargo.toml"), &manifest)?;
     fs::write(source.join("lib.rs"), named(SOURCE))?;
     fs::write(folder.join("version-2.rs"), named(SECOND_SOURCE))?;
     fs::write(folder.join(".gitignore"), "/target\n")?;
+    if is_in_foreign_workspace(folder) {
+        fs::write(folder.join("Cargo.toml"), manifest + OWN_WORKSPACE)?;
+    }
     Ok(())
+}
+
+/// cargo refuses a package below a workspace that does not list it, such as a checkout of rkv.
+fn is_in_foreign_workspace(folder: &Path) -> bool {
+    let mut cargo = Command::new("cargo");
+    cargo.args(["locate-project", "--workspace"]);
+    let located = cargo.current_dir(folder).output();
+    located.is_ok_and(|output| !output.status.success())
 }
 
 /// What `cargo metadata` says about the workspace of a folder.
@@ -116,6 +129,20 @@ pub(crate) fn build(folder: &Path) -> anyhow::Result<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_folder_below_a_workspace_is_a_member_only_if_that_lists_it() {
+        let outer = tempfile::tempdir().expect("a folder");
+        let outer = fs::canonicalize(outer.path()).expect("a path");
+        let manifest = "[workspace]\nresolver = \"3\"\nmembers = [\"listed\"]\n";
+        fs::write(outer.join("Cargo.toml"), manifest).expect("writes");
+        for (name, root) in [("listed", outer.clone()), ("other", outer.join("other"))] {
+            let folder = outer.join(name);
+            new(&folder, None).expect("a new folder");
+            let workspace = Workspace::of(&folder.join("Cargo.toml")).expect("cargo reads it");
+            assert_eq!(workspace.workspace_root, root);
+        }
+    }
 
     /// So the commands of the page lead to what it shows.
     #[test]
