@@ -16,13 +16,14 @@ readonly JUNIT=target/nextest/default/junit.xml
 
 usage() {
     cat <<END
-usage: hack/test.sh [--all] [--build | [--test SUITE] [NAME]]
+usage: hack/test.sh [--all] [--build | [--test SUITE] [NAME...] [-- OPTION...]]
 
   (nothing)     unit tests, suites with real nodes, and one minute of faults. Needs no root
   --all         also the tests that need root, Docker, other programs or much time. Installs Debian packages
   --build       only build what the tests need
-  --test SUITE  only this folder of tests/
-  NAME          only the tests whose names contain this
+  --test SUITE  only this test program, such as api or cluster
+  NAME          only the tests whose names contain this. Those that need other programs run only with --all
+  OPTION        for nextest, or without it for the test programs
 END
 }
 
@@ -36,6 +37,8 @@ while (($# > 0)); do
     --build) only_build=true ;;
     -h | --help) usage && exit ;;
     --test) suite=${2:?--test needs the name of a suite} && shift ;;
+    --) chosen+=("${@:2}") && break ;;
+    -*) usage >&2 && exit 2 ;;
     *) chosen+=("$1") ;;
     esac
     shift
@@ -91,8 +94,8 @@ tests() {
     [[ -z $suite ]] || targets=(--test "$suite")
     ! $all || options+=(--include-ignored)
     # A test program reports times only with this variable. cargo must not see it: it would compile everything again.
-    with_cargo --config 'target."cfg(all())".runner = ["env", "RUSTC_BOOTSTRAP=1"]' "${targets[@]}" "${chosen[@]}" \
-        -- "${options[@]}"
+    with_cargo --config 'target."cfg(all())".runner = ["env", "RUSTC_BOOTSTRAP=1"]' "${targets[@]}" \
+        -- "${options[@]}" "${chosen[@]}"
     [[ -s $results ]] || { echo "no test has run" >&2 && return 1; }
 }
 

@@ -5,11 +5,12 @@ phase_times=()
 failed_phases=()
 
 # Otherwise the next phase would begin if a program handles Ctrl-C itself.
-trap 'exit 130' INT
+trap 'failed_phases+=("${running_phase:-} (interrupted)"); exit 130' INT
 
 # phase NAME COMMAND...: runs a command or function, which ends at its first error. The caller goes on.
 phase() {
     local name=$1 since=$SECONDS status
+    running_phase=$name
     shift
     printf '\n== %s\n' "$name"
     # Not as a condition: there, bash would ignore the errors inside of a function.

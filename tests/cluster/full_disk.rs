@@ -1,7 +1,7 @@
 //! A node whose disk is full stops, and recovers when there is space again. The other nodes
 //! continue.
 //!
-//! Mounts a tmpfs, which needs root. Otherwise the tests are skipped with a printed reason.
+//! Mounts a tmpfs, which needs root.
 
 use std::path::{Path, PathBuf};
 

@@ -120,7 +120,6 @@ async fn leases_locks_and_elections_work() {
 
 /// The health as etcd has it, for probes. Without parameters it is rkv's own.
 #[tokio::test]
-#[ignore = "needs etcd and etcdctl"]
 async fn health_has_the_form_of_etcd() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);

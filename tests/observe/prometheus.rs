@@ -1,5 +1,4 @@
-//! Tests with Prometheus and promtool. They are skipped if these are not installed; `hack/setup.sh
-//! --metrics` does that.
+//! Tests with Prometheus and promtool.
 
 use std::ffi::OsStr;
 use std::fs;

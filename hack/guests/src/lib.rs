@@ -1,4 +1,4 @@
-//! The state machines that `rkv-prepare` has built and compiled for the tests, so that no test runs a compiler beside
+//! The state machines that `rkv-prepare` has built and compiled for the tests, so that tests need not compile them beside
 //! the nodes of others.
 
 use std::os::unix::fs::symlink;
