@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use openraft::storage::IOFlushed;
 use parking_lot::{Condvar, Mutex};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use crate::StorageError;
 use rkv_types::LogIndex;
@@ -18,8 +18,8 @@ const BATCH_BYTES: u64 = 8 << 20;
 /// The most operations in one commit.
 const BATCH_OPS: usize = 4096;
 
-/// The committed id is written at most this often. After a restart, a node learns the rest from its
-/// leader.
+/// The committed id is written at most this often, unless it is flushed. After a restart, a node
+/// learns the rest from its leader.
 const COMMITTED_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A change of the log on disk. `done` is called when it is durable or has failed.
@@ -41,6 +41,11 @@ pub(super) enum Op {
     },
     Purge {
         upto: LogId,
+    },
+    FlushCommitted {
+        /// `None` if an earlier operation or batch writes the id, and this one only waits for it.
+        committed: Option<LogId>,
+        done: oneshot::Sender<Result<(), StorageError>>,
     },
 }
 
@@ -68,9 +73,14 @@ pub(super) struct Queue {
 struct State {
     ops: VecDeque<Op>,
     weight: u64,
+    /// The newest committed id, until it is handed to the writer.
     committed: Option<LogId>,
-    /// When a committed id was last written.
+    /// When a committed id was last added to a batch.
     committed_at: Option<Instant>,
+    /// The newest committed id, also after it was handed to the writer.
+    committed_saved: Option<LogId>,
+    /// The committed id on disk.
+    committed_durable: Option<LogId>,
     closing: bool,
     failure: Option<Arc<StorageError>>,
 }
@@ -143,7 +153,35 @@ impl Queue {
             return Err(refusal);
         }
         state.committed = committed;
+        state.committed_saved = committed;
         Ok(())
+    }
+
+    /// Queues a write of the newest committed id, and returns where its result is reported. `None`
+    /// if the id is durable already.
+    pub(super) fn flush_committed(
+        &self,
+    ) -> Result<Option<oneshot::Receiver<Result<(), StorageError>>>, StorageError> {
+        let mut state = self.state.lock();
+        if state.committed_saved <= state.committed_durable {
+            return Ok(None);
+        }
+        if let Some(refusal) = state.refusal() {
+            return Err(refusal);
+        }
+        // As an operation the id stays behind the entries that it covers, and does not have to wait
+        // for a batch that empties the queue.
+        let committed = state.committed.take();
+        let (done, result) = oneshot::channel();
+        state.ops.push_back(Op::FlushCommitted { committed, done });
+        drop(state);
+        self.work.notify_one();
+        Ok(Some(result))
+    }
+
+    /// Notes which committed id is on disk.
+    pub(super) fn mark_committed_durable(&self, committed: Option<LogId>) {
+        self.state.lock().committed_durable = committed;
     }
 
     /// Waits for the next batch. `None` once the queue is closed and empty.
@@ -222,6 +260,10 @@ pub(super) fn fail_op(op: Op, first: &Arc<StorageError>) {
         Op::Append { done, .. } | Op::Vote { done, .. } | Op::Truncate { done, .. } => {
             done.io_completed(Err(StorageError::Latched(first.clone()).into()));
         }
+        Op::FlushCommitted { done, .. } => {
+            // The caller may have stopped waiting.
+            let _ = done.send(Err(StorageError::Latched(first.clone())));
+        }
         Op::Purge { .. } => {}
     }
 }
@@ -229,7 +271,7 @@ pub(super) fn fail_op(op: Op, first: &Arc<StorageError>) {
 fn op_weight(op: &Op) -> u64 {
     match op {
         Op::Append { weight, .. } => *weight,
-        Op::Vote { .. } | Op::Truncate { .. } | Op::Purge { .. } => 0,
+        Op::Vote { .. } | Op::Truncate { .. } | Op::Purge { .. } | Op::FlushCommitted { .. } => 0,
     }
 }
 

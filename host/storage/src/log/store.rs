@@ -145,6 +145,17 @@ impl LogStore {
         self.inner.saved.lock().vote
     }
 
+    /// Waits until the committed id that was last saved is durable, so that a restart applies the
+    /// log at least up to it. Writes nothing if it is durable already, or if none was saved. Needs
+    /// no tokio runtime.
+    pub async fn flush_committed(&self) -> Result<(), StorageError> {
+        let Some(result) = self.inner.writer.queue().flush_committed()? else {
+            return Ok(());
+        };
+        // The writer answers every operation unless it has ended.
+        result.await.unwrap_or(Err(StorageError::Closed))
+    }
+
     fn push(&self, op: Op) -> Result<(), StorageError> {
         self.inner.writer.queue().push(op)
     }
@@ -206,7 +217,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     /// Written with the next commit. An fsync for it would double the cost of a write, and openraft
-    /// accepts an older value after a restart.
+    /// accepts an older value after a restart. See [`LogStore::flush_committed`].
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         self.inner.writer.queue().save_committed(committed)?;
         self.inner.saved.lock().committed = committed;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::queue::{Batch, Op, Queue, fail_op};
 use super::stats::{Counters, Written};
 use super::tail::Tail;
-use super::{WriterStats, encode_entry, to_wal_id, to_wal_vote, weight};
+use super::{WriterStats, encode_entry, from_wal_id, to_wal_id, to_wal_vote, weight};
 use crate::StorageError;
 use rkv_metrics::LogMetrics;
 use rkv_types::failpoint;
@@ -46,6 +46,7 @@ impl Writer {
             counters: counters.clone(),
             frame: Frame::default(),
         };
+        worker.publish_committed();
         let thread = std::thread::Builder::new()
             .name("rkv-log-writer".into())
             .spawn(move || worker.run())
@@ -118,6 +119,7 @@ impl Worker {
             match outcome {
                 Ok(written) => {
                     self.counters.commit_ended(&written);
+                    self.publish_committed();
                     self.complete(batch);
                 }
                 Err(error) => {
@@ -131,6 +133,12 @@ impl Worker {
                 }
             }
         }
+    }
+
+    /// Tells the queue which committed id needs no flush.
+    fn publish_committed(&self) {
+        let committed = self.wal.state().committed.map(from_wal_id);
+        self.queue.mark_committed_durable(committed);
     }
 
     /// Writes the batch in one frame.
@@ -148,6 +156,11 @@ impl Worker {
                 Op::Vote { vote, .. } => self.frame.save_vote(to_wal_vote(vote)),
                 Op::Truncate { from, .. } => self.frame.truncate(*from),
                 Op::Purge { upto } => self.frame.purge(to_wal_id(upto)),
+                Op::FlushCommitted { committed, .. } => {
+                    if let Some(committed) = committed {
+                        self.frame.save_committed(to_wal_id(committed));
+                    }
+                }
             }
         }
         if let Some(committed) = &batch.committed {
@@ -187,6 +200,10 @@ impl Worker {
                     done.io_completed(Ok(()));
                 }
                 Op::Vote { done, .. } | Op::Truncate { done, .. } => done.io_completed(Ok(())),
+                Op::FlushCommitted { done, .. } => {
+                    // The caller may have stopped waiting.
+                    let _ = done.send(Ok(()));
+                }
                 Op::Purge { .. } => {}
             }
         }
