@@ -1,6 +1,6 @@
 //! Backups: snapshot files with a section about their origin.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,13 +9,13 @@ use openraft::Membership;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use crate::state::{
-    CHUNK_BYTES, FsmError, FsmState, HostState, Section, read_head, read_machine_head,
-    write_machine_head,
-};
-use rkv_storage::{SnapshotFile, SnapshotStore, StorageError};
-use rkv_types::{ClusterId, LogIndex, MachineName, ModuleId, NodeId, NodeInfo};
-use rkv_wire::{LogId, SnapshotMeta, StoredMembership};
+use crate::error::FsmError;
+use crate::head::{FsmState, Header};
+use crate::log::{ClusterState, MAIN, Step};
+use crate::snapshot::{Contents, Kind, TailWriter};
+use rkv_storage::{SnapshotFile, SnapshotStore, SnapshotWriter, StorageError};
+use rkv_types::{ClusterId, LogIndex, MachineName, NodeId, NodeInfo};
+use rkv_wire::{LogId, Proposal, SnapshotMeta, StoredMembership};
 use rkv_wire::{Wire, WireError, array, impl_wire};
 
 /// The origin of a backup.
@@ -95,13 +95,12 @@ impl From<StorageError> for BackupError {
 /// A backup or snapshot that was checked completely.
 #[derive(Debug)]
 pub struct Backup {
-    file: SnapshotFile,
+    contents: Contents,
     covered: LogId,
     provenance: Option<Provenance>,
-    host: HostState,
-    /// The state machines beside the main one.
-    machines: BTreeMap<LogIndex, HostState>,
-    state_bytes: u64,
+    cluster: ClusterState,
+    /// The heads of the state machines, by the entries that added them.
+    heads: BTreeMap<LogIndex, FsmState>,
 }
 
 impl Backup {
@@ -123,24 +122,74 @@ impl Backup {
     /// Why it cannot be restored.
     pub fn verify(file: SnapshotFile, mut on_read: impl FnMut(u64)) -> Result<Self, BackupError> {
         file.verify_checksum(&mut on_read)?;
-        let host = read_head(&file)?;
-        let mut parts = Parts::default();
-        for chunk in file.chunks() {
-            let chunk = chunk?;
-            on_read(chunk.len() as u64);
-            parts.add(&chunk).map_err(|reason| reason.of(&file))?;
+        let contents = Contents::of(file)?;
+        let incomplete = |reason: String| BackupError::Parts {
+            path: contents.file.path().display().to_string(),
+            reason,
+        };
+        let covered = contents.covered();
+        let covered = covered.ok_or_else(|| incomplete("it covers no log entry".into()))?;
+        let cluster = contents.cluster()?;
+        let mut modules = BTreeMap::new();
+        for section in contents.sections() {
+            let (kind, bytes, mut sha256) = (section.label.kind, section.bytes, Sha256::new());
+            for piece in section {
+                let piece = piece?;
+                on_read(piece.len() as u64);
+                if matches!(kind, Kind::Module(_)) {
+                    sha256.update(&piece);
+                }
+            }
+            if let Kind::Module(module) = kind {
+                if sha256.finalize()[..] != module.0 {
+                    let reason = format!("module {module} does not match its checksum");
+                    return Err(incomplete(reason));
+                }
+                modules.insert(module, bytes);
+            }
         }
-        let machines = parts.check(&host).map_err(|reason| reason.of(&file))?;
-        let covered = host
-            .applied
-            .ok_or_else(|| Reason("it covers no log entry".into()).of(&file))?;
+        let is_there = |(module, size)| modules.get(module) == Some(size);
+        if !cluster.modules.iter().all(is_there) {
+            return Err(incomplete("its modules are not those in its head".into()));
+        }
+        let mut heads = BTreeMap::new();
+        for (name, since) in cluster.machines.iter() {
+            let of = |reason: String| match name.beside_main() {
+                Some(name) => incomplete(format!("the state machine {name}: {reason}")),
+                None => incomplete(reason),
+            };
+            if *since != MAIN && contents.section(*since, Kind::Head).is_none() {
+                return Err(of("it is missing".into()));
+            }
+            let part = contents.part(*since)?;
+            let mut needed: Vec<_> = part.fsm.active.iter().map(|it| it.module).collect();
+            for_each_step(&contents, *since, |step| {
+                if let (Some(Proposal::Activate(it)), None) = (step.proposal, step.verdict) {
+                    needed.push(it.module);
+                }
+                Ok(())
+            })?;
+            if let Some(module) = needed.iter().find(|module| !modules.contains_key(module)) {
+                return Err(of(format!("the active module {module} is missing")));
+            }
+            // The node that wrote the file may not have had it.
+            if part.previous.is_none() && contents.section(*since, Kind::Previous).is_some() {
+                let reason = "the state from before the last activation is truncated";
+                return Err(of(reason.into()));
+            }
+            heads.insert(*since, part.fsm);
+        }
+        let provenance = match contents.section(MAIN, Kind::Provenance) {
+            Some(section) => Provenance::read(section.read_all()?.into()).map(Some),
+            None => Ok(None),
+        };
+        let unreadable = |error| incomplete(format!("its origin cannot be read: {error}"));
         Ok(Self {
+            provenance: provenance.map_err(unreadable)?,
+            contents,
             covered,
-            provenance: parts.provenance,
-            host,
-            machines,
-            state_bytes: parts.main.state_bytes,
-            file,
+            cluster,
+            heads,
         })
     }
 
@@ -154,25 +203,54 @@ impl Backup {
         self.provenance.as_ref()
     }
 
-    /// The host's part of its state.
-    pub fn host(&self) -> &HostState {
-        &self.host
+    /// The state of its cluster.
+    pub fn cluster(&self) -> &ClusterState {
+        &self.cluster
     }
 
-    /// The host's part of the state machines beside the main one, with their names.
-    pub fn machines(&self) -> impl Iterator<Item = (&MachineName, &HostState)> {
-        let names = self.host.cluster.machines.iter();
-        names.filter_map(|(name, since)| Some((name, self.machines.get(since)?)))
+    /// The head of the main state machine.
+    pub fn main(&self) -> &FsmState {
+        &self.heads[&MAIN]
+    }
+
+    /// The heads of all state machines, with their names. One that lags has an earlier entry as [`FsmState::applied`].
+    pub fn machines(&self) -> impl Iterator<Item = (&MachineName, &FsmState)> {
+        let names = self.cluster.machines.iter();
+        names.filter_map(|(name, since)| Some((name, self.heads.get(since)?)))
+    }
+
+    /// The wall clock of the last command of any state machine, in ms since 1970.
+    pub fn written_ms(&self) -> u64 {
+        let times = self.heads.values().map(|fsm| fsm.time.wall_ms);
+        times.max().unwrap_or_default()
     }
 
     /// Size of the main module's state in bytes.
     pub fn state_bytes(&self) -> u64 {
-        self.state_bytes
+        let state = self.contents.section(MAIN, Kind::State);
+        state.map_or(0, |state| state.bytes)
+    }
+
+    /// The entry at `index`, if a state machine that lags has yet to apply it.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn pending(&self, index: LogIndex) -> Result<Option<Proposal>, StorageError> {
+        let mut found = None;
+        for (name, since) in self.cluster.machines.iter() {
+            for_each_step(&self.contents, *since, |step| {
+                if step.index() == index {
+                    found = step.proposal.map(|proposal| proposal.for_machine(name));
+                }
+                Ok(())
+            })?;
+        }
+        Ok(found)
     }
 
     /// The file.
     pub fn file(&self) -> &SnapshotFile {
-        &self.file
+        &self.contents.file
     }
 
     /// Writes the snapshot from which a new cluster of one node starts, on an engine with this `fingerprint`. The
@@ -183,192 +261,134 @@ impl Backup {
     pub fn found(
         &self,
         snapshots: &SnapshotStore,
-        (id, node): (NodeId, NodeInfo),
+        node: (NodeId, NodeInfo),
         last: LogId,
         fingerprint: [u8; 32],
+        on_read: impl FnMut(u64),
+    ) -> Result<SnapshotFile, StorageError> {
+        let mut cluster = self.cluster.clone();
+        let alone = Membership::from(BTreeMap::from([node]));
+        cluster.membership = StoredMembership::new(*cluster.membership.log_id(), alone);
+        // The new cluster has not used any id yet.
+        cluster.retired = Arc::default();
+        self.rewrite(snapshots, cluster, Founding { last, fingerprint }, on_read)
+    }
+
+    /// As [`Self::found`], for a survivor of the old cluster with a new `membership`. The other members are retired.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn recover(
+        &self,
+        snapshots: &SnapshotStore,
+        (last, membership): (LogId, Membership<NodeId, NodeInfo>),
+        fingerprint: [u8; 32],
+    ) -> Result<SnapshotFile, StorageError> {
+        let mut cluster = self.cluster.clone();
+        cluster.set_membership(StoredMembership::new(Some(last), membership));
+        self.rewrite(snapshots, cluster, Founding { last, fingerprint }, drop)
+    }
+
+    fn rewrite(
+        &self,
+        snapshots: &SnapshotStore,
+        cluster: ClusterState,
+        founding: Founding,
         mut on_read: impl FnMut(u64),
     ) -> Result<SnapshotFile, StorageError> {
-        let nodes = BTreeMap::from([(id, node)]);
-        let membership = Membership::from(nodes);
-        let old = &self.file.meta().last_membership;
+        let contents = &self.contents;
         let meta = SnapshotMeta {
-            last_log_id: Some(last),
-            last_membership: StoredMembership::new(*old.log_id(), membership),
+            last_log_id: Some(founding.last),
+            last_membership: cluster.membership.clone(),
         };
-        let mut host = self.host.clone();
-        // The new cluster has not used any id yet.
-        host.cluster.retired = Arc::default();
-        refound(&mut host.fsm, last.index, fingerprint);
-        let mut writer = snapshots.begin(meta, host.to_wire())?;
-        let mut written = BTreeSet::new();
-        for chunk in self.file.chunks() {
-            let chunk = chunk?;
-            on_read(chunk.len() as u64);
-            let head_of = match Section::decode(&chunk) {
-                Some(Section::Provenance(_)) => continue,
-                Some(Section::Machine(since, own)) => {
-                    let is_head = matches!(Section::decode(own), Some(Section::Head(_)));
-                    is_head.then_some(since)
-                }
-                _ => None,
-            };
-            match head_of.and_then(|since| Some((since, self.machines.get(&since)?))) {
-                None => writer.write_chunk(&chunk)?,
-                Some((since, machine)) if written.insert(since) => {
-                    let mut machine = machine.clone();
-                    refound(&mut machine.fsm, last.index, fingerprint);
-                    for piece in write_machine_head(&machine).chunks(CHUNK_BYTES as usize) {
-                        let head = Section::Head(piece).encode();
-                        writer.write_chunk(&Section::Machine(since, &head).encode())?;
+        let head_of = |since| {
+            let lags = contents.section(since, Kind::Behind).is_some();
+            Some(founding.head(self.heads.get(&since)?, lags))
+        };
+        let has_part = contents.section(MAIN, Kind::Head).is_some();
+        let main = head_of(MAIN).filter(|_| !has_part).unwrap_or_default();
+        let mut writer = snapshots.begin(meta, Header { cluster, main }.to_wire())?;
+        for section in contents.sections() {
+            let (label, since) = (section.label, section.label.machine.unwrap_or(MAIN));
+            match label.kind {
+                Kind::Provenance => {}
+                Kind::Head => label.write(&mut writer, &head_of(since).unwrap_or_default().to_wire())?,
+                Kind::Tail => self.rewrite_tail(&mut writer, since, founding)?,
+                _ => {
+                    for piece in section {
+                        let piece = piece?;
+                        on_read(piece.len() as u64);
+                        label.write(&mut writer, &piece)?;
                     }
                 }
-                // A later piece of the old head.
-                Some(_) => {}
             }
         }
         writer.finish()
     }
-}
 
-/// Prepares a state for a new cluster, whose log continues after `last`.
-fn refound(fsm: &mut FsmState, last: LogIndex, fingerprint: [u8; 32]) {
-    // The old cluster may have applied commands after this backup, and clients have seen their results.
-    fsm.set_back_at = last;
-    // All nodes of the new cluster get the state from this file, so the engine that computed it does not matter.
-    // Otherwise a backup could not be restored after an upgrade of rkvd.
-    if let Some(active) = &mut fsm.active {
-        Arc::make_mut(active).fingerprint = fingerprint;
-    }
-    if let Some(previous) = &mut fsm.previous {
-        Arc::make_mut(previous).active.fingerprint = fingerprint;
-    }
-}
-
-/// Why the sections of a file do not match.
-struct Reason(String);
-
-impl Reason {
-    fn of(self, file: &SnapshotFile) -> BackupError {
-        BackupError::Parts {
-            path: file.path().display().to_string(),
-            reason: self.0,
-        }
-    }
-}
-
-/// The sections that were read so far.
-#[derive(Default)]
-struct Parts {
-    provenance: Option<Provenance>,
-    /// The module that is being read, with the digest and number of bytes so far.
-    module: Option<(ModuleId, Sha256, u64)>,
-    modules: BTreeMap<ModuleId, u64>,
-    main: Sizes,
-    machines: BTreeMap<LogIndex, Sizes>,
-}
-
-/// What the file has of one state machine.
-#[derive(Default)]
-struct Sizes {
-    /// Empty for the main one, which has its own in the header of the file.
-    head: Vec<u8>,
-    previous_bytes: u64,
-    state_bytes: u64,
-}
-
-impl Sizes {
-    fn add(&mut self, section: &Section<'_>) {
-        match section {
-            Section::Head(bytes) => self.head.extend_from_slice(bytes),
-            Section::Previous(bytes) => self.previous_bytes += bytes.len() as u64,
-            Section::State(bytes) => self.state_bytes += bytes.len() as u64,
-            _ => {}
-        }
-    }
-
-    /// Checks that everything is there that the host's part refers to.
-    fn check(&self, fsm: &FsmState, modules: &BTreeMap<ModuleId, u64>) -> Result<(), Reason> {
-        if let Some(active) = &fsm.active
-            && !modules.contains_key(&active.module)
-        {
-            let module = active.module;
-            return Err(Reason(format!("the active module {module} is missing")));
-        }
-        // The node that wrote the file may not have had the previous state.
-        let previous = fsm.previous.as_ref().map_or(0, |previous| previous.bytes);
-        if ![0, previous].contains(&self.previous_bytes) {
-            return Err(Reason(
-                "the state from before the last activation is truncated".into(),
-            ));
-        }
-        Ok(())
-    }
-}
-
-impl Parts {
-    fn add(&mut self, chunk: &[u8]) -> Result<(), Reason> {
-        let unknown = || Reason("it has an unknown section".into());
-        let section = Section::decode(chunk).ok_or_else(unknown)?;
-        let Section::Module(module, bytes) = section else {
-            self.end_module()?;
-            match section {
-                Section::Provenance(bytes) => {
-                    let read = Provenance::read(Bytes::copy_from_slice(bytes));
-                    let read = read
-                        .map_err(|error| Reason(format!("its origin cannot be read: {error}")))?;
-                    self.provenance = Some(read);
-                }
-                Section::Machine(since, own) => {
-                    let own = Section::decode(own).ok_or_else(unknown)?;
-                    self.machines.entry(since).or_default().add(&own);
-                }
-                section => self.main.add(&section),
+    fn rewrite_tail(
+        &self,
+        writer: &mut SnapshotWriter,
+        since: LogIndex,
+        founding: Founding,
+    ) -> Result<(), StorageError> {
+        let mut tail = TailWriter::new(writer, since);
+        for_each_step(&self.contents, since, |mut step| {
+            if let Some(Proposal::Activate(activation)) = &mut step.proposal {
+                activation.fingerprint = founding.fingerprint;
             }
-            return Ok(());
-        };
-        if self.module.as_ref().is_none_or(|(id, ..)| *id != module) {
-            self.end_module()?;
-            self.module = Some((module, Sha256::new(), 0));
-        }
-        if let Some((_, sha256, size)) = &mut self.module {
-            sha256.update(bytes);
-            *size += bytes.len() as u64;
-        }
-        Ok(())
+            tail.add(&step)
+        })?;
+        tail.add(&Step {
+            id: founding.last,
+            log_version: self.cluster.log_version,
+            proposal: None,
+            verdict: None,
+            seed: 0,
+        })?;
+        tail.finish()
     }
+}
 
-    fn end_module(&mut self) -> Result<(), Reason> {
-        let Some((module, sha256, size)) = self.module.take() else {
-            return Ok(());
-        };
-        if sha256.finalize()[..] != module.0 {
-            return Err(Reason(format!(
-                "module {module} does not match its checksum"
-            )));
+/// How a new cluster begins.
+#[derive(Debug, Clone, Copy)]
+struct Founding {
+    /// Its log continues after this entry.
+    last: LogId,
+    /// All its nodes get their states from one file, so the engine that computed them does not matter. Otherwise a backup
+    /// could not be restored after an upgrade of rkvd.
+    fingerprint: [u8; 32],
+}
+
+impl Founding {
+    fn head(self, old: &FsmState, lags: bool) -> FsmState {
+        let mut fsm = old.clone();
+        // The old cluster may have applied commands after this backup, and clients have seen their results. A machine
+        // that lags learns that at the end of its tail.
+        if !lags {
+            fsm.set_back_at = self.last.index;
         }
-        self.modules.insert(module, size);
-        Ok(())
+        if let Some(active) = &mut fsm.active {
+            Arc::make_mut(active).fingerprint = self.fingerprint;
+        }
+        if let Some(previous) = &mut fsm.previous {
+            Arc::make_mut(previous).active.fingerprint = self.fingerprint;
+        }
+        fsm
     }
+}
 
-    /// Checks that the file has everything that its head refers to. Returns the host's parts of the machines beside the
-    /// main one.
-    fn check(&mut self, host: &HostState) -> Result<BTreeMap<LogIndex, HostState>, Reason> {
-        self.end_module()?;
-        if self.modules != *host.cluster.modules {
-            return Err(Reason("its modules are not those in its head".into()));
+fn for_each_step(
+    contents: &Contents,
+    since: LogIndex,
+    mut take: impl FnMut(Step) -> Result<(), StorageError>,
+) -> Result<(), StorageError> {
+    let mut tail = contents.tail(since);
+    loop {
+        let steps = tail.next()?;
+        if steps.is_empty() {
+            return Ok(());
         }
-        self.main.check(&host.fsm, &self.modules)?;
-        let mut machines = BTreeMap::new();
-        for (name, since) in host.cluster.machines.iter() {
-            let of = |reason: String| Reason(format!("the state machine {name}: {reason}"));
-            let sizes = self.machines.remove(since);
-            let sizes = sizes.ok_or_else(|| of("it is missing".to_owned()))?;
-            let machine = read_machine_head(sizes.head.clone().into(), host.clone());
-            let machine = machine.map_err(|error| of(error.to_string()))?;
-            let checked = sizes.check(&machine.fsm, &self.modules);
-            checked.map_err(|Reason(reason)| of(reason))?;
-            machines.insert(*since, machine);
-        }
-        Ok(machines)
+        steps.into_iter().try_for_each(&mut take)?;
     }
 }

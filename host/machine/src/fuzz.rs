@@ -1,22 +1,33 @@
 //! Snapshot files for the fuzzer.
 
-use crate::state::{ClusterState, FsmState, HostState, Section, read_head};
+use crate::backup::Backup;
+use crate::head::{FsmState, Header};
+use crate::log::{ClusterState, Step};
+use crate::snapshot::{Contents, Kind, Label};
 use rkv_storage::{MAX_CHUNK_BYTES, SnapshotFile};
 use rkv_wire::Wire;
 
 /// Reads a whole snapshot file, and panics if that is inconsistent.
 pub fn read(file: &SnapshotFile) {
-    if let Ok(host) = read_head(file) {
-        let encoded = host.to_wire();
-        let again = HostState::read(encoded.clone().into()).expect("what was written can be read");
+    if let Ok(header) = Header::read(file.head().clone()) {
+        let encoded = header.to_wire();
+        let again = Header::read(encoded.clone().into()).expect("what was written can be read");
         assert_eq!(again.to_wire(), encoded);
     }
+    if let Ok(contents) = Contents::of(file.clone()) {
+        for since in contents.sections().filter_map(|it| it.label.machine) {
+            let _ = contents.part(since);
+            let mut tail = contents.tail(since);
+            while tail.next().is_ok_and(|steps| !steps.is_empty()) {}
+        }
+    }
+    let _ = Backup::verify(file.clone(), drop);
     let mut chunks = file.chunks();
     for chunk in chunks.by_ref() {
         let Ok(chunk) = chunk else { break };
         assert!((1..=MAX_CHUNK_BYTES).contains(&chunk.len()));
-        if let Some(section) = Section::decode(&chunk) {
-            assert_eq!(section.encode(), chunk);
+        if let Some((label, bytes)) = Label::decode(&chunk) {
+            assert_eq!(label.encode(bytes), chunk);
         }
     }
     assert!(
@@ -34,20 +45,20 @@ pub fn seeds() -> Vec<Vec<u8>> {
 
     use rkv_types::clock::Time;
     use rkv_types::{Mark, ModuleId, NodeInfo, StateDigest};
-    use rkv_wire::{LogId, SnapshotMeta, StoredMembership};
+    use rkv_wire::{Command, LogId, Proposal, Reply, SnapshotMeta, StoredMembership};
 
     let module = ModuleId([7; 32]);
-    let host = HostState {
+    let header = Header {
         cluster: ClusterState {
-            time: Time {
-                wall_ms: 1 << 40,
-                steady_ms: 300,
-            },
             retired: Arc::new([3, 300].into()),
             modules: Arc::new([(module, 4)].into()),
             ..ClusterState::default()
         },
-        fsm: FsmState {
+        main: FsmState {
+            time: Time {
+                wall_ms: 1 << 40,
+                steady_ms: 300,
+            },
             commands: 12,
             marks: Arc::new(vec![Mark {
                 index: 9,
@@ -55,7 +66,6 @@ pub fn seeds() -> Vec<Vec<u8>> {
             }]),
             ..FsmState::default()
         },
-        ..HostState::default()
     };
     let nodes: BTreeMap<u64, NodeInfo> = (1..4).map(|id| (id, NodeInfo::default())).collect();
     let membership = Membership::new_with_defaults(vec![(1..4).collect()], nodes.into_keys());
@@ -64,14 +74,25 @@ pub fn seeds() -> Vec<Vec<u8>> {
         last_log_id: Some(id),
         last_membership: StoredMembership::new(Some(id), membership),
     };
-    let header = rkv_storage::encode_header(meta, host.to_wire());
+    let step = Step {
+        id,
+        log_version: 6,
+        proposal: Some(Proposal::Command(Command::default())),
+        verdict: Some(Reply::RightsChanged),
+        seed: 5,
+    };
+    let step = step.to_wire();
+    let tail = [&(step.len() as u32).to_le_bytes()[..], &step].concat();
     let sections = [
-        Section::Module(module, b"\0asm"),
-        Section::Upload(module, b"half"),
-        Section::Previous(b"old"),
-        Section::State(b"new"),
-        Section::Machine(7, b"\x07its head"),
+        (None, Kind::Module(module), b"\0asm".to_vec()),
+        (None, Kind::Upload(module), b"half".to_vec()),
+        (None, Kind::Previous, b"old".to_vec()),
+        (None, Kind::State, b"new".to_vec()),
+        (Some(7), Kind::Head, header.main.to_wire()),
+        (Some(7), Kind::Behind, id.to_wire()),
+        (Some(7), Kind::Tail, tail),
     ];
-    let chunks = sections.iter().map(Section::encode);
+    let chunks = sections.map(|(machine, kind, bytes)| Label { machine, kind }.encode(&bytes));
+    let header = rkv_storage::encode_header(meta, header.to_wire());
     std::iter::once(header).chain(chunks).collect()
 }

@@ -1,56 +1,57 @@
-//! The state machine of a node: runs the active module's commands and queries, and takes snapshots.
+//! Applies the log: once to the cluster's state, and to each state machine what is meant for it.
 //!
 //! ```text
-//! raft_state_machine  openraft's traits     snapshot, dry_run  read frozen states     proof  reads them back
-//! machines  queue     hands each state machine its entries
-//! handle  view        what the rest of the node calls
-//! actor               owns an executor, publishes the view and events
-//! executor/           applies entries, recovers from faults
-//! switch/             makes the instance for an activation
-//! recover             what to do after a fault
-//! modules/            instances: loads, calls, restores, copies
-//! state/              the host's part of the state, and its formats
+//! raft_state_machine   openraft's traits
+//! writer/  backup      write snapshots and backups; found a cluster from one
+//! dry_run/             try a module beside the live one
+//! machines             the dispatcher
+//! handle  queue  view  a state machine as the node uses it
+//! machine/             one state machine: its steps, activations, and going on without a state
+//! snapshot/            the content of snapshot files, and the one reader of the log
+//! head/                what the host keeps for a machine: which commands its module gets, replies, the digest
+//! log/                 the cluster's state, and which machine gets what of an entry
 //! ```
 //!
-//! Each line uses only those below it. Nothing is global, so a node can have several state machines.
+//! Each line uses only those below it. Modules and the recovery from their traps are in `rkv-state`. With [`Pace::ByHand`]
+//! nothing runs unasked, which is how `tests/simulation` repeats a seed.
 
-mod actor;
 mod backup;
-mod counters;
 mod dry_run;
+mod error;
 mod events;
-mod executor;
 #[doc(hidden)]
 pub mod fuzz;
 mod handle;
+mod head;
+mod log;
+mod machine;
 mod machines;
-mod modules;
-mod proof;
 mod queue;
 mod raft_state_machine;
-mod recover;
+mod registry;
 mod snapshot;
-mod state;
 mod status;
-mod switch;
 mod view;
+mod writer;
 
-pub use actor::{Divergence, Subject};
 pub use backup::{Backup, BackupError, Provenance};
-pub use dry_run::{Comparison, Difference, Differing, DryRun};
+pub use dry_run::{Candidate, Comparison, Difference, Differing, DryRun};
+pub use error::FsmError;
 pub use events::{
     EmittedEvent, EventId, EventNews, EventReader, Events, EventsGone, InvalidEventId, KeyRange,
     RangeMap, Subscription,
 };
-pub use executor::{Answers, Quarantine, QueryError, Recovery};
 pub use handle::FsmHandle;
-pub use machines::{Machines, Others};
-pub use modules::{Registry, Stores};
+pub use head::{ActiveModule, FsmState, Header, MAX_KEYS, Previous};
+pub use log::ClusterState;
+pub use machine::{Answers, QueryError};
+pub use machines::{Cluster, Machines, Pace};
+pub use queue::Responder;
 pub use raft_state_machine::StateMachine;
-pub use recover::{REPLAY_BATCH, Recover, Replay};
-pub use snapshot::SnapshotBuilder;
-pub use state::{ActiveModule, ApplyError, ClusterState, FsmError, FsmState, HostState, Previous};
+pub use registry::{NodeMemory, Registry};
+pub use snapshot::Stores;
 pub use status::FsmStatus;
-pub use view::View;
+pub use view::{Divergence, Quarantine, Subject, View};
+pub use writer::{Progress, Purpose, SnapshotJob};
 
 pub use rkv_wasm::Message;

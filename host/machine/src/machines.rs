@@ -1,331 +1,470 @@
-//! The state machines of a node: hands each its entries of the log.
+//! The dispatcher: applies each entry to the cluster's state, and gives the state machines their steps.
 //!
-//! As long as the main one is alone, its entries are applied where openraft hands them over, which needs no other task. With
-//! several machines, each has a task and a queue ([`Queue`]), so that the troubles of one delay no other.
-
-mod freeze;
+//! It waits for no machine, unless too much waits for one. Each has a queue and a task, so that its troubles delay no other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use rkv_storage::{CrashRecord, SnapshotFile, StorageError};
-use rkv_types::{LogIndex, MachineName};
-use rkv_wire::{Proposal, Reply, proposal_of};
-use tokio::sync::{Mutex, MutexGuard, watch};
+use rkv_auth::Auth;
+use rkv_storage::{SnapshotFile, StorageError};
+use rkv_types::{LogIndex, MachineName, ModuleId, NodeId, failpoint};
+use rkv_wire::{Entry, LogId, Proposal, Reply, StoredMembership, proposal_of};
+use tokio::sync::{Mutex, oneshot, watch};
 use tokio::task::block_in_place;
 
-use crate::actor::{Applicable, Batch};
-use crate::executor::change_auth;
-use crate::handle::FsmHandle;
-use crate::modules::{MachineParts, Stores, shared_entry, with_content};
-use crate::state::{ClusterState, FsmError, HostState, read_head};
-pub(crate) use freeze::release;
+use crate::error::FsmError;
+use crate::handle::{FsmHandle, Neighbourhood};
+use crate::log::{ClusterState, MAIN, Router};
+use crate::machine::{FrozenMachine, Place};
+use crate::queue::{Batch, Responder};
+use crate::snapshot::{Shelf, Stores};
 
-/// The state machines beside the main one.
-pub type Others = Arc<BTreeMap<MachineName, FsmHandle>>;
-
-/// The state machines of a node. Clones share them.
-#[derive(Debug, Clone)]
-pub struct Machines {
-    main: FsmHandle,
-    shared: Arc<Shared>,
+/// Who does the work of the state machines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pace {
+    /// Each has a task. Needs a tokio runtime with several threads.
+    Tasks,
+    /// The caller, with [`FsmHandle::work`] or [`Machines::settle`].
+    ByHand,
 }
+
+/// The published state of the cluster. A state machine may be behind it, and is never ahead.
+#[derive(Debug, Default)]
+pub struct Cluster {
+    /// The uploaded modules with their sizes in bytes.
+    pub modules: Arc<BTreeMap<ModuleId, u64>>,
+    /// Ids of removed nodes.
+    pub retired: Arc<BTreeSet<NodeId>>,
+    /// Users, roles and tokens.
+    pub auth: Arc<Auth>,
+    /// The log version in use.
+    pub log_version: u32,
+    /// The state machines.
+    pub machines: BTreeMap<MachineName, FsmHandle>,
+}
+
+/// The cluster's state and the state machines of a node. Clones share them.
+#[derive(Debug, Clone)]
+pub struct Machines(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    stores: Stores,
-    /// What the machines beside the main one need of the cluster, at the last entry passed on. `None` while the main one is
-    /// alone. Locked while entries are passed on, so that all machines can be asked for the same entry.
-    cluster: Mutex<Option<ClusterState>>,
-    others: watch::Sender<Others>,
+    shelf: Shelf,
+    pace: Pace,
+    main: FsmHandle,
+    neighbourhood: Arc<Neighbourhood>,
+    /// Locked while entries are passed on, so that all machines can be frozen after the same one.
+    dispatch: Mutex<Dispatch>,
+    cluster: watch::Sender<Arc<Cluster>>,
+    applied: watch::Sender<Option<LogIndex>>,
+    /// The last checkpoint that asked for a snapshot.
+    snapshots_due: watch::Sender<Option<LogIndex>>,
+}
+
+#[derive(Debug)]
+struct Dispatch {
+    router: Router,
+    /// By the entries that added them.
+    machines: BTreeMap<LogIndex, FsmHandle>,
+    /// The states at the last checkpoint that asked for a snapshot, until that is begun.
+    due: Option<Freezing>,
+    /// With the deliberate bug `activation-overtakes-upload`: modules that are stored too late.
+    late: Vec<(Vec<u8>, LogIndex)>,
+}
+
+/// The cluster after one entry, and its machines as soon as they have got there. The main one is the first.
+#[derive(Debug)]
+pub(crate) struct Freezing {
+    pub(crate) cluster: ClusterState,
+    pub(crate) machines: Vec<(FsmHandle, oneshot::Receiver<FrozenMachine>)>,
+}
+
+/// What entries have led to, before it is passed on.
+#[derive(Default)]
+struct Unsent {
+    batches: BTreeMap<LogIndex, Batch>,
+    replies: Vec<(Responder, Reply)>,
+    /// Whether there was anything but commands.
+    has_news: bool,
 }
 
 impl Machines {
-    /// The main state machine, without a state until a snapshot is installed or entries are applied.
+    /// A cluster with a main state machine and no module, until a snapshot is installed or entries are applied.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn open(stores: Stores, crashes: CrashRecord) -> Result<Self, StorageError> {
-        Ok(Self {
-            main: FsmHandle::new(MachineParts::main(&stores, crashes)?),
-            shared: Arc::new(Shared {
-                stores,
-                cluster: Mutex::default(),
-                others: watch::Sender::default(),
-            }),
-        })
+    pub fn open(stores: Stores, pace: Pace) -> Result<Self, StorageError> {
+        let (shelf, neighbourhood) = (Shelf::new(stores), Arc::default());
+        let main = start(&shelf, pace, &neighbourhood, (MachineName::main(), MAIN))?;
+        let dispatch = Dispatch {
+            router: shelf.router(ClusterState::default()),
+            machines: BTreeMap::from([(MAIN, main.clone())]),
+            due: None,
+            late: Vec::new(),
+        };
+        Ok(Self(Arc::new(Shared {
+            shelf,
+            pace,
+            main,
+            neighbourhood,
+            cluster: watch::Sender::new(dispatch.published()),
+            dispatch: Mutex::new(dispatch),
+            applied: watch::Sender::default(),
+            snapshots_due: watch::Sender::default(),
+        })))
     }
 
     /// The state machine that every cluster has.
     pub fn main(&self) -> &FsmHandle {
-        &self.main
+        &self.0.main
     }
 
     /// All state machines at present, the main one first.
     pub fn all(&self) -> Vec<FsmHandle> {
-        let others = self.present();
-        let all = std::iter::once(&self.main).chain(others.values());
-        all.cloned().collect()
+        let mut all: Vec<FsmHandle> = self.cluster().machines.values().cloned().collect();
+        all.sort_by_key(|machine| !machine.name().is_main());
+        all
     }
 
-    /// The others at present.
-    pub fn present(&self) -> Others {
-        Arc::clone(&self.shared.others.borrow())
+    /// The state of the cluster at present.
+    pub fn cluster(&self) -> Arc<Cluster> {
+        Arc::clone(&self.0.cluster.borrow())
     }
 
-    /// The others. Changes when one is added or removed.
-    pub fn others(&self) -> watch::Receiver<Others> {
-        self.shared.others.subscribe()
+    /// The state of the cluster, whenever it may have changed.
+    pub fn clusters(&self) -> watch::Receiver<Arc<Cluster>> {
+        self.0.cluster.subscribe()
     }
 
-    /// Applies the next entries of the log, or passes them on.
-    pub(crate) async fn apply(&self, mut entries: Vec<Applicable>) -> Result<(), FsmError> {
-        let mut cluster = self.shared.cluster.lock().await;
-        while !entries.is_empty() {
-            let rest = entries.split_off(until_gap(&entries));
-            if cluster.is_none() {
-                let adds = |(entry, _): &Applicable| {
-                    matches!(proposal_of(entry), Some(Proposal::AddMachine { .. }))
-                };
-                let alone = entries.iter().position(adds).unwrap_or(entries.len());
-                let others = entries.split_off(alone);
-                self.apply_alone(std::mem::replace(&mut entries, others))
-                    .await?;
-            }
-            if !entries.is_empty() {
-                self.pass_on(&mut cluster, entries).await?;
-            }
-            entries = rest;
+    /// The last entry that [`Self::cluster`] reflects.
+    pub fn dispatched(&self) -> Option<LogIndex> {
+        *self.0.applied.borrow()
+    }
+
+    /// Waits until [`Self::cluster`] reflects the entry at `index`.
+    pub async fn wait_dispatched(&self, index: LogIndex) {
+        let mut applied = self.0.applied.subscribe();
+        // Fails only without a sender, which this value keeps.
+        let _ = applied.wait_for(|applied| *applied >= Some(index)).await;
+    }
+
+    /// Changes when a checkpoint asks for a snapshot.
+    pub fn snapshots_due(&self) -> watch::Receiver<Option<LogIndex>> {
+        self.0.snapshots_due.subscribe()
+    }
+
+    /// Waits until a state machine cannot go on, so that the node must stop. Returns why.
+    pub async fn failed(&self) -> String {
+        let mut failure = self.0.neighbourhood.failure.subscribe();
+        let failure = failure.wait_for(Option::is_some).await;
+        failure.ok().and_then(|it| it.clone()).unwrap_or_default()
+    }
+
+    /// Fails if a state machine cannot go on.
+    pub fn expect_running(&self) -> Result<(), FsmError> {
+        let failure = self.0.neighbourhood.failure.borrow().clone();
+        failure.map_or(Ok(()), |reason| Err(FsmError::Stopped(reason)))
+    }
+
+    pub(crate) fn shelf(&self) -> &Shelf {
+        &self.0.shelf
+    }
+
+    pub(crate) async fn last_entry(&self) -> (Option<LogId>, StoredMembership) {
+        let cluster = &self.0.dispatch.lock().await.router.cluster;
+        (cluster.applied, cluster.membership.clone())
+    }
+
+    /// Applies the next entries to the cluster's state, and passes them on. Each machine answers for its own.
+    ///
+    /// # Errors
+    /// Why the node must stop.
+    pub async fn apply(&self, entries: Vec<(Entry, Option<Responder>)>) -> Result<(), FsmError> {
+        let dispatch = &mut *self.0.dispatch.lock().await;
+        for (module, index) in std::mem::take(&mut dispatch.late) {
+            self.0.shelf.stores.registry.store(&module, index)?;
         }
-        Ok(())
-    }
-
-    async fn apply_alone(&self, entries: Vec<Applicable>) -> Result<(), FsmError> {
-        let (Some((first, _)), Some((last, _))) = (entries.first(), entries.last()) else {
-            return Ok(());
-        };
-        let batch = Batch {
-            after: None,
-            from: first.log_id.index,
-            upto: last.log_id,
-            entries,
-        };
-        for (responder, reply) in self.main.actor.apply(batch).await? {
-            responder.send(reply);
+        let is_about_rights = |(entry, _): &_| matches!(proposal_of(entry), Some(Proposal::Auth(_)));
+        if entries.iter().any(is_about_rights) {
+            // After a restart the node applies what it knows to be committed, and then serves. That must not be less.
+            self.0.shelf.stores.log.flush_committed().await?;
         }
-        Ok(())
-    }
-
-    /// Gives each machine its part of consecutive entries.
-    async fn pass_on(
-        &self,
-        cluster: &mut MutexGuard<'_, Option<ClusterState>>,
-        entries: Vec<Applicable>,
-    ) -> Result<(), FsmError> {
-        let (Some((first, _)), Some((last, _))) = (entries.first(), entries.last()) else {
-            return Ok(());
-        };
-        let (from, upto) = (first.log_id.index, last.log_id);
-        let state = match &mut **cluster {
-            Some(cluster) => cluster,
-            None => cluster.insert(self.begin().await?),
-        };
-        let mut others = self.present();
-        let mut parts: BTreeMap<MachineName, Vec<Applicable>> = BTreeMap::new();
-        let mut main = Vec::with_capacity(entries.len());
+        let mut unsent = Unsent::default();
         for (entry, responder) in entries {
-            match proposal_of(&entry) {
-                Some(Proposal::Machine { machine, content }) => {
-                    if others.contains_key(machine) {
-                        let own = with_content(&entry, (**content).clone());
-                        parts
-                            .entry(machine.clone())
-                            .or_default()
-                            .push((own, responder));
-                    } else if let Some(responder) = responder {
-                        let reason = format!("there is no state machine `{machine}`");
-                        responder.send(Reply::Rejected(reason));
-                    }
-                    continue;
-                }
-                Some(Proposal::AddMachine { machine }) => {
-                    let is_new = !state.machines.contains_key(machine);
-                    if is_new && state.add_machine(machine, entry.log_id.index).is_ok() {
-                        let host = HostState {
-                            applied: Some(entry.log_id),
-                            cluster: state.for_new_machine(),
-                            ..HostState::default()
-                        };
-                        let added = self.create(machine, entry.log_id.index, Some(host)).await?;
-                        Arc::make_mut(&mut others).insert(machine.clone(), added);
-                    }
-                }
-                Some(Proposal::RemoveMachine { machine }) => {
-                    Arc::make_mut(&mut state.machines).remove(machine);
-                    if let Some(removed) = Arc::make_mut(&mut others).remove(machine) {
-                        let own = parts.remove(machine).unwrap_or_default();
-                        removed.queue.pass(from, entry.log_id, own);
-                        removed.queue.end();
-                    }
-                }
-                proposal => {
-                    if let Some(Proposal::Auth(change)) = proposal {
-                        // The main one answers.
-                        let _ = change_auth(change, state);
-                    }
-                    if let Some(shared) = shared_entry(&entry) {
-                        for machine in others.keys() {
-                            let own = parts.entry(machine.clone()).or_default();
-                            own.push((shared.clone(), None));
-                        }
+            let mut is_needed = false;
+            if let Some(module) = dispatch.router.removal_in_doubt(&entry) {
+                self.send(dispatch, std::mem::take(&mut unsent));
+                self.main().work_until(self.dispatched()).await;
+                is_needed = self.main().view().needs(module);
+            }
+            if is_command(&entry) {
+                self.route(dispatch, &mut unsent, (entry, responder), is_needed)?;
+                continue;
+            }
+            unsent.has_news = true;
+            let route = || self.route_other(dispatch, &mut unsent, (entry, responder), is_needed);
+            block_in_place(route)?;
+        }
+        self.send(dispatch, unsent);
+        for machine in dispatch.machines.values() {
+            while machine.0.queue.is_full() && machine.work().await {}
+        }
+        self.expect_running()
+    }
+
+    /// Returns whether the entry asks for a snapshot.
+    fn route(
+        &self,
+        dispatch: &mut Dispatch,
+        unsent: &mut Unsent,
+        (entry, mut responder): (Entry, Option<Responder>),
+        is_needed: bool,
+    ) -> Result<bool, FsmError> {
+        let index = entry.log_id.index;
+        let mut routed = dispatch.router.route(entry, is_needed)?;
+        if let Some(bytes) = routed.upload.take() {
+            self.store(dispatch, bytes, index)?;
+        }
+        if let Some(reply) = routed.reply.take() {
+            unsent.replies.extend(responder.take().map(|it| (it, reply)));
+        }
+        let asks_for_snapshot = routed.asks_for_snapshot();
+        let mut push = |since, step, responder| {
+            let batch: &mut Batch = unsent.batches.entry(since).or_default();
+            batch.push(step, responder);
+        };
+        match routed.addressee() {
+            Some(since) => push(since, routed.into_step(), responder),
+            None => {
+                for since in dispatch.machines.keys() {
+                    if let Some(step) = routed.step_of(*since) {
+                        push(*since, step, None);
                     }
                 }
             }
-            main.push((entry, responder));
         }
-        // Before the main one answers: then the client can call a machine that it has added.
-        self.publish(Arc::clone(&others), upto.index);
-        self.main.queue.pass(from, upto, main);
-        for (name, machine) in others.iter() {
-            let own = parts.remove(name).unwrap_or_default();
-            machine.queue.pass(from, upto, own);
+        Ok(asks_for_snapshot)
+    }
+
+    /// Routes an entry that may need the disk.
+    fn route_other(
+        &self,
+        dispatch: &mut Dispatch,
+        unsent: &mut Unsent,
+        applicable: (Entry, Option<Responder>),
+        is_needed: bool,
+    ) -> Result<(), FsmError> {
+        let removed = match proposal_of(&applicable.0) {
+            Some(Proposal::ModuleChunk { .. }) => {
+                failpoint::crash_at("module-chunk");
+                None
+            }
+            Some(Proposal::RemoveModule { module }) if !is_needed => Some(*module),
+            _ => None,
+        };
+        let machines = Arc::clone(&dispatch.router.cluster.machines);
+        let asks_for_snapshot = self.route(dispatch, unsent, applicable, is_needed)?;
+        if let Some(module) = removed {
+            self.0.shelf.stores.registry.forget(module);
         }
-        self.main.queue.room().await?;
-        for machine in others.values() {
-            machine.queue.room().await?;
+        if machines != dispatch.router.cluster.machines {
+            self.follow_machines(dispatch, &mut unsent.batches)?;
+        }
+        if asks_for_snapshot {
+            self.send(dispatch, std::mem::take(unsent));
+            dispatch.due = Some(dispatch.freeze());
+            self.0.snapshots_due.send_replace(self.dispatched());
         }
         Ok(())
     }
 
-    /// Gives the main machine a task of its own, and returns the state of the cluster.
-    async fn begin(&self) -> Result<ClusterState, FsmError> {
-        let read = self.main.actor.call(|worker| {
-            let host = &worker.executor.machine.host;
-            Ok((host.applied, host.cluster.clone()))
-        });
-        let (applied, cluster) = read.await?;
-        self.main.queue.restart(applied).await;
-        self.main.run();
-        Ok(cluster)
+    fn store(&self, dispatch: &mut Dispatch, bytes: Vec<u8>, index: LogIndex) -> Result<(), FsmError> {
+        if failpoint::is_armed("activation-overtakes-upload") {
+            dispatch.late.push((bytes, index));
+            return Ok(());
+        }
+        let registry = &self.0.shelf.stores.registry;
+        failpoint::crash_at("module-before-store");
+        let module = registry.store(&bytes, index)?;
+        failpoint::crash_at("module-after-store");
+        self.prepare(module);
+        Ok(())
     }
 
-    /// Publishes the machines that exist after the entry `upto`.
-    fn publish(&self, others: Others, upto: LogIndex) {
-        let is_same = |now: &Others| {
-            let ids = |all: &Others| all.values().map(FsmHandle::since).collect::<Vec<_>>();
-            ids(now) == ids(&others)
-        };
-        if is_same(&self.shared.others.borrow()) {
-            return;
+    /// Compiles a module ahead of its activation.
+    fn prepare(&self, module: ModuleId) {
+        if self.0.pace == Pace::Tasks {
+            self.0.shelf.stores.registry.prepare(module);
         }
-        let since: BTreeSet<LogIndex> = others.values().map(FsmHandle::since).collect();
-        if let Err(error) = block_in_place(|| self.shared.stores.folders.retain(&since, upto)) {
+    }
+
+    /// Starts the machines that the cluster has gained, and ends those that it has lost, after their last steps.
+    fn follow_machines(
+        &self,
+        dispatch: &mut Dispatch,
+        batches: &mut BTreeMap<LogIndex, Batch>,
+    ) -> Result<(), FsmError> {
+        let Shared { shelf, pace, neighbourhood, .. } = &*self.0;
+        let cluster = &dispatch.router.cluster;
+        let present: BTreeSet<LogIndex> = cluster.machines.values().copied().collect();
+        let is_removed = |since: &LogIndex, _: &mut FsmHandle| !present.contains(since);
+        for (since, removed) in dispatch.machines.extract_if(.., is_removed) {
+            let last = batches.remove(&since).unwrap_or_default();
+            removed.0.queue.pass(last, cluster.applied);
+            removed.0.queue.end();
+        }
+        for (name, since) in cluster.machines.iter() {
+            if !dispatch.machines.contains_key(since) {
+                let added = start(shelf, *pace, neighbourhood, (name.clone(), *since))?;
+                dispatch.machines.insert(*since, added);
+            }
+        }
+        let has_several = present.len() > 1;
+        neighbourhood.has_several.store(has_several, Ordering::Relaxed);
+        let upto = cluster.applied.map_or(0, |id| id.index);
+        if let Err(error) = shelf.stores.folders.retain(&present, upto) {
             tracing::warn!(%error, "cannot delete what a removed state machine has left");
         }
-        self.shared.others.send_replace(others);
+        Ok(())
     }
 
-    /// Starts the machine that was added at `since`.
-    async fn create(
-        &self,
-        name: &MachineName,
-        since: LogIndex,
-        host: Option<HostState>,
-    ) -> Result<FsmHandle, FsmError> {
-        let stores = &self.shared.stores;
-        let parts = block_in_place(|| MachineParts::beside(stores, name.clone(), since))?;
-        let seen = host.as_ref().and_then(|host| host.applied);
-        let machine = match host {
-            Some(host) => FsmHandle::with_state(parts, host),
-            None => FsmHandle::new(parts),
-        };
-        machine.queue.restart(seen).await;
-        machine.run();
-        // Publishes its first view.
-        machine.actor.call(|_| Ok(())).await?;
-        Ok(machine)
-    }
-
-    /// Stores a snapshot, and replaces the states of all machines by those in it.
-    pub(crate) async fn install(&self, file: SnapshotFile) -> Result<(), FsmError> {
-        let mut cluster = self.shared.cluster.lock().await;
-        // All stop first: a rebuild starts from the newest snapshot, and must not be followed by older entries.
-        for machine in self.all() {
-            machine.queue.restart(None).await;
+    /// Publishes the cluster's state, gives the machines their steps, and answers for the cluster.
+    fn send(&self, dispatch: &Dispatch, mut unsent: Unsent) {
+        let upto = dispatch.router.cluster.applied;
+        if unsent.has_news {
+            // First: what a machine answers is checked against rights that are at least as new.
+            self.0.cluster.send_replace(dispatch.published());
         }
-        // The file has to be durable before the state is replaced: openraft then purges the log before it.
-        let file = &block_in_place(|| self.shared.stores.snapshots.keep(file))?;
-        let host = read_head(file)?;
-        let covered = host.applied;
-        self.main.install(file).await?;
-        self.main.queue.restart(covered).await;
-        if cluster.is_none() && host.cluster.machines.is_empty() {
-            return Ok(());
-        }
-        if cluster.is_none() {
-            self.main.run();
-        }
-        let before = self.present();
-        let mut others = BTreeMap::new();
-        for (name, since) in host.cluster.machines.iter() {
-            let known = before.get(name).filter(|known| known.since() == *since);
-            let machine = match known {
-                Some(known) => known.clone(),
-                None => self.create(name, *since, None).await?,
-            };
-            machine.install(file).await?;
-            machine.queue.restart(covered).await;
-            others.insert(name.clone(), machine);
-        }
-        for (name, machine) in before.iter() {
-            if others
-                .get(name)
-                .is_none_or(|now| now.since() != machine.since())
-            {
-                machine.queue.end();
+        for (since, machine) in &dispatch.machines {
+            let batch = unsent.batches.remove(since).unwrap_or_default();
+            if machine.0.queue.pass(batch, upto) && self.0.pace == Pace::Tasks {
+                machine.work_if_short();
             }
         }
-        *cluster = Some(host.cluster);
-        self.publish(Arc::new(others), covered.map_or(0, |id| id.index));
-        Ok(())
+        self.0.applied.send_replace(upto.map(|id| id.index));
+        for (responder, reply) in unsent.replies {
+            responder(reply);
+        }
+    }
+
+    /// Stores a snapshot, and takes the cluster's state from it. Each machine then loads its part.
+    ///
+    /// # Errors
+    /// Why the node must stop.
+    pub async fn install(&self, file: SnapshotFile) -> Result<(), FsmError> {
+        let dispatch = &mut *self.0.dispatch.lock().await;
+        let shelf = &self.0.shelf;
+        block_in_place(|| {
+            // The file has to be durable before the state is replaced: openraft then purges the log before it.
+            let contents = shelf.contents(shelf.stores.snapshots.keep(file)?)?;
+            contents.store_modules(&shelf.stores.registry)?;
+            dispatch.router.cluster = contents.cluster()?;
+            dispatch.due = None;
+            self.follow_machines(dispatch, &mut BTreeMap::new())?;
+            for machine in dispatch.machines.values() {
+                machine.0.queue.install(contents.clone());
+            }
+            Ok::<_, FsmError>(())
+        })?;
+        let unsent = Unsent {
+            has_news: true,
+            ..Unsent::default()
+        };
+        self.send(dispatch, unsent);
+        for module in dispatch.router.cluster.modules.keys() {
+            self.prepare(*module);
+        }
+        self.expect_running()
+    }
+
+    /// Freezes everything after the last checkpoint that asked for a snapshot, if `is_due` and that was not written yet.
+    /// Or else after the present entry.
+    pub(crate) async fn freeze(&self, is_due: bool) -> Freezing {
+        let mut dispatch = self.0.dispatch.lock().await;
+        let newest = self.0.shelf.stores.snapshots.indexes().pop();
+        let due = dispatch.due.take_if(|_| is_due);
+        let due = due.filter(|due| due.cluster.applied.map(|id| id.index) > newest);
+        due.unwrap_or_else(|| dispatch.freeze())
+    }
+
+    /// Notes that an earlier process has applied everything so far. A machine serves once it has got there again.
+    pub fn mark_loading(&self) {
+        for machine in self.all() {
+            machine.0.queue.mark_loading();
+        }
     }
 
     /// Ends all machines once their present calls have ended.
     pub async fn close(&self) {
         for machine in self.all() {
-            machine.queue.end();
             machine.close().await;
         }
     }
 
-    /// Whether each machine is usable: not closed, and not interrupted by a panic.
-    pub(crate) async fn are_alive(&self) -> bool {
-        // One that is being removed is still among them otherwise.
-        let _cluster = self.shared.cluster.lock().await;
-        self.all().iter().all(FsmHandle::is_alive)
-    }
-
-    /// Waits until each machine has applied everything that was handed over.
+    /// Does everything that waits for the machines.
     pub async fn settle(&self) {
-        if let Some(index) = self.main.queue.seen() {
-            self.wait_applied(index).await;
+        for machine in self.all() {
+            while machine.work().await {}
         }
     }
 
     /// Waits until each machine has applied its entries up to `index`.
     pub async fn wait_applied(&self, index: LogIndex) {
         // After that, no machine is listed that was removed before the entry and would never reach it.
-        self.main.wait_applied(index).await;
+        self.wait_dispatched(index).await;
         for machine in self.all() {
             machine.wait_applied(index).await;
         }
     }
 }
 
-/// The number of entries up to the first gap in the log.
-fn until_gap(entries: &[Applicable]) -> usize {
-    let consecutive = |(left, _): &Applicable, (right, _): &Applicable| {
-        left.log_id.index + 1 == right.log_id.index
-    };
-    entries.chunk_by(consecutive).next().map_or(0, <[_]>::len)
+impl Dispatch {
+    fn published(&self) -> Arc<Cluster> {
+        let cluster = &self.router.cluster;
+        let by_name = |machine: &FsmHandle| (machine.name().clone(), machine.clone());
+        Arc::new(Cluster {
+            modules: Arc::clone(&cluster.modules),
+            retired: Arc::clone(&cluster.retired),
+            auth: Arc::clone(&cluster.auth),
+            log_version: cluster.log_version,
+            machines: self.machines.values().map(by_name).collect(),
+        })
+    }
+
+    fn freeze(&self) -> Freezing {
+        let freeze = |machine: &FsmHandle| (machine.clone(), machine.0.queue.freeze());
+        Freezing {
+            cluster: self.router.cluster.clone(),
+            machines: self.machines.values().map(freeze).collect(),
+        }
+    }
+}
+
+/// Starts the machine of this name that was added at this entry.
+fn start(
+    shelf: &Shelf,
+    pace: Pace,
+    neighbourhood: &Arc<Neighbourhood>,
+    (name, since): (MachineName, LogIndex),
+) -> Result<FsmHandle, StorageError> {
+    let shelf = shelf.for_machine();
+    let machine = FsmHandle::new(Place { name, since, shelf }, Arc::clone(neighbourhood))?;
+    if pace == Pace::Tasks {
+        #[allow(clippy::disallowed_methods, reason = "it ends with the machine")]
+        tokio::spawn(machine.clone().serve());
+    }
+    Ok(machine)
+}
+
+/// The command of an entry, whichever machine it is for.
+pub(crate) fn command_of(entry: &Entry) -> Option<&rkv_wire::Command> {
+    match proposal_of(entry)? {
+        Proposal::Machine { content, .. } => content.proposal().command(),
+        proposal => proposal.command(),
+    }
+}
+
+fn is_command(entry: &Entry) -> bool {
+    command_of(entry).is_some()
 }

@@ -1,68 +1,101 @@
-//! Entries that wait for one state machine while others go on.
+//! What waits for one state machine while others go on.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rkv_types::LogIndex;
-use rkv_wire::{LogId, Proposal, proposal_of};
+use rkv_wire::{LogId, Reply};
 use tokio::sync::{Notify, oneshot};
 
-use crate::actor::{Actor, Applicable, Batch};
-use crate::executor::Frozen;
-use crate::state::FsmError;
+use crate::log::Step;
+use crate::machine::FrozenMachine;
+use crate::snapshot::Contents;
 
-/// Entries that are applied in one call. Queries and snapshots run between calls.
-const MAX_BATCH_ENTRIES: usize = 1_024;
+/// Steps that are applied in one call. Queries and snapshots run between calls.
+const MAX_BATCH_STEPS: usize = 1_024;
+
+/// Bytes above which batches are not joined.
+const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// Commands of one machine that wait in memory, in bytes. Above that, all machines wait for it.
 const MAX_WAITING_BYTES: usize = 256 << 20;
 
-/// A state after an entry, or why there is none.
-type FrozenState = Result<Frozen, FsmError>;
+/// Gets the reply to an entry. Dropped without a call if this node cannot tell it.
+pub type Responder = Box<dyn FnOnce(Reply) + Send>;
 
-enum Work {
+/// Steps of a machine, each with its responder if somebody waits for it.
+#[derive(Default)]
+pub(crate) struct Batch {
+    pub(crate) steps: Vec<Step>,
+    pub(crate) responders: Vec<Option<Responder>>,
+    bytes: usize,
+}
+
+impl Batch {
+    pub(crate) fn push(&mut self, step: Step, responder: Option<Responder>) {
+        self.bytes += step.weight();
+        self.steps.push(step);
+        self.responders.push(responder);
+    }
+
+    /// Whether it has nothing but commands.
+    pub(crate) fn has_only_commands(&self) -> bool {
+        self.steps.iter().all(|step| step.command().is_some())
+    }
+}
+
+pub(crate) enum Work {
     Apply(Batch),
+    /// Take the state of a snapshot.
+    Install(Contents),
     /// Freeze the state after all entries before.
-    Freeze(Option<LogId>, oneshot::Sender<FrozenState>),
+    Freeze(oneshot::Sender<FrozenMachine>),
     /// The machine was removed.
     End,
 }
 
 #[derive(Default)]
 struct Waiting {
-    work: VecDeque<Work>,
+    /// Each with the last entry of the log that is done after it, whichever machine that is for.
+    work: VecDeque<(Work, Option<LogId>)>,
     bytes: usize,
     is_busy: bool,
     /// The last entry that was passed, or was for other machines.
     seen: Option<LogId>,
-    /// What [`Self::settled`] was when the machine last had nothing to do.
-    settled: Option<LogIndex>,
-    failure: Option<String>,
+    /// The last entry that needs nothing more, as of the last work that has ended or was added.
+    done: Option<LogIndex>,
+    /// Until this entry is done, the machine has no state or one that is older than it had before.
+    loads_until: Option<LogIndex>,
 }
 
 impl Waiting {
+    fn is_idle(&self) -> bool {
+        self.work.is_empty() && !self.is_busy
+    }
+
     /// The last entry of the log after which the machine has done everything. Never goes back.
-    fn settled(&self) -> Option<LogIndex> {
-        match self.work.is_empty() && !self.is_busy {
-            true => self.seen.map(|id| id.index).max(self.settled),
-            false => self.settled,
+    fn done(&self) -> Option<LogIndex> {
+        match self.is_idle() {
+            true => self.seen.map(|id| id.index).max(self.done),
+            false => self.done,
         }
     }
 
-    fn add(&mut self, work: Work) {
-        self.settled = self.settled();
-        self.work.push_back(work);
+    fn add(&mut self, work: Work, upto: Option<LogId>) {
+        self.done = self.done();
+        self.seen = upto;
+        self.work.push_back((work, upto));
     }
 }
 
-/// The way to a state machine of several.
+/// The work of a state machine. Only who holds the machine takes from it.
 #[derive(Default)]
 pub(crate) struct Queue {
     waiting: Mutex<Waiting>,
-    more: Notify,
+    /// Wakes the task of the machine.
+    pub(crate) more: Notify,
     /// Something was done, or nothing is to be done for newer entries.
-    progress: Notify,
+    pub(crate) progress: Notify,
 }
 
 impl std::fmt::Debug for Queue {
@@ -76,208 +109,144 @@ impl std::fmt::Debug for Queue {
 }
 
 impl Queue {
-    /// Continues after `seen`, without what waits. Returns once the present call has ended.
-    pub(crate) async fn restart(&self, seen: Option<LogId>) {
-        loop {
-            let progress = self.progress();
-            tokio::pin!(progress);
-            progress.as_mut().enable();
-            {
-                let mut waiting = self.waiting.lock();
-                waiting.settled = waiting.settled();
-                waiting.work.clear();
-                waiting.bytes = 0;
-                waiting.seen = seen;
-                if !waiting.is_busy {
-                    return;
-                }
-            }
-            progress.await;
-        }
-    }
-
-    /// Passes the machine its entries among those of the log from `from` to `upto`.
-    pub(crate) fn pass(&self, from: LogIndex, upto: LogId, entries: Vec<Applicable>) {
+    /// Passes the machine its steps among the entries up to `upto`. Returns whether there are any.
+    pub(crate) fn pass(&self, batch: Batch, upto: Option<LogId>) -> bool {
         let mut waiting = self.waiting.lock();
-        let after = waiting.seen;
-        if !entries.is_empty() {
-            waiting.bytes += entries.iter().map(weight).sum::<usize>();
-            waiting.add(Work::Apply(Batch {
-                after,
-                from,
-                entries,
-                upto,
-            }));
-            self.more.notify_one();
+        if batch.steps.is_empty() {
+            waiting.seen = upto;
+            drop(waiting);
+            self.progress.notify_waiters();
+            return false;
         }
-        waiting.seen = Some(upto);
-        drop(waiting);
-        self.progress.notify_waiters();
+        waiting.bytes += batch.bytes;
+        waiting.add(Work::Apply(batch), upto);
+        true
     }
 
-    /// Freezes the state after what was passed so far. Without an answer if the machine has failed, or is restarted before.
-    pub(crate) fn freeze(&self) -> oneshot::Receiver<FrozenState> {
+    /// Replaces what waits by a snapshot.
+    pub(crate) fn install(&self, contents: Contents) {
+        let covered = contents.covered();
+        let mut waiting = self.waiting.lock();
+        waiting.add(Work::Install(contents), covered);
+        let older = waiting.work.len() - 1;
+        waiting.work.drain(..older);
+        waiting.bytes = 0;
+        waiting.loads_until = covered.map(|id| id.index);
+        self.more.notify_one();
+    }
+
+    /// Freezes the state after what was passed so far. Without an answer if a snapshot is installed before.
+    pub(crate) fn freeze(&self) -> oneshot::Receiver<FrozenMachine> {
         let (answer, frozen) = oneshot::channel();
-        let mut waiting = self.waiting.lock();
-        if waiting.failure.is_none() {
-            let seen = waiting.seen;
-            waiting.add(Work::Freeze(seen, answer));
-            self.more.notify_one();
-        }
+        self.add(Work::Freeze(answer));
         frozen
     }
 
     /// Ends the machine after what was passed so far.
     pub(crate) fn end(&self) {
-        self.waiting.lock().add(Work::End);
+        self.add(Work::End);
+    }
+
+    fn add(&self, work: Work) {
+        let mut waiting = self.waiting.lock();
+        let seen = waiting.seen;
+        waiting.add(work, seen);
         self.more.notify_one();
     }
 
-    /// The last entry that was passed.
-    pub(crate) fn seen(&self) -> Option<LogIndex> {
-        self.waiting.lock().seen.map(|id| id.index)
+    /// Notes that everything passed so far was applied before, by an earlier process.
+    pub(crate) fn mark_loading(&self) {
+        let mut waiting = self.waiting.lock();
+        waiting.loads_until = waiting.seen.map(|id| id.index);
+    }
+
+    /// Whether the machine has not got back to where this node was before.
+    pub(crate) fn is_loading(&self) -> bool {
+        let waiting = self.waiting.lock();
+        waiting.done() < waiting.loads_until
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.waiting.lock().is_idle()
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.waiting.lock().bytes > MAX_WAITING_BYTES
     }
 
     /// The last entry of the log after which the machine is known to have done everything.
-    pub(crate) fn settled(&self) -> Option<LogIndex> {
-        self.waiting.lock().settled()
+    pub(crate) fn done(&self) -> Option<LogIndex> {
+        self.waiting.lock().done()
     }
 
-    /// [`Self::settled`], unless the machine has failed and dropped its entries.
-    pub(crate) fn completed(&self) -> Option<LogIndex> {
+    /// Whether there is one batch, of commands.
+    pub(crate) fn has_only_commands(&self) -> bool {
         let waiting = self.waiting.lock();
-        waiting.settled().filter(|_| waiting.failure.is_none())
+        let first = waiting.work.front().filter(|_| waiting.work.len() == 1);
+        matches!(first, Some((Work::Apply(batch), _)) if batch.has_only_commands())
     }
 
-    /// Waits until there is news about [`Self::settled`]. Create the future before asking for it.
-    pub(crate) fn progress(&self) -> tokio::sync::futures::Notified<'_> {
-        self.progress.notified()
-    }
-
-    /// Waits until there is room for more entries. Fails if the machine has stopped the node.
-    pub(crate) async fn room(&self) -> Result<(), FsmError> {
-        loop {
-            let progress = self.progress();
-            tokio::pin!(progress);
-            progress.as_mut().enable();
-            {
-                let waiting = self.waiting.lock();
-                if let Some(reason) = &waiting.failure {
-                    return Err(FsmError::Stopped(reason.clone()));
-                }
-                if waiting.bytes <= MAX_WAITING_BYTES {
-                    return Ok(());
-                }
-            }
-            progress.await;
-        }
-    }
-
-    /// Does what comes, until the machine is removed or cannot go on.
-    pub(crate) async fn run(self: Arc<Self>, actor: Arc<Actor>) {
-        loop {
-            let Some(work) = self.next() else {
-                self.more.notified().await;
-                continue;
-            };
-            let done = match work {
-                Work::Apply(batch) => actor.apply(batch).await.map(|replies| {
-                    for (responder, reply) in replies {
-                        responder.send(reply);
-                    }
-                }),
-                Work::Freeze(seen, answer) => {
-                    let frozen = actor.call(|worker| worker.freeze_after(seen)).await;
-                    // Without a receiver, the snapshot was given up.
-                    if let Err(Ok(unwanted)) = answer.send(frozen) {
-                        let close = actor.call(|worker| worker.close(unwanted.ticket));
-                        close.await
-                    } else {
-                        Ok(())
-                    }
-                }
-                Work::End => {
-                    actor.close().await;
-                    self.waiting.lock().is_busy = false;
-                    self.progress.notify_waiters();
-                    return;
-                }
-            };
-            if done.is_err() {
-                // Before anybody takes its state for that after these entries.
-                actor.close().await;
-            }
-            let mut waiting = self.waiting.lock();
-            waiting.is_busy = false;
-            if let Err(error) = done {
-                tracing::error!(%error, "a state machine stops this node");
-                waiting.failure = Some(error.to_string());
-                waiting.work.clear();
-            }
-            let has_failed = waiting.failure.is_some();
-            drop(waiting);
-            self.progress.notify_waiters();
-            if has_failed {
-                return;
-            }
-        }
-    }
-
-    /// The next work, with all entries that fit into one call.
-    fn next(&self) -> Option<Work> {
+    /// The next work, with all steps that fit into one call. [`Self::finish`] must follow, unless the machine has ended.
+    pub(crate) fn next(&self) -> Option<(Work, Option<LogId>)> {
         let mut waiting = self.waiting.lock();
-        let mut next = waiting.work.pop_front()?;
+        let (mut next, mut upto) = waiting.work.pop_front()?;
         waiting.is_busy = true;
         if let Work::Apply(batch) = &mut next {
-            while let Some(Work::Apply(more)) = waiting.work.front()
-                && batch.entries.len() + more.entries.len() <= MAX_BATCH_ENTRIES
-                && more.follows()
-                && let Some(Work::Apply(more)) = waiting.work.pop_front()
+            while let Some((Work::Apply(more), _)) = waiting.work.front()
+                && batch.steps.len() + more.steps.len() <= MAX_BATCH_STEPS
+                && batch.bytes + more.bytes <= MAX_BATCH_BYTES
+                && let Some((Work::Apply(more), later)) = waiting.work.pop_front()
             {
-                batch.entries.extend(more.entries);
-                batch.upto = more.upto;
+                batch.steps.extend(more.steps);
+                batch.responders.extend(more.responders);
+                batch.bytes += more.bytes;
+                upto = later;
             }
-            let bytes: usize = batch.entries.iter().map(weight).sum();
-            waiting.bytes = waiting.bytes.saturating_sub(bytes);
+            waiting.bytes = waiting.bytes.saturating_sub(batch.bytes);
         }
-        Some(next)
+        Some((next, upto))
     }
-}
 
-/// The memory of an entry that waits, in bytes.
-fn weight((entry, _): &Applicable) -> usize {
-    const OVERHEAD: usize = 256;
-    let command = proposal_of(entry).and_then(Proposal::command);
-    OVERHEAD + command.map_or(0, |command| command.bytes.len())
+    /// The work of [`Self::next`] is done.
+    pub(crate) fn finish(&self, upto: Option<LogId>) {
+        let mut waiting = self.waiting.lock();
+        waiting.done = waiting.done.max(upto.map(|id| id.index));
+        waiting.is_busy = false;
+        drop(waiting);
+        self.progress.notify_waiters();
+    }
+
+    /// Drops what waits for a machine that has ended. Nothing more counts as done.
+    pub(crate) fn abandon(&self) {
+        let mut waiting = self.waiting.lock();
+        waiting.done = waiting.done();
+        waiting.is_busy = true;
+        waiting.work.clear();
+        waiting.bytes = 0;
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn a_state_is_not_frozen_after_a_restart() {
+    #[test]
+    fn entries_of_other_machines_are_done_once_nothing_waits() {
+        let id = |index| Some(LogId::new_term_index(1, index));
         let queue = Queue::default();
-        let frozen = queue.freeze();
-        queue.restart(None).await;
-        assert!(frozen.await.is_err());
-    }
-
-    #[tokio::test]
-    async fn what_is_done_never_goes_back() {
-        let id = |index| LogId::new_term_index(1, index);
-        let queue = Queue::default();
-        assert_eq!(queue.settled(), None);
-        queue.pass(1, id(7), Vec::new());
-        assert_eq!(queue.settled(), Some(7));
-        // Before a snapshot is installed.
-        queue.restart(None).await;
-        assert_eq!(queue.settled(), Some(7));
-        queue.restart(Some(id(9))).await;
-        assert_eq!(queue.settled(), Some(9));
-        // Nothing takes this from the queue.
+        assert_eq!(queue.done(), None);
+        queue.pass(Batch::default(), id(7));
+        assert_eq!(queue.done(), Some(7));
         let _frozen = queue.freeze();
-        queue.pass(10, id(12), Vec::new());
-        assert_eq!(queue.settled(), Some(9));
+        queue.pass(Batch::default(), id(12));
+        queue.mark_loading();
+        assert_eq!((queue.done(), queue.is_loading()), (Some(7), true));
+        let (_, upto) = queue.next().unwrap();
+        assert_eq!((upto, queue.done()), (id(7), Some(7)));
+        queue.finish(upto);
+        assert_eq!((queue.done(), queue.is_loading()), (Some(12), false));
+        queue.abandon();
+        queue.pass(Batch::default(), id(13));
+        assert_eq!(queue.done(), Some(12));
     }
 }

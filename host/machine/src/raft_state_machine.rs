@@ -1,39 +1,26 @@
-//! The state machine as openraft drives it.
+//! The state machines as openraft drives them. What openraft takes for applied may still wait in their queues.
 
 use std::io;
+use std::time::Instant;
 
 use futures::{Stream, StreamExt};
-use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
+use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 use openraft::type_config::alias::SnapshotOf;
-use rkv_storage::{LogStore, SnapshotFile};
-use rkv_wire::{Entry, LogId, Proposal, SnapshotMeta, StoredMembership, TypeConfig, proposal_of};
+use rkv_storage::SnapshotFile;
+use rkv_wire::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
-use crate::actor::Applicable;
-use crate::machines::Machines;
-use crate::snapshot::SnapshotBuilder;
-use crate::state::FsmError;
+use crate::error::FsmError;
+use crate::machines::{Machines, command_of};
+use crate::queue::Responder;
+use crate::writer::Purpose;
 
-/// Entries and command bytes that are applied in one call. Queries and snapshots run between calls.
+/// Entries and command bytes that are passed on at once.
 const APPLY_BATCH_ENTRIES: usize = 1_024;
 const APPLY_BATCH_BYTES: usize = 4 << 20;
 
 /// Implements openraft's state machine.
 #[derive(Debug, Clone)]
-pub struct StateMachine {
-    machines: Machines,
-    log: LogStore,
-}
-
-impl StateMachine {
-    /// The state machines that apply the entries of `log`.
-    pub fn new(machines: Machines, log: LogStore) -> Self {
-        Self { machines, log }
-    }
-
-    async fn apply_batch(&self, entries: Vec<Applicable>) -> io::Result<()> {
-        self.machines.apply(entries).await.map_err(stop)
-    }
-}
+pub struct StateMachine(pub Machines);
 
 /// openraft stops the node after any error of its state machine.
 fn stop(error: FsmError) -> io::Error {
@@ -41,44 +28,42 @@ fn stop(error: FsmError) -> io::Error {
     io::Error::other(error)
 }
 
-fn command_bytes(entry: &Entry) -> usize {
-    let command = proposal_of(entry).and_then(Proposal::command);
-    command.map_or(0, |command| command.bytes.len())
+fn snapshot(file: SnapshotFile) -> SnapshotOf<TypeConfig, Option<SnapshotFile>> {
+    Snapshot {
+        meta: file.meta().clone(),
+        snapshot: Some(file),
+    }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
-    /// `None` if the module failed while its snapshot was taken.
+    /// `None` if no snapshot could be written.
     type SnapshotData = Option<SnapshotFile>;
-    type SnapshotBuilder = SnapshotBuilder;
+    type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        let state = self.machines.main().actor.call(|worker| {
-            let host = &worker.executor.machine.host;
-            Ok((host.applied, host.cluster.membership.clone()))
-        });
-        state.await.map_err(stop)
+        Ok(self.0.last_entry().await)
     }
 
     async fn apply<Strm>(&mut self, mut entries: Strm) -> io::Result<()>
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
-        let mut batch: Vec<Applicable> = Vec::new();
-        let mut bytes = 0;
+        let (mut batch, mut bytes) = (Vec::new(), 0);
         while let Some(entry) = entries.next().await {
             let (entry, responder) = entry?;
-            bytes += command_bytes(&entry);
+            bytes += command_of(&entry).map_or(0, |command| command.bytes.len());
+            let responder = responder.map(|it| Box::new(|reply| it.send(reply)) as Responder);
             batch.push((entry, responder));
             if batch.len() >= APPLY_BATCH_ENTRIES || bytes >= APPLY_BATCH_BYTES {
-                self.apply_batch(std::mem::take(&mut batch)).await?;
+                self.0.apply(std::mem::take(&mut batch)).await.map_err(stop)?;
                 bytes = 0;
             }
         }
-        self.apply_batch(batch).await
+        self.0.apply(batch).await.map_err(stop)
     }
 
-    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        SnapshotBuilder::new(self.machines.clone(), Some(self.log.clone()))
+    async fn get_snapshot_builder(&mut self) -> Self {
+        self.clone()
     }
 
     async fn install_snapshot(
@@ -89,18 +74,42 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let Some(snapshot) = snapshot else {
             return Err(io::Error::other("there is no snapshot to install"));
         };
-        self.machines.install(snapshot).await.map_err(stop)
+        self.0.install(snapshot).await.map_err(stop)
     }
 
     async fn get_current_snapshot(
         &mut self,
     ) -> io::Result<Option<SnapshotOf<TypeConfig, Self::SnapshotData>>> {
-        let store = self.machines.main().snapshots.clone();
+        let store = self.0.shelf().stores.snapshots.clone();
         let newest = tokio::task::spawn_blocking(move || store.newest_good()).await?;
-        let newest = newest.map_err(|error| stop(error.into()))?;
-        Ok(newest.map(|file| Snapshot {
-            meta: file.meta().clone(),
-            snapshot: Some(file),
-        }))
+        Ok(newest.map_err(|error| stop(error.into()))?.map(snapshot))
+    }
+}
+
+impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
+    type SnapshotData = Option<SnapshotFile>;
+
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, Self::SnapshotData>> {
+        let started = Instant::now();
+        match self.0.write_snapshot(Purpose::Keep).await {
+            Ok(file) => {
+                self.0.main().metrics().wrote_snapshot(started);
+                tracing::info!(snapshot = %file.id(), elapsed = ?started.elapsed(), "wrote a snapshot");
+                Ok(snapshot(file))
+            }
+            Err(error) if error.is_fatal() => {
+                tracing::error!(%error, "cannot write a snapshot");
+                Err(io::Error::other(error))
+            }
+            // An error would stop the node. openraft ignores a snapshot without an index, as it has newer ones,
+            // and does not purge the log.
+            Err(error) => {
+                tracing::error!(%error, "cannot take a snapshot: the log is not purged");
+                Ok(Snapshot {
+                    meta: SnapshotMeta::default(),
+                    snapshot: None,
+                })
+            }
+        }
     }
 }

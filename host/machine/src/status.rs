@@ -25,6 +25,8 @@ pub struct FsmStatus {
     pub memory_limit_bytes: u64,
     /// Memory that this node has for a module, in bytes.
     pub memory_available_bytes: u64,
+    /// Whether it restores its state, and serves nothing yet.
+    pub loading: bool,
     /// Commands applied since this process started.
     pub commands: u64,
     /// Batches of entries applied since this process started.
@@ -46,7 +48,7 @@ pub struct FsmStatus {
     pub warnings: Vec<String>,
     /// How often this node's state was replaced by a snapshot of a peer.
     pub repairs: u64,
-    /// The last entries that this node's snapshots cover.
+    /// The entries after which this node's snapshots have its state.
     pub snapshots: Vec<LogIndex>,
     /// The activation that this node can roll back.
     pub previous: Option<LogIndex>,
@@ -60,26 +62,22 @@ impl FsmStatus {
     /// The present figures of a state machine.
     pub fn of(fsm: &FsmHandle) -> Self {
         // Before the view, which then has all entries of this machine up to there.
-        let completed = fsm.queue.completed().unwrap_or_default();
-        let (view, counters) = (fsm.view(), &fsm.actor.published.counters);
-        let (registry, snapshots) = (fsm.registry(), &fsm.snapshots);
+        let (completed, loading) = (fsm.applied().unwrap_or_default(), fsm.is_loading());
+        let (view, counters) = (fsm.view(), &fsm.0.published.counters);
+        let registry = fsm.registry();
         let active = view.active.as_deref();
         let quarantine = view.quarantine();
-        let previous = view.previous.as_ref().map(|previous| previous.until);
-        // Nodes that joined later may not have the file.
-        let has_file = |until: &LogIndex| {
-            view.writing_previous == Some(*until)
-                || matches!(fsm.kept.previous(*until), Ok(Some(_)))
-        };
+        let previous = view.previous.as_ref().filter(|_| view.has_previous);
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Self {
             module: active.map(|active| active.module),
             name: active.map(|active| active.description.name.clone()),
             version: active.map(|active| active.description.version.clone()),
             since: active.map(|active| active.since),
-            memory_bytes: view.memory_bytes,
+            memory_bytes: view.usage.memory_bytes,
             memory_limit_bytes: active.map_or(0, |active| active.limits.memory_bytes),
-            memory_available_bytes: registry.memory_available(),
+            memory_available_bytes: registry.memory().each,
+ loading,
             commands: count(&counters.commands),
             batches: count(&counters.batches),
             traps: count(&counters.traps),
@@ -93,8 +91,8 @@ impl FsmStatus {
             crashed_at: quarantine.and_then(|quarantine| quarantine.crash),
             warnings: view.warnings(),
             repairs: count(&counters.repairs),
-            snapshots: snapshots.indexes(),
-            previous: previous.filter(has_file),
+            snapshots: fsm.snapshots(),
+            previous: previous.map(|previous| previous.until),
             ready: registry.ready(),
             fingerprint: ModuleId(registry.fingerprint()),
         }

@@ -1,17 +1,13 @@
 //! The published state of a state machine: what the rest of the node may know without waiting for it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use rkv_auth::Auth;
-use rkv_types::{LogIndex, Mark, ModuleId, NodeId, StateDigest};
-use rkv_wasm::Instance;
-use rkv_wire::versions;
+use rkv_state::Usage;
+use rkv_types::{Crash, LogIndex, Mark, ModuleId, StateDigest};
 
-use crate::executor::{Executor, Quarantine, Recovery};
-use crate::modules::PreviousStateWriter;
-use crate::state::{ActiveModule, Previous};
+use crate::head::{ActiveModule, Previous};
+use crate::machine::Machine;
 
 /// Commands are refused above this share of the module's memory limit. The rest is for entries that are already
 /// in the log.
@@ -19,6 +15,35 @@ const SOFT_MEMORY_PERCENT: u64 = 90;
 
 /// Number of snapshots whose digest is remembered.
 const MAX_SNAPSHOT_DIGESTS: usize = 4;
+
+/// Why the state of a node must not be used.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Quarantine {
+    /// One line for people.
+    pub reason: String,
+    /// Whether a peer's snapshot can help.
+    pub repairable: bool,
+    /// The entry at which the process crashed twice, if that is the reason.
+    pub crash: Option<Crash>,
+}
+
+/// What two nodes compare.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Subject {
+    /// The digest of all outcomes up to a checkpoint.
+    Outcomes,
+    /// The digest of the module's part of a snapshot.
+    State,
+}
+
+/// A difference between this node and the leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Divergence {
+    /// What was compared.
+    pub subject: Subject,
+    /// The log index of the checkpoint or snapshot.
+    pub index: LogIndex,
+}
 
 /// The state machine of this node after some batch of entries.
 #[derive(Debug, Clone, Default)]
@@ -31,16 +56,10 @@ pub struct View {
     pub history: Arc<Vec<ActiveModule>>,
     /// The state that was kept from before the last activation.
     pub previous: Option<Arc<Previous>>,
-    /// The uploaded modules with their sizes in bytes.
-    pub modules: Arc<BTreeMap<ModuleId, u64>>,
-    /// Ids of removed nodes.
-    pub retired: Arc<BTreeSet<NodeId>>,
-    /// Users, roles and tokens.
-    pub auth: Arc<Auth>,
+    /// Whether this node has its bytes.
+    pub has_previous: bool,
     /// The last activation that did not migrate the state.
     pub state_since: LogIndex,
-    /// The log version in use.
-    pub log_version: u32,
     /// Number of commands since the cluster was founded.
     pub commands: u64,
     /// When this node applied the last of them.
@@ -51,22 +70,18 @@ pub struct View {
     pub checkpoints: Arc<Vec<Mark>>,
     /// The steady time of the last entry applied.
     pub steady_ms: u64,
-    /// When the module wants to run next, in steady time.
-    pub wake_ms: Option<u64>,
     /// The steady time at which the module's clock stands still, because it traps on what is due after it.
     pub held_ms: Option<u64>,
-    /// Why the module could not read back the last snapshot that this node wrote.
-    pub snapshot_fault: Option<String>,
+    /// A warning, if the module could not write its last snapshot or read that back.
+    pub(crate) snapshot_fault: Option<String>,
     /// The activation of which this process has read back a large snapshot.
     pub(crate) proven_since: Option<LogIndex>,
-    /// The last recovery from a fault of the module, by this process.
-    pub recovery: Option<Recovery>,
-    /// Memory that the module uses, in bytes.
-    pub memory_bytes: u64,
-    /// The activation whose previous state is being written to disk.
-    pub(crate) writing_previous: Option<LogIndex>,
-    /// Incremented whenever the module's instance is replaced.
-    pub(crate) generation: u64,
+    /// What the module uses, and when it wants to run next.
+    pub usage: Usage,
+    /// Incremented whenever the state is replaced by that of a snapshot.
+    pub(crate) loads: u64,
+    /// The modules that are active, or needed for a rollback.
+    needed: [Option<ModuleId>; 3],
     /// Why there is no state.
     halted: Option<Quarantine>,
     /// Why the state differs from that of the majority.
@@ -76,47 +91,52 @@ pub struct View {
 }
 
 impl View {
-    /// The next view, of the present state of `executor`.
-    pub(crate) fn next(&self, executor: &Executor) -> Self {
-        let machine = &executor.machine;
-        let host = &machine.host;
+    /// Whether it has everything of `machine` that others care about.
+    pub(crate) fn is_current(&self, machine: &Machine) -> bool {
+        let usage = machine.usage();
+        self.applied == machine.fsm.applied.map(|id| id.index)
+            && self.loads == machine.loads
+            && (self.usage.rebuilds, self.usage.memory_bytes) == (usage.rebuilds, usage.memory_bytes)
+            && self.halted.as_ref() == machine.halted()
+    }
+
+    /// The next view, of the present state of `machine`.
+    pub(crate) fn next(&self, machine: &Machine) -> Self {
+        let fsm = &machine.fsm;
+        let applied = fsm.applied.map(|id| id.index);
         Self {
-            applied: host.applied.map(|id| id.index),
-            active: host.fsm.active.clone(),
-            history: Arc::clone(&host.fsm.history),
-            previous: host.fsm.previous.clone(),
-            modules: Arc::clone(&host.cluster.modules),
-            retired: Arc::clone(&host.cluster.retired),
-            auth: Arc::clone(&host.cluster.auth),
-            state_since: host.fsm.state_since,
-            log_version: host.cluster.log_version.max(versions::FIRST_LOG),
-            commands: host.fsm.commands,
-            last_command_at: if host.fsm.commands == self.commands {
+            applied,
+            active: fsm.active.clone(),
+            history: Arc::clone(&fsm.history),
+            previous: fsm.previous.clone(),
+            has_previous: machine.previous().is_some(),
+            state_since: fsm.state_since,
+            commands: fsm.commands,
+            last_command_at: if fsm.commands == self.commands {
                 self.last_command_at
             } else {
                 Some(Instant::now())
             },
-            digest: host.applied.map(|id| Mark {
-                index: id.index,
-                digest: host.fsm.digest,
+            digest: applied.map(|index| Mark {
+                index,
+                digest: fsm.digest,
             }),
-            checkpoints: Arc::clone(&host.fsm.marks),
-            steady_ms: host.cluster.time.steady_ms,
-            wake_ms: machine.instance.as_ref().and_then(Instance::wake_ms),
-            held_ms: host.fsm.held_ms,
+            checkpoints: Arc::clone(&fsm.marks),
+            steady_ms: fsm.time.steady_ms,
+            held_ms: fsm.held_ms,
             snapshot_fault: self.snapshot_fault.clone(),
             proven_since: self.proven_since,
-            recovery: executor.last_recovery(),
-            memory_bytes: machine.instance.as_ref().map_or(0, Instance::memory_bytes),
-            writing_previous: machine
-                .previous_writer
-                .as_ref()
-                .and_then(PreviousStateWriter::until),
-            generation: machine.generation,
-            halted: executor.halted().cloned(),
+            usage: machine.usage(),
+            loads: machine.loads,
+            needed: fsm.needed_modules(),
+            halted: machine.halted().cloned(),
             diverged: self.diverged.clone(),
             snapshots: Arc::clone(&self.snapshots),
         }
+    }
+
+    pub(crate) fn diverged(&self) -> Option<&Quarantine> {
+        self.diverged.as_ref()
     }
 
     /// Why the state must not be used, if that is so.
@@ -143,10 +163,7 @@ impl View {
 
     /// Whether a module is active, or needed for a rollback.
     pub fn needs(&self, module: ModuleId) -> bool {
-        let previous = self.previous.iter().map(|previous| &previous.active);
-        let active = self.active.iter().map(Arc::as_ref);
-        let mut needed = active.chain(self.history.last()).chain(previous);
-        needed.any(|needed| needed.module == module)
+        self.needed.contains(&Some(module))
     }
 
     /// Memory above which commands should be refused, in bytes.
@@ -158,6 +175,17 @@ impl View {
         limit.unwrap_or(u64::MAX) / 100 * SOFT_MEMORY_PERCENT
     }
 
+    /// Whether commands that may need more memory are refused.
+    pub fn is_full(&self) -> bool {
+        self.usage.memory_bytes > self.soft_memory_limit()
+    }
+
+    /// Whether the kept state has effects of commands that the present one lacks.
+    pub fn is_previous_the_last_copy(&self) -> bool {
+        let previous = self.previous.as_deref();
+        previous.is_some_and(|kept| kept.until == self.state_since && kept.commands > 0)
+    }
+
     /// What is wrong with the module although commands can be served, in one line each.
     pub fn warnings(&self) -> Vec<String> {
         let timers = self.held_ms.map(|held_ms| {
@@ -166,13 +194,16 @@ impl View {
                  still there: nothing ends or begins by time until a module is activated"
             )
         });
-        let snapshot = self.snapshot_fault.iter().map(|reason| {
+        let full = self.active.as_ref().filter(|_| self.is_full()).map(|active| {
             format!(
-                "snapshot: {reason}. No snapshot replaces the last good one, and the log grows: activate a module that \
-                 can read the state, with from=snapshot"
+                "memory: the module uses {} of {} MiB, so commands are refused: delete data, or activate it again with \
+                 a higher memory_mb",
+                self.usage.memory_bytes >> 20,
+                active.limits.memory_bytes >> 20
             )
         });
-        timers.into_iter().chain(snapshot).collect()
+        let warnings = [timers, self.snapshot_fault.clone(), full];
+        warnings.into_iter().flatten().collect()
     }
 
     /// The digest of all outcomes at the checkpoint at `index`, if it is remembered.

@@ -1,6 +1,5 @@
 //! Replacing the active module of a state machine, and going back. This happens on the leader.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,22 +7,24 @@ use serde::Serialize;
 use tokio::sync::RwLock;
 
 use super::checkpoints::Checkpoints;
+use super::commands::Commands;
 use super::modules::{ModuleCallError, carry_out};
 use super::node::RaftNode;
 use super::node_status::NodeStatus;
+use super::propose_error::ProposeError;
 use super::status::Status;
-use rkv_machine::FsmHandle;
+use rkv_machine::{Candidate, FsmHandle};
 use rkv_types::clock;
-use rkv_types::{Limits, LogIndex, ModuleId};
-use rkv_wire::{Activation, Proposal, StateSource};
+use rkv_types::{Failure, Limits, LogIndex, ModuleId, TrapKind};
+use rkv_wire::{Activation, Proposal, StateSource, versions};
 
 /// How long an activation waits for voters that answer but are not ready.
-const READY_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long it waits for voters that still compile the module. A Python module takes 20 s on a fast processor.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
 
-const READY_POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const READY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The state that a module starts with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +33,8 @@ pub enum StartWith {
     State,
     /// An empty state.
     Nothing,
+    /// An empty state, only if the machine has no module.
+    First,
     /// The state kept from before the last activation.
     Previous,
     /// The newest snapshot that every voter has, and the commands after it.
@@ -58,7 +61,7 @@ pub struct ActivateRequest {
 }
 
 /// The result of an activation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Switched {
     /// The module that is active now.
     pub module: ModuleId,
@@ -66,6 +69,9 @@ pub struct Switched {
     pub index: Option<LogIndex>,
     /// Commands whose effect is missing from its state.
     pub dropped_commands: u64,
+    /// What may go wrong with these limits.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Activates modules of one state machine.
@@ -74,6 +80,7 @@ pub struct Activations {
     pub(super) node: Arc<RaftNode>,
     pub(super) fsm: FsmHandle,
     pub(super) status: Status,
+    pub(super) commands: Commands,
     pub(super) checkpoints: Checkpoints,
     /// Locked while a module is removed.
     pub(super) removals: Arc<RwLock<()>>,
@@ -85,8 +92,14 @@ impl Activations {
         self.node.expect_leader()?;
         let module = request.module;
         let fsm = &self.fsm;
-        if !self.node.modules().contains_key(&module) {
+        if !self.node.cluster().modules.contains_key(&module) {
             return Err(ModuleCallError::Unknown(module));
+        }
+        self.node.wait_for_machine(fsm).await?;
+        let is_first = request.start == StartWith::First;
+        if is_first && let Some(quarantine) = fsm.quarantine() {
+            // It may have a module that this node does not know of.
+            return Err(ProposeError::Quarantined(quarantine.reason).into());
         }
         let needs_state = matches!(request.start, StartWith::State | StartWith::Previous);
         if needs_state && let Some(quarantine) = fsm.quarantine() {
@@ -102,15 +115,19 @@ impl Activations {
         self.expect_readable(&request, &limits).await?;
         let state = match request.start {
             StartWith::State => StateSource::Migrate,
-            StartWith::Nothing => StateSource::Reset,
+            StartWith::Nothing | StartWith::First => StateSource::Reset,
             StartWith::Previous => StateSource::Previous,
             StartWith::Snapshot => {
-                StateSource::Snapshot(self.base(&request, fingerprint, &voters).await?)
+                StateSource::Snapshot(self.base(&request, fingerprint, voters).await?)
             }
         };
-        let skip = match state {
-            StateSource::Snapshot(base) => fsm.traps_after(base).await?,
-            _ => Vec::new(),
+        let (skip, paused) = match state {
+            StateSource::Snapshot(base) => {
+                // A command between the list and the activation could fail without being listed.
+                let paused = self.commands.pause().await;
+                (self.left_out_after(base).await?, Some(paused))
+            }
+            _ => (Vec::new(), None),
         };
         let activation = Activation {
             module,
@@ -122,31 +139,65 @@ impl Activations {
             // A quarantined leader has no state to keep.
             keep_previous: fsm.quarantine().is_none() && !matches!(state, StateSource::Snapshot(_)),
             skip,
+            only_first: is_first && self.node.log_version() >= versions::HAS_PARTS,
         };
         let can_give_up = matches!(state, StateSource::Reset | StateSource::Previous);
-        let dropped_commands = if !activation.keep_previous {
-            self.activate_without_keeping(activation).await?
+        let activated = if !activation.keep_previous {
+            self.activate_without_keeping(activation).await
         } else {
             match self.propose(activation.clone()).await {
-                Err(ModuleCallError::Refused(reason)) if request.force && can_give_up => {
-                    tracing::warn!(reason = reason.message, "activating a module by force");
-                    self.activate_without_keeping(activation).await?
+                Err(ModuleCallError::Refused { failure, .. }) if request.force && can_give_up => {
+                    tracing::warn!(reason = failure.message, "activating a module by force");
+                    self.activate_without_keeping(activation).await
                 }
-                done => done?,
+                done => done,
             }
         };
+        drop(paused);
+        let dropped_commands = activated.map_err(|error| match error {
+            ModuleCallError::Refused { failure, .. } => {
+                let advice = self.advice(&request, &failure);
+                ModuleCallError::Refused { failure, advice }
+            }
+            error => error,
+        })?;
         let active = fsm.active().filter(|active| active.module == module);
         Ok(Switched {
             module,
             index: active.map(|active| active.since),
             dropped_commands,
+            warnings: self.status.memory_warning().into_iter().collect(),
         })
+    }
+
+    /// What to do about a refusal. Giving up the state is no answer to a limit.
+    fn advice(&self, request: &ActivateRequest, failure: &Failure) -> &'static str {
+        let is_due_to = |kind: TrapKind| failure.code == 0 && failure.message.contains(&kind.to_string());
+        let view = self.fsm.view();
+        let is_kept = view.previous.as_ref().is_some_and(|it| it.active.module == request.module);
+        let is_upgrading = self.node.log_version() < versions::HAS_PARTS;
+        match request.start {
+            _ if is_upgrading && (is_due_to(TrapKind::OutOfFuel) || is_due_to(TrapKind::OutOfMemory)) => {
+                ". After `rkv upgrade finish`, a state gets more fuel and memory to be written and read"
+            }
+            _ if is_due_to(TrapKind::OutOfFuel) => ". A higher fuel= gives it more time",
+            _ if is_due_to(TrapKind::OutOfMemory) => ". A higher memory_mb= gives it more room",
+            // These texts have their own advice.
+            _ if failure.code == 0 && failure.message.contains("from=snapshot") => "",
+            StartWith::State if is_kept => {
+                ". A rollback with state=previous returns to the state that this module had, without the writes since"
+            }
+            StartWith::State => {
+                ". state=reset starts it with an empty state, and keeps the present one for a rollback"
+            }
+            _ => "",
+        }
     }
 
     /// Proposes an activation, unless its module was removed since it was found.
     async fn propose(&self, activation: Activation) -> Result<u64, ModuleCallError> {
         let _uploaded = self.removals.read().await;
-        if !self.node.modules().contains_key(&activation.module) {
+        if !self.node.cluster().modules.contains_key(&activation.module) {
             return Err(ModuleCallError::Unknown(activation.module));
         }
         let proposal = self.fsm.addressed(Proposal::Activate(activation));
@@ -159,10 +210,15 @@ impl Activations {
         request: &ActivateRequest,
         limits: &Limits,
     ) -> Result<(), ModuleCallError> {
-        let (module, limits) = (request.module, limits.clone());
+        let module = request.module;
+        let candidate = Candidate {
+            module,
+            limits: limits.clone(),
+            log_version: self.node.log_version(),
+        };
         let tried = match request.start {
-            StartWith::State => self.fsm.dry_run(module, limits).await,
-            StartWith::Nothing => self.fsm.dry_run_empty(module, limits).await,
+            StartWith::State => self.fsm.dry_run(candidate).await,
+            StartWith::Nothing | StartWith::First => self.fsm.dry_run_empty(candidate).await,
             // The next snapshot shows it.
             StartWith::Previous | StartWith::Snapshot => return Ok(()),
         };
@@ -211,7 +267,7 @@ impl Activations {
     async fn limits_for(&self, request: &ActivateRequest) -> Result<Limits, ModuleCallError> {
         let active = self.fsm.active().map(|active| active.limits.clone());
         let known = request.limits.clone().or(active);
-        let is_beside = known.is_none() && self.fsm.name().is_some();
+        let is_beside = known.is_none() && !self.fsm.name().is_main();
         let mut limits = known.unwrap_or(Limits::DEFAULT);
         if let Some(fuel) = request.fuel_per_entry {
             limits.fuel_per_entry = fuel;
@@ -238,19 +294,30 @@ impl Activations {
     }
 
     /// Activates the previous module again, with the current state, which it must be able to restore, or with
-    /// the state that it had.
+    /// the state that it had. With `expect`, a repetition of the request does not undo it.
     pub async fn roll_back(
         &self,
         start: StartWith,
+        expect: Option<ModuleId>,
         force: bool,
     ) -> Result<Switched, ModuleCallError> {
         self.node.expect_leader()?;
-        let before = self.fsm.view().history.last().cloned().ok_or_else(|| {
+        self.node.wait_for_machine(&self.fsm).await?;
+        let view = self.fsm.view();
+        let active = view.active.as_ref().map(|active| active.module);
+        if let (Some(expected), Some(active)) = (expect, active)
+            && expected != active
+        {
+            return Err(ModuleCallError::Conflict(format!(
+                "module {expected} was expected to be active, but {active} is"
+            )));
+        }
+        let before = view.history.last().cloned().ok_or_else(|| {
             ModuleCallError::Conflict("no module was active before this one".to_owned())
         })?;
         let request = ActivateRequest {
             module: before.module,
-            expect: self.fsm.active().map(|active| active.module),
+            expect: active,
             limits: Some(before.limits),
             memory_bytes: None,
             fuel_per_entry: None,
@@ -262,7 +329,7 @@ impl Activations {
 
     /// The status of the voters, once all of them are ready for the activation. A voter that answers gets some
     /// time to compile the module, and less to apply the last entries.
-    async fn voters_ready_for(
+    pub(super) async fn voters_ready_for(
         &self,
         request: &ActivateRequest,
         fingerprint: [u8; 32],
@@ -317,47 +384,5 @@ impl Activations {
             ModuleCallError::Conflict(reason.to_owned())
         })?;
         Ok(previous.until)
-    }
-
-    /// The snapshot to start from. If no snapshot is on every voter, they are asked to take one: the module may
-    /// have failed to write one at the last checkpoint.
-    async fn base(
-        &self,
-        request: &ActivateRequest,
-        fingerprint: [u8; 32],
-        voters: &[NodeStatus],
-    ) -> Result<LogIndex, ModuleCallError> {
-        if let Ok(base) = self.common_snapshot(voters) {
-            return Ok(base);
-        }
-        self.checkpoints.propose(true).await?;
-        let deadline = Instant::now() + READY_TIMEOUT;
-        loop {
-            let voters = self.voters_ready_for(request, fingerprint).await?;
-            match self.common_snapshot(&voters) {
-                Err(_) if Instant::now() < deadline => {
-                    tokio::time::sleep(READY_POLL_INTERVAL).await
-                }
-                found => return found,
-            }
-        }
-    }
-
-    /// The newest snapshot that every voter has and that the current state was built from.
-    fn common_snapshot(&self, voters: &[NodeStatus]) -> Result<LogIndex, ModuleCallError> {
-        let since = self.fsm.view().state_since;
-        let mut common = voters
-            .iter()
-            .map(|node| node.fsm.snapshots.iter().copied().collect::<BTreeSet<_>>())
-            .reduce(|left, right| &left & &right)
-            .unwrap_or_default();
-        common.retain(|index| *index >= since);
-        common.pop_last().ok_or_else(|| {
-            ModuleCallError::Conflict(format!(
-                "every voter must have a snapshot since log index {since}, where the current state began. There \
-                 is none, and none could be taken now. state=reset&force=true starts with an empty state and \
-                 loses all writes"
-            ))
-        })
     }
 }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use super::node::RaftNode;
 use super::read_index::ReadError;
-use super::reads::Reads;
-use rkv_machine::{FsmError, Machines, Provenance};
+use super::catch_up::CatchUp;
+use rkv_machine::{FsmError, Provenance, Purpose};
 use rkv_storage::SnapshotFile;
 use rkv_types::clock;
 use rkv_types::{ClusterId, LogIndex};
@@ -35,8 +35,7 @@ pub struct BackupFile {
 #[derive(Debug, Clone)]
 pub struct Backups {
     pub(super) node: Arc<RaftNode>,
-    pub(super) machines: Machines,
-    pub(super) reads: Reads,
+    pub(super) catch_up: CatchUp,
 }
 
 impl Backups {
@@ -47,7 +46,7 @@ impl Backups {
     /// Why no backup was written.
     pub async fn write(&self, is_stale: bool) -> Result<BackupFile, BackupError> {
         if !is_stale {
-            self.reads.catch_up().await?;
+            self.catch_up.wait().await?;
         }
         // A node without a cluster has no state either.
         let local = &self.node.local;
@@ -58,7 +57,7 @@ impl Backups {
             time_ms: clock::now_ms(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
-        let file = match self.machines.backup(provenance).await {
+        let file = match self.node.machines.write_snapshot(Purpose::Copy(Some(provenance))).await {
             Ok(file) => file,
             Err(FsmError::Quarantined(reason)) => return Err(ReadError::Quarantined(reason).into()),
             Err(error) => return Err(BackupError::Node(error)),

@@ -20,7 +20,7 @@ impl Checkpoints {
     /// Proposes a checkpoint with the digests of this node, which the others compare with their own. With
     /// `snapshot`, every node takes a snapshot at the entry.
     pub async fn propose(&self, snapshot: bool) -> Result<(), ProposeError> {
-        let is_for_all = snapshot && self.fsm.name().is_some();
+        let is_for_all = snapshot && !self.fsm.name().is_main();
         let is_correct = self.fsm.quarantine().is_none() && !is_for_all;
         let checkpoint = Checkpoint {
             outcomes: self.fsm.view().newest_checkpoint().filter(|_| is_correct),

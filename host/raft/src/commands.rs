@@ -1,11 +1,11 @@
 //! Commands of clients for a state machine.
 
-use std::cmp::max_by_key;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
 
 use super::client_command::ClientCommand;
 use super::hold_back::HoldBack;
@@ -13,7 +13,6 @@ use super::node::RaftNode;
 use super::peers::{ForwardPool, Forwarder, Target};
 use super::propose_error::ProposeError;
 use super::steady_clock::{self, SteadyClock};
-use rkv_auth::Auth;
 use rkv_machine::FsmHandle;
 use rkv_types::clock::{self, Time};
 use rkv_types::failpoint;
@@ -33,8 +32,10 @@ pub struct Commands {
     forwarder: Arc<Forwarder>,
     clock: Arc<SteadyClock>,
     hold_back: Arc<HoldBack>,
-    /// The last term of this node as the leader in which the state machine had caught up.
+    /// The last term of this node as the leader in which the cluster's state had caught up.
     ready_term: Arc<AtomicU64>,
+    /// Shared by the commands that are on their way through the log.
+    gate: Arc<RwLock<()>>,
 }
 
 impl Commands {
@@ -47,6 +48,7 @@ impl Commands {
             clock: Arc::new(SteadyClock::new()),
             hold_back: Arc::new(HoldBack::new()),
             ready_term: Arc::default(),
+            gate: Arc::default(),
         }
     }
 
@@ -67,25 +69,13 @@ impl Commands {
         steady_clock::continued(view.steady_ms, followed.unwrap_or_default())
     }
 
-    /// The newest users, roles and tokens that this node knows. This machine and the main one each apply their changes,
-    /// and either may be behind.
-    pub fn auth(&self) -> Arc<Auth> {
-        let newer = max_by_key(self.node.fsm.view(), self.fsm.view(), |view| view.applied);
-        Arc::clone(&newer.auth)
-    }
-
-    /// The revision of users and roles that this node knows, 0 while nobody needs rights.
-    pub fn auth_revision(&self) -> u64 {
-        self.fsm.view().auth.checked_revision()
-    }
-
     /// Proposes a command, on this node or on the leader, waits until it is applied there, and returns the module's
     /// response. Without a leader, waits for the next one.
     pub async fn propose(&self, mut command: ClientCommand) -> Result<Bytes, ProposeError> {
         let started = Instant::now();
         let timeout = command.timeout_within(self.node.request_timeout);
         command.set_timeout(timeout);
-        command.machine = self.fsm.name().map(ToString::to_string);
+        command.machine = self.fsm.name().beside_main().map(ToString::to_string);
         loop {
             let outcome = self.propose_or_forward(&command).await;
             let left = timeout.saturating_sub(started.elapsed());
@@ -130,35 +120,13 @@ impl Commands {
         command: &ClientCommand,
     ) -> Result<Bytes, ProposeError> {
         self.node.expect_leader()?;
-        let is_unchecked = command.auth_revision == 0;
-        if is_unchecked || command.token.is_some() {
-            // The node that sent it may not know yet that requests need rights, or that the token has ended.
-            let known = tokio::time::timeout(command.timeout(), self.catch_up()).await;
-            known.map_err(|_| ProposeError::NoQuorum)?;
-            let auth = self.auth();
-            let has_ended = |digest| !auth.tokens.contains_key(digest);
-            if auth.enabled && (is_unchecked || command.token.as_ref().is_some_and(has_ended)) {
-                return Err(ProposeError::RightsChanged);
-            }
-        }
-        if let Some(quarantine) = self.fsm.quarantine() {
-            return Err(ProposeError::Quarantined(quarantine.reason));
-        }
-        let view = self.fsm.view();
-        if let Some(protocol) = &command.protocol
-            && view.speaks(protocol) == Some(false)
-        {
-            return Err(ProposeError::OtherProtocol(protocol.clone()));
-        }
-        let (used, limit) = (view.memory_bytes, view.soft_memory_limit());
-        if used > limit && !command.is_small {
-            return Err(ProposeError::Full { used, limit });
-        }
-        let proposal = match &command.change {
-            Some(change) => Proposal::Auth(change.clone()),
+        self.expect_current_caller(command).await?;
+        let (proposal, admitted) = match &command.change {
+            Some(change) => (Proposal::Auth(change.clone()), None),
             None => {
-                let entry = Proposal::Command(self.entry(command, view.steady_ms));
-                self.fsm.addressed(entry)
+                let admitted = self.admit(command.timeout()).await?;
+                let entry = Proposal::Command(self.entry(command)?);
+                (self.fsm.addressed(entry), Some(admitted))
             }
         };
         let is_unsafe = failpoint::is_armed("quorum-not-awaited");
@@ -173,12 +141,12 @@ impl Commands {
             Err(ProposeError::Unknown(_)) if is_unsafe => return Ok(Bytes::new()),
             proposed => proposed?,
         };
+        drop(admitted);
         if let Some(request_id) = &command.request_id {
             tracing::debug!(request_id, index, "the command of a request was applied");
         }
         if let Reply::Trapped(_) = reply {
-            let recovery = self.fsm.view().recovery;
-            let took = recovery.map_or(Duration::ZERO, |recovery| recovery.took);
+            let took = self.fsm.view().usage.recovery;
             // The answer is known, and must not become an unknown one.
             let limit = timeout.saturating_sub(proposed_at.elapsed()) / 2;
             tokio::time::sleep(self.hold_back.delay(Instant::now(), took, limit)).await;
@@ -190,20 +158,64 @@ impl Commands {
         }
     }
 
-    /// Waits until this leader has applied everything that was acknowledged before it led.
-    async fn catch_up(&self) {
+    /// Fails in the two cases that the revision of rights in the entry does not cover: the sender did not know yet that
+    /// requests need rights, or that the token has ended.
+    async fn expect_current_caller(&self, command: &ClientCommand) -> Result<(), ProposeError> {
+        let is_unchecked = command.auth_revision == 0;
+        if !is_unchecked && command.token.is_none() {
+            return Ok(());
+        }
         let term = self.node.term();
         if self.ready_term.load(Ordering::Relaxed) != term {
-            self.node.wait_for_own_term(&self.fsm).await;
+            let known = tokio::time::timeout(command.timeout(), self.node.wait_for_own_term()).await;
+            known.map_err(|_| ProposeError::NoQuorum)?;
             self.ready_term.store(term, Ordering::Relaxed);
+        }
+        let auth = &self.node.cluster().auth;
+        let has_ended = |digest| !auth.tokens.contains_key(digest);
+        match auth.enabled && (is_unchecked || command.token.as_ref().is_some_and(has_ended)) {
+            true => Err(ProposeError::RightsChanged),
+            false => Ok(()),
         }
     }
 
-    /// The log entry of a command. `applied_ms` is the steady time of the newest command applied.
-    fn entry(&self, command: &ClientCommand, applied_ms: u64) -> Command {
-        let time = self.time(applied_ms);
+    /// Waits until the state machine takes commands. The guard is held until the command is applied.
+    async fn admit(&self, timeout: Duration) -> Result<RwLockReadGuard<'_, ()>, ProposeError> {
+        if let Some(admitted) = self.gate.try_read().ok().filter(|_| !self.fsm.is_loading()) {
+            return Ok(admitted);
+        }
+        let admitted = async {
+            self.fsm.wait_loaded().await;
+            self.gate.read().await
+        };
+        // Boxed, or every write would have room for this future.
+        let admitted = Box::pin(tokio::time::timeout(timeout, admitted)).await;
+        admitted.map_err(|_| ProposeError::Loading)
+    }
+
+    /// Waits for the commands that this leader has proposed, and proposes no more until the guard is dropped.
+    pub(super) async fn pause(&self) -> OwnedRwLockWriteGuard<()> {
+        Arc::clone(&self.gate).write_owned().await
+    }
+
+    /// The log entry of a command, unless that cannot succeed.
+    fn entry(&self, command: &ClientCommand) -> Result<Command, ProposeError> {
+        let view = self.fsm.view();
+        if let Some(quarantine) = view.quarantine() {
+            return Err(ProposeError::Quarantined(quarantine.reason.clone()));
+        }
+        if let Some(protocol) = &command.protocol
+            && view.speaks(protocol) == Some(false)
+        {
+            return Err(ProposeError::OtherProtocol(protocol.clone()));
+        }
+        if view.is_full() && !command.is_small {
+            let (used, limit) = (view.usage.memory_bytes, view.soft_memory_limit());
+            return Err(ProposeError::Full { used, limit });
+        }
+        let time = self.time(view.steady_ms);
         let is_id_stored = command.is_id_from_client;
-        Command {
+        Ok(Command {
             wall_ms: time.wall_ms,
             bytes: command.bytes.clone(),
             request_id: command.request_id.clone().filter(|_| is_id_stored),
@@ -211,11 +223,12 @@ impl Commands {
             idempotency_key: command.idempotency_key.clone(),
             caller: command.caller.clone(),
             auth_revision: command.auth_revision,
-        }
+        })
     }
 
     /// Proposes an empty command.
     pub(super) async fn tick(&self) -> Result<(), ProposeError> {
+        let _admitted = self.admit(self.node.request_timeout).await?;
         let time = self.time(self.fsm.view().steady_ms);
         let tick = Proposal::Command(Command {
             wall_ms: time.wall_ms,
@@ -245,6 +258,7 @@ fn response(reply: Reply) -> Result<Bytes, ProposeError> {
         Reply::AlreadyApplied { index } => Err(ProposeError::AlreadyApplied { index }),
         Reply::KeyReused => Err(ProposeError::KeyReused),
         Reply::RightsChanged => Err(ProposeError::RightsChanged),
+        Reply::TooManyKeys => Err(ProposeError::TooManyKeys),
         Reply::Done | Reply::Activated { .. } => {
             Err(ProposeError::Unknown("the reply was lost".to_owned()))
         }

@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use super::activation::{ActivateRequest, StartWith, Switched};
 use super::backup::Backups;
+use super::catch_up::CatchUp;
 use super::elections::Elections;
 use super::leadership::LeadershipTransfer;
 use super::machine::{MachineHandle, Shared};
 use super::members::Members;
 use super::modules::{ModuleCallError, carry_out};
 use super::node::{NodeParts, RaftNode};
+use super::read_index::ReadError;
 use super::status::Status;
 use parking_lot::Mutex;
-use rkv_machine::Recovery;
+use rkv_auth::Auth;
 use rkv_types::MachineName;
 use rkv_wire::Proposal;
 
@@ -36,7 +38,8 @@ pub struct Consensus {
     /// The state machine that every cluster has.
     pub main: Arc<MachineHandle>,
     shared: Shared,
-    others: Mutex<BTreeMap<MachineName, Arc<MachineHandle>>>,
+    catch_up: CatchUp,
+    machines: Mutex<BTreeMap<MachineName, Arc<MachineHandle>>>,
     /// Locked while a state machine is added.
     adding: tokio::sync::Mutex<()>,
 }
@@ -44,19 +47,16 @@ pub struct Consensus {
 impl Consensus {
     /// Assembles the parts. `snapshot_deadline` is how long the receiver of a snapshot may make no progress.
     pub fn new(parts: NodeParts, snapshot_deadline: Duration) -> Self {
-        let machines = parts.machines.clone();
-        let fsm = machines.main().clone();
         let node = Arc::new(RaftNode::new(parts));
+        node.tasks.spawn("join", Arc::clone(&node).follow_join());
+        let catch_up = CatchUp::start(&node);
         let leadership = LeadershipTransfer { node: node.clone() };
         let status = Status {
             node: node.clone(),
-            fsm: fsm.clone(),
-            machines: machines.clone(),
             contacts: Arc::default(),
         };
         let shared = Shared {
             node: node.clone(),
-            machines: machines.clone(),
             status: status.clone(),
             leadership: leadership.clone(),
             forward_pool: Arc::default(),
@@ -64,11 +64,10 @@ impl Consensus {
             uploads: Arc::default(),
             removals: Arc::default(),
         };
-        let main = Arc::new(MachineHandle::new(&shared, fsm.clone()));
+        let main = Arc::new(MachineHandle::new(&shared, node.machines.main().clone()));
         Self {
             members: Members {
                 node: node.clone(),
-                fsm,
                 leadership: leadership.clone(),
             },
             elections: Elections {
@@ -77,35 +76,42 @@ impl Consensus {
             },
             backups: Backups {
                 node: node.clone(),
-                machines,
-                reads: main.reads.clone(),
+                catch_up: catch_up.clone(),
             },
             node,
             leadership,
             status,
+            machines: Mutex::new(BTreeMap::from([(MachineName::main(), Arc::clone(&main))])),
             main,
             shared,
-            others: Mutex::default(),
+            catch_up,
             adding: tokio::sync::Mutex::default(),
         }
     }
 
-    /// A state machine, `None` stands for the main one.
-    pub fn machine(&self, name: Option<&MachineName>) -> Option<Arc<MachineHandle>> {
-        let Some(name) = name else {
-            return Some(Arc::clone(&self.main));
-        };
-        let known = self.shared.machines.others();
-        let fsm = known.borrow().get(name).cloned()?;
-        let mut others = self.others.lock();
-        let current = others
+    /// Users, roles and tokens, as far as this node has applied the log.
+    pub fn auth(&self) -> Arc<Auth> {
+        Arc::clone(&self.node.cluster().auth)
+    }
+
+    /// Waits until members, users, modules and the list of state machines on this node have every change that was
+    /// acknowledged before this call.
+    pub async fn catch_up(&self) -> Result<(), ReadError> {
+        self.catch_up.wait().await
+    }
+
+    /// A state machine.
+    pub fn machine(&self, name: &MachineName) -> Option<Arc<MachineHandle>> {
+        let mut machines = self.machines.lock();
+        let fsm = self.node.cluster().machines.get(name).cloned()?;
+        let current = machines
             .get(name)
             .filter(|machine| machine.fsm.since() == fsm.since());
         Some(match current {
             Some(machine) => Arc::clone(machine),
             None => {
                 let machine = Arc::new(MachineHandle::new(&self.shared, fsm));
-                others.insert(name.clone(), Arc::clone(&machine));
+                machines.insert(name.clone(), Arc::clone(&machine));
                 machine
             }
         })
@@ -113,7 +119,7 @@ impl Consensus {
 
     /// All state machines, the main one first.
     pub fn machines(&self) -> Vec<Arc<MachineHandle>> {
-        let all = self.shared.machines.all().into_iter();
+        let all = self.node.machines.all().into_iter();
         all.filter_map(|fsm| self.machine(fsm.name())).collect()
     }
 
@@ -129,13 +135,15 @@ impl Consensus {
         self.node.expect_leader()?;
         let (machine, module) = (name.clone(), request.module);
         carry_out(&self.node, Proposal::AddMachine { machine }).await?;
-        let machine = self.machine(Some(name)).ok_or_else(|| {
+        let machine = self.machine(name).ok_or_else(|| {
             ModuleCallError::Conflict(format!("the state machine {name} was removed"))
         })?;
+        // Otherwise "no module" could mean that it has not got to its activation yet.
+        self.node.wait_for_machine(&machine.fsm).await?;
         match machine.fsm.active() {
             None => {
                 let request = ActivateRequest {
-                    start: StartWith::Nothing,
+                    start: StartWith::First,
                     ..request
                 };
                 Ok((machine.activations.activate(request).await?, true))
@@ -145,6 +153,7 @@ impl Consensus {
                     module,
                     index: Some(active.since),
                     dropped_commands: 0,
+                    warnings: Vec::new(),
                 };
                 Ok((switched, false))
             }
@@ -163,12 +172,6 @@ impl Consensus {
         Ok(())
     }
 
-    /// The last recovery from a fault of each state machine of this node.
-    pub fn recoveries(&self) -> impl Iterator<Item = Recovery> {
-        let all = self.shared.machines.all().into_iter();
-        all.filter_map(|fsm| fsm.view().recovery)
-    }
-
     /// The state machines of this node whose state is wrong or missing.
     pub(crate) fn damaged(&self) -> Vec<Arc<MachineHandle>> {
         let mut all = self.machines();
@@ -176,14 +179,14 @@ impl Consensus {
         all
     }
 
-    /// Looks after the state machines beside the main one as they come and go. Compares their results at this interval.
+    /// Looks after the state machines as they come and go. Compares their results at this interval.
     pub async fn follow_machines(self: Arc<Self>, check_interval: Duration) {
-        let mut changes = self.shared.machines.others();
+        let mut changes = self.node.machines.clusters();
         let mut checked = BTreeSet::new();
         loop {
             let now = changes.borrow_and_update().clone();
-            for name in now.keys() {
-                if let Some(machine) = self.machine(Some(name))
+            for name in now.machines.keys() {
+                if let Some(machine) = self.machine(name)
                     && checked.insert(machine.fsm.since())
                 {
                     let digest_checker = machine.digest_checker.clone();
@@ -192,7 +195,8 @@ impl Consensus {
                         .spawn("digests", digest_checker.run(check_interval));
                 }
             }
-            self.others.lock().retain(|name, _| now.contains_key(name));
+            let is_present = |name: &MachineName| self.node.cluster().machines.contains_key(name);
+            self.machines.lock().retain(|name, _| is_present(name));
             if changes.changed().await.is_err() {
                 return;
             }

@@ -225,7 +225,7 @@ impl DigestChecker {
                     repairable: true,
                     crash: None,
                 };
-                let machine = self.fsm.name().map(MachineName::as_str);
+                let machine = self.fsm.name().beside_main().map(MachineName::as_str);
                 tracing::error!(
                     machine,
                     reason = quarantine.reason,
@@ -246,7 +246,7 @@ impl DigestChecker {
              several times, for the first time at or before log index {first}. It is out of service until \
              another module is activated"
         );
-        let machine = self.fsm.name().map(MachineName::as_str);
+        let machine = self.fsm.name().beside_main().map(MachineName::as_str);
         tracing::error!(machine, reason, "this node is quarantined");
         self.fsm.set_diverged(Some(Quarantine {
             reason,
@@ -268,7 +268,7 @@ impl DigestChecker {
             let request = ControlRequest::Digest {
                 subject,
                 index,
-                machine: self.fsm.name().cloned(),
+                machine: self.fsm.name().beside_main().cloned(),
             };
             match control.call(request, DIGEST_DEADLINE).await {
                 Ok(ControlResponse::Digest(digest)) => digest.map(|digest| (*id, digest)),

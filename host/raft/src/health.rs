@@ -17,7 +17,7 @@ pub enum Check {
     Applied,
     /// The log can be written, and the disk is not stalled.
     Disk,
-    /// A module is active.
+    /// A module is active, and no state machine is loading.
     Module,
     /// The state is that of the majority.
     Digest,

@@ -15,6 +15,7 @@
 mod activation;
 mod backup;
 mod batch;
+mod catch_up;
 mod certificates;
 mod checkpoints;
 mod client_command;
@@ -28,6 +29,8 @@ mod health;
 mod hold_back;
 mod leadership;
 mod local;
+mod log_version;
+mod replay_base;
 mod machine;
 mod measures;
 mod members;
@@ -80,6 +83,6 @@ pub use status::Status;
 pub use view::ClusterView;
 
 pub use rkv_machine::{
-    ActiveModule, DryRun, EmittedEvent, EventId, EventNews, EventReader, Events, EventsGone,
-    FsmHandle, KeyRange, Message, Previous, RangeMap, Subscription,
+    ActiveModule, Cluster, DryRun, EmittedEvent, EventId, EventNews, EventReader, Events, EventsGone,
+    FsmHandle, KeyRange, MAX_KEYS, Message, Previous, RangeMap, Subscription,
 };

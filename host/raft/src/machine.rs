@@ -11,10 +11,11 @@ use super::leadership::LeadershipTransfer;
 use super::modules::Modules;
 use super::node::RaftNode;
 use super::peers::ForwardPool;
+use super::read_index::ReadError;
 use super::reads::Reads;
 use super::repairs::Repairs;
 use super::status::Status;
-use rkv_machine::{FsmHandle, Machines};
+use rkv_machine::FsmHandle;
 use tokio::sync::{Mutex, RwLock};
 
 /// A state machine, and everything that is needed once for each.
@@ -36,13 +37,13 @@ pub struct MachineHandle {
     pub digest_checker: DigestChecker,
     /// Replaces wrong state.
     pub(crate) repairs: Repairs,
+    node: Arc<RaftNode>,
 }
 
 /// What all state machines of a node use.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) node: Arc<RaftNode>,
-    pub(super) machines: Machines,
     pub(super) status: Status,
     pub(super) leadership: LeadershipTransfer,
     pub(super) forward_pool: Arc<ForwardPool>,
@@ -81,13 +82,12 @@ impl MachineHandle {
         };
         let reads = Reads::start(node, fsm.clone());
         Self {
-            commands,
+            commands: commands.clone(),
+            node: node.clone(),
             modules: Modules {
                 node: node.clone(),
                 fsm: fsm.clone(),
                 uploads: shared.uploads.clone(),
-                machines: shared.machines.clone(),
-                read_index: reads.read_index.clone(),
                 removals: shared.removals.clone(),
             },
             reads,
@@ -95,6 +95,7 @@ impl MachineHandle {
                 node: node.clone(),
                 fsm: fsm.clone(),
                 status: status.clone(),
+                commands,
                 checkpoints: checkpoints.clone(),
                 removals: shared.removals.clone(),
             },
@@ -108,5 +109,20 @@ impl MachineHandle {
             checkpoints,
             repairs,
         }
+    }
+
+    /// Whether its view tells what it has. Right after a start or a join, it does not.
+    pub fn is_loaded(&self) -> bool {
+        self.node.has_joined() && !self.fsm.is_loading()
+    }
+
+    /// Waits until it is loaded, for as long as a request may take.
+    pub async fn wait_loaded(&self) -> Result<(), ReadError> {
+        let loaded = async {
+            self.node.wait_joined().await;
+            self.fsm.wait_loaded().await;
+        };
+        let loaded = tokio::time::timeout(self.node.request_timeout, loaded).await;
+        loaded.map_err(|_| ReadError::Loading)
     }
 }

@@ -15,7 +15,6 @@ use super::membership_error::MembershipError;
 use super::node::RaftNode;
 use super::peers::{DialError, HandshakeError, Lane, Refusal, Target, dial};
 use super::propose_error::ProposeError;
-use rkv_machine::FsmHandle;
 use rkv_types::{NodeId, NodeInfo};
 use rkv_wire::{StoredMembership, TypeConfig};
 
@@ -33,7 +32,6 @@ type WriteError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
 #[derive(Debug, Clone)]
 pub struct Members {
     pub(super) node: Arc<RaftNode>,
-    pub(super) fsm: FsmHandle,
     pub(super) leadership: LeadershipTransfer,
 }
 
@@ -55,7 +53,8 @@ impl Members {
     async fn add_learner(&self, id: NodeId, raft_addr: String) -> Result<bool, MembershipError> {
         let _guard = self.node.begin_change().await?;
         let before = self.settled_membership().await?;
-        if self.fsm.active().is_none() && self.fsm.quarantine().is_none() {
+        let main = self.node.machines.main();
+        if main.active().is_none() && main.quarantine().is_none() {
             // Only the founder activates the first module, and only while it leads. With a second voter it
             // could lose the leadership before that.
             return Err(ProposeError::NoModule.into());

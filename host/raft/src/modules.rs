@@ -9,8 +9,7 @@ use tokio::sync::RwLock;
 
 use super::node::RaftNode;
 use super::propose_error::ProposeError;
-use super::read_index::ReadIndex;
-use rkv_machine::{DryRun, FsmError, FsmHandle, Machines};
+use rkv_machine::{Candidate, DryRun, FsmError, FsmHandle};
 use rkv_types::{Description, Failure, Limits, ModuleId, NodeId};
 use rkv_wire::{MODULE_CHUNK_BYTES, Proposal, Reply};
 
@@ -34,6 +33,9 @@ pub enum ModuleCallError {
     /// The bytes are not a state machine.
     #[error("{0}")]
     Invalid(String),
+    /// No module has an id that begins like this.
+    #[error("no module was uploaded whose id begins with {0}")]
+    UnknownPrefix(String),
     /// No such module.
     #[error("module {0} was not uploaded")]
     Unknown(ModuleId),
@@ -44,11 +46,13 @@ pub enum ModuleCallError {
     #[error("{0}")]
     Conflict(String),
     /// The new module refused the state of the old one. The old one stays active on every node.
-    #[error(
-        "the module refuses the present state: {} (code {}). state=reset starts it with an empty state, and keeps the \
-         present one for a rollback", .0.message, .0.code
-    )]
-    Refused(Failure),
+    #[error("the module refuses the state: {} (code {}){advice}", .failure.message, .failure.code)]
+    Refused {
+        /// What the module or the host has said.
+        failure: Failure,
+        /// What can be done, after a full stop. May be empty.
+        advice: &'static str,
+    },
     /// This node failed, for example its disk.
     #[error(transparent)]
     Node(#[from] FsmError),
@@ -64,8 +68,6 @@ pub struct Modules {
     pub(super) fsm: FsmHandle,
     /// Held during an upload, whose pieces must follow each other.
     pub(super) uploads: Arc<tokio::sync::Mutex<()>>,
-    pub(super) machines: Machines,
-    pub(super) read_index: ReadIndex,
     /// Locked while a module is removed.
     pub(super) removals: Arc<RwLock<()>>,
 }
@@ -92,7 +94,7 @@ impl Modules {
         let _guard = self.uploads.lock().await;
         let info = self.check(bytes.clone()).await?;
         let module = info.module;
-        if self.node.modules().contains_key(&module) {
+        if self.node.cluster().modules.contains_key(&module) {
             return Ok((info, false));
         }
         // One piece after the other, so that writes and heartbeats are not delayed.
@@ -119,9 +121,14 @@ impl Modules {
         self.expect_uploaded(module)?;
         let active = self.fsm.active();
         let limits = active.map_or(Limits::DEFAULT, |active| active.limits.clone());
-        let mut tried = self.fsm.dry_run(module, limits.clone()).await?;
+        let candidate = Candidate {
+            module,
+            limits,
+            log_version: self.node.log_version(),
+        };
+        let mut tried = self.fsm.dry_run(candidate.clone()).await?;
         if tried.accepted && commands > 0 {
-            tried.replay = self.fsm.replay(module, limits, commands).await?;
+            tried.replay = self.fsm.replay(candidate, commands).await?;
         }
         Ok(tried)
     }
@@ -131,17 +138,18 @@ impl Modules {
         self.node.expect_leader()?;
         self.expect_uploaded(module)?;
         let _removal = self.removals.write().await;
-        // The main state machine decides about its own needs when it applies the entry. It does not know the others.
-        let index = self.read_index.get_as_leader().await;
-        let index = index.map_err(|error| ProposeError::Stopped(error.to_string()))?;
-        let others = self.machines.present();
-        for (name, machine) in others.iter() {
-            let caught_up = machine.wait_applied(index);
-            let caught_up = tokio::time::timeout(self.node.request_timeout, caught_up).await;
-            let needs_it = machine.view().needs(module);
-            if caught_up.is_err() || machine.quarantine().is_some() || needs_it {
+        for machine in self.node.machines.all() {
+            self.node.wait_for_machine(&machine).await?;
+            let (name, view) = (machine.name(), machine.view());
+            if view.needs(module) {
                 return Err(ModuleCallError::Conflict(format!(
-                    "module {module} is active in the state machine {name}, or may be needed there for a rollback"
+                    "module {module} is active, or needed for a rollback, in the state machine {name}"
+                )));
+            }
+            if view.quarantine().is_some() {
+                return Err(ModuleCallError::Conflict(format!(
+                    "the state machine {name} is quarantined on the leader, which cannot tell whether it needs \
+                     module {module}"
                 )));
             }
         }
@@ -166,7 +174,14 @@ impl Modules {
             description: registry.description(module),
             compile_ms: None,
         };
-        self.node.modules().iter().map(info).collect()
+        self.node.cluster().modules.iter().map(info).collect()
+    }
+
+    /// The uploaded modules whose ids begin with these lowercase digits.
+    pub fn beginning_with(&self, digits: &str) -> Vec<ModuleId> {
+        let cluster = self.node.cluster();
+        let modules = cluster.modules.keys().copied();
+        modules.filter(|it| it.to_string().starts_with(digits)).collect()
     }
 
     /// An uploaded module.
@@ -178,6 +193,8 @@ impl Modules {
 
     /// Reads the bytes of a module from this node's disk.
     pub async fn bytes(&self, module: ModuleId) -> Result<Bytes, ModuleCallError> {
+        // The file of one that was removed stays for a while.
+        self.expect_uploaded(module)?;
         let registry = self.fsm.registry().clone();
         let read = tokio::task::spawn_blocking(move || registry.bytes(module)).await;
         let read = read.map_err(|panic| FsmError::Fault(panic.to_string()))?;
@@ -188,7 +205,7 @@ impl Modules {
     }
 
     fn expect_uploaded(&self, module: ModuleId) -> Result<(), ModuleCallError> {
-        let is_uploaded = self.node.modules().contains_key(&module);
+        let is_uploaded = self.node.cluster().modules.contains_key(&module);
         is_uploaded
             .then_some(())
             .ok_or(ModuleCallError::Unknown(module))
@@ -198,7 +215,10 @@ impl Modules {
 /// Proposes an entry about modules. Returns how many commands an activation dropped.
 pub(super) async fn carry_out(node: &RaftNode, proposal: Proposal) -> Result<u64, ModuleCallError> {
     match node.propose(proposal).await? {
-        Reply::Refused(failure) => Err(ModuleCallError::Refused(failure)),
+        Reply::Refused(failure) => Err(ModuleCallError::Refused {
+ failure,
+ advice: "",
+ }),
         Reply::Rejected(reason) => Err(ModuleCallError::Conflict(reason)),
         Reply::Unapplied(reason) => Err(ProposeError::Unknown(reason).into()),
         Reply::Done => Ok(0),
@@ -208,6 +228,7 @@ pub(super) async fn carry_out(node: &RaftNode, proposal: Proposal) -> Result<u64
         | Reply::NoModule
         | Reply::AlreadyApplied { .. }
         | Reply::KeyReused
+        | Reply::TooManyKeys
         | Reply::RightsChanged => {
             Err(ProposeError::Unknown("the entry got a reply of another kind".to_owned()).into())
         }

@@ -1,16 +1,14 @@
 //! This node's part in Raft: openraft's handle, and proposing entries.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use futures::future::join_all;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use parking_lot::Mutex;
-use tokio::sync::{MutexGuard, Semaphore};
+use tokio::sync::{MutexGuard, Semaphore, watch};
 
 use super::local::Local;
 use super::membership_error::MembershipError;
@@ -20,14 +18,14 @@ use super::propose_error::ProposeError;
 use super::proposer::Proposer;
 use super::view::{ClusterView, has_quorum};
 
-use rkv_machine::{FsmHandle, Machines, StateMachine};
+use rkv_machine::{Cluster, FsmHandle, Machines, StateMachine};
 use rkv_metrics::ConsensusMetrics;
 use rkv_net::tasks::Tasks;
 use rkv_storage::{LogStore, SnapshotStore};
 use rkv_types::config::RequestLimits;
-use rkv_types::{LogIndex, ModuleId, NodeId, NodeInfo};
+use rkv_types::{LogIndex, NodeId, NodeInfo};
 use rkv_wire::versions::log_version_of;
-use rkv_wire::{Content, Proposal, Reply, TypeConfig};
+use rkv_wire::{Content, Reply, TypeConfig};
 
 /// How long another node may take to report its status.
 const STATUS_DEADLINE: Duration = Duration::from_secs(1);
@@ -64,6 +62,8 @@ pub struct RaftNode {
     pub local: Arc<Local>,
     /// The connections to the other nodes.
     pub network: Network,
+    /// The cluster's state and the state machines of this node.
+    pub machines: Machines,
     /// The log of this node.
     pub log: LogStore,
     /// The snapshots of this node.
@@ -77,8 +77,8 @@ pub struct RaftNode {
     pub(super) quorum_deadline: Duration,
     /// Whether enough voters refused this node for it to have been removed: see [`crate::removal`].
     pub(super) is_refused: AtomicBool,
-    /// Applies the entries about the cluster itself: removed nodes and the log version.
-    pub(super) fsm: FsmHandle,
+    /// Whether it has the cluster's state of some moment after its start. A new member begins without.
+    has_joined: watch::Sender<bool>,
     proposer: Proposer,
     max_in_flight: usize,
     in_flight: Semaphore,
@@ -103,7 +103,8 @@ impl RaftNode {
             request_timeout: parts.limits.request_timeout,
             quorum_deadline: parts.quorum_deadline,
             is_refused: AtomicBool::default(),
-            fsm: parts.machines.main().clone(),
+            has_joined: watch::Sender::new(parts.machines.dispatched().is_some()),
+            machines: parts.machines,
             proposer,
             max_in_flight: limit,
             in_flight: Semaphore::new(limit),
@@ -153,25 +154,57 @@ impl RaftNode {
         (metrics.current_term, has_quorum)
     }
 
-    /// Waits until `fsm` on this leader has applied everything that was acknowledged before it led.
-    pub(super) async fn wait_for_own_term(&self, fsm: &FsmHandle) {
+    /// Waits until `fsm` on this leader has applied everything that is in its log now. Then its view is a basis for
+    /// decisions.
+    pub(super) async fn wait_for_machine(&self, fsm: &FsmHandle) -> Result<(), ProposeError> {
+        let applied = async {
+            self.wait_for_own_term().await;
+            let last = self.raft.metrics().borrow_watched().last_log_index;
+            fsm.wait_applied(last.max(self.machines.dispatched()).unwrap_or_default()).await;
+        };
+        let applied = tokio::time::timeout(self.request_timeout, applied).await;
+        applied.map_err(|_| match self.leading_term().1 {
+            true => ProposeError::Loading,
+            false => ProposeError::NoQuorum,
+        })
+    }
+
+    /// Waits until the cluster's state on this leader has everything that was acknowledged before it led.
+    pub(super) async fn wait_for_own_term(&self) {
         let mut metrics = self.raft.metrics();
-        // With several machines, what openraft calls applied was handed to them.
-        let handed_over = |metrics: &RaftMetrics<TypeConfig>| {
+        let is_there = |metrics: &RaftMetrics<TypeConfig>| {
             let last = metrics.last_applied.as_ref();
             let is_own = last.map(|id| **id.committed_leader_id()) == Some(metrics.current_term);
-            let is_there = is_own || !metrics.state.is_leader();
-            is_there.then(|| last.map_or(0, |id| id.index))
+            is_own || !metrics.state.is_leader()
         };
-        let index = loop {
-            if let Some(index) = handed_over(&metrics.borrow_watched()) {
-                break index;
+        while !is_there(&metrics.borrow_watched()) && metrics.changed().await.is_ok() {}
+    }
+
+    /// Notes when a node that has started without a log has caught up for the first time. Until then it could serve data
+    /// that the next entries protect.
+    pub(super) async fn follow_join(self: Arc<Self>) {
+        let mut metrics = self.raft.metrics();
+        while !self.has_joined() {
+            let committed = metrics.borrow_watched().cluster_committed;
+            match committed {
+                Some(committed) => {
+                    self.machines.wait_dispatched(committed.index).await;
+                    self.has_joined.send_replace(true);
+                }
+                None if metrics.changed().await.is_err() => return,
+                None => {}
             }
-            if metrics.changed().await.is_err() {
-                return;
-            }
-        };
-        fsm.wait_applied(index).await;
+        }
+    }
+
+    /// Whether it has the cluster's state of some moment after its start.
+    pub(super) fn has_joined(&self) -> bool {
+        *self.has_joined.borrow()
+    }
+
+    pub(super) async fn wait_joined(&self) {
+        // Fails only without a sender, which this node keeps.
+        let _ = self.has_joined.subscribe().wait_for(|it| *it).await;
     }
 
     /// Whether this node leads and `fsm` has applied all commands of earlier leaders. A new leader begins with one entry
@@ -185,9 +218,9 @@ impl RaftNode {
             && fsm.applied() >= metrics.last_applied.map(|id| id.index)
     }
 
-    /// The uploaded modules, with their sizes in bytes.
-    pub(super) fn modules(&self) -> Arc<BTreeMap<ModuleId, u64>> {
-        Arc::clone(&self.fsm.view().modules)
+    /// The cluster's state, as far as this node has applied the log.
+    pub fn cluster(&self) -> Arc<Cluster> {
+        self.machines.cluster()
     }
 
     /// The error of a request that only a leader can serve, with the leader if one is known.
@@ -217,7 +250,8 @@ impl RaftNode {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let error = metrics.running_state.as_ref().err();
-        error.map(ToString::to_string)
+        let failure = || self.machines.expect_running().err().map(|error| error.to_string());
+        error.map(ToString::to_string).or_else(failure)
     }
 
     /// Waits until an error stops this node, or it is shut down.
@@ -225,15 +259,16 @@ impl RaftNode {
         // These metrics change rarely, and their channel closes when openraft's core ends.
         let mut server = self.raft.server_metrics();
         while self.stopped().is_none() {
-            if server.changed().await.is_err() {
-                return;
+            tokio::select! {
+                changed = server.changed() => if changed.is_err() { return },
+                _ = self.machines.failed() => {}
             }
         }
     }
 
     /// Whether the node of this id was removed from the cluster.
     pub(crate) fn is_retired(&self, id: NodeId) -> bool {
-        self.fsm.view().retired.contains(&id)
+        self.cluster().retired.contains(&id)
     }
 
     /// Why this node has no part in its cluster any more, and what to do, if it was removed.
@@ -302,7 +337,7 @@ impl RaftNode {
         proposed
     }
 
-    async fn write(
+    pub(super) async fn write(
         &self,
         content: Content,
         timeout: Duration,
@@ -353,47 +388,6 @@ impl RaftNode {
         match tokio::time::timeout(deadline, self.in_flight.acquire_many(all)).await {
             Ok(Ok(permits)) => permits.forget(),
             _ => tracing::warn!(?deadline, "proposals were still in flight at the end"),
-        }
-    }
-
-    /// The log version of the cluster: see [`rkv_wire::versions`].
-    pub(crate) fn log_version(&self) -> u32 {
-        self.fsm.view().log_version
-    }
-
-    /// Raises the log version of the cluster, if every member, learners included, can apply its entries.
-    async fn raise_log_version(&self, version: u32) -> Result<(), ProposeError> {
-        // A node that joins meanwhile would not have been asked.
-        let _guard = match self.begin_change().await {
-            Ok(guard) => guard,
-            Err(MembershipError::Propose(error)) => return Err(error),
-            Err(error) => return Err(ProposeError::Rejected(error.to_string())),
-        };
-        if self.log_version() >= version {
-            return Ok(());
-        }
-        let view = self.view();
-        let others = view.membership().nodes();
-        let others = others.filter(|(id, _)| **id != self.local.id);
-        let unable = join_all(others.map(async |(id, node)| {
-            let status = self.peer_status(*id, node).await;
-            let is_able = status.is_ok_and(|status| status.newest_log_version >= version);
-            (!is_able).then_some(*id)
-        }));
-        let unable: Vec<NodeId> = unable.await.into_iter().flatten().collect();
-        if !unable.is_empty() {
-            return Err(ProposeError::Rejected(format!(
-                "this needs log version {version}, and nodes {unable:?} do not answer or run an older \
-                 rkvd: update them first"
-            )));
-        }
-        let raise = Proposal::RaiseVersion(version).into();
-        match self.write(raise, self.request_timeout).await? {
-            (_, Reply::Done) => {
-                tracing::info!(version, "raised the log version of the cluster");
-                Ok(())
-            }
-            (_, reply) => Err(ProposeError::Unknown(format!("{reply:?}"))),
         }
     }
 }

@@ -85,14 +85,16 @@ pub struct NodeStatus {
     /// Its state machines beside the main one.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub machines: BTreeMap<MachineName, FsmStatus>,
+    /// What is wrong with the node as a whole, although it serves requests.
+    pub warnings: Vec<String>,
     /// Its log writer.
     pub log: LogStatus,
 }
 
 impl NodeStatus {
-    /// The state machine of that name, `None` for the main one.
-    pub fn machine(&self, name: Option<&MachineName>) -> Option<&FsmStatus> {
-        match name {
+    /// The state machine of that name.
+    pub fn machine(&self, name: &MachineName) -> Option<&FsmStatus> {
+        match name.beside_main() {
             None => Some(&self.fsm),
             Some(name) => self.machines.get(name),
         }

@@ -1,5 +1,6 @@
 //! Why a proposal was not acknowledged.
 
+use rkv_machine::MAX_KEYS;
 use rkv_types::{Failure, LogIndex, NodeId, NodeInfo, TrapKind};
 
 /// Why a proposal was not acknowledged. Only after [`Self::Unknown`] may the command still take effect.
@@ -51,12 +52,20 @@ pub enum ProposeError {
     /// No module is active yet. The command had no effect.
     #[error("no state machine module is active yet")]
     NoModule,
+    /// The leader's state machine is not ready for commands yet. Nothing was proposed.
+    #[error("the state machine is loading its state on the leader")]
+    Loading,
+    /// There is no room for another idempotency key. The command had no effect.
+    #[error(
+        "the state machine has to remember {MAX_KEYS} idempotency keys of the last minute already"
+    )]
+    TooManyKeys,
     /// The active module does not speak the protocol of the command. Nothing was proposed.
     #[error("the active module does not speak {0}")]
     OtherProtocol(String),
     /// An earlier command with the same idempotency key was applied, and its response is not kept.
     #[error(
-        "the command was applied before, at log index {index}, and its response is too large to be kept"
+        "the command was applied before, at log index {index}, and its response is not kept"
     )]
     AlreadyApplied {
         /// The entry of the earlier command.

@@ -35,6 +35,8 @@ use openraft::{LinearizerOption, ReadPolicy};
 use super::node::RaftNode;
 use super::peers::{CallError, ControlLane, ControlRequest, ControlResponse};
 use rkv_machine::QueryError;
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::oneshot::error::RecvError;
 use rkv_types::failpoint;
 use rkv_types::{LogIndex, NodeId};
 use rkv_wire::{TypeConfig, Vote};
@@ -69,6 +71,9 @@ pub enum ReadError {
     /// No module is active yet.
     #[error("no state machine module is active yet")]
     NoModule,
+    /// The state machine restores its state, or applies the log again. Other nodes may answer.
+    #[error("the state machine is loading its state on this node")]
+    Loading,
     /// The module refused the query.
     #[error("the module refused the query: {} (code {})", .0.message, .0.code)]
     Refused(rkv_types::Failure),
@@ -88,6 +93,24 @@ impl From<QueryError> for ReadError {
         }
     }
 }
+
+impl<T> From<TrySendError<T>> for ReadError {
+    fn from(error: TrySendError<T>) -> Self {
+        match error {
+            TrySendError::Full(_) => Self::Overloaded,
+            TrySendError::Closed(_) => Self::Stopped(SHUTTING_DOWN.to_owned()),
+        }
+    }
+}
+
+impl From<RecvError> for ReadError {
+    fn from(_: RecvError) -> Self {
+        Self::Stopped(SHUTTING_DOWN.to_owned())
+    }
+}
+
+/// Why a queue of requests has ended.
+const SHUTTING_DOWN: &str = "it is shutting down";
 
 /// Why a node has no read index of its own.
 #[derive(Debug, thiserror::Error)]
@@ -128,6 +151,16 @@ impl ReadIndex {
         };
         let index = tokio::time::timeout(self.deadline(), index).await;
         index.unwrap_or_else(|_| Err(ReadError::Deadline(self.deadline())))
+    }
+
+    /// Gets a read index, and waits until `applied` has reached it.
+    pub(super) async fn reach<F: Future<Output = ()>>(
+        &self,
+        applied: impl FnOnce(LogIndex) -> F,
+    ) -> Result<(), ReadError> {
+        let applied = applied(self.get().await?);
+        let applied = tokio::time::timeout(self.deadline(), applied).await;
+        applied.map_err(|_| ReadError::Deadline(self.deadline()))
     }
 
     /// Gets a read index if this node leads.

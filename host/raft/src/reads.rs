@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::batch::receive_batch;
 use super::node::RaftNode;
 use super::read_index::{ReadError, ReadIndex};
+use super::ticks::ahead_ms;
 use rkv_machine::{FsmHandle, QueryError};
 
 /// Queries that may wait on this node, of each kind. More are refused: they would be answered too late.
@@ -103,16 +104,6 @@ impl Reads {
 }
 
 impl Reader {
-    async fn apply_read_index(&self) -> Result<(), ReadError> {
-        let index = self.read_index.get().await?;
-        if self.fsm.view().applied >= Some(index) {
-            return Ok(());
-        }
-        let deadline = self.read_index.deadline();
-        let applied = tokio::time::timeout(deadline, self.fsm.wait_applied(index)).await;
-        applied.map_err(|_| ReadError::Deadline(deadline))
-    }
-
     async fn serve(self, mut waiting: mpsc::Receiver<Query>, consistency: Consistency) {
         let mut batch = Vec::with_capacity(MAX_BATCH);
         while receive_batch(&mut waiting, &mut batch, MAX_BATCH).await {
@@ -122,7 +113,10 @@ impl Reader {
                 continue;
             }
             let caught_up = match consistency {
-                Consistency::Linearizable => self.apply_read_index().await,
+                Consistency::Linearizable => {
+                    let applied = |index| self.fsm.wait_applied(index);
+                    self.read_index.reach(applied).await
+                }
                 Consistency::Stale => Ok(()),
             };
             for waiting in batch.extract_if(.., |query| query.query.is_none()) {
@@ -141,7 +135,8 @@ impl Reader {
                     .unzip();
                 let answers = match &caught_up {
                     Ok(()) => {
-                        let answers = self.fsm.query(caller.as_deref(), queries).await;
+                        let ahead_ms = ahead_ms(&self.fsm.view());
+                        let answers = self.fsm.query(caller.as_deref(), queries, ahead_ms).await;
                         answers.map_err(ReadError::from)
                     }
                     Err(error) => Err(error.clone()),
@@ -174,18 +169,10 @@ async fn answer(
     query: Option<Bytes>,
 ) -> Result<Bytes, ReadError> {
     let (answer, answered) = oneshot::channel();
-    let queued = queue.try_send(Query {
+    queue.try_send(Query {
         caller,
         query,
         answer,
-    });
-    queued.map_err(|error| match error {
-        mpsc::error::TrySendError::Full(_) => ReadError::Overloaded,
-        mpsc::error::TrySendError::Closed(_) => shutting_down(),
     })?;
-    answered.await.map_err(|_| shutting_down())?
-}
-
-fn shutting_down() -> ReadError {
-    ReadError::Stopped("it is shutting down".to_owned())
+    answered.await?
 }

@@ -74,7 +74,7 @@ impl Repairs {
         };
         // If another change is in progress, the next check tries again.
         // The other state machines of this leader work.
-        let is_main = self.fsm.name().is_none();
+        let is_main = self.fsm.name().is_main();
         if self.node.view().is_leader()
             && is_main
             && !donors.is_empty()
@@ -152,7 +152,7 @@ impl Repairs {
     ) -> Result<(), DonateError> {
         // The file has the states of all machines. One that has halted has written nothing wrong into it.
         let differs = |fsm: &FsmHandle| fsm.quarantine().is_some() && !fsm.view().is_halted();
-        if self.fsm.quarantine().is_some() || self.status.machines.all().iter().any(differs) {
+        if self.node.machines.all().iter().any(differs) {
             return Err(DonateError::Quarantined);
         }
         let view = self.node.view();
@@ -202,7 +202,7 @@ impl Repairs {
         if let Some(covered) = file.meta().last_log_id {
             // The snapshot may be ahead of this node's log. It must not be ahead of any machine, since all are rebuilt
             // from it from now on.
-            let caught_up = self.status.machines.wait_applied(covered.index);
+            let caught_up = self.node.machines.wait_applied(covered.index);
             let waited = tokio::time::timeout(REPAIR_DEADLINE, caught_up).await;
             if waited.is_err() {
                 let reason = "the log did not reach the snapshot in time";

@@ -11,7 +11,7 @@ use super::measures::{self, lag};
 use super::node::RaftNode;
 use super::node_status::{ClusterStatus, NodeStatus, ServerStatus};
 use super::view::ClusterView;
-use rkv_machine::{FsmHandle, FsmStatus, Machines};
+use rkv_machine::{FsmHandle, FsmStatus};
 use rkv_metrics::Page;
 use rkv_types::{NodeId, NodeInfo};
 use rkv_wire::LogId;
@@ -28,8 +28,6 @@ const STUCK_AFTER: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub struct Status {
     pub(super) node: Arc<RaftNode>,
-    pub(super) fsm: FsmHandle,
-    pub(super) machines: Machines,
     pub(super) contacts: Arc<Contacts>,
 }
 
@@ -39,8 +37,8 @@ impl Status {
         let view = self.node.view();
         let metrics = &view.metrics;
         let index = |id: &Option<LogId>| id.as_ref().map(|id| id.index);
-        let others = self.machines.present();
-        let others = others.iter();
+        let cluster = self.node.cluster();
+        let others = cluster.machines.iter().filter(|(name, _)| !name.is_main());
         NodeStatus {
             id: metrics.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -51,18 +49,39 @@ impl Status {
             leader: view.leader().map(|(id, _)| id),
             last_log_index: metrics.last_log_index,
             committed_index: index(&metrics.local_committed),
-            applied_index: self.fsm.applied(),
+            applied_index: self.main().applied(),
             snapshot_index: index(&metrics.snapshot),
             purged_index: index(&metrics.purged),
             voters: view.voters(),
             learners: view.membership().learner_ids().collect(),
             stopped: self.node.stopped(),
-            fsm: FsmStatus::of(&self.fsm),
+            fsm: FsmStatus::of(self.main()),
             machines: others
                 .map(|(name, fsm)| (name.clone(), FsmStatus::of(fsm)))
                 .collect(),
+            warnings: self.memory_warning().into_iter().collect(),
             log: self.node.log.stats().into(),
         }
+    }
+
+    fn main(&self) -> &FsmHandle {
+        self.node.machines.main()
+    }
+
+    /// A warning, if the state machines may together use more memory than this node has.
+    pub fn memory_warning(&self) -> Option<String> {
+        let all = self.node.machines.all();
+        let limits = all.iter().filter_map(|fsm| Some(fsm.active()?.limits.memory_bytes));
+        let (sum, total) = (limits.sum::<u64>(), self.main().registry().memory().total);
+        (sum > total).then(|| {
+            format!(
+                "memory: the limits of the state machines add up to {} MiB, and node {} has {} MiB for them. If they \
+                 grow that far, the system ends the process: activate some with a lower memory_mb",
+                sum >> 20,
+                self.node.local.id,
+                total >> 20
+            )
+        })
     }
 
     /// The status of every member.
@@ -110,7 +129,7 @@ impl Status {
 
     /// Writes the metrics of this node below its HTTP server. Reads the sizes of the snapshots from disk.
     pub fn write_metrics(&self, page: &mut Page) {
-        measures::write(&self.node, &self.fsm, &self.node(), page);
+        measures::write(&self.node, self.main(), &self.node(), page);
     }
 
     /// Checks a condition. It uses only what this node knows already, neither the disk nor a peer, because
@@ -121,7 +140,7 @@ impl Status {
     pub fn check(&self, check: Check) -> Result<(), String> {
         match check {
             Check::Running => self.node.stopped().map_or(Ok(()), Err),
-            Check::FsmThread if self.fsm.is_alive() => Ok(()),
+            Check::FsmThread if self.main().is_alive() => Ok(()),
             Check::FsmThread => Err("the state machine has shut down".to_owned()),
             Check::LogWriter => self.expect_commits_within(STUCK_AFTER),
             Check::Leader => match self.node.view().leader() {
@@ -134,15 +153,23 @@ impl Status {
                 Some(first) => Err(format!("the log cannot be written any more: {first}")),
                 None => self.expect_commits_within(self.node.quorum_deadline),
             },
-            Check::Module if self.fsm.view().active.is_some() => Ok(()),
-            Check::Module => Err(
-                "no module is active yet, which takes some seconds at the first start".to_owned(),
-            ),
-            Check::Digest => match self.fsm.quarantine() {
+            Check::Module => self.expect_modules(),
+            Check::Digest => match self.main().quarantine() {
                 Some(quarantine) => Err(quarantine.reason),
                 None => Ok(()),
             },
             Check::Voter => self.expect_vote(&self.node.view()),
+        }
+    }
+
+    fn expect_modules(&self) -> Result<(), String> {
+        if let Some(loading) = self.node.machines.all().iter().find(|fsm| fsm.is_loading()) {
+            return Err(format!("the state machine {} is loading its state", loading.name()));
+        }
+        match self.main().active() {
+            Some(_) if self.node.has_joined() => Ok(()),
+            Some(_) => Err("this node has not caught up with its cluster yet".to_owned()),
+            None => Err("no module is active yet, which takes some seconds at the first start".to_owned()),
         }
     }
 
@@ -176,7 +203,7 @@ impl Status {
             .metrics
             .cluster_committed
             .max(view.metrics.local_committed);
-        let lag = lag(committed.map(|id| id.index), self.fsm.applied());
+        let lag = lag(committed.map(|id| id.index), self.main().applied());
         if lag > MAX_APPLY_LAG {
             return Err(format!("{lag} committed entries are not applied here yet"));
         }

@@ -6,33 +6,59 @@ use std::time::Duration;
 use super::commands::Commands;
 use super::propose_error::ProposeError;
 use super::steady_clock::MAX_STEP;
+use rkv_machine::View;
 use rkv_wire::Proposal;
 
 /// The pause between two looks at the clock, and between two ticks of a module that always wants to run.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// The longest time without a command while the state machine waits for a time. A new leader adds no more than this to
-/// the steady time of the last command.
-const MAX_SILENCE_MS: u64 = MAX_STEP.as_millis() as u64;
+/// How long a state machine that waits for a time goes without a command. A new leader adds no more than [`MAX_STEP`] to
+/// the steady time of the last one, so its timers are late by the rest: at most this share of the time that they had left,
+/// and within these bounds.
+const SILENCE_SHARE: u64 = 20;
+const MIN_SILENCE_MS: u64 = MAX_STEP.as_millis() as u64;
+const MAX_SILENCE_MS: u64 = 60_000;
 
 /// The pause after a tick on which the module trapped, if its clock could not be held. Each node has to rebuild its
 /// state after that.
 const TRAP_PAUSE: Duration = Duration::from_secs(10);
+
+/// When the module wants to run next, unless its clock is held.
+fn wake_ms(view: &View) -> Option<u64> {
+    view.usage.wake_ms.filter(|_| view.held_ms.is_none())
+}
+
+/// The time from the last command to the next tick, unless a timer is due before.
+fn silence_ms(steady_ms: u64, wake_ms: u64) -> u64 {
+    (wake_ms.saturating_sub(steady_ms) / SILENCE_SHARE).clamp(MIN_SILENCE_MS, MAX_SILENCE_MS)
+}
+
+/// How far the clocks of a query are ahead of the last command. Without that, the time that a long lease has left would
+/// change only at ticks. It ends long before the next timer.
+pub(super) fn ahead_ms(view: &View) -> u64 {
+    let (Some(wake_ms), Some(at)) = (wake_ms(view), view.last_command_at) else {
+        return 0;
+    };
+    let elapsed_ms = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let elapsed_ms = elapsed_ms.min(silence_ms(view.steady_ms, wake_ms));
+    elapsed_ms.saturating_sub(MIN_SILENCE_MS)
+}
 
 impl Commands {
     /// Sends ticks for as long as this node runs and has the state machine.
     pub(super) async fn send_ticks(self) {
         while self.fsm.is_alive() {
             tokio::time::sleep(INTERVAL).await;
-            if self.node.expect_leader().is_err() {
+            if self.node.expect_leader().is_err() || self.fsm.is_loading() {
                 continue;
             }
             let view = self.fsm.view();
             let now_ms = self.steady_ms(view.steady_ms);
-            let Some(wake_ms) = view.wake_ms.filter(|_| view.held_ms.is_none()) else {
+            let Some(wake_ms) = wake_ms(&view) else {
                 continue;
             };
-            if now_ms < wake_ms.min(view.steady_ms.saturating_add(MAX_SILENCE_MS)) {
+            let silence_ms = silence_ms(view.steady_ms, wake_ms);
+            if now_ms < wake_ms.min(view.steady_ms.saturating_add(silence_ms)) {
                 continue;
             }
             match self.tick().await {
@@ -51,6 +77,18 @@ impl Commands {
                 // Another leader sends ticks, or this one tries again.
                 Err(error) => tracing::debug!(%error, "a tick was not applied"),
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn far_timers_need_few_ticks() {
+        for (left_ms, silence) in [(0, 500), (10_000, 500), (60_000, 3_000), (86_400_000, 60_000)] {
+            assert_eq!(silence_ms(7_000, 7_000 + left_ms), silence);
         }
     }
 }

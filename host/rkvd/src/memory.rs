@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use rkv_machine::NodeMemory;
+
 const MIB: u64 = 1 << 20;
 
 /// What a node without data needs: code, buffers, and the memory that the allocator keeps.
@@ -18,13 +20,22 @@ const MAX_ANSWER_BYTES: u64 = 256 * MIB;
 /// Address space of a 32-bit module.
 const MAX_MODULE_BYTES: u64 = 4 << 30;
 
-/// Limit on the linear memory of a module on this node, in bytes.
+/// The memory that this node has for modules.
 ///
 /// The host reserves a quarter of the process's memory, 1 GiB at most, beside what the process itself
 /// needs. The rest is for two instances, because a new one is filled from the old one when the module
 /// is replaced or its heap is compacted.
-pub(crate) fn for_module() -> u64 {
-    share_of_module(limit(Path::new("/")))
+pub(crate) fn for_modules() -> NodeMemory {
+    let limit = limit(Path::new("/"));
+    NodeMemory {
+        each: share_of_module(limit),
+        total: limit.map_or(u64::MAX, share_of_modules),
+    }
+}
+
+fn share_of_modules(limit: u64) -> u64 {
+    let host = (limit / 4).min(MAX_HOST_BYTES);
+    (limit - host).saturating_sub(PROCESS_BYTES)
 }
 
 /// Limit on the answers of etcd's API that are under way together, in bytes. As JSON, an answer needs
@@ -38,8 +49,7 @@ fn share_of_module(limit: Option<u64>) -> u64 {
     let Some(limit) = limit else {
         return MAX_MODULE_BYTES;
     };
-    let host = (limit / 4).min(MAX_HOST_BYTES);
-    let share = (limit - host).saturating_sub(PROCESS_BYTES) / 2 / MIB * MIB;
+    let share = share_of_modules(limit) / 2 / MIB * MIB;
     share.clamp(MIB, MAX_MODULE_BYTES)
 }
 

@@ -108,7 +108,7 @@ impl Streams {
 
     /// Waits until this node cannot know what happens in a state machine, whatever becomes of the others.
     pub(crate) async fn blind_to(self, fsm: FsmHandle, admin: Arc<admin::Service>) -> End {
-        if fsm.name().is_none() {
+        if fsm.name().is_main() {
             return self.blind(LONG).await;
         }
         while timeout(LOOK_INTERVAL, self.stop.cancelled()).await.is_err() {

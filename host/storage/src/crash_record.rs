@@ -143,6 +143,11 @@ impl CrashRecord {
         self.write();
     }
 
+    /// Records that the entries of [`Self::begin`] were given up, and have not ended the process.
+    pub fn give_up(&mut self) {
+        self.done(0);
+    }
+
     fn write(&mut self) {
         let Some(file) = &self.file else { return };
         if let Err(error) = file.write_all_at(&self.record.encode(), 0) {

@@ -50,6 +50,6 @@ pub use restoration::Restoration;
 pub use snapshot::encode_header;
 pub use snapshot::{
     Chunks, IncomingSnapshot, MAX_CHUNK_BYTES, SnapshotFile, SnapshotId, SnapshotStore,
-    SnapshotWriter,
+    SnapshotWriter, WriterPosition,
 };
 pub use trap_ledger::{ANY_MODULE, TrapLedger, skip_entry};

@@ -1,5 +1,4 @@
-//! What a node stores for each state machine beside the main one: the state from before its last activation, and its
-//! crash record.
+//! What a node stores for each state machine beside the main one: its crash record.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -9,14 +8,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::data_dir::{CRASHES, create_private};
-use super::files::Files;
-use super::{CrashRecord, DataDir, SnapshotStore, StorageError};
+use super::files::{Files, remove};
+use super::snapshot::PREVIOUS_EXTENSION;
+use super::{CrashRecord, DataDir, StorageError};
 use rkv_types::LogIndex;
 
 /// The folders of the state machines, named by the log index at which each was added. Names of machines can be used again.
 #[derive(Debug, Clone)]
 pub struct MachineFolders {
     path: PathBuf,
+    /// The crash record of the main one, which has no folder.
+    of_main: PathBuf,
     files: Arc<dyn Files>,
     /// The last entry in the log when the process started.
     last: Option<LogIndex>,
@@ -27,20 +29,29 @@ impl MachineFolders {
     pub fn new(dir: &DataDir, last: Option<LogIndex>) -> Self {
         Self {
             path: dir.machines(),
+            of_main: dir.crash_record(),
             files: dir.files.clone(),
             last,
         }
     }
 
-    /// Opens the folder of the machine that was added at `since`, or creates it.
+    /// Opens the crash record of the machine that was added at `since`, or creates it. 0 stands for the main one.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn open(&self, since: LogIndex) -> Result<(SnapshotStore, CrashRecord), StorageError> {
-        let path = self.path.join(since.to_string());
-        create_private(&*self.files, &path)?;
-        let crashes = CrashRecord::open_at(path.join(CRASHES), self.last)?;
-        Ok((SnapshotStore::open_at(self.files.clone(), path)?, crashes))
+    pub fn crash_record(&self, since: LogIndex) -> Result<CrashRecord, StorageError> {
+        if since == 0 {
+            return CrashRecord::open_at(self.of_main.clone(), self.last);
+        }
+        let folder = self.path.join(since.to_string());
+        create_private(&*self.files, &folder)?;
+        for entry in fs::read_dir(&folder).map_err(StorageError::io("list", &folder))? {
+            let path = entry.map_err(StorageError::io("list", &folder))?.path();
+            if path.extension() == Some(OsStr::new(PREVIOUS_EXTENSION)) {
+                remove(&*self.files, &path)?;
+            }
+        }
+        CrashRecord::open_at(folder.join(CRASHES), self.last)
     }
 
     /// Deletes the folders of machines that were added up to the entry `upto` and are not among `machines`. Later ones

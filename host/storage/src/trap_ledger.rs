@@ -58,10 +58,12 @@ impl TrapLedger {
         self.traps.len()
     }
 
-    /// The trapped commands after `index`.
-    pub fn after(&self, index: LogIndex) -> Vec<LogIndex> {
-        let entries = self.traps.keys().map(|(_, entry)| *entry);
-        entries.filter(|entry| *entry > index).collect()
+    /// The entries that trapped when they were applied, by whichever module. Not those that trapped in a later module,
+    /// which got them again.
+    pub fn first_traps(&self) -> BTreeMap<LogIndex, TrapKind> {
+        let traps = self.traps.iter();
+        let first = traps.filter(|((since, index), _)| since < index || *since == ANY_MODULE);
+        first.map(|((_, index), kind)| (*index, *kind)).collect()
     }
 
     /// Records a trap, durably. Deletes the records of entries up to `covered`: all snapshots cover

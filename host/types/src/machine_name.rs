@@ -11,8 +11,8 @@ pub const MAIN_MACHINE: &str = "main";
 
 const MAX_BYTES: usize = 64;
 
-/// The name of a state machine beside the main one: letters, digits, `-`, `_` and `.`, so that it needs no encoding in a
-/// path, a file name or a label.
+/// The name of a state machine: letters, digits, `-`, `_` and `.`, so that it needs no encoding in a path, a file name or
+/// a label. Parsing refuses that of the main one, which cannot be added or removed.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct MachineName(Arc<str>);
@@ -32,6 +32,21 @@ pub enum InvalidMachineName {
 }
 
 impl MachineName {
+    /// The name of the state machine that every cluster has.
+    pub fn main() -> Self {
+        Self(MAIN_MACHINE.into())
+    }
+
+    /// Whether it is that one.
+    pub fn is_main(&self) -> bool {
+        self.as_str() == MAIN_MACHINE
+    }
+
+    /// The name as entries, messages and log lines have it: they leave out that of the main one.
+    pub fn beside_main(&self) -> Option<&Self> {
+        (!self.is_main()).then_some(self)
+    }
+
     /// The name.
     pub fn as_str(&self) -> &str {
         &self.0

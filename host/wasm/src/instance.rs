@@ -37,11 +37,32 @@ pub struct Instance {
     /// `None` after a fault, so that its memory is freed.
     live: Option<Live>,
     serial: u64,
-    limits: Limits,
+    allowance: Allowance,
     fuel_burnt: u64,
     memory_bytes: u64,
     memory_refused: bool,
     wake_ms: Option<u64>,
+}
+
+/// What the calls of an instance may use. It begins with that of its [`Limits`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Allowance {
+    /// The size up to which its memory may grow, in bytes.
+    pub memory_bytes: u64,
+    /// Fuel for a batch of commands or queries.
+    pub fuel_per_entry: u64,
+    /// Additional fuel for a step of a snapshot or a restore, for each byte of its memory.
+    pub fuel_per_byte: u64,
+}
+
+impl From<&Limits> for Allowance {
+    fn from(limits: &Limits) -> Self {
+        Self {
+            memory_bytes: limits.memory_bytes,
+            fuel_per_entry: limits.fuel_per_entry,
+            fuel_per_byte: 0,
+        }
+    }
 }
 
 struct Live {
@@ -108,12 +129,21 @@ impl Instance {
         Ok(Self {
             live: Some(Live { store, fsm }),
             serial: SERIAL.fetch_add(1, Ordering::Relaxed),
-            limits: limits.clone(),
+            allowance: limits.into(),
             fuel_burnt: 0,
             memory_bytes: 0,
             memory_refused: false,
             wake_ms: None,
         })
+    }
+
+    /// Sets what the next calls may use.
+    pub fn allow(&mut self, allowance: Allowance) {
+        self.allowance = allowance;
+        if let Some(live) = &mut self.live {
+            let limiter = &mut live.store.data_mut().limiter;
+            limiter.limit_memory(allowance.memory_bytes);
+        }
     }
 
     /// Calls `describe`.
@@ -138,7 +168,7 @@ impl Instance {
                 command: entry.command,
             })
             .collect();
-        let applied = self.call(self.limits.fuel_per_entry, |store, guest| {
+        let applied = self.call(self.allowance.fuel_per_entry, |store, guest| {
             guest.call_apply(store, &entries)
         })?;
         self.check_count(applied.outcomes.len(), batch.len())?;
@@ -177,7 +207,7 @@ impl Instance {
             caller,
             ..now.into()
         };
-        let results = self.call(self.limits.fuel_per_entry, |store, guest| {
+        let results = self.call(self.allowance.fuel_per_entry, |store, guest| {
             guest.call_query(store, now, batch)
         })?;
         self.check_count(results.len(), batch.len())?;
@@ -309,7 +339,13 @@ impl Instance {
     }
 
     fn chunk_fuel(&self) -> u64 {
-        self.limits.fuel_per_entry.max(CHUNK_FUEL)
+        let Allowance {
+            fuel_per_entry,
+            fuel_per_byte,
+            ..
+        } = self.allowance;
+        let for_size = fuel_per_byte.saturating_mul(self.memory_bytes());
+        fuel_per_entry.max(CHUNK_FUEL).saturating_add(for_size)
     }
 
     /// All calls into the guest go through here.
@@ -354,6 +390,11 @@ impl Instance {
     /// Whether a fault has ended this instance.
     pub fn is_poisoned(&self) -> bool {
         self.live.is_none()
+    }
+
+    /// Frees its memory. All further calls return [`Fault::Poisoned`].
+    pub fn discard(&mut self) {
+        self.poison(Fault::Poisoned);
     }
 
     fn poison(&mut self, fault: Fault) -> Fault {

@@ -36,6 +36,11 @@ impl Limiter {
         }
     }
 
+    /// Changes the size up to which the memories may grow. They may be larger already.
+    pub(super) fn limit_memory(&mut self, bytes: u64) {
+        self.memory_limit = usize::try_from(bytes).unwrap_or(usize::MAX);
+    }
+
     /// The size of all linear memories in bytes.
     pub(super) fn memory_bytes(&self) -> u64 {
         self.memory_bytes as u64

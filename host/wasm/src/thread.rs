@@ -36,9 +36,20 @@ pub fn with_guest_stack<R: Send>(work: impl FnOnce() -> R + Send) -> io::Result<
         let thread = thread::Builder::new()
             .name("rkv-module-check".to_owned())
             .stack_size(THREAD_STACK_BYTES)
-            .spawn_scoped(scope, work)?;
+            .spawn_scoped(scope, || {
+                mark_guest_stack();
+                work()
+            })?;
         thread
             .join()
             .map_err(|_| io::Error::other("the thread panicked"))
     })
+}
+
+/// Runs `work` on this thread if that has enough stack, or else on a new one.
+pub fn on_guest_stack<R: Send>(work: impl FnOnce() -> R + Send) -> io::Result<R> {
+    match has_guest_stack() {
+        true => Ok(work()),
+        false => with_guest_stack(work),
+    }
 }

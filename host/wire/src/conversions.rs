@@ -128,6 +128,7 @@ impl From<&Activation> for schema::Activation {
             state: Some(state),
             keep_previous: activation.keep_previous,
             skip: activation.skip.clone(),
+            only_first: activation.only_first,
         }
     }
 }
@@ -153,6 +154,7 @@ impl TryFrom<schema::Activation> for Activation {
             },
             keep_previous: activation.keep_previous,
             skip: activation.skip,
+            only_first: activation.only_first,
         })
     }
 }

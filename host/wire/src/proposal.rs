@@ -46,6 +46,11 @@ impl Content {
     pub fn proposal(&self) -> &Proposal {
         &self.proposal
     }
+
+    /// What the entry means, without its encoding.
+    pub fn into_proposal(self) -> Proposal {
+        self.proposal
+    }
 }
 
 impl From<Proposal> for Content {
@@ -136,10 +141,10 @@ pub fn proposal_of(entry: &Entry) -> Option<&Proposal> {
 }
 
 impl Proposal {
-    /// This for the state machine of that name, `None` for the main one.
+    /// This for the state machine of that name.
     #[must_use]
-    pub fn for_machine(self, machine: Option<&MachineName>) -> Self {
-        match machine {
+    pub fn for_machine(self, machine: &MachineName) -> Self {
+        match machine.beside_main() {
             None => self,
             Some(machine) => Self::Machine {
                 machine: machine.clone(),
@@ -190,8 +195,10 @@ pub struct Activation {
     pub state: StateSource,
     /// Whether to store the current state, for [`StateSource::Previous`].
     pub keep_previous: bool,
-    /// With [`StateSource::Snapshot`]: the commands that trapped and must be skipped.
+    /// With [`StateSource::Snapshot`]: the commands that had no effect and must be skipped, in ascending order.
     pub skip: Vec<LogIndex>,
+    /// Whether it is rejected if the machine has a module. Older builds ignore it, so it needs log version 6.
+    pub only_first: bool,
 }
 
 /// The initial state of an activated module.
@@ -315,6 +322,8 @@ pub enum Reply {
     KeyReused,
     /// The command was not applied: users or roles have changed since the rights of its caller were checked.
     RightsChanged,
+    /// The command was not applied: there is no room for its idempotency key.
+    TooManyKeys,
 }
 
 #[cfg(test)]

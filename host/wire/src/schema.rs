@@ -220,6 +220,8 @@ pub struct Activation {
     pub keep_previous: bool,
     #[prost(uint64, repeated, tag = "11")]
     pub skip: Vec<u64>,
+    #[prost(bool, tag = "12")]
+    pub only_first: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Oneof)]

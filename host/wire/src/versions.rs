@@ -4,9 +4,9 @@
 //!
 //! - The **protocol version** of a connection between two nodes is the newest one that both
 //!   support.
-//! - The **log version** of a cluster decides which kinds of log entries may be used. The leader
-//!   raises it when it needs a newer kind and all members support it. Afterwards, nodes with an
-//!   older build are refused.
+//! - The **log version** of a cluster decides which kinds of log entries may be used, and by which
+//!   rules they are applied. The leader raises it when it needs a newer kind or the operator finishes
+//!   an upgrade, if all members support it. Afterwards, nodes with an older build are refused.
 //!
 //! New fields need no new version if an older build may ignore them: see [`Wire`](crate::Wire).
 
@@ -35,6 +35,14 @@ const HAS_AUTHORITIES: u32 = 4;
 /// The log version with several state machines.
 const HAS_MACHINES: u32 = 5;
 
+/// The log version from which state machines are independent of each other and of a node's heap: a snapshot has a part
+/// for each that may lag, a state is written and read with memory and fuel to spare, idempotency keys outlast their
+/// responses, and the leader alone decides whether a module is removed. No entry needs it, so it is never raised unasked.
+pub const HAS_PARTS: u32 = 6;
+
+/// The log version with which a cluster is founded.
+pub const FOUNDING_LOG: u32 = HAS_PARTS;
+
 /// The newest supported protocol version.
 pub fn newest_protocol() -> u32 {
     if is_next() { 3 } else { OLDEST_PROTOCOL }
@@ -42,7 +50,7 @@ pub fn newest_protocol() -> u32 {
 
 /// The newest supported log version.
 pub fn newest_log() -> u32 {
-    HAS_MACHINES + u32::from(is_next())
+    HAS_PARTS + u32::from(is_next())
 }
 
 /// Whether this build simulates the next release, for upgrade tests.

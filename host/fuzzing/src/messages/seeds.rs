@@ -133,6 +133,7 @@ fn entries() -> Vec<Seed> {
         state: StateSource::Snapshot(7),
         keep_previous: true,
         skip: vec![8, 300],
+        only_first: true,
     });
     let command = Proposal::Command(rkv_wire::Command {
         wall_ms: 1 << 40,

@@ -8,7 +8,7 @@ use rkv_wire::Reply;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use super::rehearsal::Outcome;
+use crate::head::Handled;
 
 /// Differences that are described. The others are counted.
 const MAX_DESCRIBED: usize = 10;
@@ -29,6 +29,10 @@ pub struct Comparison {
     pub differences: u64,
     /// The first of these.
     pub first: Vec<Difference>,
+    /// Whether the two modules end with different snapshots, although they have the same schema.
+    pub state_differs: bool,
+    /// Whether a command that the new module refuses changes its state all the same.
+    pub refusals_change_state: bool,
     /// How long the active module took, in ms.
     pub old_ms: u64,
     /// How long the new one took.
@@ -110,10 +114,10 @@ impl Comparison {
     }
 }
 
-impl From<Outcome> for Record {
-    fn from(outcome: Outcome) -> Self {
+impl From<Handled> for Record {
+    fn from(outcome: Handled) -> Self {
         Self {
-            index: outcome.index,
+            index: outcome.context.index,
             has_trapped: matches!(outcome.reply, Reply::Trapped(_)),
             answer: Digested::answer(&outcome.reply),
             events: Digested::events(&outcome.events),
@@ -214,9 +218,12 @@ fn cut(mut text: String) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rkv_types::clock::Time;
     use rkv_types::{Failure, TrapKind};
+    use rkv_wire::LogId;
 
     use super::*;
+    use crate::head::FsmState;
 
     fn record(index: LogIndex, reply: Reply, events: &[(&str, &str)]) -> Record {
         let event = |(key, data): &(&str, &str)| Event {
@@ -224,10 +231,11 @@ mod tests {
             data: data.as_bytes().to_vec(),
         };
         let events = events.iter().map(event).collect();
-        Outcome {
-            index,
+        Handled {
+            context: FsmState::default().context(LogId::new_term_index(1, index), Time::default(), 0),
             reply,
             events,
+            was_executed: true,
         }
         .into()
     }

@@ -1,57 +1,72 @@
 //! Where a replay begins: a state of the active module, and the place in the log after it.
 
-use std::ops::ControlFlow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use rkv_storage::{SnapshotFile, StorageError};
-use rkv_types::{Description, Limits, LogIndex};
-use rkv_wasm::{Instance, Module};
-use rkv_wire::{Activation, SnapshotMeta, StateSource};
+use rkv_state::Saved;
+use rkv_types::{LogIndex, TrapKind};
+use rkv_wire::{Proposal, StateSource};
 
 use super::rehearsal::Rehearsal;
-use super::script::{Place, Script, Source};
 use super::stop::{Deadline, Stop};
-use crate::modules::{Scope, read_host, read_state, restore_instance, state_chunks};
-use crate::state::{ActiveModule, HostState, KnownReplies};
+use crate::head::{ActiveModule, FsmState};
+use crate::machine::{Machine, Place};
+use crate::snapshot::{Contents, Part, Script};
+
+/// What a replay needs of a live state machine, as of one moment.
+pub(super) struct Source {
+    pub(super) place: Place,
+    pub(super) active: Arc<ActiveModule>,
+    /// How commands have trapped.
+    pub(super) traps: BTreeMap<LogIndex, TrapKind>,
+    fsm: FsmState,
+    previous: Option<Saved>,
+}
+
+impl Source {
+    /// `None` without a module.
+    pub(super) fn of(machine: &Machine) -> Option<Self> {
+        Some(Self {
+            place: machine.place.clone(),
+            active: machine.fsm.active.clone()?,
+            traps: machine.traps.first_traps(),
+            fsm: machine.fsm.clone(),
+            previous: machine.previous().cloned(),
+        })
+    }
+}
 
 /// A state that both modules start from.
+#[derive(Clone)]
 pub(super) struct Start {
-    pub(super) place: Place,
-    pub(super) replies: KnownReplies,
+    pub(super) script: Script,
+    pub(super) fsm: FsmState,
     /// `None` for an empty one.
-    state: Option<SavedState>,
-}
-
-/// The state of a module in a file.
-struct SavedState {
-    file: SnapshotFile,
-    /// The state machine in the snapshot. `None` if the file has nothing but the state.
-    scope: Option<Scope>,
-    description: Description,
-}
-
-/// A snapshot, or the beginning of the log.
-struct Base {
-    file: Option<SnapshotFile>,
-    host: HostState,
+    pub(super) state: Option<Saved>,
 }
 
 impl Start {
     /// A state with `wanted` commands after it, or with fewer if this node has no older one.
-    pub(super) fn find(source: &Source, active: &ActiveModule, wanted: u64) -> Result<Self, Stop> {
+    pub(super) fn find(source: &Source, wanted: u64) -> Result<Self, Stop> {
         let deadline = Deadline::start();
-        let bases = bases(source)?;
-        let present = source.host.fsm.commands;
-        let has_enough = |base: &Base| present - base.host.fsm.commands.min(present) >= wanted;
-        let first = bases.iter().position(has_enough);
-        let oldest = first.map_or(bases.len(), |first| first + 1);
-        let mut reason = Stop::NoState(active.since);
-        // A newer one may do if the module was replaced after the first choice.
-        for base in bases[..oldest].iter().rev() {
-            match Self::at(source, active, base, deadline) {
-                Ok(start) => {
-                    let before = present.saturating_sub(wanted);
-                    return start.forward(source, active, before, deadline);
-                }
+        let before = source.fsm.commands.saturating_sub(wanted);
+        // Newest first, down to the first that is old enough, or to the beginning of the log.
+        let mut bases = Vec::new();
+        for contents in source.place.shelf.all().map(Some).chain([None]) {
+            let contents = contents.transpose()?;
+            let part = contents.as_ref().map(|it| it.part(source.place.since));
+            let part = part.transpose()?.unwrap_or_default();
+            let is_old_enough = part.fsm.commands <= before;
+            bases.push((contents, part));
+            if is_old_enough {
+                break;
+            }
+        }
+        let mut reason = Stop::NoState(source.active.since);
+        // A newer one may do if the log is purged, or the module was replaced after the first choice.
+        for (contents, part) in bases.into_iter().rev() {
+            match Self::at(source, contents.as_ref(), part, deadline) {
+                Ok(start) => return start.forward(source, before, deadline),
                 Err(stop) => reason = stop,
             }
         }
@@ -60,151 +75,79 @@ impl Start {
 
     fn at(
         source: &Source,
-        active: &ActiveModule,
-        base: &Base,
+        contents: Option<&Contents>,
+        part: Part,
         deadline: Deadline,
     ) -> Result<Self, Stop> {
-        let place = Place::after(&base.host);
-        if place.next < source.end() {
-            source.expect(place.next)?;
-        }
-        if let (Some(file), true) = (&base.file, base.host.fsm.active_since() == active.since) {
-            return Ok(Self {
-                place,
-                replies: base.host.fsm.replies.clone(),
-                state: Some(SavedState {
-                    file: file.clone(),
-                    scope: Some(source.scope.clone()),
-                    description: active.description.clone(),
-                }),
-            });
-        }
-        Self::after_activation(source, active, place.after_activation(source, deadline)?)
-    }
-
-    /// The state that the active module began with.
-    fn after_activation(
-        source: &Source,
-        active: &ActiveModule,
-        (place, activation): (Place, Activation),
-    ) -> Result<Self, Stop> {
-        let fsm = &source.host.fsm;
-        let previous = fsm
-            .previous
-            .as_ref()
-            .filter(|previous| previous.until == active.since);
-        let state = match (activation.state, previous) {
-            (StateSource::Reset, _) => None,
-            (StateSource::Migrate, Some(previous)) => {
-                let file = source.kept.previous(previous.until)?;
-                Some(SavedState {
-                    file: file.ok_or(Stop::NoState(active.since))?,
-                    scope: None,
-                    description: previous.active.description.clone(),
-                })
-            }
-            // The first module.
-            (StateSource::Migrate, None) if fsm.history.is_empty() => None,
-            _ => return Err(Stop::NoState(active.since)),
+        let (place, since) = (&source.place, source.active.since);
+        let end = source.fsm.applied.map_or(0, |id| id.index + 1);
+        let mut start = Self {
+            script: Script::open(&place.shelf, place.since, contents, end)?,
+            fsm: part.fsm,
+            state: part.state,
         };
-        let mut replies = KnownReplies::default();
-        if state.is_some() {
-            replies = fsm.replies.clone();
-            replies.truncate(active.since);
-        }
-        Ok(Self {
-            place,
-            replies,
-            state,
-        })
-    }
-
-    /// Moves on to the place with `before` commands before it, if that is later. Stops earlier if it takes long.
-    fn forward(
-        self,
-        source: &Source,
-        active: &ActiveModule,
-        before: u64,
-        deadline: Deadline,
-    ) -> Result<Self, Stop> {
-        if self.place.commands >= before {
-            return Ok(self);
-        }
-        let module = source.registry.load(active.module)?;
-        let traps = source.traps.clone();
-        let mut old = Rehearsal::new((source, &self), (module, &active.limits), traps, deadline)?;
-        let mut script = self.script(source, deadline);
-        while script.place.commands < before && !deadline.is_half_over() {
-            let left = usize::try_from(before - script.place.commands).unwrap_or(usize::MAX);
-            let mut outcomes = Vec::new();
-            old.step(&mut script, left, &mut outcomes)?;
-            if outcomes.is_empty() {
+        while let Some(mut steps) = start.script.next()? {
+            deadline.check()?;
+            if start.fsm.active_since() == since {
+                start.script.give_back(steps);
+                return Ok(start);
+            }
+            let later = steps.split_off(steps.partition_point(|step| step.index() <= since));
+            let is_past = !later.is_empty();
+            start.script.give_back(later);
+            for step in steps {
+                match &step.proposal {
+                    Some(Proposal::Command(command)) => {
+                        start.fsm.time.advance(command.time());
+                        start.fsm.commands += 1;
+                    }
+                    Some(Proposal::Activate(activation)) if step.index() == since => {
+                        start.fsm.note_time_of(activation);
+                        return start.after_activation(source, activation.state);
+                    }
+                    _ => {}
+                }
+            }
+            if is_past {
                 break;
             }
         }
-        let mut writer = source
-            .snapshots
-            .begin_temporary(SnapshotMeta::default(), Vec::new())?;
-        let read = read_state(&mut old.instance, |chunk| {
-            writer.write_chunk(chunk)?;
-            Ok(ControlFlow::Continue(()))
-        });
-        read?.map_err(Stop::Unreadable)?;
-        Ok(Self {
-            place: script.place,
-            replies: old.replies,
-            state: Some(SavedState {
-                file: writer.complete()?,
-                scope: None,
-                description: active.description.clone(),
-            }),
-        })
-    }
-
-    /// The commands after it.
-    pub(super) fn script<'a>(&self, source: &'a Source, deadline: Deadline) -> Script<'a> {
-        Script::open(source, self.place.clone(), source.end(), deadline)
-    }
-
-    /// The state in a new instance of `module`.
-    pub(super) fn restore(&self, module: &Module, limits: &Limits) -> Result<Instance, Stop> {
-        let instance = module.instantiate(limits);
-        let mut instance = instance.map_err(|fault| Stop::Refused(fault.to_string()))?;
-        let Some(SavedState {
-            file,
-            scope,
-            description,
-        }) = &self.state
-        else {
-            return Ok(instance);
-        };
-        let restored = match scope {
-            Some(scope) => restore_instance(&mut instance, description, state_chunks(file, scope))?,
-            None => restore_instance(&mut instance, description, file.chunks())?,
-        };
-        restored.map_err(|failure| Stop::Refused(failure.message))?;
-        Ok(instance)
-    }
-}
-
-/// The snapshots of this node that are not damaged, newest first, and the beginning of the log.
-fn bases(source: &Source) -> Result<Vec<Base>, Stop> {
-    let mut bases = Vec::new();
-    let indexes: Vec<LogIndex> = source.snapshots.indexes();
-    for index in indexes.into_iter().rev() {
-        match source.snapshots.at(index) {
-            Ok(Some(file)) => bases.push(Base {
-                host: read_host(&file, &source.scope)?,
-                file: Some(file),
-            }),
-            // Replaced or damaged meanwhile.
-            Ok(None) | Err(StorageError::Damaged { .. }) => {}
-            Err(error) => return Err(error.into()),
+        match start.fsm.active_since() == since {
+            true => Ok(start),
+            false => Err(Stop::NoState(since)),
         }
     }
-    bases.push(Base {
-        file: None,
-        host: HostState::default(),
-    });
-    Ok(bases)
+
+    /// With the state that the active module began with.
+    fn after_activation(mut self, source: &Source, state: StateSource) -> Result<Self, Stop> {
+        let (live, since) = (&source.fsm, source.active.since);
+        let is_kept = live.previous.as_ref().is_some_and(|it| it.until == since);
+        self.state = match state {
+            StateSource::Reset => None,
+            StateSource::Migrate if is_kept && source.previous.is_some() => source.previous.clone(),
+            // The first module.
+            StateSource::Migrate if live.history.is_empty() => None,
+            _ => return Err(Stop::NoState(since)),
+        };
+        self.fsm.replies = live.replies.clone();
+        self.fsm.replies.truncate(since);
+        (self.fsm.set_back_at, self.fsm.held_ms) = (live.set_back_at, None);
+        Ok(self)
+    }
+
+    /// Moves on to the place with `before` commands before it, if that is later. Stops earlier if it takes long.
+    fn forward(self, source: &Source, before: u64, deadline: Deadline) -> Result<Self, Stop> {
+        if self.fsm.commands >= before {
+            return Ok(self);
+        }
+        let setup = source.place.setup_of(&source.active)?;
+        let mut old = Rehearsal::new(&self, setup, source.traps.clone(), deadline)?;
+        while old.commands() < before && !deadline.is_half_over() {
+            let left = usize::try_from(before - old.commands()).unwrap_or(usize::MAX);
+            if old.step(left)?.is_none() {
+                break;
+            }
+        }
+        old.into_start()
+    }
 }

@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use rkv_state::StateError;
 use rkv_storage::StorageError;
 use rkv_types::{LogIndex, TrapKind};
 
-use crate::state::FsmError;
+use crate::error::FsmError;
 
 /// How long the replay with one module may take. A call that is under way then still ends by its fuel.
 const LONGEST: Duration = Duration::from_secs(3);
@@ -20,8 +21,6 @@ pub(super) enum Stop {
     TooLong,
     #[error("it trapped on more than {MAX_TRAPS} commands")]
     TooManyTraps,
-    #[error("the log of this node has no entry {0} any more")]
-    Purged(LogIndex),
     #[error("it has been active since log index {0}, and this node has no state from then")]
     NoState(LogIndex),
     #[error("it failed when it was asked for its state: {0}")]
@@ -32,6 +31,16 @@ pub(super) enum Stop {
     Node(#[from] FsmError),
     #[error(transparent)]
     Storage(#[from] StorageError),
+}
+
+impl From<StateError> for Stop {
+    fn from(error: StateError) -> Self {
+        match error {
+            StateError::Unreadable(refusal) => Self::Refused(refusal.failure().message),
+            StateError::Unwritable(kind) => Self::Unreadable(kind),
+            error => Self::Node(error.into()),
+        }
+    }
 }
 
 /// When a replay has to end.

@@ -5,6 +5,8 @@ use std::io;
 use futures::StreamExt;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use rkv_types::MachineName;
+
 use crate::client_command::ClientCommand;
 use crate::consensus::Consensus;
 use crate::peers::forward::ForwardedOutcome;
@@ -23,7 +25,7 @@ where
         let command: ClientCommand = decode_message(frame?)?;
         let proposed = async {
             let name = command.machine.as_deref().map(str::parse).transpose();
-            let machine = name.ok().and_then(|name| consensus.machine(name.as_ref()));
+            let machine = name.ok().and_then(|name| consensus.machine(&name.unwrap_or_else(MachineName::main)));
             match machine {
                 Some(machine) => machine.commands.propose_here(&command).await,
                 None => Err(ProposeError::Rejected(

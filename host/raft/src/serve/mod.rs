@@ -280,7 +280,7 @@ async fn answer(request: ControlRequest, consensus: &Arc<Consensus>) -> ControlR
             index,
             machine,
         } => {
-            let machine = consensus.machine(machine.as_ref());
+            let machine = consensus.machine(&machine.unwrap_or_else(rkv_types::MachineName::main));
             let digest = machine.and_then(|machine| machine.digest_checker.digest(subject, index));
             Ok(ControlResponse::Digest(digest))
         }

@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use super::text::Shown;
 use rkv_types::{Failure, TrapKind};
-use rkv_wasm::Outcome;
+use rkv_state::{Failed, Outcome, Response};
 
 /// Number of events in the text.
 const SHOWN_EVENTS: usize = 3;
@@ -36,7 +36,8 @@ impl Answer {
     pub(super) fn of(outcome: &Outcome) -> Self {
         let (kind, mut digest, mut shown) = match &outcome.response {
             Ok(response) => accepted(response),
-            Err(failure) => refused(failure),
+            Err(Failed::Refused(failure)) => refused(failure),
+            Err(Failed::Trapped(kind)) => return Self::trapped(*kind),
         };
         for (position, event) in outcome.events.iter().enumerate() {
             digest.add(&event.key);
@@ -57,7 +58,7 @@ impl Answer {
         }
     }
 
-    pub(super) fn of_query(response: Result<Vec<u8>, Failure>) -> Self {
+    pub(super) fn of_query(response: Response) -> Self {
         Self::of(&Outcome {
             response,
             events: Vec::new(),
@@ -127,7 +128,7 @@ mod tests {
             data: data.to_vec(),
         };
         Answer::of(&Outcome {
-            response,
+            response: response.map_err(Failed::Refused),
             events: events.iter().map(event).collect(),
         })
     }

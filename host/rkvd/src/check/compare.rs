@@ -10,7 +10,6 @@ use super::baseline::Baseline;
 use super::finding::{Finding, same_bytes};
 use super::history::{Entry, queries_for};
 use super::replica::{MAX_CHUNK_BYTES, Replica};
-use rkv_machine::Recover;
 
 /// Limit on the size of batches in each round of a scenario.
 const MAX_BATCH: [usize; 3] = [8, 64, 512];

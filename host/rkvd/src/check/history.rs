@@ -11,7 +11,7 @@ use rkv_kv_api::{
 
 use rkv_types::Description;
 use rkv_types::clock::Time;
-use rkv_wasm::{ApplyEntry, Context};
+use rkv_wasm::Context;
 
 /// Number of different keys in generated commands. Few, so that commands affect the same keys.
 const KEYS: usize = 60;
@@ -34,11 +34,11 @@ pub struct Entry {
 }
 
 impl Entry {
-    pub(super) fn to_apply(&self) -> ApplyEntry<'_> {
-        ApplyEntry {
+    pub(super) fn to_apply(&self) -> rkv_state::Command {
+        rkv_state::Command {
             caller: None,
             context: self.context,
-            command: &self.command,
+            bytes: self.command.clone().into(),
         }
     }
 }

@@ -1,17 +1,20 @@
-//! Runs a history on one instance, and recovers from traps with the code of a node.
+//! Runs a history on the same kind of state as a node has, which recovers from traps.
 
-use std::collections::BTreeSet;
+use bytes::Bytes;
 
 use super::answer::{Answer, AnswerKind};
 use super::finding::Finding;
 use super::history::Entry;
-use rkv_machine::{ApplyError, Recover, Replay};
+use rkv_state::{Failed, Memory, Opening, Refusal, Rules, Saved, Setup, State, StateError};
 use rkv_types::clock::Time;
 use rkv_types::{Description, Limits, TrapKind};
 use rkv_wasm::{Context, Fault, Instance, Module, Snapshot};
 
 /// Limit on the number of chunks of a snapshot. Larger snapshots have larger chunks.
 const MAX_CHUNKS: usize = 100_000;
+
+/// Entries in one call after a restart.
+const REPLAY_RUN: usize = 256;
 
 /// Limit on the size of a snapshot chunk. The same as on a node.
 pub(super) const MAX_CHUNK_BYTES: usize = 1 << 20;
@@ -40,27 +43,18 @@ const BEFORE_ALL: Context = Context {
 /// the entry is applied again after a restore.
 #[derive(Debug)]
 pub(super) struct Replica<'a> {
-    module: &'a Module,
-    limits: &'a Limits,
+    setup: Setup,
     entries: &'a [&'a Entry],
     /// Expected results of the first entries.
     answers: Vec<Answer>,
-    instance: Instance,
+    state: Memory,
     applied: usize,
-    /// Entries that trapped. They are not applied again.
-    trapped: BTreeSet<usize>,
-    saved: Option<Saved>,
-    /// Fuel that earlier instances used.
+    /// The snapshot that a restart begins with, and the number of entries in it.
+    saved: Option<(Bytes, usize)>,
+    /// Fuel that was used before the last restart.
     burnt: u64,
-    /// Number of earlier instances. An open snapshot is lost when the instance is replaced.
+    /// Number of instances before the last restart.
     generation: u64,
-}
-
-/// The snapshot that a rebuild starts from.
-#[derive(Debug)]
-struct Saved {
-    bytes: Vec<u8>,
-    applied: usize,
 }
 
 impl<'a> Replica<'a> {
@@ -72,14 +66,19 @@ impl<'a> Replica<'a> {
         entries: &'a [&'a Entry],
         answers: Vec<Answer>,
     ) -> Result<Self, Finding> {
+        let setup = Setup {
+            module: module.clone(),
+            limits: limits.clone(),
+            scratch: None,
+            machine: None,
+        };
+        let state = Memory::open(setup.clone(), None, Opening::Resumption);
         Ok(Self {
-            instance: instantiate(module, limits, 0)?,
-            module,
-            limits,
+            state: state.map_err(|error| finding("starting an instance", 0, 0, error))?,
+            setup,
             entries,
             answers,
             applied: 0,
-            trapped: BTreeSet::new(),
             saved: None,
             burnt: 0,
             generation: 0,
@@ -99,8 +98,9 @@ impl<'a> Replica<'a> {
         &self.answers
     }
 
+    /// Changes when the instance is replaced, and with it its open snapshots.
     pub(super) fn generation(&self) -> u64 {
-        self.generation
+        self.generation + self.state.usage().rebuilds
     }
 
     pub(super) fn into_answers(self) -> Vec<Answer> {
@@ -108,29 +108,72 @@ impl<'a> Replica<'a> {
     }
 
     pub(super) fn fuel_burnt(&self) -> u64 {
-        self.burnt + self.instance.fuel_burnt()
+        self.burnt + self.state.usage().fuel_burnt
     }
 
     /// Applies the next `count` entries in one batch. If an entry traps, only that entry fails.
     pub(super) fn advance(&mut self, count: usize) -> Result<(), Finding> {
         let end = self.entries.len().min(self.applied + count);
-        let batch: Vec<usize> = (self.applied..end).collect();
-        self.apply_or_recover(&batch)
-    }
-
-    /// Replaces the instance, and restores the saved snapshot, if any.
-    fn start_over(&mut self) -> Result<(), Finding> {
-        self.burnt += self.instance.fuel_burnt();
-        self.generation += 1;
-        self.instance = instantiate(self.module, self.limits, self.applied)?;
-        match self.saved.take() {
-            None => Ok(()),
-            Some(saved) => {
-                let restored = self.restore(&saved.bytes, usize::MAX);
-                self.saved = Some(saved);
-                restored
+        while self.applied < end {
+            self.check_fuel()?;
+            let run = self.entries[self.applied..end].iter();
+            let run: Vec<_> = run.map(|entry| entry.to_apply()).collect();
+            let outcomes = self.state.apply(&run, Rules::Roomy);
+            for outcome in outcomes.map_err(|error| self.finding("applying entries", error))? {
+                self.record(self.applied, Answer::of(&outcome))?;
+                self.applied += 1;
             }
         }
+        Ok(())
+    }
+
+    /// Does what a restart does: restores the saved snapshot, and applies the entries after it again.
+    pub(super) fn rebuild(&mut self) -> Result<(), Finding> {
+        let upto = self.applied;
+        let saved = self.saved.clone();
+        self.reopen(saved.as_ref().map(|(bytes, _)| (bytes.clone(), usize::MAX)))?;
+        self.applied = saved.map_or(0, |(_, applied)| applied);
+        while self.applied < upto {
+            // A node has recorded these.
+            let has_trapped = |answer: &Answer| matches!(answer.kind, AnswerKind::Trapped(_));
+            let rest = &self.answers[self.applied..upto];
+            match rest.iter().position(has_trapped).unwrap_or(rest.len()) {
+                0 => self.applied += 1,
+                sound => self.advance(sound.min(REPLAY_RUN))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the state by that of a snapshot, which is read in chunks of this size, or by an empty one.
+    fn reopen(&mut self, snapshot: Option<(Bytes, usize)>) -> Result<(), Finding> {
+        self.check_fuel()?;
+        let size = snapshot.as_ref().map_or(0, |(bytes, _)| bytes.len());
+        let saved = snapshot.map(|(bytes, chunk_bytes)| {
+            let chunk_bytes = chunk_bytes.clamp(1, MAX_CHUNK_BYTES).max(size / MAX_CHUNKS);
+            let description = self.setup.module.description().clone();
+            Saved::new(description, size as u64, move || {
+                let (bytes, starts) = (bytes.clone(), (0..size).step_by(chunk_bytes));
+                Box::new(starts.map(move |at| Ok(bytes.slice(at..size.min(at + chunk_bytes)))))
+            })
+        });
+        let state = Memory::open(self.setup.clone(), saved, Opening::Resumption);
+        let state = state.map_err(|error| finding("restoring a snapshot", self.applied, size, error))?;
+        (self.burnt, self.generation) = (self.fuel_burnt(), self.generation() + 1);
+        self.state = state;
+        Ok(())
+    }
+
+    /// Calls the instance for something that must not fail.
+    fn call<T>(
+        &mut self,
+        doing: &'static str,
+        call: impl FnOnce(&mut Instance) -> Result<T, Fault>,
+    ) -> Result<T, Finding> {
+        self.check_fuel()?;
+        let called = self.state.with_instance(call);
+        let called = called.and_then(|called| called.map_err(StateError::Node));
+        called.map_err(|error| self.finding(doing, error))
     }
 
     fn record(&mut self, at: usize, answer: Answer) -> Result<(), Finding> {
@@ -149,9 +192,7 @@ impl<'a> Replica<'a> {
     }
 
     pub(super) fn open_snapshot(&mut self) -> Result<Snapshot, Finding> {
-        self.check_fuel()?;
-        let opened = self.instance.open_snapshot();
-        opened.map_err(|fault| self.fault("opening a snapshot", fault))
+        self.call("opening a snapshot", Instance::open_snapshot)
     }
 
     pub(super) fn read_snapshot(
@@ -159,10 +200,8 @@ impl<'a> Replica<'a> {
         snapshot: &Snapshot,
         chunk_bytes: usize,
     ) -> Result<Vec<u8>, Finding> {
-        self.check_fuel()?;
         let max_bytes = u32::try_from(chunk_bytes).unwrap_or(u32::MAX);
-        let chunk = self.instance.read_snapshot(snapshot, max_bytes);
-        chunk.map_err(|fault| self.fault("reading a snapshot", fault))
+        self.call("reading a snapshot", |it| it.read_snapshot(snapshot, max_bytes))
     }
 
     /// Reads the rest of an open snapshot.
@@ -188,8 +227,7 @@ impl<'a> Replica<'a> {
         if !self.read_snapshot(&snapshot, chunk_bytes)?.is_empty() {
             return Err(Finding::SnapshotGoesOn);
         }
-        let closed = self.instance.close_snapshot(snapshot);
-        closed.map_err(|fault| self.fault("closing a snapshot", fault))
+        self.call("closing a snapshot", |it| it.close_snapshot(snapshot))
     }
 
     /// A snapshot of the current state.
@@ -202,40 +240,16 @@ impl<'a> Replica<'a> {
 
     /// Saves a snapshot of the state after `applied` entries for rebuilds.
     pub(super) fn save(&mut self, bytes: Vec<u8>, applied: usize) {
-        self.saved = Some(Saved { bytes, applied });
+        self.saved = Some((bytes.into(), applied));
     }
 
     /// Restores a snapshot.
     pub(super) fn restore(&mut self, bytes: &[u8], chunk_bytes: usize) -> Result<(), Finding> {
-        self.check_fuel()?;
-        let refused = |failure| Finding::Restore {
-            size: bytes.len(),
-            failure,
-        };
-        let applied = self.applied;
-        let fault = |fault| Finding::Fault {
-            doing: "restoring a snapshot",
-            applied,
-            fault,
-        };
-        let instance = &mut self.instance;
-        let restore = instance
-            .begin_restore(self.module.description())
-            .map_err(fault)?;
-        let chunk_bytes = chunk_bytes
-            .clamp(1, MAX_CHUNK_BYTES)
-            .max(bytes.len() / MAX_CHUNKS);
-        for chunk in bytes.chunks(chunk_bytes) {
-            let written = instance.restore_chunk(&restore, chunk).map_err(fault)?;
-            written.map_err(refused)?;
-        }
-        let finished = instance.finish_restore(restore).map_err(fault)?;
-        finished.map_err(refused)
+        self.reopen(Some((Bytes::copy_from_slice(bytes), chunk_bytes)))
     }
 
     pub(super) fn describe(&mut self) -> Result<Description, Finding> {
-        let described = self.instance.describe();
-        described.map_err(|fault| self.fault("describing itself", fault))
+        self.call("describing itself", Instance::describe)
     }
 
     /// Restores a snapshot of the state after all entries.
@@ -254,36 +268,18 @@ impl<'a> Replica<'a> {
             .checked_sub(1)
             .and_then(|last| self.entries.get(last));
         let now = last.map_or(BEFORE_ALL, |last| last.context);
-        let answers = match (self.instance.query(now, queries), queries) {
-            (Ok(answers), _) => answers
-                .into_iter()
-                .map(Answer::of_query)
-                .map(Some)
-                .collect(),
-            (Err(Fault::Trap(kind)), [_]) => {
-                self.rebuild()?;
-                vec![Some(Answer::trapped(kind))]
-            }
-            (Err(Fault::Memory), [_]) => {
-                self.rebuild()?;
-                vec![None]
-            }
-            (Err(Fault::Trap(_) | Fault::Memory), _) => {
-                self.rebuild()?;
-                let mut answers = Vec::with_capacity(queries.len());
-                for query in queries {
-                    answers.extend(self.query(std::slice::from_ref(query))?);
-                }
-                answers
-            }
-            (Err(fault), _) => return Err(self.fault("answering queries", fault)),
+        let answers = self.state.query(now, None, queries);
+        let answers = answers.map_err(|error| self.finding("answering queries", error))?;
+        let answer = |response| match response {
+            Err(Failed::Trapped(TrapKind::OutOfMemory)) => None,
+            response => Some(Answer::of_query(response)),
         };
-        Ok(answers)
+        Ok(answers.into_iter().map(answer).collect())
     }
 
     fn check_fuel(&self) -> Result<(), Finding> {
         let limit = self
-            .limits
+            .setup.limits
             .fuel_per_entry
             .saturating_mul(MAX_FUEL_OF_ENTRIES);
         if self.fuel_burnt() > limit {
@@ -297,99 +293,23 @@ impl<'a> Replica<'a> {
         self.entries[at].context.index
     }
 
-    fn fault(&self, doing: &'static str, fault: Fault) -> Finding {
-        Finding::Fault {
-            doing,
-            applied: self.applied,
-            fault,
-        }
+    fn finding(&self, doing: &'static str, error: StateError) -> Finding {
+        let size = self.saved.as_ref().map_or(0, |(bytes, _)| bytes.len());
+        finding(doing, self.applied, size, error)
     }
 }
 
-/// As on a node, with the entries, snapshots and traps in memory.
-impl Recover for Replica<'_> {
-    /// The place of an entry in the history.
-    type Entry = usize;
-    type Index = usize;
-    type Applied = ();
-    type Error = Finding;
-
-    fn index(entry: &usize) -> usize {
-        *entry
-    }
-
-    fn try_apply(&mut self, run: &[usize]) -> Result<(), ApplyError<Finding>> {
-        self.check_fuel().map_err(ApplyError::Node)?;
-        let sound = run.iter().filter(|at| !self.trapped.contains(at));
-        let sound: Vec<usize> = sound.copied().collect();
-        if !sound.is_empty() {
-            let batch = sound.iter().map(|&at| self.entries[at].to_apply());
-            let batch: Vec<_> = batch.collect();
-            let outcomes = self.instance.apply(&batch).map_err(ApplyError::Fault)?;
-            if self.instance.memory_refused() {
-                // The module handled the failed allocation. On another node there may have been none.
-                return Err(ApplyError::Fault(Fault::Memory));
-            }
-            for (at, outcome) in sound.into_iter().zip(&outcomes) {
-                self.record(at, Answer::of(outcome))
-                    .map_err(ApplyError::Node)?;
-            }
-        }
-        let end = run.last().map_or(0, |last| last + 1);
-        self.applied = self.applied.max(end);
-        Ok(())
-    }
-
-    fn join((): &mut (), (): ()) {}
-
-    fn last_applied(&self) -> Option<usize> {
-        self.applied.checked_sub(1)
-    }
-
-    fn try_rebuild(&mut self, upto: usize, batch: usize) -> Result<Replay<usize>, Finding> {
-        self.start_over()?;
-        let behind = self.saved.as_ref().map_or(0, |saved| saved.applied);
-        let entries: Vec<usize> = (behind..=upto).collect();
-        for run in entries.chunks(batch) {
-            match self.try_apply(run) {
-                Ok(()) => {}
-                Err(ApplyError::Fault(Fault::Trap(kind))) => {
-                    return Ok(Replay::Trapped(run[0], kind));
-                }
-                Err(ApplyError::Fault(Fault::Memory)) if batch > 1 => {
-                    return Ok(Replay::OutOfMemory);
-                }
-                Err(error) => return Err(self.give_up(error)),
-            }
-        }
-        Ok(Replay::Done)
-    }
-
-    fn restart(&mut self) -> Result<(), Finding> {
-        self.start_over()
-    }
-
-    fn compact(&mut self) -> Result<(), Finding> {
-        let bytes = self.snapshot(MAX_CHUNK_BYTES)?;
-        self.save(bytes, self.applied);
-        self.start_over()
-    }
-
-    fn record_trap(&mut self, at: usize, kind: TrapKind) -> Result<(), Finding> {
-        self.record(at, Answer::trapped(kind))?;
-        self.trapped.insert(at);
-        Ok(())
-    }
-
-    fn unrecoverable(&self, fault: Fault) -> Finding {
-        self.fault("applying entries", fault)
-    }
-}
-
-fn instantiate(module: &Module, limits: &Limits, applied: usize) -> Result<Instance, Finding> {
-    module.instantiate(limits).map_err(|fault| Finding::Fault {
-        doing: "starting an instance",
+/// What an error means after `applied` entries, with a snapshot of `size` bytes.
+fn finding(doing: &'static str, applied: usize, size: usize, error: StateError) -> Finding {
+    let fault = match error {
+        StateError::Unreadable(Refusal::Failure(failure)) => return Finding::Restore { size, failure },
+        StateError::Unreadable(Refusal::Fault(fault)) | StateError::Node(fault) => fault,
+        StateError::Unwritable(kind) => Fault::Trap(kind),
+        error => Fault::Node(error.to_string()),
+    };
+    Finding::Fault {
+        doing,
         applied,
         fault,
-    })
+    }
 }

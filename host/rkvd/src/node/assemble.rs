@@ -9,13 +9,13 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
 use crate::memory;
-use rkv_machine::{Machines, Registry, StateMachine, Stores};
+use rkv_machine::{Machines, Pace, Registry, StateMachine, Stores};
 use rkv_net::node_tls::NetStream;
 use rkv_net::tasks::Tasks;
 use rkv_net::tls::TlsError;
 use rkv_raft::{self, Consensus, Local, Network, NodeParts};
 use rkv_storage::{
-    CrashRecord, DataDir, Database, LogFile, LogLimits, LogStore, MachineFolders, ModuleStore,
+    DataDir, Database, LogFile, LogLimits, LogStore, MachineFolders, ModuleStore,
     Origin, SnapshotStore, StorageError,
 };
 use rkv_types::config::{Config, MAX_MODULE_BYTES};
@@ -139,7 +139,7 @@ pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
     let engine = Engine::new(Some(data_dir.cache()))
         .map_err(|error| StartError::Engine(error.to_string()))?;
     let modules = ModuleStore::open(&data_dir)?;
-    let registry = Registry::new(engine, modules, MAX_MODULE_BYTES, memory::for_module());
+    let registry = Registry::new(engine, modules, MAX_MODULE_BYTES, memory::for_modules());
     let snapshots = SnapshotStore::open(&data_dir)?;
     let log = LogStore::open(log_file, LogLimits::DEFAULT)?;
     log.set_purge_floor(snapshots.purge_floor())?;
@@ -154,13 +154,19 @@ pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
         database,
         folders: MachineFolders::new(&data_dir, last),
     };
-    let machines = Machines::open(stores, CrashRecord::open(&data_dir, last)?)?;
+    let machines = Machines::open(stores, Pace::Tasks)?;
 
     let tasks = Tasks::default();
     let network = Network::new(Arc::clone(&local));
-    let state_machine = StateMachine::new(machines.clone(), log.clone());
+    let state_machine = StateMachine(machines.clone());
     let raft = rkv_raft::start(config, network.clone(), log.clone(), state_machine).await;
     let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
+    // openraft has passed on the snapshot and the committed log. The other machines load while the node serves.
+    machines.mark_loading();
+    tokio::select! {
+        () = machines.main().wait_loaded() => {}
+        reason = machines.failed() => return Err(StartError::Raft(reason)),
+    }
     let parts = NodeParts {
         raft,
         local,

@@ -11,6 +11,7 @@ use super::secure::{Founder, SecureError};
 use rkv_raft::{ActivateRequest, Consensus, ModuleCallError, ReadError, StartWith};
 use rkv_types::config::Config;
 use rkv_types::failpoint;
+use rkv_wire::versions;
 
 /// Pause between two checks whether this node is the leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -109,6 +110,11 @@ async fn try_activate(
     if consensus.main.fsm.active().is_some() {
         return Ok(false);
     }
+    // Tests need clusters as older builds have founded them.
+    if !failpoint::is_armed("founded-by-old-rules") {
+        let raised = consensus.node.raise_log_version(versions::FOUNDING_LOG).await;
+        raised.map_err(ModuleCallError::from)?;
+    }
     if let Some(founder) = founder {
         // First, so that nobody can use the store before it has users.
         founder.found(consensus).await?;
@@ -120,7 +126,7 @@ async fn try_activate(
         limits: None,
         memory_bytes: None,
         fuel_per_entry: None,
-        start: StartWith::Nothing,
+        start: StartWith::First,
         force: false,
     };
     consensus.main.activations.activate(request).await?;

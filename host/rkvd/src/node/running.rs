@@ -113,12 +113,6 @@ impl Node {
         let http = tokio::spawn(server.serve(http_listener, relayed, DRAIN_TIMEOUT));
         let snapshots = upkeep::take_snapshots(Arc::clone(&consensus), config.snapshots.clone());
         tasks.spawn("snapshots", snapshots);
-        let integrity = consensus
-            .main
-            .digest_checker
-            .clone()
-            .run(config.checkpoint_interval);
-        tasks.spawn("integrity", integrity);
         let follow_machines = Arc::clone(&consensus).follow_machines(config.checkpoint_interval);
         tasks.spawn("machines", follow_machines);
         let timeouts = config.timing.election_timeout_min..config.timing.election_timeout_max;

@@ -51,7 +51,7 @@ impl Founder {
 
     /// Founds the security of a cluster that has no module yet, unless that was done.
     pub(super) async fn found(&mut self, consensus: &Consensus) -> Result<(), SecureError> {
-        if consensus.main.fsm.view().auth.authorities.is_some() {
+        if consensus.auth().authorities.is_some() {
             return Ok(());
         }
         let founding = match &self.founding {
@@ -159,10 +159,10 @@ pub(super) async fn reset_root(consensus: Arc<Consensus>) {
     };
     loop {
         let change = Kind::SetPassword(user.clone()).into();
-        let _ = consensus.main.reads.catch_up().await;
+        let _ = consensus.catch_up().await;
         let set = consensus.main.commands.propose(ClientCommand {
             change: Some(change),
-            auth_revision: consensus.main.commands.auth_revision(),
+            auth_revision: consensus.auth().checked_revision(),
             is_small: true,
             ..ClientCommand::default()
         });
@@ -191,20 +191,20 @@ pub(super) async fn follow(
     certificate: Option<Arc<Certificate>>,
     is_wanted: bool,
 ) {
-    let fsm = &consensus.main.fsm;
+    let mut clusters = consensus.node.machines.clusters();
     let local = &consensus.node.local;
     let mut seen = None;
     let mut used = None;
     let mut renewed = Instant::now();
     let mut last_reason = String::new();
     loop {
-        let has_changed = fsm.wait_for(|view| {
-            let is_seen = |seen: &Arc<_>| Arc::ptr_eq(seen, &view.auth);
+        let has_changed = clusters.wait_for(|cluster| {
+            let is_seen = |seen: &Arc<_>| Arc::ptr_eq(seen, &cluster.auth);
             !seen.as_ref().is_some_and(is_seen)
         });
         // Unless something has changed, it is time for a look at the other members.
         let _ = timeout(INTERVAL, has_changed).await;
-        let auth = Arc::clone(&fsm.view().auth);
+        let auth = consensus.auth();
         if let Some(authorities) = &auth.authorities
             && (used.as_ref() != Some(authorities) || renewed.elapsed() > RENEWAL)
         {

@@ -11,11 +11,6 @@ use rkv_types::config::SnapshotPolicy;
 use rkv_types::{LogIndex, NodeId};
 use rkv_wire::StoredMembership;
 
-/// A node takes a snapshot after a recovery from a fault that took longer than this, if the next one would read so many
-/// entries again.
-const SLOW_RECOVERY: Duration = Duration::from_millis(100);
-const MANY_ENTRIES: u64 = 1_000;
-
 /// Interval of the checks in both tasks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -92,12 +87,12 @@ fn log_members(membership: &StoredMembership) {
 /// snapshot. If the log of a node grows to twice the limit all the same, the node takes one alone.
 pub(super) async fn take_snapshots(consensus: Arc<Consensus>, policy: SnapshotPolicy) {
     let mut metrics = consensus.node.raft.metrics();
-    let mut due = consensus.main.fsm.snapshots_due();
+    let mut due = consensus.node.machines.snapshots_due();
     // The checkpoint may have been applied while the node started.
     due.mark_changed();
     let mut kept = None;
     let mut tried = None;
-    // With a timeout: one of several machines applies a checkpoint after the metrics have changed.
+    // With a timeout: a machine applies an activation after the metrics have changed.
     while !matches!(timeout(CHECK_INTERVAL, metrics.changed()).await, Ok(Err(_))) {
         let (applied, snapshot) = {
             let metrics = metrics.borrow_watched();
@@ -117,7 +112,8 @@ pub(super) async fn take_snapshots(consensus: Arc<Consensus>, policy: SnapshotPo
         let growth = Growth::of(&consensus, applied, covered);
         // With a snapshot after the activation of a module, a restart need not repeat the
         // activation.
-        let switched = consensus.main.fsm.view().last_switch() > covered;
+        let machines = consensus.node.machines.all();
+        let switched = machines.iter().any(|fsm| fsm.view().last_switch() > covered);
         if consensus.node.view().is_leader() && (switched || growth.is_due(&policy)) {
             tried = applied;
             if let Err(error) = consensus.main.checkpoints.propose(true).await {
@@ -127,12 +123,7 @@ pub(super) async fn take_snapshots(consensus: Arc<Consensus>, policy: SnapshotPo
         // openraft ignores a request while it writes another snapshot, so it is repeated after
         // that.
         let is_missing = due.has_changed().unwrap_or(false) || is_newer;
-        // The next recovery starts from there.
-        let is_slow = consensus.recoveries().any(|it| {
-            let is_old = Some(it.index) <= snapshot.max(tried);
-            it.took > SLOW_RECOVERY && it.repeated > MANY_ENTRIES && !is_old
-        });
-        let is_asked = is_slow || is_missing && *due.borrow_and_update() > snapshot;
+        let is_asked = is_missing && *due.borrow_and_update() > snapshot;
         if is_asked || growth.half().is_due(&policy) {
             if consensus.node.raft.trigger().snapshot().await.is_err() {
                 return;

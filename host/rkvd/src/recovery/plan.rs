@@ -59,7 +59,7 @@ impl Plan {
             return Err(RecoveryError::Uncovered { purged });
         }
         if let Some(snapshot) = &snapshot {
-            written_ms = written_ms.max(snapshot.host().cluster.time.wall_ms);
+            written_ms = written_ms.max(snapshot.written_ms());
             let covered = &snapshot.file().meta().last_membership;
             if covered.log_id() >= membership.log_id() {
                 membership = covered.clone();
@@ -200,7 +200,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use rkv_machine::HostState;
+    use rkv_machine::Header;
     use rkv_storage::{Restoration, force_new_cluster};
     use rkv_wire::SnapshotMeta;
     use rkv_wire::Wire;
@@ -218,7 +218,7 @@ mod tests {
             last_log_id: covered,
             last_membership: StoredMembership::new(covered, members),
         };
-        let head = HostState::default().to_wire();
+        let head = Header::default().to_wire();
         let writer = restoration.snapshots().begin(meta, head).unwrap();
         restoration.finish(&writer.finish().unwrap()).unwrap();
     }

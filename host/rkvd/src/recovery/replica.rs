@@ -1,26 +1,25 @@
 //! Computes the state of a node that does not run.
 
-use futures::stream;
-use openraft::storage::{RaftLogStorage, RaftStateMachine, Snapshot};
+use openraft::EntryPayload;
+use openraft::storage::RaftLogStorage;
 
 use super::error::RecoveryError;
 use crate::memory;
-use rkv_machine::{FsmHandle, Machines, Registry, StateMachine, Stores};
+use rkv_machine::{Backup, Machines, Pace, Purpose, Registry, Stores};
 use rkv_storage::{
-    CrashRecord, DataDir, Database, LogFile, LogLimits, LogStore, MachineFolders, ModuleStore,
+    DataDir, Database, LogFile, LogLimits, LogStore, MachineFolders, ModuleStore,
     SnapshotStore, StorageError,
 };
 use rkv_types::config::MAX_MODULE_BYTES;
 use rkv_types::failpoint;
 use rkv_types::{ClusterId, LogIndex};
 use rkv_wasm::Engine;
-use rkv_wire::{Checkpoint, Entry, LogId, Proposal, Vote};
+use rkv_wire::{Entry, LogId, Vote};
 
-/// The state machine of a data directory, with all entries of the log applied. Needs a tokio
-/// runtime.
+/// The state machines of a data directory, with all entries of the log applied.
 pub(super) struct Replica {
-    machine: StateMachine,
     machines: Machines,
+    snapshots: SnapshotStore,
     log: LogStore,
     database: Database,
 }
@@ -37,20 +36,19 @@ impl Replica {
         let snapshots = SnapshotStore::open(dir)?;
         let engine = Engine::new(Some(dir.cache()))?;
         let modules = ModuleStore::open(dir)?;
-        let registry = Registry::new(engine, modules, MAX_MODULE_BYTES, memory::for_module());
+        let registry = Registry::new(engine, modules, MAX_MODULE_BYTES, memory::for_modules());
         let last = log.clone().get_log_state().await?.last_log_id;
         let last = last.map(|id| id.index);
         let stores = Stores {
             registry,
-            snapshots,
+            snapshots: snapshots.clone(),
             log: log.clone(),
             database: database.clone(),
             folders: MachineFolders::new(dir, last),
         };
-        let machines = Machines::open(stores, CrashRecord::open(dir, last)?)?;
-        let mut replica = Self {
-            machine: StateMachine::new(machines.clone(), log.clone()),
-            machines,
+        let replica = Self {
+            machines: Machines::open(stores, Pace::ByHand)?,
+            snapshots,
             log,
             database,
         };
@@ -58,15 +56,15 @@ impl Replica {
         Ok(replica)
     }
 
-    async fn catch_up(&mut self) -> Result<(), RecoveryError> {
-        let newest = self.machine.get_current_snapshot().await;
+    async fn catch_up(&self) -> Result<(), RecoveryError> {
         let mut next = 0;
-        if let Some(Snapshot { meta, snapshot }) = newest.map_err(RecoveryError::state)? {
-            next = index_after(meta.last_log_id);
-            let installed = self.machine.install_snapshot(&meta, snapshot).await;
+        if let Some(newest) = self.snapshots.newest_good()? {
+            next = index_after(newest.meta().last_log_id);
+            let installed = self.machines.install(newest).await;
             installed.map_err(RecoveryError::state)?;
         }
         loop {
+            self.machines.settle().await;
             let entries = self.log.read_blocking(next, LogIndex::MAX)?;
             let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
                 return self.check();
@@ -76,21 +74,16 @@ impl Replica {
                 return Err(RecoveryError::Uncovered { purged });
             }
             next = index_after(Some(last.log_id));
-            self.apply(entries).await?;
+            let entries = entries.into_iter().map(|entry| (entry, None));
+            let applied = self.machines.apply(entries.collect()).await;
+            applied.map_err(RecoveryError::state)?;
         }
     }
 
-    async fn apply(&mut self, entries: Vec<Entry>) -> Result<(), RecoveryError> {
-        let entries = entries.into_iter().map(|entry| Ok((entry, None)));
-        let applied = self.machine.apply(stream::iter(entries)).await;
-        applied.map_err(RecoveryError::state)?;
-        self.machines.settle().await;
-        Ok(())
-    }
-
-    /// Fails if a state machine has lost its state. It does not report that otherwise.
+    /// Fails if the main state machine has lost its state. The snapshot has all that the others need to get theirs back.
     fn check(&self) -> Result<(), RecoveryError> {
-        match self.machines.all().iter().find_map(FsmHandle::quarantine) {
+        self.machines.expect_running().map_err(RecoveryError::state)?;
+        match self.machines.main().quarantine() {
             Some(quarantine) => Err(RecoveryError::state(quarantine.reason)),
             None => Ok(()),
         }
@@ -106,41 +99,30 @@ impl Replica {
         founding: Entry,
         vote: &Vote,
     ) -> Result<(ClusterId, LogId), RecoveryError> {
-        let term = **founding.log_id.committed_leader_id();
-        // Makes the state machine keep its present state for the snapshot. Otherwise the snapshot
-        // could be of an earlier checkpoint in the log.
-        let covered = LogId::new_term_index(term, founding.log_id.index + 1);
-        let checkpoint = Proposal::Checkpoint(Checkpoint {
-            snapshot: true,
-            ..Checkpoint::default()
-        });
-        let checkpoint = Entry {
-            log_id: covered,
-            payload: openraft::EntryPayload::Normal(checkpoint.into()),
-        };
-        self.apply(vec![founding, checkpoint]).await?;
-        self.check()?;
+        let copy = self.machines.write_snapshot(Purpose::Copy(None)).await;
+        let copy = Backup::verify(copy.map_err(RecoveryError::state)?, drop);
+        let copy = copy.map_err(RecoveryError::state)?;
         // The cluster id changes first, as in `rkv_storage::force_new_cluster`. If the process stops in between,
         // the node has the new id and the old members, which refuse it, so it cannot get a
         // majority.
         let cluster = self.database.renew_cluster_id()?;
         failpoint::crash_at("recover-before-log");
-        let written = self.write_snapshot(covered, vote).await;
+        let covered = founding.log_id;
+        let written = self.write_snapshot(&copy, founding, vote).await;
         written.map_err(RecoveryError::Unfinished)?;
         failpoint::crash_at("recover-after-log");
         Ok((cluster, covered))
     }
 
-    async fn write_snapshot(&mut self, covered: LogId, vote: &Vote) -> std::io::Result<()> {
-        let builder = self.machine.get_snapshot_builder().await;
-        let snapshot = builder.write_kept().await.map_err(std::io::Error::other)?;
-        if snapshot.meta().last_log_id != Some(covered) {
-            let text = format!("the snapshot does not cover entry {}", covered.index);
-            return Err(StorageError::Refused(text).into());
-        }
+    async fn write_snapshot(&mut self, copy: &Backup, founding: Entry, vote: &Vote) -> std::io::Result<()> {
+        let EntryPayload::Membership(alone) = founding.payload else {
+            return Err(StorageError::Refused("the first entry has no members".to_owned()).into());
+        };
+        let fingerprint = self.machines.main().registry().fingerprint();
+        copy.recover(&self.snapshots, (founding.log_id, alone), fingerprint)?;
         failpoint::crash_at("recover-before-purge");
         self.log.save_vote(vote).await?;
-        self.log.purge(covered).await?;
+        self.log.purge(founding.log_id).await?;
         Ok(self.log.close()?)
     }
 }

@@ -93,7 +93,7 @@ pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome
 /// cluster can have used.
 fn last_covered(backup: &Backup) -> LogId {
     let covered = backup.covered();
-    let applied_ms = backup.host().cluster.time.wall_ms;
+    let applied_ms = backup.written_ms();
     // A snapshot that was copied from a data directory has no provenance, but the time of its last
     // command.
     let written_ms = backup.provenance().map_or(applied_ms, |from| from.time_ms);
@@ -117,7 +117,7 @@ fn describe(backup: &Backup, out: &mut impl Write) -> std::io::Result<()> {
         None => "a snapshot from a data directory, of an unknown cluster".to_owned(),
     };
     line(out, "backup", provenance)?;
-    let module = match &backup.host().fsm.active {
+    let module = match &backup.main().active {
         None => "no module".to_owned(),
         Some(active) => format!(
             "{} {}, {} bytes",

@@ -50,11 +50,15 @@ pub fn skip(options: &SkipOptions, out: &mut impl Write) -> Result<Outcome, Reco
         }
     })?;
     let refused = |reason: String| RecoveryError::NotSkipped { index, reason };
-    let covered = newest_valid_snapshot(&inspection)?.map(|snapshot| snapshot.covered().index);
-    if let Some(covered) = covered.filter(|covered| *covered >= index) {
-        return Err(refused(format!(
-            "a snapshot covers the log up to entry {covered}, so the node does not run it again"
-        )));
+    let snapshot = newest_valid_snapshot(&inspection)?;
+    if let Some(snapshot) = snapshot.filter(|snapshot| snapshot.covered().index >= index) {
+        let Some(pending) = snapshot.pending(index)? else {
+            let covered = snapshot.covered().index;
+            return Err(refused(format!(
+                "a snapshot covers the log up to entry {covered}, so the node does not run it again"
+            )));
+        };
+        entry = Some(describe_proposal(&pending));
     }
     let entry = entry.ok_or_else(|| {
         refused(match (log.first, log.last) {

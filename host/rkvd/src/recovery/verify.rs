@@ -11,7 +11,7 @@ use super::error::RecoveryError;
 use super::report::{Fault, Findings};
 use crate::progress::Progress;
 use rkv_machine::{Backup, BackupError, FsmError};
-use rkv_storage::{Inspection, LogSummary, SnapshotFile};
+use rkv_storage::{Inspection, LogSummary};
 use rkv_types::ModuleId;
 use rkv_wire::LogId;
 
@@ -22,8 +22,6 @@ const REPLACE_NODE: &str = "remove this node from its cluster and replace it by 
                             --id and an empty --data-dir; if it is the last node, restore a backup";
 const SNAPSHOT: &str = "delete it if another snapshot is valid and reaches the first entry of the log; \
                         otherwise replace the node";
-const PREVIOUS: &str =
-    "delete it: this node can then not return to the state before the last activation";
 const MODULE: &str = "delete it: the node restores it from its snapshot, its log or another node";
 
 /// Options of `rkvd verify`.
@@ -144,9 +142,6 @@ fn verify_snapshots(
                 text
             });
             findings.add(&name, found, SNAPSHOT)?;
-        } else if has_extension(&path, "previous") {
-            let found = previous(&path, findings);
-            findings.add(&name, found, PREVIOUS)?;
         } else if has_extension(&path, "bad") {
             findings.note(format_args!(
                 "{name}: was found damaged before and is not used"
@@ -166,22 +161,13 @@ fn snapshot(path: &Path, findings: &Findings<'_, impl Write>) -> Result<(LogId, 
         let text = "it has the name of another snapshot".to_owned();
         return Err(Fault::Damaged(text));
     }
-    let (last, modules) = (backup.covered(), backup.host().cluster.modules.len());
+    let (last, modules) = (backup.covered(), backup.cluster().modules.len());
     let bytes = backup.state_bytes();
     let text = format!(
         "up to entry {}, {modules} modules, {bytes} bytes of state",
         last.index
     );
     Ok((last, text))
-}
-
-fn previous(path: &Path, findings: &Findings<'_, impl Write>) -> Result<String, Fault> {
-    let file = SnapshotFile::open(path)?;
-    file.verify_checksum(|bytes| findings.advance(bytes))?;
-    for chunk in file.chunks() {
-        findings.advance(chunk?.len() as u64);
-    }
-    Ok(format!("{} bytes of state", file.content_bytes()))
 }
 
 fn module(path: &Path, findings: &Findings<'_, impl Write>) -> Result<String, Fault> {

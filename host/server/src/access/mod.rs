@@ -1,14 +1,15 @@
 //! Who sends a request, and what that user may do.
 //!
 //! [`Access`] finds out who it is, once for each request, and the [`Caller`] travels with the call from there on. The
-//! services check its rights: `kv` by ranges of keys, the tables of routes and of etcd's methods everything else.
+//! services say what it needs: `kv` ranges of keys, the tables of routes and of etcd's methods everything else. All of them
+//! check that through [`checks`].
 
 mod caller;
+mod checks;
 mod credentials;
 mod passwords;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::http::HeaderMap;
 use rkv_auth::{Auth, AuthError, Change, Invitation, Kind, NewToken, Token};
@@ -20,6 +21,7 @@ use sha2::{Digest, Sha256};
 
 use crate::audit::{self, Notes};
 pub(crate) use caller::{Caller, Certified, Needs, Proof, Refused};
+pub(crate) use checks::{confirmed, propose_checked};
 use credentials::Credentials;
 pub(crate) use credentials::remove_from;
 use passwords::Passwords;
@@ -29,10 +31,6 @@ pub(crate) const LOGIN_MS: u64 = 5 * 60 * 1_000;
 
 /// How long an invitation of a node is valid, in ms.
 const INVITATION_MS: u64 = 30 * 60 * 1_000;
-
-/// How long a node tries to learn the newest changes of users. After that it decides by those that it knows: a cluster
-/// without a leader must remain open to repair.
-const CATCH_UP: Duration = Duration::from_secs(2);
 
 /// Why a login or a change of users failed.
 #[derive(Debug, thiserror::Error)]
@@ -76,13 +74,12 @@ impl Access {
 
     /// Users, roles and tokens as this node knows them.
     pub(crate) fn auth(&self) -> Arc<Auth> {
-        Arc::clone(&self.consensus.main.fsm.view().auth)
+        self.consensus.auth()
     }
 
-    /// Users, roles and tokens after [`catch_up`].
+    /// Users, roles and tokens after this node has tried to catch up.
     pub(crate) async fn current(&self) -> Arc<Auth> {
-        catch_up(&self.consensus).await;
-        self.auth()
+        checks::current(&self.consensus).await
     }
 
     /// Whether authentication is on, or could be turned on.
@@ -96,7 +93,11 @@ impl Access {
         let auth = self.auth();
         let allowed = caller.expect(&auth, needs);
         let is_in_doubt = match allowed {
-            Ok(()) => needs.is_privileged() && self.has_users(),
+            // Without a leader or users, it would only delay the repair of an open cluster.
+            Ok(()) => {
+                needs.is_privileged()
+                    && (self.has_users() || self.consensus.node.view().leader().is_some())
+            }
             Err(Refused::Denied) => true,
             Err(Refused::Nobody) => !auth.is_permanent,
             // `identify` has caught up.
@@ -147,12 +148,8 @@ impl Access {
             Some(Credentials::Token(token)) => {
                 let digest = digest(&token);
                 let now_ms = clock::now_ms();
-                if let Some(caller) = Caller::of_token(auth, &digest, now_ms) {
-                    return caller;
-                }
-                // Another node may have issued it a moment ago.
-                let _ = self.consensus.main.reads.catch_up().await;
-                Caller::of_token(&self.auth(), &digest, now_ms).unwrap_or(Caller::Unknown)
+                let find = |auth: Arc<Auth>| Caller::of_token(&auth, &digest, now_ms).ok_or(Refused::Unknown);
+                confirmed(&self.consensus, find).await.unwrap_or(Caller::Unknown)
             }
             Some(Credentials::Password { user, password }) => {
                 let mut proof = self.check_password(auth, &user, &password).await;
@@ -218,7 +215,7 @@ impl Access {
     ) -> Result<(), AccessError> {
         let digest = digest(secret);
         // Another node may have made it a moment ago.
-        let _ = self.consensus.main.reads.catch_up().await;
+        let _ = self.consensus.catch_up().await;
         let expires_ms = self.auth().invitations.get(&digest).copied();
         if expires_ms.is_none_or(|expires_ms| expires_ms <= clock::now_ms()) {
             return Err(AuthError::UnknownInvitation.into());
@@ -272,19 +269,9 @@ impl Access {
         };
         self.consensus.main.commands.propose(command).await?;
         // Otherwise the next request to this node could be checked by the old rights.
-        let _ = self.consensus.main.reads.catch_up().await;
+        let _ = self.consensus.catch_up().await;
         Ok(())
     }
-}
-
-/// Waits until this node has applied all changes of users that were acknowledged, but no longer than [`CATCH_UP`].
-pub(crate) async fn catch_up(consensus: &Consensus) {
-    // Boxed, or every request would have room for this future.
-    let _ = Box::pin(tokio::time::timeout(
-        CATCH_UP,
-        consensus.main.reads.catch_up(),
-    ))
-    .await;
 }
 
 /// A random password, and its hash for the log.
@@ -300,7 +287,7 @@ pub async fn new_password() -> Result<(String, String), ProposeError> {
 /// A warning, if anybody in the network may do everything.
 pub fn open_warning(consensus: &Consensus) -> Option<String> {
     let addr = &consensus.node.local.http_addr;
-    let is_open = !consensus.main.fsm.view().auth.enabled && !is_loopback(addr);
+    let is_open = !consensus.auth().enabled && !is_loopback(addr);
     is_open.then(|| {
         format!(
             "open: whoever reaches {addr} can read and change everything. To close it: `rkv user add root --role root`, \
@@ -331,7 +318,7 @@ fn new_invitation() -> Result<(String, Invitation), ProposeError> {
 
 /// The text for `rkvd --join`, with the secret of an invitation.
 pub(crate) fn invitation(consensus: &Consensus, secret: &str) -> Option<String> {
-    let auth = &consensus.main.fsm.view().auth;
+    let auth = consensus.auth();
     let fingerprint = fingerprint(&auth.authorities.as_ref()?.clients.certificate)?;
     let addr = &consensus.node.local.http_addr;
     Some(format!("{addr}/{fingerprint}/{secret}"))

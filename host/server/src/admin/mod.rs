@@ -65,6 +65,13 @@ impl Service {
         self.finish("transfer-leadership", work).await
     }
 
+    /// Raises the log version to the newest that this build knows, and returns that.
+    pub(crate) async fn finish_upgrade(&self) -> Result<u32, Error> {
+        let node = Arc::clone(&self.consensus.node);
+        let work = async move { node.finish_upgrade().await };
+        self.finish("finish-upgrade", work).await
+    }
+
     /// Runs a module on a copy of a machine's state, also with up to `commands` of its newest commands.
     pub(crate) async fn dry_run(
         &self,

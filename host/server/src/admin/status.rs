@@ -71,7 +71,7 @@ impl Service {
 
     /// Waits until this node has applied every change that was acknowledged before.
     pub(crate) async fn catch_up(&self) -> Result<(), Error> {
-        Ok(self.consensus.main.reads.catch_up().await?)
+        Ok(self.consensus.catch_up().await?)
     }
 
     /// The status of every member.
@@ -114,19 +114,14 @@ impl Service {
 
     /// What is wrong with the state machines although this node serves requests.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter(self.consensus.status.memory_warning());
         for machine in self.consensus.machines() {
             let view = machine.fsm.view();
-            let Some(name) = machine.fsm.name() else {
+            let Some(name) = machine.fsm.name().beside_main() else {
                 warnings.extend(view.warnings());
                 continue;
             };
-            let quarantine = view.quarantine().map(|it| {
-                let reason = &it.reason;
-                format!(
-                    "quarantine: {reason}. Until it ends, this node writes no snapshot or backup"
-                )
-            });
+            let quarantine = view.quarantine().map(|it| format!("quarantine: {}", it.reason));
             let own = view.warnings().into_iter().chain(quarantine);
             warnings.extend(own.map(|warning| format!("machine {name}: {warning}")));
         }
@@ -140,8 +135,7 @@ impl Service {
 
     /// Whether the module has no memory left for commands that need more.
     pub(crate) fn is_full(&self) -> bool {
-        let view = self.consensus.main.fsm.view();
-        view.memory_bytes > view.soft_memory_limit()
+        self.consensus.main.fsm.view().is_full()
     }
 
     /// Fails with the reason if a condition does not hold.

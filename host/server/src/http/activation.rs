@@ -4,18 +4,18 @@ use axum::Json;
 
 use super::Api;
 use super::machines::Target;
-use super::modules::module_id;
+use super::modules::find_module;
 use super::parameters::Parameters;
 use super::problem::Problem;
 use rkv_raft::{ActivateRequest, StartWith, Switched};
-use rkv_types::Limits;
+use rkv_types::{Limits, ModuleId};
 
 pub(super) async fn activate(
     api: Api,
     Target(machine): Target,
     parameters: Parameters,
 ) -> Result<Json<Switched>, Problem> {
-    let request = activate_request(&parameters)?;
+    let request = activate_request(&parameters, |text| find_module(&api, text))?;
     let work = async move { machine.activations.activate(request).await };
     Ok(Json(api.admin.finish("activate", work).await?))
 }
@@ -26,7 +26,9 @@ pub(super) async fn roll_back(
     parameters: Parameters,
 ) -> Result<Json<Switched>, Problem> {
     let (start, force) = (rollback_start(&parameters)?, parameters.force()?);
-    let work = async move { machine.activations.roll_back(start, force).await };
+    let expect = parameters.text("expect")?.map(|text| find_module(&api, &text));
+    let expect = expect.transpose()?;
+    let work = async move { machine.activations.roll_back(start, expect, force).await };
     Ok(Json(api.admin.finish("rollback", work).await?))
 }
 
@@ -40,7 +42,10 @@ pub(super) fn rollback_start(parameters: &Parameters) -> Result<StartWith, Probl
     }
 }
 
-pub(super) fn activate_request(parameters: &Parameters) -> Result<ActivateRequest, Problem> {
+pub(super) fn activate_request(
+ parameters: &Parameters,
+ module_id: impl Fn(&str) -> Result<ModuleId, Problem>,
+) -> Result<ActivateRequest, Problem> {
     let module = parameters.text("module")?;
     let module =
         module.ok_or_else(|| Problem::bad_request("the module is missing: ?module={sha256}"))?;

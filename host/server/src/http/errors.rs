@@ -128,6 +128,8 @@ impl From<ProposeError> for Problem {
             ProposeError::NoLeader => Self::unavailable("no_leader", "No leader", detail),
             ProposeError::NoQuorum => Self::unavailable("no_quorum", "No quorum", detail),
             ProposeError::Overloaded { limit } => Self::overloaded(detail, limit),
+            ProposeError::TooManyKeys => Self::overloaded(detail, rkv_raft::MAX_KEYS),
+            ProposeError::Loading => loading(detail),
             ProposeError::Full { limit, .. } => {
                 let status = StatusCode::INSUFFICIENT_STORAGE;
                 Self::new(status, "full", "The state machine is full", detail).limit(limit)
@@ -180,6 +182,7 @@ impl From<ReadError> for Problem {
             ReadError::Removed(_) => removed(detail),
             ReadError::Stopped(_) => stopped(detail),
             ReadError::Quarantined(_) => quarantined(detail),
+            ReadError::Loading => loading(detail),
             ReadError::NoModule => no_module(detail),
             ReadError::Refused(failure) => refused(detail, failure),
             ReadError::Trapped(_) => trapped(detail),
@@ -229,7 +232,7 @@ impl From<ModuleCallError> for Problem {
                 let status = StatusCode::UNPROCESSABLE_ENTITY;
                 Self::new(status, "invalid_module", "Not a usable module", detail)
             }
-            ModuleCallError::Unknown(_) => {
+            ModuleCallError::Unknown(_) | ModuleCallError::UnknownPrefix(_) => {
                 let status = StatusCode::NOT_FOUND;
                 Self::new(status, "no_such_module", "No such module", detail)
             }
@@ -238,7 +241,7 @@ impl From<ModuleCallError> for Problem {
                 Self::new(StatusCode::CONFLICT, "not_ready", title, detail).retryable()
             }
             ModuleCallError::Conflict(_) => conflict(detail),
-            ModuleCallError::Refused(failure) => refused(detail, failure),
+            ModuleCallError::Refused { failure, .. } => refused(detail, failure),
             ModuleCallError::Node(_) => Self::unavailable("stopped", "This node failed", detail),
             ModuleCallError::Propose(error) => error.into(),
         }
@@ -300,6 +303,10 @@ fn refused(detail: String, failure: Failure) -> Problem {
 fn trapped(detail: String) -> Problem {
     let title = "The module failed on the request";
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "trapped", title, detail)
+}
+
+fn loading(detail: String) -> Problem {
+    Problem::unavailable("loading", "The state machine is loading", detail)
 }
 
 fn no_module(detail: String) -> Problem {

@@ -60,7 +60,7 @@ fn parse_query(parameters: &Parameters) {
         raft_addr(parameters).err(),
         parameters.force().err(),
         transfer_target(parameters).err(),
-        activate_request(parameters).err(),
+        activate_request(parameters, module_id).err(),
         rollback_start(parameters).err(),
         starting_point(parameters, &headers).err(),
         Probe::parse(Check::READY, parameters).err(),

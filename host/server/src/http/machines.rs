@@ -1,6 +1,7 @@
 //! `/machines`: several state machines over one log. `main` is the one that `/fsm/...` means.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{FromRequestParts, Path, RawPathParams};
@@ -12,8 +13,12 @@ use serde::Serialize;
 
 use super::Api;
 use super::activation::activate_request;
+use super::modules::find_module;
 use super::parameters::Parameters;
 use super::problem::Problem;
+
+/// How long the list of state machines waits for them to catch up.
+const LIST_PATIENCE: Duration = Duration::from_millis(500);
 
 /// The state machine that the path of a request names, or else the main one.
 pub(super) struct Target(pub(super) Arc<MachineHandle>);
@@ -58,12 +63,12 @@ async fn find(api: &Api, name: &str) -> Result<Arc<MachineHandle>, Problem> {
         return Ok(Arc::clone(&api.consensus.main));
     }
     let parsed = machine_name(name)?;
-    if let Some(machine) = api.consensus.machine(Some(&parsed)) {
+    if let Some(machine) = api.consensus.machine(&parsed) {
         return Ok(machine);
     }
     // It may have been added on another node just now.
-    api.consensus.main.reads.catch_up().await?;
-    api.consensus.machine(Some(&parsed)).ok_or_else(|| {
+    api.consensus.catch_up().await?;
+    api.consensus.machine(&parsed).ok_or_else(|| {
         let detail = format!(
             "there is no state machine `{name}`: PUT /machines/{name}?module=SHA256 adds it"
         );
@@ -83,6 +88,11 @@ pub(super) struct Listed {
     name: Option<String>,
     version: Option<String>,
     memory_bytes: u64,
+    memory_limit_bytes: u64,
+    /// Whether it restores its state on this node, so that the other fields may be out of date.
+    loading: bool,
+    /// What is wrong although it serves requests.
+    warnings: Vec<String>,
     /// Why this node cannot use its state, if that is so.
     quarantine: Option<String>,
 }
@@ -90,15 +100,17 @@ pub(super) struct Listed {
 impl From<&MachineHandle> for Listed {
     fn from(machine: &MachineHandle) -> Self {
         let (fsm, view) = (&machine.fsm, machine.fsm.view());
-        let name = fsm.name().map(MachineName::as_str);
         let active = view.active.as_deref();
         Self {
-            machine: name.unwrap_or(MAIN_MACHINE).to_owned(),
+            machine: fsm.name().to_string(),
             since: fsm.since(),
             module: active.map(|active| active.module),
             name: active.map(|active| active.description.name.clone()),
             version: active.map(|active| active.description.version.clone()),
-            memory_bytes: view.memory_bytes,
+            memory_bytes: view.usage.memory_bytes,
+            memory_limit_bytes: active.map_or(0, |active| active.limits.memory_bytes),
+            loading: fsm.is_loading(),
+            warnings: view.warnings(),
             quarantine: view
                 .quarantine()
                 .map(|quarantine| quarantine.reason.clone()),
@@ -107,8 +119,11 @@ impl From<&MachineHandle> for Listed {
 }
 
 pub(super) async fn list(api: Api) -> Result<Json<Vec<Listed>>, Problem> {
-    api.consensus.main.reads.catch_up().await?;
+    api.consensus.catch_up().await?;
     let all = api.consensus.machines();
+    // So that the list has an activation that was just acknowledged. A slow machine must not hide the others.
+    let index = api.consensus.node.machines.dispatched().unwrap_or_default();
+    let _ = tokio::time::timeout(LIST_PATIENCE, api.consensus.node.machines.wait_applied(index)).await;
     Ok(Json(
         all.iter().map(|machine| (&**machine).into()).collect(),
     ))
@@ -121,7 +136,7 @@ pub(super) async fn add(
     parameters: Parameters,
 ) -> Result<(StatusCode, Json<Switched>), Problem> {
     let name = machine_name(&name)?;
-    let request = activate_request(&parameters)?;
+    let request = activate_request(&parameters, |text| find_module(&api, text))?;
     api.consensus.main.modules.find(request.module)?;
     let consensus = Arc::clone(&api.consensus);
     let work = async move { consensus.add_machine(&name, request).await };

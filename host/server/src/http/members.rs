@@ -62,3 +62,8 @@ pub(super) fn raft_addr(parameters: &Parameters) -> Result<String, Problem> {
         )),
     }
 }
+
+pub(super) async fn finish_upgrade(api: Api) -> Result<Json<serde_json::Value>, Problem> {
+    let log_version = api.admin.finish_upgrade().await?;
+    Ok(Json(serde_json::json!({ "log_version": log_version })))
+}

@@ -1,5 +1,6 @@
 //! `/fsm` and `/fsm/modules`: the state machine, and the modules that could take its place.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use axum::Json;
@@ -13,10 +14,13 @@ use super::Api;
 use super::machines::{Id, Target};
 use super::parameters::Parameters;
 use super::problem::Problem;
-use rkv_raft::{ActiveModule, ClusterStatus, DryRun, Message, ModuleInfo, Previous};
+use rkv_raft::{ActiveModule, ClusterStatus, DryRun, Message, ModuleCallError, ModuleInfo, Previous};
 use rkv_types::{Description, Limits, LogIndex, MachineName, ModuleId, NodeId};
 
 const WASM: &str = "application/wasm";
+
+/// The number of digits with which a module can be named, if not by all 64.
+const SHORT_IDS: Range<usize> = 6..64;
 
 /// Commands that a dry run replays unless the client wants another number.
 const REPLAYED_COMMANDS: u32 = 1_000;
@@ -41,6 +45,8 @@ struct PreviousView {
     until: LogIndex,
     bytes: u64,
     commands_since: u64,
+    /// Whether it has writes that the present state lacks. The next activation drops it.
+    last_copy: bool,
 }
 
 #[derive(Serialize)]
@@ -77,7 +83,7 @@ impl From<&ActiveModule> for ActiveView {
 
 impl NodeView {
     /// A node with its part of a state machine.
-    fn new(node: &ClusterStatus, machine: Option<&MachineName>) -> Self {
+    fn new(node: &ClusterStatus, machine: &MachineName) -> Self {
         let stats = node.stats.as_ref();
         let fsm = stats.and_then(|stats| stats.machine(machine)).cloned();
         let fsm = fsm.unwrap_or_default();
@@ -94,6 +100,7 @@ impl NodeView {
 }
 
 pub(super) async fn overview(api: Api, Target(machine): Target) -> Result<Json<Overview>, Problem> {
+    machine.wait_loaded().await?;
     let nodes = api.admin.cluster().await?;
     let fsm = &machine.fsm;
     let view = fsm.view();
@@ -102,6 +109,7 @@ pub(super) async fn overview(api: Api, Target(machine): Target) -> Result<Json<O
         until: previous.until,
         bytes: previous.bytes,
         commands_since: view.commands.saturating_sub(previous.commands),
+        last_copy: view.is_previous_the_last_copy(),
     };
     Ok(Json(Overview {
         active: view.active.as_deref().map(Into::into),
@@ -152,7 +160,7 @@ pub(super) async fn inspect(
     Path(id): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let module = module_id(&id)?;
+    let module = find_module(&api, &id)?;
     let modules = &api.consensus.main.modules;
     if headers
         .get(header::ACCEPT)
@@ -166,7 +174,7 @@ pub(super) async fn inspect(
 
 pub(super) async fn remove(api: Api, Path(id): Path<String>) -> Result<(), Problem> {
     let modules = &api.consensus.main.modules;
-    Ok(modules.remove(module_id(&id)?).await?)
+    Ok(modules.remove(find_module(&api, &id)?).await?)
 }
 
 pub(super) async fn dry_run(
@@ -183,12 +191,29 @@ pub(super) async fn dry_run(
             "commands is a number from 0 to {MAX_REPLAYED_COMMANDS}"
         ))
     })?;
-    let tried = api.admin.dry_run(&machine, module_id(&id)?, commands);
+    machine.wait_loaded().await?;
+    let tried = api.admin.dry_run(&machine, find_module(&api, &id)?, commands);
     Ok(Json(tried.await?))
 }
 
 pub(super) async fn drop_previous(Target(machine): Target) -> Result<(), Problem> {
     Ok(machine.modules.drop_previous().await?)
+}
+
+/// The module with this id, or the only one whose id begins like this.
+pub(super) fn find_module(api: &Api, text: &str) -> Result<ModuleId, Problem> {
+    let is_hex = text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if !is_hex || !SHORT_IDS.contains(&text.len()) {
+        return module_id(text);
+    }
+    let digits = text.to_ascii_lowercase();
+    match api.consensus.main.modules.beginning_with(&digits)[..] {
+        [] => Err(ModuleCallError::UnknownPrefix(digits).into()),
+        [module] => Ok(module),
+        _ => Err(Problem::bad_request(format!(
+            "the ids of several modules begin with {digits}: give more digits"
+        ))),
+    }
 }
 
 pub(super) fn module_id(text: &str) -> Result<ModuleId, Problem> {

@@ -117,6 +117,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         DELETE "/node/{id}" MEMBERS, &["addr", "force"] => members::remove, by_leader: "Removes a node";
         DELETE "/join/{id}" MEMBERS, &["addr", "force"] => members::remove, by_leader: "Removes a node";
         POST "/leader" MEMBERS, &["id"] => members::transfer_leadership, by_leader: "Transfers leadership";
+        POST "/upgrade" ROOT, &[] => members::finish_upgrade, by_leader: "Finishes an upgrade: older versions cannot be members any more";
         GET "/fsm" USER, &[] => modules::overview: "Shows the active module and earlier ones";
         POST "/fsm/apply" KEYS, &[] => commands::apply: "Sends a command to the module";
         POST "/fsm/query" KEYS, &["consistency"] => commands::query: "Sends a query to the module";
@@ -129,7 +130,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/fsm/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over the state";
         DELETE "/fsm/previous" MODULES, &[] => modules::drop_previous, by_leader: "Deletes the state that was kept for a rollback";
         POST "/fsm/activate" MODULES, ACTIVATE => activation::activate, by_leader: "Activates a module";
-        POST "/fsm/rollback" MODULES, &["state", "force"] => activation::roll_back, by_leader: "Activates the previous module";
+        POST "/fsm/rollback" MODULES, &["state", "expect", "force"] => activation::roll_back, by_leader: "Activates the previous module";
         GET "/machines" USER, &[] => machines::list: "Lists the state machines";
         GET "/machines/{machine}" USER, &[] => modules::overview: "Shows the active module of a state machine and earlier ones";
         PUT "/machines/{machine}" MODULES, ADD => machines::add, by_leader: "Adds a state machine with a module";
@@ -141,7 +142,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/machines/{machine}/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over a state machine";
         DELETE "/machines/{machine}/previous" MODULES, &[] => modules::drop_previous, by_leader: "Deletes the state that was kept for a rollback";
         POST "/machines/{machine}/activate" MODULES, ACTIVATE => activation::activate, by_leader: "Activates a module in a state machine";
-        POST "/machines/{machine}/rollback" MODULES, &["state", "force"] => activation::roll_back, by_leader: "Activates the previous module of a state machine";
+        POST "/machines/{machine}/rollback" MODULES, &["state", "expect", "force"] => activation::roll_back, by_leader: "Activates the previous module of a state machine";
         GET "/health" NOTHING, &["serializable", "exclude"] => status::health: "Tells whether the node works";
         GET "/servers" USER, &[] => status::servers: "Lists the members";
         GET "/stats" USER, &["scope"] => status::stats: "Returns figures of the node or of all members";

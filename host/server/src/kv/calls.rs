@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rkv_auth::Right;
+use rkv_auth::{Auth, Right};
 use rkv_kv_api::PROTOCOL;
-use rkv_raft::{ClientCommand, EventId, EventReader, KeyRange, MachineHandle, ProposeError};
+use rkv_raft::{ClientCommand, EventId, EventReader, KeyRange, MachineHandle};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Consistency, Error, Service};
-use crate::access::{Caller, Needs, Refused};
+use crate::access::{self, Caller, Needs, Refused};
 use crate::audit::{self, Notes};
 
 impl Service {
@@ -24,17 +24,13 @@ impl Service {
             return Err(Error::EmptyCommand);
         }
         audit::note(Notes::log);
-        self.wait_for_module(&machine.fsm).await?;
+        self.wait_for_module(machine).await?;
         let command = ClientCommand { bytes, ..client };
-        loop {
+        let checked = || async {
             let auth_revision = self.confirm_right_to_call(machine).await?;
-            let command = self.caller.sign(command.clone(), auth_revision);
-            match machine.commands.propose(command).await {
-                // This node has not applied the change yet.
-                Err(ProposeError::RightsChanged) => machine.reads.catch_up().await?,
-                written => return Ok(written?),
-            }
-        }
+            Ok(self.caller.sign(command.clone(), auth_revision))
+        };
+        access::propose_checked(&self.consensus, &machine.commands, checked).await
     }
 
     /// Answers a query.
@@ -44,7 +40,7 @@ impl Service {
         query: Bytes,
         consistency: Consistency,
     ) -> Result<Bytes, Error> {
-        self.wait_for_module(&machine.fsm).await?;
+        self.wait_for_module(machine).await?;
         self.confirm_right_to_call(machine).await?;
         let caller = match &self.caller {
             Caller::User(name, _) => Some(Arc::clone(name)),
@@ -63,6 +59,7 @@ impl Service {
         range: KeyRange,
         after: Option<EventId>,
     ) -> Result<(EventReader, OwnedSemaphorePermit), Error> {
+        machine.wait_loaded().await?;
         self.confirm_right_to_call(machine).await?;
         let permit = self.listener()?;
         let reader = machine.fsm.events().read(after, range)?;
@@ -70,14 +67,17 @@ impl Service {
     }
 
     async fn confirm_right_to_call(&self, machine: &MachineHandle) -> Result<u64, Refused> {
-        self.confirmed(|| self.expect_right_to_call(machine)).await
+        access::confirmed(&self.consensus, |auth| self.right_to_call(&auth, machine)).await
     }
 
     /// Fails unless the caller may use the raw interface of a module. With that of the key-value store, one could go
     /// around the rights for keys.
     pub(crate) fn expect_right_to_call(&self, machine: &MachineHandle) -> Result<u64, Refused> {
-        let auth = &machine.commands.auth();
-        let needs = match machine.fsm.name() {
+        self.right_to_call(&self.auth(), machine)
+    }
+
+    fn right_to_call(&self, auth: &Auth, machine: &MachineHandle) -> Result<u64, Refused> {
+        let needs = match machine.fsm.name().beside_main() {
             Some(name) => {
                 self.caller.expect_to_call(auth, name)?;
                 return Ok(auth.checked_revision());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rkv_auth::{Access, Auth, Need};
 use rkv_kv_api::etcd::LeaseTimeToLiveRequest;
 use rkv_kv_api::{answer, query};
-use rkv_raft::{ClientCommand, ProposeError};
+use rkv_raft::ClientCommand;
 
 use super::rights::Rights;
 use super::{Consistency, Error, Service};
@@ -14,12 +14,12 @@ use crate::audit;
 
 impl Service {
     pub(super) fn auth(&self) -> Arc<Auth> {
-        Arc::clone(&self.consensus.main.fsm.view().auth)
+        self.consensus.auth()
     }
 
     /// Whether requests need rights.
     pub(super) fn is_guarded(&self) -> bool {
-        self.consensus.main.fsm.view().auth.enabled
+        self.auth().enabled
     }
 
     /// Sends a command if its caller has the rights, on every node at its log index.
@@ -30,21 +30,15 @@ impl Service {
     ) -> Result<bytes::Bytes, Error> {
         // What this node knows is enough for a yes: the entry is refused if rights have changed since. The keys of a lease
         // have no such guard.
-        let mut consistency = match rights.leases.is_empty() {
+        let consistency = match rights.leases.is_empty() {
             true => Consistency::Stale,
             false => Consistency::Linearizable,
         };
-        loop {
+        let checked = || async {
             let auth_revision = self.authorize(rights, consistency).await?;
-            let written = self.write(self.caller.sign(command.clone(), auth_revision));
-            match written.await {
-                // This node has not applied the change yet.
-                Err(Error::Write(ProposeError::RightsChanged)) => {
-                    consistency = Consistency::Linearizable;
-                }
-                written => return written,
-            }
-        }
+            Ok(self.caller.sign(command.clone(), auth_revision))
+        };
+        access::propose_checked(&self.consensus, &self.consensus.main.commands, checked).await
     }
 
     /// Fails unless the caller has the rights. Returns the revision at which it has them.
@@ -57,9 +51,10 @@ impl Service {
             // A right that was taken away before the request began is gone on every node.
             self.consensus.main.reads.catch_up().await?;
         }
+        let check = |auth| self.expect_keys(auth, rights);
         let auth = match consistency {
-            Consistency::Stale => self.confirmed(|| self.expect_keys(rights)).await,
-            _ => self.expect_keys(rights),
+            Consistency::Stale => access::confirmed(&self.consensus, check).await,
+            _ => check(self.auth()),
         };
         let auth = auth.inspect_err(|_| {
             audit::note(|notes| notes.keys(&rights.keys));
@@ -76,21 +71,8 @@ impl Service {
         Ok(auth.revision())
     }
 
-    /// Runs a check of rights. A refusal counts only after this node has caught up: the right may be new.
-    pub(super) async fn confirmed<T>(
-        &self,
-        check: impl Fn() -> Result<T, Refused>,
-    ) -> Result<T, Refused> {
-        if let Ok(allowed) = check() {
-            return Ok(allowed);
-        }
-        access::catch_up(&self.consensus).await;
-        check()
-    }
-
-    /// Fails unless the caller has the rights for keys, as far as this node knows. Returns what it knows.
-    fn expect_keys(&self, rights: &Rights) -> Result<Arc<Auth>, Refused> {
-        let auth = self.auth();
+    /// Fails unless the caller has the rights for keys. Returns `auth`.
+    fn expect_keys(&self, auth: Arc<Auth>, rights: &Rights) -> Result<Arc<Auth>, Refused> {
         let may = !auth.enabled || rights.are_had_by(&auth, self.caller.user(&auth)?);
         may.then_some(auth).ok_or(Refused::Denied)
     }
@@ -126,7 +108,8 @@ impl Service {
         range_end: &[u8],
     ) -> Result<u64, Refused> {
         let rights = to_read(key, range_end);
-        let checked = self.confirmed(|| self.expect_keys(&rights)).await;
+        let check = |auth| self.expect_keys(auth, &rights);
+        let checked = access::confirmed(&self.consensus, check).await;
         self.audited(&rights, checked)
     }
 
@@ -143,7 +126,7 @@ impl Service {
             return Ok(auth.checked_revision());
         }
         let rights = to_read(key, range_end);
-        let checked = self.expect_keys(&rights).map_err(|refused| match refused {
+        let checked = self.expect_keys(auth, &rights).map_err(|refused| match refused {
             // A watch ends with one reason, whether its right, its token or its user is gone.
             Refused::Unknown => Refused::Denied,
             refused => refused,

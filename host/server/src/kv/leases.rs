@@ -1,5 +1,6 @@
 //! Leases. Keepalives of many clients share log entries.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -10,11 +11,12 @@ use rkv_kv_api::etcd::{
 use rkv_kv_api::{
     Command, KeepAlive, LeasesQuery, Message, PROTOCOL, Reply, answer, command, query, reply,
 };
-use rkv_raft::{ClientCommand, Commands, Consensus, ProposeError};
+use rkv_raft::{ClientCommand, Consensus, ProposeError};
 use tokio::sync::{mpsc, oneshot};
 
 use super::rights::Rights;
 use super::{Consistency, Error, Service};
+use crate::access;
 
 /// Keepalives that may wait on this node. More are refused.
 const MAX_WAITING: usize = 16_384;
@@ -24,9 +26,6 @@ const MAX_BATCH: usize = 4_096;
 
 /// The pause before a renewal without an answer is sent again.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The pause before a renewal is sent again because users or roles have changed.
-const CHANGE_PAUSE: Duration = Duration::from_millis(20);
 
 /// A renewed lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,9 +44,9 @@ type Waiting = (i64, oneshot::Sender<Result<Renewed, ProposeError>>);
 pub(super) struct KeepAlives(mpsc::Sender<Waiting>);
 
 impl KeepAlives {
-    pub(super) fn start(consensus: &Consensus) -> Self {
+    pub(super) fn start(consensus: &Arc<Consensus>) -> Self {
         let (queue, waiting) = mpsc::channel(MAX_WAITING);
-        let serve = serve(consensus.main.commands.clone(), waiting);
+        let serve = serve(Arc::clone(consensus), waiting);
         consensus.node.tasks.spawn("keepalives", serve);
         Self(queue)
     }
@@ -62,11 +61,11 @@ impl KeepAlives {
     }
 }
 
-async fn serve(commands: Commands, mut waiting: mpsc::Receiver<Waiting>) {
+async fn serve(consensus: Arc<Consensus>, mut waiting: mpsc::Receiver<Waiting>) {
     let mut batch = Vec::new();
     while waiting.recv_many(&mut batch, MAX_BATCH).await > 0 {
         let (ids, clients): (Vec<i64>, Vec<_>) = batch.drain(..).unzip();
-        let renewed = with_attempts(|| renew_once(&commands, ids.clone())).await;
+        let renewed = with_attempts(|| renew_once(&consensus, ids.clone())).await;
         for (position, client) in clients.into_iter().enumerate() {
             let renewed = match &renewed {
                 Ok((revision, ttls)) => Ok(Renewed {
@@ -92,11 +91,6 @@ where
     loop {
         tokio::select! {
             Some(renewed) = attempts.next() => match renewed {
-                // This node has not applied the change yet.
-                Err(ProposeError::RightsChanged) => {
-                    tokio::time::sleep(CHANGE_PAUSE).await;
-                    attempts.push(renew());
-                }
                 // An earlier or a later attempt may still succeed.
                 Err(error @ ProposeError::Unknown(_)) if !attempts.is_empty() => unknown = Some(error),
                 Err(_) if !attempts.is_empty() => {}
@@ -112,16 +106,19 @@ where
 }
 
 /// Renews leases. Returns the revision of the store and their TTLs.
-async fn renew_once(commands: &Commands, ids: Vec<i64>) -> Result<(i64, Vec<i64>), ProposeError> {
+async fn renew_once(consensus: &Consensus, ids: Vec<i64>) -> Result<(i64, Vec<i64>), ProposeError> {
     let command = Command::from(command::Kind::KeepAlive(KeepAlive { ids }));
-    let proposed = commands.propose(ClientCommand {
-        // Each client was checked before it got into the batch.
-        auth_revision: commands.auth_revision(),
-        bytes: command.encode_to_vec().into(),
-        protocol: Some(PROTOCOL.to_owned()),
-        is_small: true,
-        ..ClientCommand::default()
-    });
+    let checked = || async {
+        Ok::<_, ProposeError>(ClientCommand {
+            // Each client was checked before it got into the batch.
+            auth_revision: consensus.auth().checked_revision(),
+            bytes: command.encode_to_vec().into(),
+            protocol: Some(PROTOCOL.to_owned()),
+            is_small: true,
+            ..ClientCommand::default()
+        })
+    };
+    let proposed = access::propose_checked(consensus, &consensus.main.commands, checked);
     match Reply::decode(proposed.await?) {
         Ok(Reply {
             revision,

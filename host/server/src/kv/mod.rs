@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use crate::access::{Caller, Refused};
 use crate::audit::{self, Audit};
 use rights::Rights;
-use rkv_raft::{ClientCommand, Consensus, FsmHandle, MachineHandle, ReadError, Reads};
+use rkv_raft::{ClientCommand, Consensus, MachineHandle, ReadError, Reads};
 use rkv_types::config::RequestLimits;
 
 pub(crate) use changes::Watch;
@@ -213,7 +213,6 @@ impl Service {
         self.consensus.node.stopped()
     }
 
-    /// Every write of the store passes here.
     async fn write(&self, command: ClientCommand) -> Result<Bytes, Error> {
         Ok(self.consensus.main.commands.propose(command).await?)
     }
@@ -246,27 +245,38 @@ impl Service {
         })
     }
 
-    /// Waits for the first module of a new node, which is activated moments after the node starts.
-    async fn wait_for_module(&self, fsm: &FsmHandle) -> Result<(), ReadError> {
-        if fsm.view().active.is_some() {
+    /// Waits while a state machine loads, and for the first module of a new node, which is activated moments after the
+    /// node starts.
+    async fn wait_for_module(&self, machine: &MachineHandle) -> Result<(), ReadError> {
+        let fsm = &machine.fsm;
+        if machine.is_loaded() && fsm.active().is_some() {
             return Ok(());
         }
-        let active = fsm.wait_for(|view| view.active.is_some());
-        let waited = tokio::time::timeout(self.limits.request_timeout, active).await;
-        waited.map_err(|_| ReadError::NoModule)
+        let ready = async {
+            machine.wait_loaded().await?;
+            fsm.wait_for(|view| view.active.is_some() || view.is_halted()).await;
+            match fsm.quarantine().filter(|_| fsm.active().is_none()) {
+                Some(quarantine) => Err(ReadError::Quarantined(quarantine.reason)),
+                None => Ok(()),
+            }
+        };
+        // Boxed, or every request would have room for this future.
+        let waited = Box::pin(tokio::time::timeout(self.limits.request_timeout, ready)).await;
+        waited.unwrap_or(Err(match machine.is_loaded() {
+            true => ReadError::NoModule,
+            false => ReadError::Loading,
+        }))
     }
 
     /// Fails unless the active module is a key-value store.
     async fn expect_kv(&self) -> Result<(), Error> {
+        self.wait_for_module(&self.consensus.main).await?;
         if self.consensus.main.fsm.view().speaks(PROTOCOL) == Some(true) {
             return Ok(());
         }
-        self.wait_for_module(&self.consensus.main.fsm).await?;
-        if self.consensus.main.fsm.view().speaks(PROTOCOL) != Some(true) {
-            // An activation may have been acknowledged that this node has not applied yet.
-            // Boxed, or every request would have room for this future.
-            Box::pin(self.consensus.main.reads.catch_up()).await?;
-        }
+        // An activation may have been acknowledged that this node has not applied yet.
+        // Boxed, or every request would have room for this future.
+        Box::pin(self.consensus.main.reads.catch_up()).await?;
         match self.consensus.main.fsm.view().speaks(PROTOCOL) {
             Some(true) => Ok(()),
             None => Err(ReadError::NoModule.into()),

@@ -97,7 +97,6 @@ struct Known {
     purged: Option<LogIndex>,
     two: bool,
     modules: Vec<&'static [u8]>,
-    previous: Option<LogIndex>,
     repair: Repair,
 }
 
@@ -118,17 +117,14 @@ const STEPS: &[(&str, Step)] = &[
     ("start", Node::start),
     ("put a module", |node| node.put(b"first module")),
     ("first snapshot", |node| node.snapshot("own", 10)),
-    ("keep a state", |node| node.keep_previous(5)),
     ("second snapshot", |node| node.snapshot("own", 20)),
     ("third snapshot", |node| node.snapshot("own", 30)),
     ("the same snapshot", |node| node.snapshot("own", 30)),
-    ("keep another state", |node| node.keep_previous(6)),
     ("put the module again", |node| node.put(b"first module")),
     ("put another module", |node| node.put(b"second module")),
     ("receive a snapshot", Node::receive),
     ("repair", Node::repair),
     ("snapshot after repair", |node| node.snapshot("good", 50)),
-    ("keep one more state", |node| node.keep_previous(7)),
     ("another snapshot", |node| node.snapshot("good", 60)),
 ];
 
@@ -144,7 +140,6 @@ impl Node {
                 purged: None,
                 two: false,
                 modules: Vec::new(),
-                previous: None,
                 repair: Repair::No,
             },
             failed: false,
@@ -253,16 +248,6 @@ impl Node {
         }
     }
 
-    fn keep_previous(&mut self, until: LogIndex) -> Result<(), StorageError> {
-        // The new file replaces the old one. For a moment there are both, but never none.
-        write(
-            self.stores().snapshots.begin_previous(until)?,
-            &state("previous", until),
-        )?;
-        self.known.previous = Some(until);
-        Ok(())
-    }
-
     /// Receives a snapshot in two transfers, as if the connection was interrupted.
     fn receive(&mut self) -> Result<(), StorageError> {
         let received = self.transfer(&donated().0)?;
@@ -308,9 +293,7 @@ impl Node {
         let received = self.transfer(&donated().1)?;
         self.known.repair = Repair::Begun;
         self.known.two = false;
-        self.known.previous = None;
         let applied = meta(45).last_log_id;
-        self.again(SnapshotStore::drop_previous)?;
         self.again(|store| store.replace_by(&received, applied))?;
         self.known.repair = Repair::Done;
         self.known.newest = Some(35);
@@ -373,24 +356,6 @@ impl Node {
                 format!("no module {id}"),
             )?;
         }
-        for until in [5, 6, 7] {
-            let kept = stores.snapshots.previous(until).map_err(text)?;
-            ensure(
-                kept.is_some() || known.previous != Some(until),
-                format!("no state from before {until}"),
-            )?;
-            ensure(
-                kept.is_none() || known.repair != Repair::Done || until == 7,
-                format!("the state from before {until} was replaced"),
-            )?;
-            if let Some(file) = kept {
-                let content = content(&file).map_err(text)?;
-                ensure(
-                    content == state("previous", until),
-                    format!("torn state {until}"),
-                )?;
-            }
-        }
         self.check_leftovers(&stores)
             .map_err(|what| format!("left over: {what}"))?;
         Ok(())
@@ -398,7 +363,7 @@ impl Node {
 
     /// Checks that unfinished files are deleted and no file was found damaged.
     fn check_leftovers(&self, stores: &Stores) -> Result<(), String> {
-        let mut counts = [("snap", 2), ("partial", 1), ("previous", 2), ("wasm", 3)];
+        let mut counts = [("snap", 2), ("partial", 1), ("wasm", 3)];
         for folder in [stores.dir.snapshots(), stores.dir.modules()] {
             for entry in std::fs::read_dir(folder).unwrap() {
                 let path = entry.unwrap().path();

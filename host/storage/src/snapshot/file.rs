@@ -232,7 +232,7 @@ impl fmt::Debug for SnapshotFile {
 }
 
 /// The chunks of a [`SnapshotFile`]. Keeps one in memory at a time.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Chunks {
     snapshot: SnapshotFile,
     offset: u64,
@@ -243,7 +243,12 @@ pub struct Chunks {
 }
 
 impl Chunks {
-    fn read(&mut self) -> Result<Option<Vec<u8>>, StorageError> {
+    /// Passes over the next chunk. Returns up to `bytes` of its beginning, which are not checked, and its size.
+    pub fn skim(&mut self, bytes: usize) -> Result<Option<(Vec<u8>, usize)>, StorageError> {
+        self.read(Some(bytes))
+    }
+
+    fn read(&mut self, only: Option<usize>) -> Result<Option<(Vec<u8>, usize)>, StorageError> {
         let Inner {
             path,
             file,
@@ -265,18 +270,20 @@ impl Chunks {
         if length == 0 || (CHUNK_HEAD_BYTES + length) as u64 > left {
             return Err(StorageError::damaged(what, "its chunks do not fit in it"));
         }
-        let mut content = vec![0; length];
+        let mut content = vec![0; only.map_or(length, |only| only.min(length))];
         read_exact_at(
             file,
             path,
             &mut content,
             self.offset + CHUNK_HEAD_BYTES as u64,
         )?;
-        check_chunk(&what, self.number, &head, &content)?;
+        if only.is_none() {
+            check_chunk(&what, self.number, &head, &content)?;
+        }
         self.offset += (CHUNK_HEAD_BYTES + length) as u64;
         self.number += 1;
         self.bytes += length as u64;
-        Ok(Some(content))
+        Ok(Some((content, length)))
     }
 }
 
@@ -287,9 +294,9 @@ impl Iterator for Chunks {
         if self.done {
             return None;
         }
-        let chunk = self.read().transpose();
+        let chunk = self.read(None).transpose();
         self.done = !matches!(chunk, Some(Ok(_)));
-        chunk
+        Some(chunk?.map(|(content, _)| content))
     }
 }
 

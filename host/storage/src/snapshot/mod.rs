@@ -3,12 +3,12 @@
 mod file;
 mod format;
 mod incoming;
-mod previous;
 mod store;
 mod writer;
 
 pub use file::{Chunks, SnapshotFile, SnapshotId};
 pub use format::{MAX_CHUNK_BYTES, encode_header};
 pub use incoming::IncomingSnapshot;
+pub(crate) use store::PREVIOUS_EXTENSION;
 pub use store::SnapshotStore;
-pub use writer::SnapshotWriter;
+pub use writer::{SnapshotWriter, WriterPosition};

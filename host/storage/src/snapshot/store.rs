@@ -21,6 +21,8 @@ pub(super) const TEMP_EXTENSION: &str = "tmp";
 pub(super) const PARTIAL_EXTENSION: &str = "partial";
 /// A complete received snapshot that openraft has not installed yet. Deleted at the next start.
 pub(super) const RECEIVED_EXTENSION: &str = "received";
+/// The state from before an activation, which formats 1 and 2 have beside its copy in the snapshots. Deleted at the start.
+pub(crate) const PREVIOUS_EXTENSION: &str = "previous";
 /// A damaged snapshot, kept for an analysis.
 const BAD_EXTENSION: &str = "bad";
 
@@ -36,7 +38,6 @@ const KEPT: usize = 2;
 ///   <index>-<term>-<size>-<sha256>.partial   being received, at most one
 ///   <index>-<term>-<size>-<sha256>.received  received, not installed yet
 ///   <index>-<term>.bad                       damaged, at most one
-///   <index>.previous                         the state before the activation at index
 /// ```
 #[derive(Debug, Clone)]
 pub struct SnapshotStore {
@@ -46,13 +47,9 @@ pub struct SnapshotStore {
 impl SnapshotStore {
     /// Opens the store. Deletes unfinished files of an earlier process, and renames damaged ones.
     pub fn open(dir: &DataDir) -> Result<Self, StorageError> {
-        Self::open_at(dir.files.clone(), dir.snapshots())
-    }
-
-    pub(crate) fn open_at(files: Arc<dyn Files>, path: PathBuf) -> Result<Self, StorageError> {
         let folder = Folder {
-            path,
-            files,
+            path: dir.snapshots(),
+            files: dir.files.clone(),
             kept: Mutex::default(),
             writes: AtomicU64::new(0),
             generation: Mutex::new(0),
@@ -64,7 +61,9 @@ impl SnapshotStore {
         let mut kept = Vec::new();
         for path in folder.list()? {
             match path.extension().and_then(OsStr::to_str) {
-                Some(TEMP_EXTENSION | RECEIVED_EXTENSION) => remove(&*folder.files, &path)?,
+                Some(TEMP_EXTENSION | RECEIVED_EXTENSION | PREVIOUS_EXTENSION) => {
+ remove(&*folder.files, &path)?;
+}
                 Some(SNAPSHOT_EXTENSION) => match SnapshotFile::open(&path) {
                     Ok(snapshot) => kept.push(snapshot),
                     Err(error @ StorageError::Damaged { .. }) => {
@@ -191,6 +190,16 @@ impl SnapshotStore {
         let kept = self.folder.kept.lock();
         let covered = |file: &SnapshotFile| file.meta().last_log_id.map(|id| id.index);
         kept.iter().filter_map(covered).collect()
+    }
+
+    /// The snapshots, oldest first. They may be damaged.
+    pub fn unverified(&self) -> Vec<SnapshotFile> {
+        self.folder.kept.lock().clone()
+    }
+
+    /// The folder, which is also the place for files without a name.
+    pub fn path(&self) -> &Path {
+        &self.folder.path
     }
 
     /// The sizes of the snapshot files in bytes, oldest first.

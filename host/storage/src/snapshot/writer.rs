@@ -21,8 +21,6 @@ pub(super) const SYNC_BYTES: u64 = if cfg!(test) { 1 << 10 } else { 1 << 20 };
 pub(super) enum Kind {
     /// A snapshot of the store.
     Snapshot,
-    /// The state of the previous module.
-    Previous,
     /// A file that is deleted when it is closed, such as a backup.
     Temporary,
 }
@@ -31,17 +29,20 @@ impl Kind {
     fn before_publish(self) -> &'static str {
         match self {
             Self::Snapshot => "snapshot-before-publish",
-            Self::Previous => "previous-before-publish",
             Self::Temporary => "backup-before-download",
         }
     }
+}
 
-    fn after_publish(self) -> &'static str {
-        match self {
-            Self::Previous => "previous-after-publish",
-            Self::Snapshot | Self::Temporary => "snapshot-after-publish",
-        }
-    }
+/// A place between two chunks of a file that is being written.
+#[derive(Debug, Clone, Default)]
+pub struct WriterPosition {
+    sha256: Sha256,
+    chunks: u64,
+    /// Of the chunks, without their framing.
+    bytes: u64,
+    /// Of the file.
+    length: u64,
 }
 
 /// Writes a snapshot file. If it is dropped before [`SnapshotWriter::finish`], the file is deleted.
@@ -52,12 +53,8 @@ pub struct SnapshotWriter {
     dest: PathBuf,
     kind: Kind,
     file: File,
-    sha256: Sha256,
-    chunks: u64,
-    bytes: u64,
+    position: WriterPosition,
     unsynced: u64,
-    /// Whether the trailer is written.
-    is_complete: bool,
     /// The encoded chunk. Reused for every chunk.
     buffer: Vec<u8>,
     /// The value of [`Folder::generation`] when the snapshot was started.
@@ -88,11 +85,8 @@ impl SnapshotWriter {
             dest,
             kind,
             file,
-            sha256: Sha256::new(),
-            chunks: 0,
-            bytes: 0,
+            position: WriterPosition::default(),
             unsynced: 0,
-            is_complete: false,
             buffer: header,
             generation,
         };
@@ -106,38 +100,39 @@ impl SnapshotWriter {
     /// [`StorageError::Refused`] for another size, or an I/O error, after which the writer cannot
     /// be used.
     pub fn write_chunk(&mut self, content: &[u8]) -> Result<(), StorageError> {
-        encode_chunk(self.chunks, content, &mut self.buffer)?;
+        encode_chunk(self.position.chunks, content, &mut self.buffer)?;
         self.write_buffer()?;
-        self.chunks += 1;
-        self.bytes += content.len() as u64;
+        self.position.chunks += 1;
+        self.position.bytes += content.len() as u64;
         Ok(())
     }
 
     /// The size of all chunks so far in bytes.
     pub fn content_bytes(&self) -> u64 {
-        self.bytes
+        self.position.bytes
     }
 
-    /// Completes the file, so that it can be read before it becomes part of the store.
+    /// The present end of the file.
+    pub fn position(&self) -> WriterPosition {
+        self.position.clone()
+    }
+
+    /// Discards the chunks that were written after `position`.
     ///
     /// # Errors
-    /// An I/O error.
-    pub fn complete(&mut self) -> Result<SnapshotFile, StorageError> {
-        self.write_trailer()?;
-        let file = SnapshotFile::open(&self.temp)?;
-        file.mark_verified();
-        Ok(file)
+    /// An I/O error, after which the writer cannot be used.
+    pub fn rewind(&mut self, position: WriterPosition) -> Result<(), StorageError> {
+        let truncated = self.folder.files.truncate(&self.file, position.length);
+        truncated.map_err(StorageError::io("truncate", &self.temp))?;
+        self.position = position;
+        Ok(())
     }
 
-    /// Writes the trailer, once.
     fn write_trailer(&mut self) -> Result<(), StorageError> {
-        if std::mem::replace(&mut self.is_complete, true) {
-            return Ok(());
-        }
-        let sha256 = std::mem::take(&mut self.sha256).finalize().into();
+        let sha256 = std::mem::take(&mut self.position.sha256).finalize().into();
         let trailer = Trailer {
-            chunks: self.chunks,
-            bytes: self.bytes,
+            chunks: self.position.chunks,
+            bytes: self.position.bytes,
             sha256,
         };
         self.folder
@@ -156,8 +151,7 @@ impl SnapshotWriter {
         failpoint::crash_at(self.kind.before_publish());
         let folder = Arc::clone(&self.folder);
         let generation = folder.generation.lock();
-        // A previous state belongs to one machine, and the repair may have been that of another.
-        if *generation != self.generation && self.kind != Kind::Previous {
+        if *generation != self.generation {
             return Err(StorageError::Superseded);
         }
         if self.kind == Kind::Temporary {
@@ -166,14 +160,10 @@ impl SnapshotWriter {
             return Ok(file);
         }
         publish(&*self.folder.files, &self.file, &self.temp, &self.dest)?;
-        failpoint::crash_at(self.kind.after_publish());
+        failpoint::crash_at("snapshot-after-publish");
         let snapshot = SnapshotFile::open(&self.dest)?;
         snapshot.mark_verified();
-        match self.kind {
-            Kind::Snapshot => self.folder.add(snapshot.clone()),
-            Kind::Previous => self.folder.remove_previous_except(&self.dest)?,
-            Kind::Temporary => {}
-        }
+        self.folder.add(snapshot.clone());
         Ok(snapshot)
     }
 
@@ -182,7 +172,8 @@ impl SnapshotWriter {
             .files
             .write(&self.file, &self.buffer)
             .map_err(StorageError::io("write", &self.temp))?;
-        self.sha256.update(&self.buffer);
+        self.position.sha256.update(&self.buffer);
+        self.position.length += self.buffer.len() as u64;
         self.unsynced += self.buffer.len() as u64;
         if self.unsynced >= SYNC_BYTES {
             self.folder

@@ -28,9 +28,12 @@ impl Wire for ClientCommand {
 struct OutcomeMessage {
     #[prost(
         oneof = "Outcome",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
     )]
     outcome: Option<Outcome>,
+    /// With `NoModule`, which is what older builds take it for.
+    #[prost(bool, tag = "19")]
+    is_loading: bool,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -69,6 +72,8 @@ enum Outcome {
     KeyReused(Nothing),
     #[prost(message, tag = "17")]
     RightsChanged(Nothing),
+    #[prost(message, tag = "18")]
+    TooManyKeys(Nothing),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -98,6 +103,7 @@ struct MemoryMessage {
 
 impl From<&ForwardedOutcome> for OutcomeMessage {
     fn from(outcome: &ForwardedOutcome) -> Self {
+        let is_loading = outcome.0 == Err(ProposeError::Loading);
         let outcome = match &outcome.0 {
             Ok(response) => Outcome::Response(response.clone()),
             Err(ProposeError::Refused(failure)) => Outcome::Refused(FailureMessage {
@@ -121,7 +127,8 @@ impl From<&ForwardedOutcome> for OutcomeMessage {
             }),
             Err(ProposeError::Stopped(reason)) => Outcome::Stopped(reason.clone()),
             Err(ProposeError::Quarantined(reason)) => Outcome::Quarantined(reason.clone()),
-            Err(ProposeError::NoModule) => Outcome::NoModule(Nothing {}),
+            Err(ProposeError::TooManyKeys) => Outcome::TooManyKeys(Nothing {}),
+            Err(ProposeError::NoModule | ProposeError::Loading) => Outcome::NoModule(Nothing {}),
             Err(ProposeError::Rejected(reason)) => Outcome::Rejected(reason.clone()),
             Err(ProposeError::OtherProtocol(protocol)) => Outcome::OtherProtocol(protocol.clone()),
             Err(ProposeError::AlreadyApplied { index }) => Outcome::AlreadyApplied(*index),
@@ -130,6 +137,7 @@ impl From<&ForwardedOutcome> for OutcomeMessage {
         };
         Self {
             outcome: Some(outcome),
+            is_loading,
         }
     }
 }
@@ -161,6 +169,8 @@ impl TryFrom<OutcomeMessage> for ForwardedOutcome {
             Outcome::Full(MemoryMessage { used, limit }) => ProposeError::Full { used, limit },
             Outcome::Stopped(reason) => ProposeError::Stopped(reason),
             Outcome::Quarantined(reason) => ProposeError::Quarantined(reason),
+            Outcome::TooManyKeys(Nothing {}) => ProposeError::TooManyKeys,
+            Outcome::NoModule(Nothing {}) if message.is_loading => ProposeError::Loading,
             Outcome::NoModule(Nothing {}) => ProposeError::NoModule,
             Outcome::Rejected(reason) => ProposeError::Rejected(reason),
             Outcome::OtherProtocol(protocol) => ProposeError::OtherProtocol(protocol),
@@ -206,6 +216,8 @@ mod tests {
             ProposeError::AlreadyApplied { index: 9 },
             ProposeError::KeyReused,
             ProposeError::RightsChanged,
+            ProposeError::Loading,
+            ProposeError::TooManyKeys,
         ];
         let outcomes = errors.map(Err).into_iter();
         for outcome in outcomes.chain([Ok(Bytes::new()), Ok(Bytes::from_static(b"done"))]) {

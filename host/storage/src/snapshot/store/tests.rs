@@ -410,10 +410,8 @@ fn a_snapshot_that_was_started_before_a_repair_fails() {
     let applied = Some(LogId::new_term_index(1, 9));
     let mut begun = fixture.store.begin(meta(9), Vec::new()).unwrap();
     begun.write_chunk(b"bad").unwrap();
-    let of_another_machine = fixture.store.begin_previous(8).unwrap();
     let good = receive(&fixture, &write(&peer.store, 5, &[b"good"]));
     fixture.store.replace_by(&good, applied).unwrap();
-    of_another_machine.finish().unwrap();
     let error = begun.finish().unwrap_err();
     assert!(matches!(error, StorageError::Superseded), "{error}");
     assert_eq!(fixture.store.indexes(), [5]);
@@ -422,21 +420,27 @@ fn a_snapshot_that_was_started_before_a_repair_fails() {
 }
 
 #[test]
-fn the_state_before_an_activation_is_stored_with_the_snapshots() {
-    let mut fixture = Fixture::new();
-    for until in [5, 9] {
-        let mut writer = fixture.store.begin_previous(until).unwrap();
-        writer.write_chunk(&until.to_le_bytes()).unwrap();
-        assert_eq!(writer.finish().unwrap().content_bytes(), 8);
-        fixture.reopen();
-    }
-    assert!(fixture.store.previous(5).unwrap().is_none(), "replaced");
-    let kept = fixture.store.previous(9).unwrap().unwrap();
-    assert_eq!(content(&kept), 9_u64.to_le_bytes());
-    assert!(fixture.store.newest_good().unwrap().is_none());
+fn a_writer_can_go_back_to_an_earlier_chunk() {
+    let (fixture, other) = (Fixture::new(), Fixture::new());
+    let mut writer = fixture.store.begin(meta(9), Vec::new()).unwrap();
+    writer.write_chunk(b"kept").unwrap();
+    let position = writer.position();
+    writer.write_chunk(&[7; 5_000]).unwrap();
+    writer.rewind(position).unwrap();
+    writer.write_chunk(b" too").unwrap();
+    let file = writer.finish().unwrap();
+    file.verify_checksum(drop).unwrap();
+    let mut straight = other.store.begin(meta(9), Vec::new()).unwrap();
+    straight.write_chunk(b"kept").unwrap();
+    straight.write_chunk(b" too").unwrap();
+    assert_eq!(file.id(), straight.finish().unwrap().id());
+}
 
-    fs::write(kept.path(), "damaged").unwrap();
-    assert!(fixture.store.previous(9).unwrap().is_none());
-    fixture.store.drop_previous().unwrap();
+#[test]
+fn the_file_of_a_previous_state_is_deleted_at_the_start() {
+    let mut fixture = Fixture::new();
+    fs::write(fixture.store.path().join("00000000000000000005.previous"), "state").unwrap();
+    assert_eq!(fixture.names("previous").len(), 1);
+    fixture.reopen();
     assert!(fixture.names("previous").is_empty());
 }

@@ -1,0 +1,168 @@
+//! Dry runs: restores a copy of this node's state into another module, while commands are applied.
+
+mod comparison;
+mod rehearsal;
+mod replay;
+mod start;
+mod stop;
+
+use std::time::{Duration, Instant};
+
+use rkv_state::{Opening, Proof, Refusal, Rules, Saved, Setup, StateError};
+use rkv_types::{Description, Limits, ModuleId};
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+
+use crate::error::{FsmError, on_thread};
+use crate::handle::FsmHandle;
+use crate::log::rules_of;
+pub use comparison::{Comparison, Difference, Differing};
+
+/// A module as it would be activated.
+#[derive(Debug, Clone)]
+pub struct Candidate {
+    /// The module.
+    pub module: ModuleId,
+    /// Its limits.
+    pub limits: Limits,
+    /// That of the cluster, which decides the rules.
+    pub log_version: u32,
+}
+
+/// The result of a dry run.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct DryRun {
+    /// Whether the module restored the state.
+    pub accepted: bool,
+    /// Why it did not.
+    pub reason: Option<String>,
+    /// Whether it restored the state, but cannot read the snapshot that it writes of it.
+    #[serde(skip)]
+    pub cannot_read_itself: bool,
+    /// Bytes of the live state's snapshot that the module got.
+    pub state_bytes: u64,
+    /// Size of its own snapshot of the same state in bytes.
+    pub migrated_bytes: u64,
+    /// Whether that snapshot differs from the live one, although both have the same schema.
+    pub state_changed: bool,
+    /// Linear memory that it uses then, in bytes.
+    pub memory_bytes: u64,
+    /// Duration in ms. An activation takes about as long.
+    pub elapsed_ms: u64,
+    /// What it makes of the newest commands, if that was asked for and there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replay: Option<Comparison>,
+}
+
+fn in_ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+impl FsmHandle {
+    /// Tries whether a module can read the snapshot that it writes of an empty state.
+    ///
+    /// # Errors
+    /// If this node cannot try it.
+    pub async fn dry_run_empty(&self, candidate: Candidate) -> Result<DryRun, FsmError> {
+        let place = self.0.place.clone();
+        on_thread(move || {
+            let setup = place.setup(candidate.module, &candidate.limits)?;
+            restore(&setup, None, rules_of(candidate.log_version), Instant::now())
+        })
+        .await
+    }
+
+    /// Restores a copy of this node's present state into a module. The live state does not change.
+    ///
+    /// # Errors
+    /// If this node cannot try it. A refusal by the module is part of the result.
+    pub async fn dry_run(&self, candidate: Candidate) -> Result<DryRun, FsmError> {
+        let place = self.0.place.clone();
+        let live = self.call(|machine| machine.freeze()?.fresh).await?.state;
+        on_thread(move || {
+            let setup = place.setup(candidate.module, &candidate.limits)?;
+            let started = Instant::now();
+            let saved = live.map(|(live, mut frozen)| {
+                Saved::of(&mut *frozen, live.module.description().clone(), live.scratch)
+            });
+            let saved = saved.transpose()?;
+            if let Some(kind) = saved.as_ref().and_then(Saved::trap) {
+                return Err(FsmError::Snapshot(kind));
+            }
+            restore(&setup, saved, rules_of(candidate.log_version), started)
+        })
+        .await
+    }
+}
+
+/// Restores a state into a new instance, and the snapshot of that into another one. There is one at a time.
+fn restore(
+    setup: &Setup,
+    saved: Option<Saved>,
+    rules: Rules,
+    started: Instant,
+) -> Result<DryRun, FsmError> {
+    let mut tried = DryRun {
+        state_bytes: saved.as_ref().map_or(0, Saved::bytes),
+        ..DryRun::default()
+    };
+    match migrate(setup, saved.clone(), rules) {
+        Ok((migrated, memory_bytes)) => {
+            (tried.migrated_bytes, tried.memory_bytes) = (migrated.bytes(), memory_bytes);
+            tried.state_changed = saved.map_or(Ok(false), |saved| differ(&saved, &migrated))?;
+            if let Err(error) = read_back(setup, &migrated) {
+                tried.cannot_read_itself = true;
+                tried.reason = Some(format!(
+                    "the module cannot read the snapshot that it writes of this state: {}",
+                    refusal(error)?.failure().message
+                ));
+            }
+        }
+        Err(StateError::Unwritable(kind)) => tried.reason = Some(kind.to_string()),
+        Err(error) => {
+            let failure = refusal(error)?.failure();
+            tried.reason = Some(format!("{} (code {})", failure.message, failure.code));
+        }
+    }
+    tried.accepted = tried.reason.is_none();
+    tried.elapsed_ms = in_ms(started.elapsed());
+    Ok(tried)
+}
+
+/// The module's own snapshot of a state, and its memory in bytes.
+fn migrate(setup: &Setup, saved: Option<Saved>, rules: Rules) -> Result<(Saved, u64), StateError> {
+    let mut state = rkv_state::open(setup.clone(), saved, Opening::Activation(rules))?;
+    let migrated = state.save(Rules::Roomy)?;
+    match migrated.trap() {
+        Some(kind) => Err(StateError::Unwritable(kind)),
+        None => Ok((migrated, state.usage().memory_bytes)),
+    }
+}
+
+fn read_back(setup: &Setup, saved: &Saved) -> Result<(), StateError> {
+    let mut proof = Proof::begin(setup)?;
+    for chunk in saved.chunks() {
+        proof.write(&chunk?)?;
+    }
+    proof.finish()
+}
+
+fn refusal(error: StateError) -> Result<Refusal, FsmError> {
+    match error {
+        StateError::Unreadable(refusal) => Ok(refusal),
+        error => Err(error.into()),
+    }
+}
+
+/// Whether two complete snapshots of the same schema have other bytes.
+fn differ(left: &Saved, right: &Saved) -> Result<bool, StateError> {
+    let format = |writer: &Description| (writer.name.clone(), writer.schema);
+    let digest = |saved: &Saved| {
+        let mut chunks = saved.chunks();
+        let digest = chunks.try_fold(Sha256::new(), |it, chunk| chunk.map(|c| it.chain_update(c)));
+        digest.map(Sha256::finalize)
+    };
+    Ok(format(left.description()) == format(right.description())
+        && left.trap().or(right.trap()).is_none()
+        && digest(left)? != digest(right)?)
+}

@@ -1,0 +1,161 @@
+//! Errors of this node's state machine. Never part of the replicated state.
+
+use std::io;
+
+use rkv_state::StateError;
+use rkv_storage::StorageError;
+use rkv_types::{Crash, LogIndex, ModuleId, TrapKind};
+use rkv_wasm::ModuleError;
+use rkv_wire::versions;
+
+/// Why this node cannot run the state machine.
+#[derive(Debug, thiserror::Error)]
+pub enum FsmError {
+    /// The cluster runs the module on another engine.
+    #[error(
+        "module {module} was activated for another engine than the one in this build: run the version \
+         of rkvd that the other nodes run"
+    )]
+    Fingerprint {
+        /// The module.
+        module: ModuleId,
+    },
+    /// The cluster uses entries or snapshots that only a newer build can apply.
+    #[error(
+        "the cluster uses log version {needed}, and this build of rkvd supports versions up to {}: start \
+         the version of rkvd that the other nodes run",
+        versions::newest_log()
+    )]
+    OldBuild {
+        /// The log version in use.
+        needed: u32,
+    },
+    /// A module that the log or a snapshot refers to is not on disk.
+    #[error("module {module} is missing from this node's module store")]
+    NoModule {
+        /// The module.
+        module: ModuleId,
+    },
+    /// A module that was accepted at its upload cannot be loaded now.
+    #[error("cannot load module {module}: {source}")]
+    Module {
+        /// The module.
+        module: ModuleId,
+        /// What is wrong with it.
+        source: ModuleError,
+    },
+    /// A failure that may be specific to this node.
+    #[error("the state machine failed on this node: {0}")]
+    Fault(String),
+    /// The module failed while its snapshot was taken.
+    #[error("the module failed while its snapshot was taken: {0}")]
+    Snapshot(TrapKind),
+    /// The data directory has log entries but belongs to no cluster.
+    #[error("this data directory has log entries but belongs to no cluster")]
+    NoCluster,
+    /// The process crashed twice while running the same entry.
+    #[error(
+        "the process of this node crashed twice at log entry {}: it skips that entry and waits for the \
+         state of a node that has applied it", .0.index
+    )]
+    Crashed(Crash),
+    /// Reading or writing the disk failed.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// A saved state cannot be read.
+    #[error(transparent)]
+    Disk(io::Error),
+    /// An entry that was applied before is missing from the log.
+    #[error("log entry {0} is needed to rebuild the state machine, but is not in the log")]
+    MissingEntry(LogIndex),
+    /// The module cannot restore the snapshot that it wrote.
+    #[error("module {module} cannot restore the snapshot at {path}: {reason}")]
+    Restore {
+        /// The module.
+        module: ModuleId,
+        /// The snapshot file.
+        path: String,
+        /// The module's error.
+        reason: String,
+    },
+    /// The module cannot read the snapshot that it has just written, which was not kept.
+    #[error("module {module} cannot read the snapshot that it writes: {reason}")]
+    Unreadable {
+        /// The module.
+        module: ModuleId,
+        /// The module's error.
+        reason: String,
+    },
+    /// A state machine keeps a snapshot from being written.
+    #[error("{0}")]
+    Unsaved(String),
+    /// The state from before the last activation is needed, but missing.
+    #[error("the state from before the activation at log index {0} is missing on this node")]
+    NoPrevious(LogIndex),
+    /// The snapshot that an activation starts from is missing or damaged.
+    #[error("the snapshot at log index {0} is needed, but missing or damaged on this node")]
+    NoSnapshot(LogIndex),
+    /// This node's state must not be used, or does not exist.
+    #[error("{0}")]
+    Quarantined(String),
+    /// The state machine was closed, or a panic interrupted it.
+    #[error("the state machine has stopped")]
+    Ended,
+    /// A state machine cannot go on, so the node must stop.
+    #[error("{0}")]
+    Stopped(String),
+}
+
+impl FsmError {
+    /// Whether the node has to stop. After any other error it can follow the log without a state, until it
+    /// gets one from a peer, a snapshot or an activation.
+    pub(crate) fn is_fatal(&self) -> bool {
+        match self {
+            Self::NoCluster
+            | Self::Storage(_)
+            | Self::Disk(_)
+            | Self::MissingEntry(_)
+            | Self::Ended
+            | Self::Stopped(_) => true,
+            Self::Fingerprint { .. }
+            | Self::OldBuild { .. }
+            | Self::NoModule { .. }
+            | Self::Module { .. }
+            | Self::Fault(_)
+            | Self::Crashed(_)
+            | Self::Restore { .. }
+            | Self::Unreadable { .. }
+            | Self::Unsaved(_)
+            | Self::NoPrevious(_)
+            | Self::NoSnapshot(_)
+            | Self::Quarantined(_)
+            | Self::Snapshot(_) => false,
+        }
+    }
+}
+
+impl From<StateError> for FsmError {
+    fn from(error: StateError) -> Self {
+        match error {
+            StateError::Disk(error) => Self::Disk(error),
+            StateError::Unwritable(kind) => Self::Snapshot(kind),
+            StateError::Unreadable(_) | StateError::Node(_) => Self::Fault(error.to_string()),
+        }
+    }
+}
+
+/// Runs `work`, which calls a module, where there is enough stack for that.
+pub(crate) fn with_module_stack<T: Send>(
+    work: impl FnOnce() -> Result<T, FsmError> + Send,
+) -> Result<T, FsmError> {
+    let done = rkv_wasm::on_guest_stack(work);
+    done.map_err(|error| FsmError::Fault(format!("cannot start a thread: {error}")))?
+}
+
+/// Runs `work`, which calls a module and may take long, on another thread.
+pub(crate) async fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, FsmError> + Send + 'static,
+) -> Result<T, FsmError> {
+    let done = tokio::task::spawn_blocking(|| with_module_stack(work)).await;
+    done.map_err(|panic| FsmError::Fault(panic.to_string()))?
+}

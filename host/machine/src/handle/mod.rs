@@ -1,0 +1,211 @@
+//! A state machine as the rest of the node uses it.
+
+mod counters;
+mod published;
+mod work;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rkv_metrics::FsmMetrics;
+use rkv_storage::{SnapshotFile, StorageError};
+use rkv_types::{LogIndex, MachineName};
+use rkv_wire::Proposal;
+use tokio::sync::{Mutex, watch};
+
+use published::Published;
+pub(crate) use work::Neighbourhood;
+
+use crate::error::FsmError;
+use crate::events::Events;
+use crate::machine::{Answers, Machine, Place, QueryError, left_out_after};
+use crate::queue::Queue;
+use crate::registry::Registry;
+use crate::view::{Divergence, Quarantine, View};
+use crate::head::ActiveModule;
+
+/// Calls a state machine. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct FsmHandle(pub(crate) Arc<Inner>);
+
+#[derive(Debug)]
+pub(crate) struct Inner {
+    pub(crate) place: Place,
+    pub(crate) queue: Queue,
+    pub(crate) published: Published,
+    /// `None` during a call, after a call that panicked, and once it has ended.
+    machine: Mutex<Option<Box<Machine>>>,
+    neighbourhood: Arc<Neighbourhood>,
+}
+
+impl FsmHandle {
+    /// A state machine without a module.
+    pub(crate) fn new(place: Place, neighbourhood: Arc<Neighbourhood>) -> Result<Self, StorageError> {
+        Ok(Self(Arc::new(Inner {
+            machine: Mutex::new(Some(Box::new(Machine::new(place.clone())?))),
+            place,
+            queue: Queue::default(),
+            published: Published::default(),
+            neighbourhood,
+        })))
+    }
+
+    /// The name.
+    pub fn name(&self) -> &MachineName {
+        &self.0.place.name
+    }
+
+    /// The log entry by which this machine, and no other, gets `proposal`.
+    pub fn addressed(&self, proposal: Proposal) -> Proposal {
+        proposal.for_machine(self.name())
+    }
+
+    /// The log entry that added it, 0 for the main one.
+    pub fn since(&self) -> LogIndex {
+        self.0.place.since
+    }
+
+    /// The state after the last batch of entries.
+    pub fn view(&self) -> Arc<View> {
+        Arc::clone(&self.0.published.views.borrow())
+    }
+
+    pub(crate) fn change_view(&self, change: impl FnOnce(&mut View)) {
+        let views = &self.0.published.views;
+        views.send_modify(|view| change(Arc::make_mut(view)));
+    }
+
+    /// The active module.
+    pub fn active(&self) -> Option<Arc<ActiveModule>> {
+        self.0.published.views.borrow().active.clone()
+    }
+
+    /// Why the state of this node must not be used, if that is so.
+    pub fn quarantine(&self) -> Option<Quarantine> {
+        self.0.published.views.borrow().quarantine().cloned()
+    }
+
+    /// Runs queries of one caller on the present state, at a time that is `ahead_ms` after its last command.
+    pub async fn query(&self, caller: Option<&str>, queries: Vec<Bytes>, ahead_ms: u64) -> Answers {
+        if let Some(quarantine) = self.quarantine() {
+            return Err(QueryError::Quarantined(quarantine.reason));
+        }
+        let queries: Vec<&[u8]> = queries.iter().map(|query| &query[..]).collect();
+        let answers = self.run_queries(caller, &queries, ahead_ms).await;
+        answers.map_err(|error| QueryError::Stopped(error.to_string()))?
+    }
+
+    /// The last entry that needs nothing more from this machine.
+    pub fn applied(&self) -> Option<LogIndex> {
+        self.0.queue.done()
+    }
+
+    /// Whether its view tells nothing yet: it restores a snapshot, applies the log again after a start, or has not reached
+    /// the activation of its first module.
+    pub fn is_loading(&self) -> bool {
+        let queue = &self.0.queue;
+        // Before the view, which then has everything that was in the queue.
+        let is_idle = queue.is_idle();
+        let is_empty = |view: &View| view.active.is_none() && !view.is_halted();
+        !is_idle && (queue.is_loading() || is_empty(&self.0.published.views.borrow()))
+    }
+
+    /// Waits until it is not loading.
+    pub async fn wait_loaded(&self) {
+        self.wait_until(|| !self.is_loading()).await;
+    }
+
+    /// Waits until the entry at `index` is applied.
+    pub async fn wait_applied(&self, index: LogIndex) {
+        self.wait_until(|| self.applied() >= Some(index)).await;
+    }
+
+    async fn wait_until(&self, condition: impl Fn() -> bool) {
+        while !condition() {
+            // Created before the check, so that news in between is not lost.
+            let progress = self.0.queue.progress.notified();
+            if !condition() {
+                progress.await;
+            }
+        }
+    }
+
+    /// Waits until the published view meets a condition.
+    pub async fn wait_for(&self, condition: impl Fn(&View) -> bool) {
+        let mut views = self.0.published.views.subscribe();
+        // Fails only without a sender, which this handle keeps.
+        let _ = views.wait_for(|view| condition(view)).await;
+    }
+
+    /// The modules on this node.
+    pub fn registry(&self) -> &Registry {
+        &self.0.place.shelf.stores.registry
+    }
+
+    /// The entries after which this node's snapshots have the state of this machine, oldest first.
+    pub fn snapshots(&self) -> Vec<LogIndex> {
+        self.0.place.shelf.parts_of(self.since())
+    }
+
+    /// The events that commands emitted.
+    pub fn events(&self) -> &Events {
+        &self.0.published.events
+    }
+
+    /// Measurements of calls and snapshots.
+    pub fn metrics(&self) -> &FsmMetrics {
+        &self.0.published.metrics
+    }
+
+    /// Whether the state machine is usable: not closed, and not interrupted by a panic.
+    pub fn is_alive(&self) -> bool {
+        self.0.machine.try_lock().map_or(true, |slot| slot.is_some())
+    }
+
+    /// Ends the state machine after the present call. Later calls fail.
+    pub async fn close(&self) {
+        *self.0.machine.lock().await = None;
+        self.0.queue.abandon();
+        self.0.queue.more.notify_one();
+    }
+
+    /// Sets why the state of this node differs from that of the majority. `None` if it does not.
+    pub fn set_diverged(&self, diverged: Option<Quarantine>) {
+        self.change_view(|view| view.set_diverged(diverged));
+    }
+
+    /// Changes when a checkpoint shows a difference between this node and the leader.
+    pub fn divergences(&self) -> watch::Receiver<Option<Divergence>> {
+        self.0.published.divergences.subscribe()
+    }
+
+    /// What an activation from the snapshot at `base` must skip: the commands since then that had no effect.
+    ///
+    /// # Errors
+    /// If this node does not have that snapshot, or the state machine has stopped.
+    pub async fn left_out_after(&self, base: LogIndex) -> Result<Vec<LogIndex>, FsmError> {
+        let list = self.call(|machine| {
+            let end = machine.fsm.applied.map_or(0, |id| id.index + 1);
+            left_out_after(&machine.place, (base, end), &machine.traps.first_traps())
+        });
+        list.await
+    }
+
+    /// Replaces this node's snapshots by one of a peer, and rebuilds the state from that.
+    ///
+    /// # Errors
+    /// Why this node still has no state that it can use.
+    pub async fn repair(&self, file: SnapshotFile) -> Result<(), FsmError> {
+        let covered = file.meta().last_log_id;
+        let reached = covered.filter(|id| Some(id.index) <= self.applied());
+        let repair = |machine: &mut Machine| {
+            // The last entries of the snapshot may have been for other machines.
+            machine.advance(reached);
+            machine.repair(&file)
+        };
+        self.call(repair).await?;
+        self.set_diverged(None);
+        self.0.published.counters.count_repair();
+        Ok(())
+    }
+}

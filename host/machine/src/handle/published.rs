@@ -1,0 +1,80 @@
+//! What others can know of a state machine without waiting for it.
+
+use std::sync::Arc;
+
+use rkv_metrics::FsmMetrics;
+use tokio::sync::watch;
+
+use super::counters::Counters;
+use crate::events::Events;
+use crate::machine::{LeaderDigest, Machine};
+use crate::view::{Divergence, Subject, View};
+
+/// Where the results of calls are published.
+#[derive(Debug, Default)]
+pub(crate) struct Published {
+    pub(super) views: watch::Sender<Arc<View>>,
+    pub(super) divergences: watch::Sender<Option<Divergence>>,
+    pub(super) events: Events,
+    pub(super) metrics: FsmMetrics,
+    pub(crate) counters: Counters,
+}
+
+impl Published {
+    /// Publishes what a call has changed.
+    pub(super) fn publish(&self, machine: &mut Machine) {
+        let is_new_module = {
+            let view = self.views.borrow();
+            if view.is_current(machine) {
+                return;
+            }
+            if let Some(applied) = machine.fsm.applied.filter(|_| view.loads != machine.loads) {
+                // This node has not seen the events before the snapshot.
+                self.events.jump(applied.index);
+            }
+            view.active.as_ref().map(|it| it.since) != machine.fsm.active.as_ref().map(|it| it.since)
+        };
+        if is_new_module {
+            check_memory(machine);
+        }
+        self.views.send_modify(|view| *view = Arc::new(view.next(machine)));
+        // After the view: it has the digests of this node.
+        for digest in std::mem::take(&mut machine.leader_digests) {
+            self.compare(digest);
+        }
+    }
+
+    fn compare(&self, digest: LeaderDigest) {
+        let view = Arc::clone(&self.views.borrow());
+        let (subject, index) = match digest {
+            LeaderDigest::Outcomes(theirs) => (Subject::Outcomes, theirs.index),
+            LeaderDigest::State(theirs) => match view.snapshot_digest(theirs.index) {
+                Some(ours) if ours != theirs.digest => (Subject::State, theirs.index),
+                _ => return,
+            },
+        };
+        // A quarantined node would log this at every checkpoint.
+        if view.quarantine().is_none() {
+            tracing::error!(
+                ?subject,
+                index,
+                "the results of this node differ from the leader's"
+            );
+        }
+        let divergence = Divergence { subject, index };
+        self.divergences.send_replace(Some(divergence));
+    }
+}
+
+fn check_memory(machine: &Machine) {
+    let available = machine.place.shelf.stores.registry.memory().each;
+    let limit = machine.fsm.active.as_ref().map(|it| it.limits.memory_bytes);
+    if let Some(limit) = limit.filter(|limit| *limit > available) {
+        tracing::warn!(
+            limit,
+            available,
+            "the active module may use more memory than this node has for it: give the node more, or \
+             activate the module again with a smaller memory_mb"
+        );
+    }
+}

@@ -1,0 +1,216 @@
+//! Who runs a state machine, and on which thread.
+//!
+//! Callers take turns by an async lock, and a call runs on the thread of its caller: waking another thread takes longer than
+//! most commands. Before one that may take long, the caller's other tasks are handed to another thread of the runtime.
+//! Anybody may do the work in the queue. Usually that is the machine's own task.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use rkv_types::{LogIndex, failpoint};
+use rkv_wasm::has_guest_stack;
+use rkv_wire::{LogId, Reply};
+use tokio::sync::{MutexGuard, watch};
+use tokio::task::block_in_place;
+
+use super::FsmHandle;
+use crate::error::{FsmError, with_module_stack};
+use crate::machine::{Answers, Machine};
+use crate::queue::{Batch, Responder, Work};
+
+/// What the state machines of a node know of each other.
+#[derive(Debug, Default)]
+pub(crate) struct Neighbourhood {
+    /// With several, no call keeps a thread of the runtime: a command that never ends would delay the others.
+    pub(crate) has_several: AtomicBool,
+    /// Why one of them cannot go on, so that the node must stop.
+    pub(crate) failure: watch::Sender<Option<String>>,
+}
+
+type Slot<'a> = MutexGuard<'a, Option<Box<Machine>>>;
+
+/// The replies that clients wait for.
+type Replies = Vec<(Responder, Reply)>;
+
+impl FsmHandle {
+    /// Does what comes, until the machine has ended.
+    pub(crate) async fn serve(self) {
+        loop {
+            while self.work().await {}
+            if !self.is_alive() {
+                return;
+            }
+            self.0.queue.more.notified().await;
+        }
+    }
+
+    /// Does the next work in the queue. Returns whether there was any.
+    pub async fn work(&self) -> bool {
+        let slot = self.0.machine.lock().await;
+        self.work_with(slot)
+    }
+
+    /// Does the work in the queue up to the entry at `index`.
+    pub(crate) async fn work_until(&self, index: Option<LogIndex>) {
+        while self.applied() < index && self.work().await {}
+    }
+
+    /// Applies the batch that was just passed, if nothing else waits and it is short. Or else wakes the machine's task.
+    pub(crate) fn work_if_short(&self) {
+        match self.0.machine.try_lock() {
+            Ok(slot) if self.0.queue.has_only_commands() && self.is_fast(&slot) => {
+                self.work_with(slot);
+            }
+            _ => self.0.queue.more.notify_one(),
+        }
+    }
+
+    fn work_with(&self, mut slot: Slot<'_>) -> bool {
+        let queue = &self.0.queue;
+        if slot.is_none() {
+            queue.abandon();
+            return false;
+        }
+        let Some((work, upto)) = queue.next() else {
+            return false;
+        };
+        if matches!(work, Work::End) {
+            *slot = None;
+            // Those who wait for the removal itself, or for the entries before it, can go on.
+            queue.finish(upto);
+            return true;
+        }
+        let is_short = matches!(&work, Work::Apply(batch) if batch.has_only_commands());
+        let perform = |machine: &mut Machine| self.perform(machine, work, upto);
+        match self.run(&mut slot, is_short.then_some("commands"), perform) {
+            Ok(replies) => {
+                queue.finish(upto);
+                drop(slot);
+                for (responder, reply) in replies {
+                    responder(reply);
+                }
+            }
+            Err(error) => {
+                *slot = None;
+                self.fail(&error);
+            }
+        }
+        true
+    }
+
+    /// Stops the node, because this machine cannot go on.
+    fn fail(&self, error: &FsmError) {
+        tracing::error!(machine = self.0.place.label(), %error, "a state machine stops this node");
+        self.0.queue.abandon();
+        self.0.neighbourhood.failure.send_modify(|first| {
+            first.get_or_insert(error.to_string());
+        });
+    }
+
+    fn perform(
+        &self,
+        machine: &mut Machine,
+        work: Work,
+        upto: Option<LogId>,
+    ) -> Result<Replies, FsmError> {
+        match work {
+            Work::Apply(batch) => return self.apply(machine, batch, upto),
+            Work::Install(contents) => {
+                failpoint::crash_at("install-before");
+                machine.load(Some(&contents), upto)?;
+                failpoint::crash_at("install-after");
+            }
+            // Without a receiver, a later snapshot has taken its place.
+            Work::Freeze(answer) if !answer.is_closed() => {
+                machine.advance(upto);
+                let _ = answer.send(machine.freeze()?);
+            }
+            Work::Freeze(_) | Work::End => {}
+        }
+        Ok(Vec::new())
+    }
+
+    fn apply(
+        &self,
+        machine: &mut Machine,
+        batch: Batch,
+        upto: Option<LogId>,
+    ) -> Result<Replies, FsmError> {
+        failpoint::crash_at("apply-before");
+        let (started, published) = (Instant::now(), &self.0.published);
+        let applied = machine.apply(&batch.steps)?;
+        machine.advance(upto);
+        if let Some(index) = applied.resumed_at {
+            published.events.jump(index);
+        }
+        published.events.push(applied.events);
+        if let Some(last) = batch.steps.last().filter(|_| machine.halted().is_none()) {
+            published.events.advance(last.index());
+        }
+        published.metrics.burnt(applied.fuel);
+        published.metrics.applied(batch.steps.len(), started);
+        failpoint::crash_at("apply-after");
+        published.counters.count_batch(&applied.replies);
+        let replies = batch.responders.into_iter().zip(applied.replies);
+        let awaited = replies.filter_map(|(responder, reply)| Some((responder?, reply)));
+        Ok(awaited.collect())
+    }
+
+    pub(super) async fn run_queries(
+        &self,
+        caller: Option<&str>,
+        queries: &[&[u8]],
+        ahead_ms: u64,
+    ) -> Result<Answers, FsmError> {
+        let mut slot = self.0.machine.lock().await;
+        self.run(&mut slot, Some("queries"), |machine| {
+            let (started, published) = (Instant::now(), &self.0.published);
+            let answers = machine.query(caller, queries, ahead_ms);
+            published.metrics.answered(started);
+            published.counters.count_queries(queries.len());
+            Ok(answers)
+        })
+    }
+
+    /// Calls the machine between two batches. That may take long.
+    pub(crate) async fn call<R: Send>(
+        &self,
+        call: impl FnOnce(&mut Machine) -> Result<R, FsmError> + Send,
+    ) -> Result<R, FsmError> {
+        self.run(&mut self.0.machine.lock().await, None, call)
+    }
+
+    /// Whether a short call can run on this thread without handing over its tasks.
+    fn is_fast(&self, slot: &Slot<'_>) -> bool {
+        !self.0.neighbourhood.has_several.load(Ordering::Relaxed)
+            && has_guest_stack()
+            && slot.as_ref().is_some_and(|machine| machine.is_fast())
+    }
+
+    /// Makes a call, and publishes what it has changed. `short` names one that is short if the module is fast.
+    fn run<R: Send>(
+        &self,
+        slot: &mut Slot<'_>,
+        short: Option<&str>,
+        call: impl FnOnce(&mut Machine) -> Result<R, FsmError> + Send,
+    ) -> Result<R, FsmError> {
+        let short = short.filter(|_| self.is_fast(slot));
+        let mut machine = slot.take().ok_or(FsmError::Ended)?;
+        let rebuilds = || self.0.published.views.borrow().usage.rebuilds;
+        let before = short.map(|_| rebuilds());
+        // After a panic the machine may be inconsistent. It is dropped, and the slot stays empty.
+        let run = || catch_unwind(AssertUnwindSafe(|| call(&mut machine))).or(Err(FsmError::Ended));
+        let result = match short {
+            Some(_) => run(),
+            None => block_in_place(|| with_module_stack(run)),
+        };
+        let result = result.inspect_err(|error| self.fail(error))?;
+        self.0.published.publish(&mut machine);
+        **slot = Some(machine);
+        if let Some(what) = short.filter(|_| before != Some(rebuilds())) {
+            tracing::warn!("{what} failed in place, on a thread of the runtime");
+        }
+        result
+    }
+}

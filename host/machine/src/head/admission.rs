@@ -1,0 +1,186 @@
+//! Which commands a module gets, and with which context. Nodes, replays for an activation and dry runs all come here.
+
+use std::borrow::Cow;
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use rkv_state::{Command, Failed, Outcome, Rules, State, StateError};
+use rkv_types::clock::Time;
+use rkv_types::failpoint;
+use rkv_wasm::{Context, Event};
+use rkv_wire::{LogId, Reply};
+
+use super::FsmState;
+use crate::log::Step;
+
+/// Applies commands, as [`State::apply`] does.
+pub(crate) trait Executor {
+    fn execute(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError>;
+}
+
+/// If a test has armed `poisoned-command`, a command with this ending crashes the process.
+const POISON: &[u8] = b" poison";
+
+impl Executor for Box<dyn State> {
+    fn execute(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError> {
+        if cfg!(feature = "failpoints") && run.iter().any(|it| it.bytes.ends_with(POISON)) {
+            failpoint::crash_at("poisoned-command");
+        }
+        self.apply(run, rules)
+    }
+}
+
+/// What has become of a command.
+#[derive(Debug)]
+pub(crate) struct Handled {
+    pub(crate) context: Context,
+    pub(crate) reply: Reply,
+    pub(crate) events: Vec<Event>,
+    /// Whether the module got it.
+    pub(crate) was_executed: bool,
+}
+
+/// A command before the module is called.
+struct Planned<'a> {
+    command: &'a rkv_wire::Command,
+    context: Context,
+    time: Time,
+    /// Its key, if the reply is to be remembered.
+    key: Option<Cow<'a, str>>,
+    /// `None` if the module gets it.
+    reply: Option<Reply>,
+}
+
+impl FsmState {
+    /// Handles the commands at the beginning of `steps`: at least one, and none after one that traps. `left_out` has the
+    /// reply to a command that must not reach the module. After an error nothing has changed here.
+    pub(crate) fn admit(
+        &mut self,
+        steps: &[Step],
+        rules: Rules,
+        executor: Option<&mut dyn Executor>,
+        left_out: impl Fn(&Step) -> Option<Reply>,
+    ) -> Result<Vec<Handled>, StateError> {
+        let plan = match executor {
+            Some(_) => self.plan(steps, left_out),
+            None => self.plan(steps, |_| Some(Reply::NoModule)),
+        };
+        let admitted = plan.iter().filter(|planned| planned.reply.is_none());
+        let run: Vec<Command> = admitted.map(Planned::for_module).collect();
+        let outcomes = match executor {
+            Some(executor) if !run.is_empty() => executor.execute(&run, rules)?,
+            _ => Vec::new(),
+        };
+        let mut outcomes = outcomes.into_iter();
+        let mut handled = Vec::with_capacity(plan.len());
+        for planned in plan {
+            let was_executed = planned.reply.is_none();
+            let (reply, events) = match planned.reply {
+                Some(reply) => (reply, Vec::new()),
+                None => match outcomes.next() {
+                    Some(outcome) => (reply_of(outcome.response), outcome.events),
+                    None => break,
+                },
+            };
+            self.time = planned.time;
+            self.commands += 1;
+            let context = planned.context;
+            if let Some(key) = &planned.key {
+                let (bytes, at) = (&planned.command.bytes, (context.index, context.time.steady_ms));
+                self.replies.add(key, bytes, at, &reply, rules);
+            }
+            let has_trapped = was_executed && matches!(reply, Reply::Trapped(_));
+            handled.push(Handled {
+                context,
+                reply,
+                events,
+                was_executed,
+            });
+            if has_trapped {
+                break;
+            }
+        }
+        Ok(handled)
+    }
+
+    /// The commands that can be handled with one call. A key whose fate depends on the commands before it begins a run.
+    fn plan<'a>(
+        &self,
+        steps: &'a [Step],
+        left_out: impl Fn(&Step) -> Option<Reply>,
+    ) -> Vec<Planned<'a>> {
+        let mut plan = Vec::with_capacity(steps.len());
+        let mut keys = HashSet::new();
+        let mut time = self.time;
+        for (step, command) in steps.iter().map_while(|it| Some((it, it.command()?))) {
+            time.advance(command.time());
+            let context = self.context(step.id, time, step.seed);
+            let steady_ms = context.time.steady_ms;
+            let mut key = key_of(command);
+            let mut reply = left_out(step);
+            if let (Some(own), Some(given)) = (&key, &command.idempotency_key) {
+                let known = self.replies.find(own, &command.bytes, steady_ms);
+                let is_independent =
+                    known.is_none() && keys.insert(given) && self.replies.has_room_for(keys.len());
+                if !is_independent && !plan.is_empty() {
+                    break;
+                }
+                if known.is_some() {
+                    (key, reply) = (None, known);
+                } else if reply.is_none() && self.replies.is_full(steady_ms) {
+                    reply = Some(Reply::TooManyKeys);
+                }
+            }
+            plan.push(Planned {
+                command,
+                context,
+                time,
+                key,
+                reply,
+            });
+        }
+        plan
+    }
+
+    /// The context of a command or query at the entry `id`.
+    pub(crate) fn context(&self, id: LogId, mut time: Time, seed: u64) -> Context {
+        time.steady_ms = time.steady_ms.min(self.held_ms.unwrap_or(u64::MAX));
+        Context {
+            index: id.index,
+            term: **id.committed_leader_id(),
+            time,
+            state_since: self.set_back_at,
+            seed,
+        }
+    }
+}
+
+impl Planned<'_> {
+    fn for_module(&self) -> Command {
+        Command {
+            context: self.context,
+            caller: self.command.caller.clone(),
+            bytes: match failpoint::is_armed("command-garbled") {
+                true => Bytes::new(),
+                false => self.command.bytes.clone(),
+            },
+        }
+    }
+}
+
+/// What one user was told is not for another one who knows the key.
+fn key_of(command: &rkv_wire::Command) -> Option<Cow<'_, str>> {
+    let key = command.idempotency_key.as_deref()?;
+    Some(match &command.caller {
+        Some(caller) => format!("{caller}\0{key}").into(),
+        None => key.into(),
+    })
+}
+
+fn reply_of(response: rkv_state::Response) -> Reply {
+    match response {
+        Ok(response) => Reply::Response(response.into()),
+        Err(Failed::Refused(failure)) => Reply::Refused(failure),
+        Err(Failed::Trapped(kind)) => Reply::Trapped(kind),
+    }
+}

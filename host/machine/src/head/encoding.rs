@@ -1,0 +1,304 @@
+//! The heads in a snapshot file: the host's part of the state as protobuf messages.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+
+use super::fsm_state::{ActiveModule, FsmState, Previous};
+use super::replies::KnownReplies;
+use crate::log::{ClusterState, MAIN};
+use rkv_auth::Auth;
+use rkv_types::clock::Time;
+use rkv_types::{Description, LogIndex, MachineName, Mark, ModuleId, StateDigest, UnknownFields};
+use rkv_wire::{Wire, WireError, array, put, schema, take, unknown_fields, versions};
+
+/// The header of a snapshot file.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Header {
+    /// What the cluster has once.
+    pub cluster: ClusterState,
+    /// Before log version 6, the head of the main state machine. It has a part like the others from then on.
+    pub main: FsmState,
+}
+
+/// One message for both, since the header began as the head of the only state machine.
+#[derive(Clone, PartialEq, Message)]
+struct HeadMessage {
+    #[prost(uint64, tag = "1")]
+    clock_ms: u64,
+    #[prost(uint64, repeated, tag = "2")]
+    retired: Vec<u64>,
+    #[prost(message, repeated, tag = "3")]
+    modules: Vec<schema::Module>,
+    #[prost(message, optional, tag = "4")]
+    active: Option<ActiveMessage>,
+    #[prost(message, repeated, tag = "5")]
+    history: Vec<ActiveMessage>,
+    #[prost(uint64, tag = "6")]
+    state_since: u64,
+    #[prost(message, optional, tag = "7")]
+    previous: Option<PreviousMessage>,
+    #[prost(uint64, tag = "8")]
+    commands: u64,
+    #[prost(bytes = "bytes", tag = "9")]
+    digest: Bytes,
+    #[prost(message, repeated, tag = "10")]
+    marks: Vec<schema::Mark>,
+    #[prost(uint32, tag = "11")]
+    log_version: u32,
+    #[prost(uint64, tag = "12")]
+    steady_ms: u64,
+    #[prost(bytes = "bytes", repeated, tag = "13")]
+    replies: Vec<Bytes>,
+    #[prost(uint64, tag = "14")]
+    set_back_at: u64,
+    #[prost(uint64, optional, tag = "15")]
+    held_ms: Option<u64>,
+    #[prost(message, optional, tag = "16")]
+    auth: Option<Auth>,
+    #[prost(message, repeated, tag = "17")]
+    machines: Vec<MachineMessage>,
+    #[prost(bytes = "bytes", tag = "18")]
+    keys: Bytes,
+}
+
+impl HeadMessage {
+    const LAST_FIELD: u32 = 18;
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct MachineMessage {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(uint64, tag = "2")]
+    since: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ActiveMessage {
+    #[prost(bytes = "bytes", tag = "1")]
+    module: Bytes,
+    #[prost(message, optional, tag = "2")]
+    description: Option<DescriptionMessage>,
+    #[prost(message, optional, tag = "3")]
+    limits: Option<schema::Limits>,
+    #[prost(bytes = "bytes", tag = "4")]
+    fingerprint: Bytes,
+    #[prost(uint64, tag = "5")]
+    since: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct DescriptionMessage {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, tag = "2")]
+    version: String,
+    #[prost(uint32, tag = "3")]
+    schema: u32,
+    #[prost(uint32, repeated, tag = "4")]
+    reads_schemas: Vec<u32>,
+    #[prost(string, repeated, tag = "5")]
+    protocols: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct PreviousMessage {
+    #[prost(message, optional, tag = "1")]
+    active: Option<ActiveMessage>,
+    #[prost(uint64, tag = "2")]
+    until: u64,
+    #[prost(uint64, tag = "3")]
+    bytes: u64,
+    #[prost(uint64, tag = "4")]
+    commands: u64,
+}
+
+impl Wire for Header {
+    fn write(&self, buffer: &mut Vec<u8>) {
+        let cluster = &self.cluster;
+        let module = |(module, size): (&ModuleId, &u64)| schema::Module {
+            module: Bytes::copy_from_slice(&module.0),
+            size: *size,
+        };
+        let machine = |(name, since): (&MachineName, &LogIndex)| {
+            name.beside_main().map(|name| MachineMessage {
+                name: name.to_string(),
+                since: *since,
+            })
+        };
+        let head = HeadMessage {
+            retired: cluster.retired.iter().copied().collect(),
+            modules: cluster.modules.iter().map(module).collect(),
+            log_version: cluster.log_version,
+            auth: (*cluster.auth != Auth::default()).then(|| Auth::clone(&cluster.auth)),
+            machines: cluster.machines.iter().filter_map(machine).collect(),
+            ..(&self.main).into()
+        };
+        put(&head, buffer);
+        buffer.extend_from_slice(&cluster.unknown.0);
+    }
+
+    fn read(bytes: Bytes) -> Result<Self, WireError> {
+        let mut head: HeadMessage = take(bytes.clone())?;
+        let mut modules = BTreeMap::new();
+        for module in &head.modules {
+            modules.insert(ModuleId(array(&module.module, "a module id")?), module.size);
+        }
+        let mut machines = BTreeMap::from([(MachineName::main(), MAIN)]);
+        for machine in &head.machines {
+            let name = machine.name.parse();
+            let name = name.map_err(|_| WireError::Malformed("the name of a state machine"))?;
+            machines.insert(name, machine.since);
+        }
+        let cluster = ClusterState {
+            retired: Arc::new(head.retired.iter().copied().collect()),
+            modules: Arc::new(modules),
+            log_version: head.log_version.max(versions::FIRST_LOG),
+            auth: Arc::new(head.auth.take().unwrap_or_default()),
+            machines: Arc::new(machines),
+            unknown: unknown_fields(bytes, HeadMessage::LAST_FIELD)?,
+            ..ClusterState::default()
+        };
+        let main = head.try_into()?;
+        Ok(Self { cluster, main })
+    }
+}
+
+impl Wire for FsmState {
+    fn write(&self, buffer: &mut Vec<u8>) {
+        put(&HeadMessage::from(self), buffer);
+        buffer.extend_from_slice(&self.unknown.0);
+    }
+
+    fn read(bytes: Bytes) -> Result<Self, WireError> {
+        Ok(Self {
+            unknown: unknown_fields(bytes.clone(), HeadMessage::LAST_FIELD)?,
+            ..take::<HeadMessage>(bytes)?.try_into()?
+        })
+    }
+}
+
+impl From<&FsmState> for HeadMessage {
+    fn from(fsm: &FsmState) -> Self {
+        Self {
+            clock_ms: fsm.time.wall_ms,
+            steady_ms: fsm.time.steady_ms,
+            active: fsm.active.as_deref().map(Into::into),
+            history: fsm.history.iter().map(Into::into).collect(),
+            state_since: fsm.state_since,
+            set_back_at: fsm.set_back_at,
+            held_ms: fsm.held_ms,
+            previous: fsm.previous.as_deref().map(Into::into),
+            commands: fsm.commands,
+            replies: fsm.replies.to_messages(),
+            keys: fsm.replies.bare_keys(),
+            digest: Bytes::copy_from_slice(&fsm.digest.0),
+            marks: fsm.marks.iter().map(Into::into).collect(),
+            ..Self::default()
+        }
+    }
+}
+
+impl TryFrom<HeadMessage> for FsmState {
+    type Error = WireError;
+
+    fn try_from(head: HeadMessage) -> Result<Self, WireError> {
+        let history = head.history.into_iter().map(ActiveModule::try_from);
+        let marks = head.marks.into_iter().map(Mark::try_from);
+        let active = head.active.map(ActiveModule::try_from).transpose()?;
+        let previous = head.previous.map(Previous::try_from).transpose()?;
+        Ok(Self {
+            applied: None,
+            time: Time {
+                wall_ms: head.clock_ms,
+                steady_ms: head.steady_ms,
+            },
+            active: active.map(Arc::new),
+            history: Arc::new(history.collect::<Result<_, _>>()?),
+            state_since: head.state_since,
+            set_back_at: head.set_back_at,
+            held_ms: head.held_ms,
+            previous: previous.map(Arc::new),
+            commands: head.commands,
+            replies: KnownReplies::read(head.replies, &head.keys)?,
+            digest: StateDigest(array(&head.digest, "a digest")?),
+            marks: Arc::new(marks.collect::<Result<_, _>>()?),
+            unknown: UnknownFields::default(),
+        })
+    }
+}
+
+impl From<&ActiveModule> for ActiveMessage {
+    fn from(active: &ActiveModule) -> Self {
+        let Description {
+            name,
+            version,
+            schema,
+            reads_schemas,
+            protocols,
+        } = active.description.clone();
+        Self {
+            module: Bytes::copy_from_slice(&active.module.0),
+            description: Some(DescriptionMessage {
+                name,
+                version,
+                schema,
+                reads_schemas,
+                protocols,
+            }),
+            limits: Some((&active.limits).into()),
+            fingerprint: Bytes::copy_from_slice(&active.fingerprint),
+            since: active.since,
+        }
+    }
+}
+
+impl TryFrom<ActiveMessage> for ActiveModule {
+    type Error = WireError;
+
+    fn try_from(message: ActiveMessage) -> Result<Self, WireError> {
+        let description = message.description.unwrap_or_default();
+        let limits = message.limits.ok_or(WireError::Missing("limits"))?;
+        Ok(Self {
+            module: ModuleId(array(&message.module, "a module id")?),
+            description: Description {
+                name: description.name,
+                version: description.version,
+                schema: description.schema,
+                reads_schemas: description.reads_schemas,
+                protocols: description.protocols,
+            },
+            limits: limits.into(),
+            fingerprint: array(&message.fingerprint, "a fingerprint")?,
+            since: message.since,
+        })
+    }
+}
+
+impl From<&Previous> for PreviousMessage {
+    fn from(previous: &Previous) -> Self {
+        Self {
+            active: Some((&previous.active).into()),
+            until: previous.until,
+            bytes: previous.bytes,
+            commands: previous.commands,
+        }
+    }
+}
+
+impl TryFrom<PreviousMessage> for Previous {
+    type Error = WireError;
+
+    fn try_from(message: PreviousMessage) -> Result<Self, WireError> {
+        let active = message.active.ok_or(WireError::Missing("a module"))?;
+        Ok(Self {
+            active: active.try_into()?,
+            until: message.until,
+            bytes: message.bytes,
+            commands: message.commands,
+        })
+    }
+}

@@ -1,0 +1,139 @@
+//! What the host keeps for a state machine.
+
+use std::sync::Arc;
+
+use rkv_types::clock::Time;
+use rkv_types::{Description, Limits, LogIndex, Mark, ModuleId, StateDigest, UnknownFields};
+use rkv_wire::{Activation, LogId, StateSource};
+
+use super::replies::KnownReplies;
+
+/// Earlier active modules that are remembered.
+const MAX_HISTORY: usize = 64;
+
+/// An active module, or one that was.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ActiveModule {
+    /// Its id.
+    pub module: ModuleId,
+    /// Its name, version and protocols.
+    pub description: Description,
+    /// The limits that it runs under.
+    pub limits: Limits,
+    /// The engine that it was activated for.
+    pub fingerprint: [u8; 32],
+    /// The entry that activated it.
+    pub since: LogIndex,
+}
+
+impl ActiveModule {
+    /// The module of the activation at log index `since`.
+    pub(crate) fn new(activation: &Activation, description: Description, since: LogIndex) -> Self {
+        Self {
+            module: activation.module,
+            description,
+            limits: activation.limits.clone(),
+            fingerprint: activation.fingerprint,
+            since,
+        }
+    }
+}
+
+/// The state that the last activation replaced. Snapshots have its bytes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Previous {
+    /// The module that the state belongs to.
+    pub active: ActiveModule,
+    /// The activation that replaced it. The state includes all entries before this index.
+    pub until: LogIndex,
+    /// Size of its snapshot in bytes.
+    pub bytes: u64,
+    /// Value of [`FsmState::commands`] at that time.
+    pub commands: u64,
+}
+
+/// The host's part of the replicated state of one state machine.
+///
+/// What seldom changes is shared with the published view, so that a view costs no copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FsmState {
+    /// The last entry that it reflects, whichever machine that was for. Stored apart from the rest.
+    pub applied: Option<LogId>,
+    /// The clocks at its last command.
+    pub time: Time,
+    /// The active module, if there is one.
+    pub active: Option<Arc<ActiveModule>>,
+    /// The modules that were active before, the latest last; at most 64.
+    pub history: Arc<Vec<ActiveModule>>,
+    /// The last activation that did not migrate the state. The active module cannot start from older
+    /// snapshots.
+    pub state_since: LogIndex,
+    /// Log index of the last rollback, reset or restore: the state lacks results from before it that clients have
+    /// seen.
+    pub set_back_at: LogIndex,
+    /// The steady time at which the active module's clock stands still, because the module trapped on what was due
+    /// after it.
+    pub held_ms: Option<u64>,
+    /// The state from before the last activation, if it was kept.
+    pub previous: Option<Arc<Previous>>,
+    /// Number of commands since the cluster was founded.
+    pub commands: u64,
+    /// Replies to the last commands with an idempotency key.
+    pub(crate) replies: KnownReplies,
+    /// Digest of all entries and their outcomes.
+    pub digest: StateDigest,
+    /// The digest at the last checkpoints, the latest last; at most 16.
+    pub marks: Arc<Vec<Mark>>,
+    /// Fields that a newer build added. Written back unchanged.
+    pub unknown: UnknownFields,
+}
+
+impl FsmState {
+    /// The modules that are active, or needed for a rollback.
+    pub(crate) fn needed_modules(&self) -> [Option<ModuleId>; 3] {
+        [
+            self.active.as_ref().map(|active| active.module),
+            self.history.last().map(|before| before.module),
+            self.previous.as_ref().map(|kept| kept.active.module),
+        ]
+    }
+
+    /// Advances the wall clock to the time of an activation.
+    pub(crate) fn note_time_of(&mut self, activation: &Activation) {
+        self.time.wall_ms = self.time.wall_ms.max(activation.time_ms);
+    }
+
+    /// The log index of the last activation, 0 without a module.
+    pub(crate) fn active_since(&self) -> LogIndex {
+        self.active.as_ref().map_or(0, |active| active.since)
+    }
+
+    /// Makes a module the active one. `previous` is the state that it replaces, if that is kept.
+    pub(crate) fn activate(
+        &mut self,
+        next: ActiveModule,
+        state: StateSource,
+        previous: Option<Previous>,
+    ) {
+        if state != StateSource::Migrate {
+            self.state_since = next.since;
+            if self.active.is_some() {
+                self.set_back_at = next.since;
+            }
+        }
+        match (state, &self.previous) {
+            // A repeated command was not applied to the new state. After a replay, the caller sets the replies.
+            (StateSource::Reset | StateSource::Snapshot(_), _) => self.replies.truncate(0),
+            (StateSource::Previous, Some(restored)) => self.replies.truncate(restored.until),
+            (StateSource::Previous, None) | (StateSource::Migrate, _) => {}
+        }
+        self.previous = previous.map(Arc::new);
+        self.held_ms = None;
+        if let Some(replaced) = self.active.replace(Arc::new(next)) {
+            let history = Arc::make_mut(&mut self.history);
+            history.push(Arc::unwrap_or_clone(replaced));
+            let surplus = history.len().saturating_sub(MAX_HISTORY);
+            history.drain(..surplus);
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! The head of a state machine: what the host keeps for it beside the module's state. Plain data and its rules.
+
+mod admission;
+mod bare_keys;
+mod digest;
+mod encoding;
+mod fsm_state;
+mod replies;
+
+pub(crate) use admission::{Executor, Handled};
+pub use encoding::Header;
+pub use fsm_state::{ActiveModule, FsmState, Previous};
+pub(crate) use replies::KnownReplies;
+pub use replies::MAX_KEYS;

@@ -1,0 +1,172 @@
+//! What a cluster has once, whatever state machines it runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use rkv_auth::Auth;
+use rkv_types::{LogIndex, MachineName, ModuleId, NodeId, UnknownFields};
+use rkv_wire::{LogId, StoredMembership, versions};
+use sha2::{Digest, Sha256};
+
+/// Concurrent uploads. Each can take as much memory as the largest module.
+const MAX_UPLOADS: usize = 4;
+
+/// State machines beside the main one. Each has an instance, and a part of each snapshot.
+const MAX_MACHINES: usize = 100;
+
+/// Stands for the entry that added the main state machine.
+pub(crate) const MAIN: LogIndex = 0;
+
+/// The replicated state of the cluster itself.
+///
+/// What seldom changes is shared with the published view, so that a view costs no copy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClusterState {
+    /// The last entry applied. Stored in the snapshot's metadata, as the membership is.
+    pub applied: Option<LogId>,
+    /// The membership at that entry.
+    pub membership: StoredMembership,
+    /// Ids of removed nodes. They must not be used again.
+    pub retired: Arc<BTreeSet<NodeId>>,
+    /// The log version in use, see `rkv_wire::versions`.
+    pub log_version: u32,
+    /// Uploaded modules with their sizes in bytes.
+    pub modules: Arc<BTreeMap<ModuleId, u64>>,
+    /// Users, roles and tokens.
+    pub auth: Arc<Auth>,
+    /// The state machines, with the entries that added them.
+    pub machines: Arc<BTreeMap<MachineName, LogIndex>>,
+    /// Modules of which only a part was uploaded so far.
+    pub uploads: BTreeMap<ModuleId, Vec<u8>>,
+    /// Fields that a newer build added to the head of a snapshot. Written back unchanged.
+    pub unknown: UnknownFields,
+}
+
+impl Default for ClusterState {
+    fn default() -> Self {
+        Self {
+            applied: None,
+            membership: StoredMembership::default(),
+            retired: Arc::default(),
+            log_version: versions::FIRST_LOG,
+            modules: Arc::default(),
+            auth: Arc::default(),
+            machines: Arc::new(BTreeMap::from([(MachineName::main(), MAIN)])),
+            uploads: BTreeMap::new(),
+            unknown: UnknownFields::default(),
+        }
+    }
+}
+
+impl ClusterState {
+    /// Sets the membership, and retires the nodes that are no longer in it.
+    pub(crate) fn set_membership(&mut self, membership: StoredMembership) {
+        let stays = |id: &NodeId| membership.membership().get_node(id).is_some();
+        let gone = self
+            .membership
+            .nodes()
+            .map(|(id, _)| *id)
+            .filter(|id| !stays(id));
+        Arc::make_mut(&mut self.retired).extend(gone);
+        self.membership = membership;
+    }
+
+    /// Adds a state machine, unless there is one of that name. An error is the same on every node.
+    pub(crate) fn add_machine(
+        &mut self,
+        name: &MachineName,
+        index: LogIndex,
+    ) -> Result<(), String> {
+        if self.machines.contains_key(name) {
+            return Ok(());
+        }
+        if self.machines.len() > MAX_MACHINES {
+            return Err(format!(
+                "a cluster has at most {MAX_MACHINES} state machines beside the main one"
+            ));
+        }
+        Arc::make_mut(&mut self.machines).insert(name.clone(), index);
+        Ok(())
+    }
+
+    /// Adds a piece of a module. An error is the same on every node.
+    pub(crate) fn add_chunk(
+        &mut self,
+        module: ModuleId,
+        offset: u64,
+        bytes: &[u8],
+        max_module_bytes: u64,
+    ) -> Result<(), String> {
+        if offset == 0 && !self.uploads.contains_key(&module) && self.uploads.len() >= MAX_UPLOADS {
+            return Err(format!("{MAX_UPLOADS} other modules are being uploaded"));
+        }
+        let upload = self.uploads.entry(module).or_default();
+        if offset == 0 {
+            upload.clear();
+        }
+        if offset != upload.len() as u64 {
+            self.uploads.remove(&module);
+            return Err(format!("module {module} has a gap before offset {offset}"));
+        }
+        if offset + bytes.len() as u64 > max_module_bytes {
+            self.uploads.remove(&module);
+            return Err(format!(
+                "module {module} is larger than {max_module_bytes} bytes"
+            ));
+        }
+        upload.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    /// Ends an upload, and returns the module. An error is the same on every node.
+    pub(crate) fn add_module(&mut self, module: ModuleId, size: u64) -> Result<Vec<u8>, String> {
+        let bytes = self.uploads.remove(&module).unwrap_or_default();
+        if bytes.len() as u64 != size || Sha256::digest(&bytes)[..] != module.0 {
+            return Err(format!(
+                "the uploaded pieces of module {module} are incomplete or damaged"
+            ));
+        }
+        Arc::make_mut(&mut self.modules).insert(module, size);
+        Ok(bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::Membership;
+
+    use super::*;
+    use rkv_types::NodeInfo;
+
+    fn membership(ids: &[NodeId]) -> StoredMembership {
+        let nodes: BTreeMap<_, _> = ids.iter().map(|id| (*id, NodeInfo::default())).collect();
+        let voters = ids.iter().copied().collect();
+        StoredMembership::new(
+            None,
+            Membership::new_with_defaults(vec![voters], nodes.into_keys()),
+        )
+    }
+
+    #[test]
+    fn removed_nodes_stay_retired() {
+        let mut state = ClusterState::default();
+        state.set_membership(membership(&[1, 2, 3]));
+        state.set_membership(membership(&[1, 3]));
+        state.set_membership(membership(&[1, 3, 4]));
+        assert_eq!(*state.retired, BTreeSet::from([2]));
+    }
+
+    #[test]
+    fn a_gap_between_pieces_ends_the_upload() {
+        let mut state = ClusterState::default();
+        let module = ModuleId([1; 32]);
+        state.add_chunk(module, 0, b"ab", 10).unwrap();
+        assert!(state.add_chunk(module, 3, b"d", 10).is_err());
+        assert!(state.uploads.is_empty());
+        state.add_chunk(module, 0, b"abc", 10).unwrap();
+        assert!(
+            state.add_chunk(module, 3, &[0; 8], 10).is_err(),
+            "over the size"
+        );
+    }
+}

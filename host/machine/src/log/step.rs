@@ -1,0 +1,141 @@
+//! An entry as one state machine gets it: with all that it has to know of the cluster.
+
+use prost::{Message, Oneof};
+use rkv_state::Rules;
+use rkv_types::{Failure, LogIndex};
+use rkv_wire::{Command, LogId, Proposal, Reply, WireError, impl_wire, schema, versions};
+
+/// An entry as one state machine gets it. Applying it needs neither the cluster's state nor its id, so a snapshot can carry
+/// it to another node, and a backup to another cluster.
+///
+/// | proposal | verdict | |
+/// | --- | --- | --- |
+/// | some | none | the machine carries it out |
+/// | some | some | the cluster has refused the command or activation |
+/// | none | some | an entry about the cluster, whose reply is part of the machine's digest |
+/// | none | none | the cluster was restored or recovered here, and may have lost entries |
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Step {
+    pub(crate) id: LogId,
+    /// That of the cluster after the entry.
+    pub(crate) log_version: u32,
+    pub(crate) proposal: Option<Proposal>,
+    pub(crate) verdict: Option<Reply>,
+    /// For a command.
+    pub(crate) seed: u64,
+}
+
+/// The rules for limits at a log version.
+pub(crate) fn rules_of(log_version: u32) -> Rules {
+    match log_version >= versions::HAS_PARTS {
+        true => Rules::Roomy,
+        false => Rules::Tight,
+    }
+}
+
+impl Step {
+    pub(crate) fn index(&self) -> LogIndex {
+        self.id.index
+    }
+
+    pub(crate) fn command(&self) -> Option<&Command> {
+        self.proposal.as_ref()?.command()
+    }
+
+    pub(crate) fn rules(&self) -> Rules {
+        rules_of(self.log_version)
+    }
+
+    /// Its memory while it waits, in bytes.
+    pub(crate) fn weight(&self) -> usize {
+        size_of::<Self>() + self.command().map_or(0, |command| command.bytes.len())
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct StepMessage {
+    #[prost(uint64, tag = "1")]
+    term: u64,
+    #[prost(uint64, tag = "2")]
+    index: u64,
+    #[prost(uint32, tag = "3")]
+    log_version: u32,
+    #[prost(message, optional, tag = "4")]
+    proposal: Option<schema::Proposal>,
+    #[prost(fixed64, tag = "5")]
+    seed: u64,
+    #[prost(oneof = "Verdict", tags = "6, 7, 8, 9, 10")]
+    verdict: Option<Verdict>,
+}
+
+#[derive(Clone, PartialEq, Oneof)]
+enum Verdict {
+    #[prost(message, tag = "6")]
+    Done(schema::Nothing),
+    #[prost(string, tag = "7")]
+    Rejected(String),
+    #[prost(message, tag = "8")]
+    Refused(FailureMessage),
+    #[prost(message, tag = "9")]
+    RightsChanged(schema::Nothing),
+    #[prost(message, tag = "10")]
+    Trapped(schema::Trap),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct FailureMessage {
+    #[prost(uint32, tag = "1")]
+    code: u32,
+    #[prost(string, tag = "2")]
+    message: String,
+}
+
+impl_wire! { Step as StepMessage; }
+
+impl From<&Step> for StepMessage {
+    fn from(step: &Step) -> Self {
+        let verdict = step.verdict.clone().map(|reply| match reply {
+            Reply::Rejected(reason) => Verdict::Rejected(reason),
+            Reply::Refused(Failure { code, message }) => {
+                Verdict::Refused(FailureMessage { code, message })
+            }
+            Reply::RightsChanged => Verdict::RightsChanged(schema::Nothing {}),
+            Reply::Trapped(kind) => Verdict::Trapped((&kind).into()),
+            // The others are replies of a machine.
+            _ => Verdict::Done(schema::Nothing {}),
+        });
+        Self {
+            term: **step.id.committed_leader_id(),
+            index: step.index(),
+            log_version: step.log_version,
+            proposal: step.proposal.as_ref().map(Into::into),
+            seed: step.seed,
+            verdict,
+        }
+    }
+}
+
+impl TryFrom<StepMessage> for Step {
+    type Error = WireError;
+
+    fn try_from(message: StepMessage) -> Result<Self, WireError> {
+        let reply = |verdict| {
+            Ok::<_, WireError>(match verdict {
+                Verdict::Done(_) => Reply::Done,
+                Verdict::Rejected(reason) => Reply::Rejected(reason),
+                Verdict::Refused(FailureMessage { code, message }) => {
+                    Reply::Refused(Failure { code, message })
+                }
+                Verdict::RightsChanged(_) => Reply::RightsChanged,
+                Verdict::Trapped(trap) => Reply::Trapped(trap.try_into()?),
+            })
+        };
+        Ok(Self {
+            id: LogId::new_term_index(message.term, message.index),
+            log_version: message.log_version,
+            proposal: message.proposal.map(Proposal::try_from).transpose()?,
+            verdict: message.verdict.map(reply).transpose()?,
+            seed: message.seed,
+        })
+    }
+}

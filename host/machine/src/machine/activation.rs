@@ -1,0 +1,233 @@
+//! Activating a module: the old one stays active if the new one refuses the state.
+
+use std::time::Instant;
+
+use rkv_state::{Opening, Rules, Saved, Setup, State, StateError};
+use rkv_types::{Failure, LogIndex, TrapKind, failpoint};
+use rkv_wire::{Activation, Reply, StateSource};
+
+use super::Machine;
+use crate::error::FsmError;
+use crate::head::{ActiveModule, KnownReplies, Previous};
+use crate::log::Step;
+
+/// A state that is ready to become the active one.
+pub(super) struct Next {
+    pub(super) state: Box<dyn State>,
+    /// The state that it replaces, if that is to be kept.
+    pub(super) previous: Option<Saved>,
+    /// Number of commands whose effect is missing from it.
+    pub(super) dropped: u64,
+    /// The replies to commands that were applied again.
+    pub(super) replies: Option<KnownReplies>,
+}
+
+/// Why the old module stays.
+pub(super) enum NoSwitch {
+    /// On every node.
+    Refused(Failure),
+    /// This node has failed.
+    Node(FsmError),
+}
+
+impl From<FsmError> for NoSwitch {
+    fn from(error: FsmError) -> Self {
+        Self::Node(error)
+    }
+}
+
+impl Next {
+    /// Gives a new module a state.
+    pub(super) fn open(setup: Setup, saved: Option<Saved>, rules: Rules) -> Result<Self, NoSwitch> {
+        match rkv_state::open(setup, saved, Opening::Activation(rules)) {
+            Ok(state) => Ok(Self {
+                state,
+                previous: None,
+                dropped: 0,
+                replies: None,
+            }),
+            Err(StateError::Unreadable(refusal)) => Err(NoSwitch::Refused(refusal.failure())),
+            Err(StateError::Unwritable(kind)) => Err(NoSwitch::Refused(unreadable(kind))),
+            Err(error) => Err(NoSwitch::Node(error.into())),
+        }
+    }
+}
+
+impl Machine {
+    /// Activates a module. The outcome is the same on every node.
+    pub(super) fn activate(
+        &mut self,
+        activation: &Activation,
+        step: &Step,
+    ) -> Result<Reply, FsmError> {
+        let index = step.index();
+        match &step.verdict {
+            Some(Reply::Trapped(_)) => return Ok(Reply::Refused(crashed())),
+            _ if self.is_left_out(index) => return Ok(Reply::Refused(crashed())),
+            Some(verdict) => return Ok(verdict.clone()),
+            None => {}
+        }
+        if let Some(reason) = self.objection(activation) {
+            return Ok(Reply::Rejected(reason));
+        }
+        failpoint::crash_at("activate-before");
+        let (started, module) = (Instant::now(), activation.module);
+        self.place.expect_engine(module, activation.fingerprint)?;
+        let setup = self.place.setup(module, &activation.limits)?;
+        let active = ActiveModule::new(activation, setup.module.description().clone(), index);
+        let next = match self.prepare(activation, step, setup) {
+            Ok(next) => next,
+            Err(NoSwitch::Refused(failure)) => return Ok(Reply::Refused(failure)),
+            Err(NoSwitch::Node(error)) => return Err(error),
+        };
+        failpoint::crash_at("activate-with-state");
+        let dropped = next.dropped;
+        self.switch_to(next, active, activation);
+        failpoint::crash_at("activate-after");
+        tracing::info!(
+            machine = self.place.label(),
+            %module,
+            index,
+            state = ?activation.state,
+            elapsed = ?started.elapsed(),
+            "activated a module"
+        );
+        Ok(Reply::Activated { dropped })
+    }
+
+    /// Why an activation is rejected before any module is called.
+    fn objection(&self, activation: &Activation) -> Option<String> {
+        let (fsm, module) = (&self.fsm, activation.module);
+        let active = fsm.active.as_ref().map(|active| active.module);
+        if let Some(active) = active.filter(|_| activation.only_first) {
+            return Some(format!("the state machine has the module {active} already"));
+        }
+        if let Some(expected) = activation.expect
+            && active != Some(expected)
+        {
+            let found = active.map_or("no module".to_owned(), |active| active.to_string());
+            return Some(format!(
+                "module {expected} was expected to be active, but {found} is"
+            ));
+        }
+        match (activation.state, &fsm.previous) {
+            (StateSource::Previous, Some(previous)) if previous.active.module == module => None,
+            (StateSource::Previous, _) => Some(format!(
+                "no state of module {module} was kept from before the last activation"
+            )),
+            (StateSource::Snapshot(base), _) if base < fsm.state_since => Some(format!(
+                "the snapshot at log index {base} is older than the present state, which began at {}",
+                fsm.state_since
+            )),
+            _ => None,
+        }
+    }
+
+    /// Gives the new module the state that the activation asks for. The active one stays as it is.
+    fn prepare(
+        &mut self,
+        activation: &Activation,
+        step: &Step,
+        setup: Setup,
+    ) -> Result<Next, NoSwitch> {
+        let rules = step.rules();
+        let mut next = match activation.state {
+            StateSource::Snapshot(base) => return self.replay_from(base, activation, step, setup),
+            StateSource::Migrate => {
+                let present = self.save(step)?;
+                let mut next = Next::open(setup, present.clone(), rules)?;
+                next.previous = present.filter(|_| activation.keep_previous);
+                return Ok(next);
+            }
+            StateSource::Reset => Next::open(setup, None, rules)?,
+            StateSource::Previous => {
+                let kept = self.fsm.previous.as_deref();
+                let (until, commands) = kept.map_or((step.index(), 0), |it| (it.until, it.commands));
+                let saved = self.previous.clone().ok_or(FsmError::NoPrevious(until))?;
+                let mut next = Next::open(setup, Some(saved), rules)?;
+                next.dropped = self.fsm.commands - commands;
+                next
+            }
+        };
+        if activation.keep_previous {
+            next.previous = self.save(step)?;
+        }
+        match next.previous.as_ref().and_then(Saved::trap) {
+            Some(kind) => Err(NoSwitch::Refused(not_kept(kind))),
+            None => Ok(next),
+        }
+    }
+
+    /// The state of the active module, if there is one. A trap is recorded, so that a restart comes to the same outcome.
+    fn save(&mut self, step: &Step) -> Result<Option<Saved>, FsmError> {
+        let (Some(state), Some(active)) = (&mut self.state, &self.fsm.active) else {
+            return Ok(None);
+        };
+        let (since, index) = (active.since, step.index());
+        if let Some(kind) = self.traps.get(since, index) {
+            return Ok(Some(Saved::unwritable(active.description.clone(), kind)));
+        }
+        let saved = state.save(step.rules())?;
+        if let Some(kind) = saved.trap() {
+            self.record_trap(since, index, kind)?;
+        }
+        Ok(Some(saved))
+    }
+
+    fn switch_to(&mut self, next: Next, active: ActiveModule, activation: &Activation) {
+        let (fsm, index): (_, LogIndex) = (&mut self.fsm, active.since);
+        let kept = next.previous.as_ref().zip(fsm.active.as_deref());
+        let previous = kept.map(|(saved, old)| Previous {
+            active: old.clone(),
+            until: index,
+            bytes: saved.bytes(),
+            commands: fsm.commands,
+        });
+        fsm.note_time_of(activation);
+        fsm.activate(active, activation.state, previous);
+        if let Some(replies) = next.replies {
+            fsm.replies = replies;
+        }
+        if !activation.keep_previous && activation.state == StateSource::Reset {
+            // Nodes without a state can continue from here, but do not know which earlier activations succeeded.
+            fsm.history = Default::default();
+        }
+        if !activation.keep_previous || matches!(activation.state, StateSource::Snapshot(_)) {
+            // Nodes without a state can continue from here, but do not know the digest.
+            fsm.restart_digest(index, activation.module);
+        }
+        (self.state, self.previous) = (Some(next.state), next.previous);
+    }
+}
+
+// The texts are part of the digest that nodes compare, so they must not change.
+
+/// The failure of an activation that has ended the process of every node.
+fn crashed() -> Failure {
+    Failure {
+        code: 0,
+        message: format!("the activation failed: {}", TrapKind::Crash),
+    }
+}
+
+/// The failure when the active module traps while its state is read for the new one.
+fn unreadable(kind: TrapKind) -> Failure {
+    Failure {
+        code: 0,
+        message: format!(
+            "the active module failed when it was asked for its state ({kind}): activate with \
+             from=snapshot, which does not ask it and keeps every write"
+        ),
+    }
+}
+
+/// The failure when the active module traps while its state is read to be kept.
+fn not_kept(kind: TrapKind) -> Failure {
+    Failure {
+        code: 0,
+        message: format!(
+            "the state of the active module cannot be kept, as the module failed when it was asked for it \
+             ({kind}): from=snapshot keeps every write, and force=true gives the state up for good"
+        ),
+    }
+}

@@ -1,0 +1,99 @@
+//! A machine without a state follows the log, so that its cluster keeps its quorum, until it gets a state from a snapshot
+//! or an activation.
+//!
+//! It runs no commands or queries. Its head moves on, except for the effects of activations, whose outcome is unknown here.
+
+use rkv_wire::{Activation, Proposal, Reply, StateSource};
+
+use super::Machine;
+use crate::error::FsmError;
+use crate::log::Step;
+use crate::view::Quarantine;
+
+/// Why there is no state.
+#[derive(Debug)]
+pub(super) struct Halt {
+    quarantine: Quarantine,
+    /// Whether another module may have been activated since. Only a snapshot can tell.
+    passed_activation: bool,
+}
+
+impl Machine {
+    /// Why there is no state, if there is none.
+    pub(crate) fn halted(&self) -> Option<&Quarantine> {
+        self.halt.as_ref().map(|halt| &halt.quarantine)
+    }
+
+    /// Continues without a state.
+    pub(super) fn halt(&mut self, error: FsmError) {
+        let machine = self.place.label();
+        tracing::error!(machine, %error, "the state machine has halted: this node follows the log without a state");
+        self.halt = Some(Halt {
+            quarantine: Quarantine {
+                reason: error.to_string(),
+                repairable: !matches!(
+                    error,
+                    FsmError::Fingerprint { .. } | FsmError::OldBuild { .. }
+                ),
+                crash: match error {
+                    FsmError::Crashed(crash) => Some(crash),
+                    _ => None,
+                },
+            },
+            passed_activation: false,
+        });
+        self.state = None;
+        self.crashes.give_up();
+    }
+
+    /// Applies a step without a state.
+    pub(super) fn follow(&mut self, step: &Step) -> Result<Reply, FsmError> {
+        let reply = match &step.proposal {
+            Some(Proposal::Activate(activation)) => self.try_to_resume(activation, step)?,
+            Some(Proposal::Command(command)) => {
+                self.fsm.time.advance(command.time());
+                self.fsm.commands += 1;
+                None
+            }
+            _ => Some(self.keep_books(step)),
+        };
+        self.advance(Some(step.id));
+        let reason = || self.halted().map(|quarantine| quarantine.reason.clone());
+        Ok(reply.unwrap_or_else(|| Reply::Unapplied(reason().unwrap_or_default())))
+    }
+
+    /// Activates a module if that does not depend on the missing state. `None` if this node cannot tell the outcome.
+    fn try_to_resume(
+        &mut self,
+        activation: &Activation,
+        step: &Step,
+    ) -> Result<Option<Reply>, FsmError> {
+        let knows_module = self.halt.as_ref().is_some_and(|it| !it.passed_activation);
+        let can_resume = match activation.state {
+            StateSource::Snapshot(_) => knows_module,
+            StateSource::Reset if activation.only_first => knows_module,
+            StateSource::Reset => !activation.keep_previous,
+            StateSource::Migrate | StateSource::Previous => false,
+        };
+        if can_resume {
+            match self.activate(activation, step) {
+                Ok(reply) => {
+                    if matches!(reply, Reply::Activated { .. }) {
+                        tracing::info!(index = step.index(), "the state machine has a state again");
+                        self.halt = None;
+                        self.fsm.fold(step.index(), &reply, &[]);
+                    }
+                    return Ok(Some(reply));
+                }
+                Err(error) if error.is_fatal() => return Err(error),
+                Err(error) => {
+                    tracing::error!(%error, "cannot activate the module: still without a state");
+                }
+            }
+        }
+        if let Some(halt) = &mut self.halt {
+            halt.passed_activation = true;
+        }
+        Ok(None)
+    }
+}

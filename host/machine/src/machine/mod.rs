@@ -1,0 +1,301 @@
+//! One state machine: applies its steps and answers queries. Synchronous, and used by one caller at a time.
+//!
+//! After an error that is specific to this node it goes on without a state ([`halt`]).
+
+mod activation;
+mod frozen;
+mod halt;
+mod load;
+mod queries;
+mod replay;
+
+use std::sync::Arc;
+
+use rkv_state::{Saved, Setup, State, Usage};
+use rkv_storage::{ANY_MODULE, CrashRecord, StorageError, TrapLedger};
+use rkv_types::{Limits, LogIndex, MachineName, Mark, ModuleId, TrapKind, failpoint};
+use rkv_wire::{Checkpoint, LogId, Proposal, Reply, versions};
+
+pub(crate) use frozen::{Fresh, FrozenMachine};
+use halt::Halt;
+pub use queries::{Answers, QueryError};
+pub(crate) use replay::{REPLAY_RUN, left_out_after};
+
+use crate::error::FsmError;
+use crate::events::EmittedEvent;
+use crate::head::{ActiveModule, Executor, FsmState};
+use crate::log::{Seeds, Step};
+use crate::snapshot::Shelf;
+
+/// Which state machine it is, and what it has of the node.
+#[derive(Debug, Clone)]
+pub(crate) struct Place {
+    pub(crate) name: MachineName,
+    /// The entry that added it. A later machine can have the same name.
+    pub(crate) since: LogIndex,
+    pub(crate) shelf: Shelf,
+}
+
+impl Place {
+    /// The name as a field of a log line.
+    pub(crate) fn label(&self) -> Option<&str> {
+        self.name.beside_main().map(MachineName::as_str)
+    }
+
+    /// What a module runs with here. Compiles it if that has not been done.
+    pub(crate) fn setup(&self, module: ModuleId, limits: &Limits) -> Result<Setup, FsmError> {
+        let stores = &self.shelf.stores;
+        Ok(Setup {
+            module: stores.registry.load(module)?,
+            limits: limits.clone(),
+            scratch: Some(stores.snapshots.path().into()),
+            machine: self.label().map(Arc::from),
+        })
+    }
+
+    /// Fails unless this node has the engine that a module was activated for.
+    fn expect_engine(&self, module: ModuleId, fingerprint: [u8; 32]) -> Result<(), FsmError> {
+        match fingerprint == self.shelf.stores.registry.fingerprint() {
+            true => Ok(()),
+            false => Err(FsmError::Fingerprint { module }),
+        }
+    }
+
+    pub(crate) fn setup_of(&self, active: &ActiveModule) -> Result<Setup, FsmError> {
+        self.expect_engine(active.module, active.fingerprint)?;
+        self.setup(active.module, &active.limits)
+    }
+}
+
+/// A digest of the leader, which a checkpoint brought.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum LeaderDigest {
+    /// The digest of all outcomes, which differs from this node's.
+    Outcomes(Mark),
+    /// The digest of the module's part of a snapshot. Not compared yet.
+    State(Mark),
+}
+
+/// What steps have led to.
+#[derive(Debug, Default)]
+pub(crate) struct Applied {
+    /// One for each step.
+    pub(crate) replies: Vec<Reply>,
+    pub(crate) events: Vec<EmittedEvent>,
+    /// The step at which the machine has got a state again. It has not seen the events before.
+    pub(crate) resumed_at: Option<LogIndex>,
+    /// Fuel that commands have used.
+    pub(crate) fuel: u64,
+}
+
+/// A state machine.
+#[derive(Debug)]
+pub(crate) struct Machine {
+    pub(crate) place: Place,
+    pub(crate) fsm: FsmState,
+    /// `None` without a module, and while it is halted.
+    state: Option<Box<dyn State>>,
+    /// The bytes of [`FsmState::previous`].
+    previous: Option<Saved>,
+    halt: Option<Halt>,
+    /// Incremented whenever the state is replaced by that of a snapshot.
+    pub(crate) loads: u64,
+    pub(crate) leader_digests: Vec<LeaderDigest>,
+    /// The commands that trapped, which are not applied again after a restart.
+    pub(crate) traps: TrapLedger,
+    crashes: CrashRecord,
+    seeds: Seeds,
+}
+
+impl Machine {
+    /// A machine without a module.
+    pub(crate) fn new(place: Place) -> Result<Self, StorageError> {
+        let stores = &place.shelf.stores;
+        Ok(Self {
+            fsm: FsmState::default(),
+            state: None,
+            previous: None,
+            halt: None,
+            loads: 0,
+            leader_digests: Vec::new(),
+            traps: TrapLedger::open(stores.database.clone())?,
+            crashes: stores.folders.crash_record(place.since)?,
+            seeds: Seeds::new(stores.database.clone()),
+            place,
+        })
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        self.state.as_ref().map(|it| it.usage()).unwrap_or_default()
+    }
+
+    /// Whether the next call is probably short enough for a thread of the runtime.
+    pub(crate) fn is_fast(&self) -> bool {
+        self.usage().is_fast && self.crashes.suspects().is_empty()
+    }
+
+    /// The state from before the last activation, if this node has it.
+    pub(crate) fn previous(&self) -> Option<&Saved> {
+        self.previous.as_ref()
+    }
+
+    /// Notes that the entries up to `last` were applied, or are for other machines.
+    pub(crate) fn advance(&mut self, last: Option<LogId>) {
+        self.fsm.applied = self.fsm.applied.max(last);
+    }
+
+    /// Applies the next steps. An error means that the node has to stop.
+    pub(crate) fn apply(&mut self, steps: &[Step]) -> Result<Applied, FsmError> {
+        let mut applied = Applied::default();
+        applied.replies.reserve(steps.len());
+        while let rest @ [first, ..] = &steps[applied.replies.len()..] {
+            if let Some(Proposal::LeaveOut { index }) = first.proposal {
+                self.leave_out(index)?;
+            }
+            if self.halt.is_some() {
+                applied.replies.push(self.follow(first)?);
+                if self.halt.is_none() {
+                    applied.events.clear();
+                    applied.resumed_at = Some(first.index());
+                }
+            } else if let Err(error) = self.apply_run(rest, &mut applied) {
+                if error.is_fatal() {
+                    return Err(error);
+                }
+                self.halt(error);
+            }
+        }
+        Ok(applied)
+    }
+
+    /// Applies commands at the beginning of `steps`, or one other step. After an error none of them counts.
+    fn apply_run(&mut self, steps: &[Step], applied: &mut Applied) -> Result<(), FsmError> {
+        let (first, before) = (&steps[0], applied.replies.len());
+        if first.log_version > versions::newest_log() {
+            let needed = first.log_version;
+            return Err(FsmError::OldBuild { needed });
+        }
+        if let (Some(Proposal::Activate(activation)), None) = (&first.proposal, &first.verdict) {
+            // Compiling takes long. A node that is stopped meanwhile has not crashed at this entry.
+            self.place.shelf.stores.registry.load(activation.module)?;
+        }
+        let run = self.begin_run(steps)?;
+        match first.command() {
+            Some(_) => self.apply_commands(run, applied)?,
+            None => applied.replies.push(self.apply_other(first)?),
+        }
+        let last = steps[applied.replies.len() - before - 1].id;
+        self.advance(Some(last));
+        self.crashes.done(last.index + 1);
+        Ok(())
+    }
+
+    /// The steps that can be applied together, which are recorded as running. Fails for one at which the process crashed
+    /// twice: a third attempt would not end differently.
+    fn begin_run<'a>(&mut self, steps: &'a [Step]) -> Result<&'a [Step], FsmError> {
+        // One that may end the process runs alone, so that the next crash identifies it.
+        let suspects = self.crashes.suspects();
+        let can_share = |step: &Step| step.command().is_some() && !suspects.contains(step.index());
+        let mut runs = steps.chunk_by(|left, right| {
+            can_share(left) && can_share(right) && left.log_version == right.log_version
+        });
+        let run = runs.next().unwrap_or(steps);
+        let (first, last) = (run[0].index(), run[run.len() - 1].index());
+        if let Some(crash) = self.crashes.crash_in(&(first..first + 1))
+            && !self.is_left_out(crash.index)
+        {
+            return Err(FsmError::Crashed(crash));
+        }
+        self.crashes.begin(first..last + 1);
+        Ok(run)
+    }
+
+    fn apply_commands(&mut self, run: &[Step], applied: &mut Applied) -> Result<(), FsmError> {
+        if failpoint::is_armed("apply-fails") {
+            let reason = "the failpoint apply-fails is armed";
+            return Err(FsmError::Fault(reason.to_owned()));
+        }
+        let (since, fuel) = (self.fsm.active_since(), self.usage().fuel_burnt);
+        let left_out = |step: &Step| {
+            let trap = || self.traps.get(since, step.index()).map(Reply::Trapped);
+            step.verdict.clone().or_else(trap)
+        };
+        let executor = self.state.as_mut().map(|it| it as &mut dyn Executor);
+        let handled = self.fsm.admit(run, run[0].rules(), executor, left_out)?;
+        applied.fuel += self.usage().fuel_burnt - fuel;
+        for (step, one) in run.iter().zip(handled) {
+            let index = step.index();
+            if let (Reply::Trapped(kind), true) = (&one.reply, one.was_executed) {
+                self.record_trap(since, index, *kind)?;
+            }
+            // The node that has proposed it logs the index with the id of the request.
+            match step.command().and_then(|it| it.request_id.as_deref()) {
+                Some(request_id) => tracing::debug!(request_id, index, "applied a command"),
+                None => tracing::debug!(index, "applied a command"),
+            }
+            self.fsm.fold(index, &one.reply, &one.events);
+            let events = EmittedEvent::of(&one.context, one.events);
+            applied.events.extend(events);
+            applied.replies.push(one.reply);
+        }
+        Ok(())
+    }
+
+    fn apply_other(&mut self, step: &Step) -> Result<Reply, FsmError> {
+        let reply = match &step.proposal {
+            Some(Proposal::Activate(activation)) => self.activate(activation, step)?,
+            _ => self.keep_books(step),
+        };
+        self.fsm.fold(step.index(), &reply, &[]);
+        if let Some(Proposal::Checkpoint(checkpoint)) = &step.proposal {
+            self.compare(checkpoint);
+            self.fsm.remember_digest(step.index());
+        }
+        Ok(reply)
+    }
+
+    /// Applies a step that needs no module.
+    fn keep_books(&mut self, step: &Step) -> Reply {
+        match (&step.proposal, &step.verdict) {
+            (_, Some(reply)) => return reply.clone(),
+            (None, None) => self.fsm.set_back_at = step.index(),
+            (Some(Proposal::DropPrevious), _) => (self.fsm.previous, self.previous) = (None, None),
+            (Some(Proposal::HoldClock { steady_ms }), _) => self.fsm.held_ms = Some(*steady_ms),
+            (Some(Proposal::RemoveModule { module }), _)
+                if self.fsm.needed_modules().contains(&Some(*module)) =>
+            {
+                let reason = format!("module {module} is active, or needed for a rollback");
+                return Reply::Rejected(reason);
+            }
+            (Some(_), _) => {}
+        }
+        Reply::Done
+    }
+
+    fn compare(&mut self, checkpoint: &Checkpoint) {
+        if let Some(theirs) = checkpoint.outcomes
+            && let Some(ours) = self.fsm.digest_at(theirs.index)
+            && ours != theirs.digest
+        {
+            self.leader_digests.push(LeaderDigest::Outcomes(theirs));
+        }
+        let state = checkpoint.state.map(LeaderDigest::State);
+        self.leader_digests.extend(state);
+    }
+
+    /// Records on disk that the module activated at `since` trapped on the entry at `index`.
+    fn record_trap(
+        &mut self,
+        since: LogIndex,
+        index: LogIndex,
+        kind: TrapKind,
+    ) -> Result<(), StorageError> {
+        let covered = self.place.shelf.never_again();
+        self.traps.add(since, index, kind, covered)
+    }
+
+    /// Whether the cluster or its operator has decided to skip an entry, whichever module is active.
+    fn is_left_out(&self, index: LogIndex) -> bool {
+        self.traps.get(ANY_MODULE, index).is_some()
+    }
+}

@@ -1,0 +1,72 @@
+//! Queries of a state machine.
+
+use bytes::Bytes;
+use rkv_state::{Failed, Response};
+use rkv_types::clock::Time;
+use rkv_types::{Failure, TrapKind};
+use rkv_wire::LogId;
+
+use super::Machine;
+use crate::error::FsmError;
+
+/// Why a query has no answer.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum QueryError {
+    /// The state machine was closed, or a panic interrupted it.
+    #[error("the state machine has stopped: {0}")]
+    Stopped(String),
+    /// This node's state must not be used, or does not exist. Other nodes may answer.
+    #[error("the state of this node cannot be used: {0}")]
+    Quarantined(String),
+    /// No module is active.
+    #[error("no module is active")]
+    NoModule,
+    /// The module refused the query.
+    #[error("refused: {}", .0.message)]
+    Refused(Failure),
+    /// The query trapped.
+    #[error("trapped: {0}")]
+    Trapped(TrapKind),
+}
+
+/// An answer for each query, or an error for all of them.
+pub type Answers = Result<Vec<Result<Bytes, QueryError>>, QueryError>;
+
+impl Machine {
+    /// Runs queries of one caller on the present state, at a time that is `ahead_ms` after its last command.
+    pub(crate) fn query(&mut self, caller: Option<&str>, queries: &[&[u8]], ahead_ms: u64) -> Answers {
+        if let Some(quarantine) = self.halted() {
+            return Err(QueryError::Quarantined(quarantine.reason.clone()));
+        }
+        let answers = self.ask(caller, queries, ahead_ms).map_err(|error| {
+            let reason = error.to_string();
+            self.halt(error);
+            QueryError::Quarantined(reason)
+        })?;
+        let answer = |response: Response| match response {
+            Ok(bytes) => Ok(Bytes::from(bytes)),
+            Err(Failed::Refused(failure)) => Err(QueryError::Refused(failure)),
+            Err(Failed::Trapped(kind)) => Err(QueryError::Trapped(kind)),
+        };
+        let answers = answers.ok_or(QueryError::NoModule)?;
+        Ok(answers.into_iter().map(answer).collect())
+    }
+
+    fn ask(
+        &mut self,
+        caller: Option<&str>,
+        queries: &[&[u8]],
+        ahead_ms: u64,
+    ) -> Result<Option<Vec<Response>>, FsmError> {
+        let Some(state) = &mut self.state else {
+            return Ok(None);
+        };
+        let id = self.fsm.applied.unwrap_or(LogId::new_term_index(0, 0));
+        let time = Time {
+            wall_ms: self.fsm.time.wall_ms.saturating_add(ahead_ms),
+            steady_ms: self.fsm.time.steady_ms.saturating_add(ahead_ms),
+        };
+        let now = self.fsm.context(id, time, self.seeds.at(id.index)?);
+        Ok(Some(state.query(now, caller, queries)?))
+    }
+}

@@ -1,0 +1,130 @@
+//! State for a new module from an earlier snapshot and the commands after it. For an active module that is broken: it is
+//! not called.
+//!
+//! A node without a state does not know which commands have trapped. So the leader lists all that had no effect in the
+//! activation, and every node goes by that list alone.
+
+use std::collections::{BTreeMap, HashSet};
+
+use rkv_state::{Command, Outcome, Rules, Setup, StateError};
+use rkv_types::{LogIndex, TrapKind, failpoint};
+use rkv_wire::{Activation, Reply};
+
+use super::activation::{Next, NoSwitch};
+use super::{Machine, Place};
+use crate::error::FsmError;
+use crate::head::{Executor, Handled};
+use crate::log::Step;
+use crate::snapshot::{Part, Script};
+
+/// Commands in one call of a replay. Few enough for the fuel of one entry to suffice.
+pub(crate) const REPLAY_RUN: usize = 256;
+
+/// The state of a machine in the snapshot at `base`, and its steps from there to before `end`.
+fn open(place: &Place, base: LogIndex, end: LogIndex) -> Result<(Part, Script), FsmError> {
+    let contents = place.shelf.with_part_at(place.since, base)?;
+    let contents = contents.ok_or(FsmError::NoSnapshot(base))?;
+    let script = Script::open(&place.shelf, place.since, Some(&contents), end)?;
+    Ok((contents.part(place.since)?, script))
+}
+
+/// Calls `handle` with the next commands until none are left. It returns how many it has handled.
+fn for_each_run(
+    mut script: Script,
+    mut handle: impl FnMut(&[Step]) -> Result<usize, FsmError>,
+) -> Result<(), FsmError> {
+    while let Some(mut steps) = script.next()? {
+        steps.retain(|step| step.command().is_some());
+        for mut run in steps.chunks(REPLAY_RUN) {
+            while !run.is_empty() {
+                run = &run[handle(run)?..];
+            }
+        }
+    }
+    Ok(())
+}
+
+impl Machine {
+    /// Restores the snapshot at `base` and applies the commands after it again. Clients keep the responses that they got;
+    /// only the state is computed anew.
+    pub(super) fn replay_from(
+        &self,
+        base: LogIndex,
+        activation: &Activation,
+        step: &Step,
+        setup: Setup,
+    ) -> Result<Next, NoSwitch> {
+        let (part, script) = open(&self.place, base, step.index())?;
+        let (mut fsm, rules) = (part.fsm, step.rules());
+        let mut next = Next::open(setup, part.state, rules)?;
+        // The clock of the module that trapped was held, not that of the new one.
+        fsm.held_ms = None;
+        let left_out = |command: &Step| {
+            let is_listed = activation.skip.binary_search(&command.index()).is_ok();
+            let has_trapped = self.traps.get(step.index(), command.index()).is_some();
+            // A reply that is not remembered.
+            (is_listed || has_trapped).then_some(Reply::Done)
+        };
+        for_each_run(script, |run| {
+            let handled = fsm.admit(run, rules, Some(&mut next.state), left_out)?;
+            if let Some(last) = handled.last().filter(|last| last.was_executed)
+                && matches!(last.reply, Reply::Trapped(_))
+            {
+                // Its client was told otherwise, so a repetition is not told this.
+                fsm.replies.truncate(last.context.index);
+                next.dropped += u64::from(rules == Rules::Roomy);
+            }
+            Ok(handled.len())
+        })?;
+        next.replies = Some(fsm.replies);
+        Ok(next)
+    }
+}
+
+/// Stands for a module whose responses do not matter.
+struct Silent;
+
+impl Executor for Silent {
+    fn execute(&mut self, run: &[Command], _: Rules) -> Result<Vec<Outcome>, StateError> {
+        let outcome = Outcome {
+            response: Ok(Vec::new()),
+            events: Vec::new(),
+        };
+        Ok(vec![outcome; run.len()])
+    }
+}
+
+/// The commands after the snapshot at `base` and before `end` that had no effect, and that a replay would apply.
+pub(crate) fn left_out_after(
+    place: &Place,
+    (base, end): (LogIndex, LogIndex),
+    traps: &BTreeMap<LogIndex, TrapKind>,
+) -> Result<Vec<LogIndex>, FsmError> {
+    let (Part { mut fsm, .. }, script) = open(place, base, end)?;
+    let left_out = |step: &Step| {
+        let trap = || traps.get(&step.index()).copied().map(Reply::Trapped);
+        step.verdict.clone().or_else(trap)
+    };
+    // A replay finds other repetitions by itself, but does not know the keys of commands that it skips.
+    let mut trapped_keys = HashSet::new();
+    let mut indexes = Vec::new();
+    for_each_run(script, |run| {
+        let handled = fsm.admit(run, run[0].rules(), Some(&mut Silent), left_out)?;
+        for (step, Handled { reply, .. }) in run.iter().zip(&handled) {
+            let key = || step.command().map(|it| (it.caller.clone(), it.idempotency_key.clone()));
+            let is_listed = match reply {
+                Reply::RightsChanged => !failpoint::is_armed("refused-commands-replayed"),
+                Reply::TooManyKeys => true,
+                Reply::Trapped(_) => {
+                    trapped_keys.insert(key());
+                    true
+                }
+                Reply::KeyReused => trapped_keys.contains(&key()),
+                _ => false,
+            };
+            indexes.extend(is_listed.then(|| step.index()));
+        }
+        Ok(handled.len())
+    })?;
+    Ok(indexes)
+}

@@ -1,0 +1,183 @@
+//! The modules on this node: their bytes on disk and the compiled ones in memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::error::FsmError;
+use rkv_storage::{ModuleStore, StorageError};
+use rkv_types::failpoint;
+use rkv_types::{Description, LogIndex, ModuleId};
+use rkv_wasm::{Engine, Messages, Module, ModuleError};
+
+/// Stores modules and compiles them ahead of their activation. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Registry {
+    engine: Engine,
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    store: ModuleStore,
+    max_bytes: u64,
+    memory: NodeMemory,
+    compiled: Mutex<BTreeMap<ModuleId, Module>>,
+    /// The last entry or snapshot that has brought each module to this process. Locked while files come and go.
+    arrivals: Mutex<BTreeMap<ModuleId, LogIndex>>,
+}
+
+/// The memory that a node has for modules, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NodeMemory {
+    /// For one instance.
+    pub each: u64,
+    /// For the live instances of all state machines together.
+    pub total: u64,
+}
+
+impl Registry {
+    /// Stores modules of at most `max_bytes` in `store`, and compiles them with `engine`.
+    pub fn new(engine: Engine, store: ModuleStore, max_bytes: u64, memory: NodeMemory) -> Self {
+        let shared = Shared {
+            store,
+            max_bytes,
+            memory,
+            compiled: Mutex::default(),
+            arrivals: Mutex::default(),
+        };
+        Self {
+            engine,
+            shared: Arc::new(shared),
+        }
+    }
+
+    /// The same modules for another state machine, which has a log of its own.
+    pub(crate) fn for_another_machine(&self) -> Self {
+        Self {
+            engine: self.engine.with_own_messages(),
+            shared: Arc::clone(&self.shared),
+        }
+    }
+
+    /// Identifies everything in this node's engine that results depend on.
+    pub fn fingerprint(&self) -> [u8; 32] {
+        if failpoint::is_armed("other-results") {
+            return [0; 32];
+        }
+        self.engine.fingerprint()
+    }
+
+    /// What the modules of this state machine have logged on this node.
+    pub fn messages(&self) -> &Messages {
+        self.engine.messages()
+    }
+
+    /// Maximum size of a module in bytes.
+    pub fn max_bytes(&self) -> u64 {
+        self.shared.max_bytes
+    }
+
+    /// The memory that this node has for modules.
+    pub fn memory(&self) -> NodeMemory {
+        self.shared.memory
+    }
+
+    /// Checks that `bytes` are a state machine, by compiling them.
+    ///
+    /// # Errors
+    /// What is wrong with the module.
+    pub fn check(&self, bytes: &[u8]) -> Result<Module, ModuleError> {
+        let max_bytes = usize::try_from(self.shared.max_bytes).unwrap_or(usize::MAX);
+        self.engine.load(bytes, max_bytes)
+    }
+
+    /// Writes a module to disk, durably. It has come with the entry or snapshot at `index`.
+    pub(crate) fn store(&self, bytes: &[u8], index: LogIndex) -> Result<ModuleId, StorageError> {
+        let mut arrivals = self.shared.arrivals.lock();
+        let module = self.shared.store.put(bytes)?;
+        let arrival = arrivals.entry(module).or_default();
+        *arrival = index.max(*arrival);
+        Ok(module)
+    }
+
+    /// Reads a module from disk. `None` if this node does not have it.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn bytes(&self, module: ModuleId) -> Result<Option<Vec<u8>>, StorageError> {
+        self.shared.store.get(module)
+    }
+
+    /// Whether a module is on disk, and undamaged.
+    pub(crate) fn has(&self, module: ModuleId) -> bool {
+        matches!(self.bytes(module), Ok(Some(_)))
+    }
+
+    /// The compiled module. Compiles it if that has not been done.
+    pub(crate) fn load(&self, module: ModuleId) -> Result<Module, FsmError> {
+        if let Some(compiled) = self.shared.compiled.lock().get(&module) {
+            return Ok(compiled.logging_with(&self.engine));
+        }
+        let bytes = self.bytes(module)?.ok_or(FsmError::NoModule { module })?;
+        let loaded = self.check(&bytes);
+        let loaded = loaded.map_err(|source| FsmError::Module { module, source })?;
+        self.shared.compiled.lock().insert(module, loaded.clone());
+        Ok(loaded)
+    }
+
+    /// Compiles a module on a thread of its own.
+    pub(crate) fn prepare(&self, module: ModuleId) {
+        let registry = self.clone();
+        let compile = move || {
+            if let Err(error) = registry.load(module) {
+                tracing::error!(%module, %error, "cannot compile a module");
+            }
+        };
+        let thread = std::thread::Builder::new()
+            .name("rkv-compile".to_owned())
+            .spawn(compile);
+        if let Err(error) = thread {
+            // The activation will compile it.
+            tracing::warn!(%module, %error, "cannot start a thread to compile a module");
+        }
+    }
+
+    /// The description of a module, if it is compiled.
+    pub fn description(&self, module: ModuleId) -> Option<Description> {
+        let compiled = self.shared.compiled.lock();
+        compiled
+            .get(&module)
+            .map(|module| module.description().clone())
+    }
+
+    /// The modules that are compiled.
+    pub fn ready(&self) -> Vec<ModuleId> {
+        self.shared.compiled.lock().keys().copied().collect()
+    }
+
+    /// Frees the compiled form of a module that the cluster has removed. Its file stays: a state machine may not have
+    /// reached the activation of it yet.
+    pub(crate) fn forget(&self, module: ModuleId) {
+        self.shared.compiled.lock().remove(&module);
+    }
+
+    /// Deletes the modules that neither the snapshot at `index` has nor later entries have brought. An older snapshot has
+    /// its own copies, and the log after that has the uploads.
+    pub(crate) fn retain(
+        &self,
+        in_snapshot: &BTreeSet<ModuleId>,
+        index: LogIndex,
+    ) -> Result<(), StorageError> {
+        let mut arrivals = self.shared.arrivals.lock();
+        for module in self.shared.store.list()? {
+            if !in_snapshot.contains(&module) && arrivals.get(&module) <= Some(&index) {
+                arrivals.remove(&module);
+                self.forget(module);
+                self.shared.store.remove(module)?;
+            }
+        }
+        Ok(())
+    }
+}

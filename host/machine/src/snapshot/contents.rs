@@ -1,0 +1,200 @@
+//! Reads the sections of a snapshot file.
+
+use std::fmt::Display;
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rkv_state::Saved;
+use rkv_storage::{Chunks, SnapshotFile, StorageError};
+use rkv_types::{Description, LogIndex, ModuleId};
+use rkv_wire::{LogId, Wire};
+
+use super::{Kind, Label, TailReader};
+use crate::head::{FsmState, Header};
+use crate::log::{ClusterState, MAIN};
+use crate::registry::Registry;
+
+/// A snapshot file, and where its sections are. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct Contents {
+    pub(crate) file: SnapshotFile,
+    sections: Arc<[Section]>,
+}
+
+/// The pieces of a section that were not read yet.
+#[derive(Debug, Clone)]
+pub(crate) struct Section {
+    pub(crate) label: Label,
+    /// Of all its pieces.
+    pub(crate) bytes: u64,
+    chunks: Chunks,
+    left: usize,
+    label_bytes: usize,
+}
+
+impl Iterator for Section {
+    type Item = Result<Bytes, StorageError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.left = self.left.checked_sub(1)?;
+        let piece = |chunk| Bytes::from(chunk).slice(self.label_bytes..);
+        Some(self.chunks.next()?.map(piece))
+    }
+}
+
+impl Section {
+    pub(crate) fn read_all(self) -> Result<Vec<u8>, StorageError> {
+        let mut bytes = Vec::new();
+        for piece in self {
+            bytes.extend_from_slice(&piece?);
+        }
+        Ok(bytes)
+    }
+}
+
+/// The state of one machine in a file.
+#[derive(Debug, Default)]
+pub(crate) struct Part {
+    pub(crate) fsm: FsmState,
+    /// `None` without a module.
+    pub(crate) state: Option<Saved>,
+    /// `None` also if the node that wrote the file did not have it.
+    pub(crate) previous: Option<Saved>,
+}
+
+impl Contents {
+    /// Finds the sections, without reading them.
+    pub(crate) fn of(file: SnapshotFile) -> Result<Self, StorageError> {
+        let mut sections: Vec<Section> = Vec::new();
+        let mut chunks = file.chunks();
+        loop {
+            let from = chunks.clone();
+            let Some((beginning, size)) = chunks.skim(Label::MAX_BYTES)? else {
+                let sections = sections.into();
+                return Ok(Self { file, sections });
+            };
+            let decoded = Label::decode(&beginning);
+            let (label, rest) = decoded.ok_or_else(|| damaged(&file, "it has an unknown section"))?;
+            let label_bytes = beginning.len() - rest.len();
+            let bytes = (size - label_bytes) as u64;
+            match sections.last_mut() {
+                Some(last) if last.label == label => {
+                    last.bytes += bytes;
+                    last.left += 1;
+                }
+                _ => sections.push(Section {
+                    label,
+                    bytes,
+                    chunks: from,
+                    left: 1,
+                    label_bytes,
+                }),
+            }
+        }
+    }
+
+    /// The last entry that it covers.
+    pub(crate) fn covered(&self) -> Option<LogId> {
+        self.file.meta().last_log_id
+    }
+
+    /// All sections, in their order.
+    pub(crate) fn sections(&self) -> impl Iterator<Item = Section> {
+        self.sections.iter().cloned()
+    }
+
+    /// A section of the machine that was added at `since`.
+    pub(crate) fn section(&self, since: LogIndex, kind: Kind) -> Option<Section> {
+        let is_it = |it: &&Section| it.label.kind == kind && it.label.machine.unwrap_or(MAIN) == since;
+        self.sections.iter().find(is_it).cloned()
+    }
+
+    pub(crate) fn header(&self) -> Result<Header, StorageError> {
+        let mut header: Header = self.decode(self.file.head().clone())?;
+        header.cluster.applied = self.covered();
+        header.cluster.membership = self.file.meta().last_membership.clone();
+        Ok(header)
+    }
+
+    pub(crate) fn cluster(&self) -> Result<ClusterState, StorageError> {
+        let mut cluster = self.header()?.cluster;
+        for section in self.sections() {
+            if let Kind::Upload(module) = section.label.kind {
+                cluster.uploads.insert(module, section.read_all()?);
+            }
+        }
+        Ok(cluster)
+    }
+
+    pub(crate) fn modules(&self) -> impl Iterator<Item = (ModuleId, Section)> {
+        self.sections().filter_map(|it| match it.label.kind {
+            Kind::Module(module) => Some((module, it)),
+            _ => None,
+        })
+    }
+
+    /// Gives the node all modules of the file.
+    pub(crate) fn store_modules(&self, registry: &Registry) -> Result<(), StorageError> {
+        let index = self.covered().map_or(0, |id| id.index);
+        for (_, section) in self.modules() {
+            registry.store(&section.read_all()?, index)?;
+        }
+        Ok(())
+    }
+
+    /// The last entry that the head and the state of a machine reflect.
+    pub(crate) fn part_at(&self, since: LogIndex) -> Result<Option<LogId>, StorageError> {
+        let Some(behind) = self.section(since, Kind::Behind) else {
+            return Ok(self.covered());
+        };
+        let id = behind.read_all()?;
+        (!id.is_empty()).then(|| self.decode(id.into())).transpose()
+    }
+
+    /// The state of a machine, without its tail. One that was added later has an empty state.
+    pub(crate) fn part(&self, since: LogIndex) -> Result<Part, StorageError> {
+        let mut fsm = match self.section(since, Kind::Head) {
+            Some(head) => self.decode(head.read_all()?.into())?,
+            None if since == MAIN => self.header()?.main,
+            None => FsmState::default(),
+        };
+        fsm.applied = self.part_at(since)?;
+        let (active, kept) = (fsm.active.as_deref(), fsm.previous.as_deref());
+        let previous = kept.and_then(|kept| {
+            let saved = self.saved(since, Kind::Previous, &kept.active.description);
+            (saved.bytes() == kept.bytes).then_some(saved)
+        });
+        Ok(Part {
+            state: active.map(|active| self.saved(since, Kind::State, &active.description)),
+            previous,
+            fsm,
+        })
+    }
+
+    /// A state that the module with this description has written. An empty one has no section.
+    pub(crate) fn saved(&self, since: LogIndex, kind: Kind, writer: &Description) -> Saved {
+        let section = self.section(since, kind);
+        let bytes = section.as_ref().map_or(0, |section| section.bytes);
+        Saved::new(writer.clone(), bytes, move || {
+            let pieces = section.clone().into_iter().flatten();
+            Box::new(pieces.map(|piece| piece.map_err(io::Error::from)))
+        })
+    }
+
+    /// The steps of a machine from [`Self::part_at`] to the end of the file.
+    pub(crate) fn tail(&self, since: LogIndex) -> TailReader {
+        TailReader::new(self.file.clone(), self.section(since, Kind::Tail))
+    }
+
+    fn decode<T: Wire>(&self, bytes: Bytes) -> Result<T, StorageError> {
+        T::read(bytes).map_err(|error| damaged(&self.file, error))
+    }
+}
+
+pub(super) fn damaged(file: &SnapshotFile, reason: impl Display) -> StorageError {
+    StorageError::Damaged {
+        what: file.path().display().to_string(),
+        reason: reason.to_string(),
+    }
+}

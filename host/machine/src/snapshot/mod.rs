@@ -1,0 +1,17 @@
+//! The content of snapshot files, and the log after them.
+//!
+//! A file has the cluster's state and a part for each state machine. The part of a machine that could not write its state
+//! is its last good one, with the steps since then as a tail.
+
+mod contents;
+mod script;
+mod section;
+mod shelf;
+mod tail;
+
+pub(crate) use contents::{Contents, Part};
+pub(crate) use script::Script;
+pub(crate) use section::{Kind, Label};
+pub(crate) use shelf::Shelf;
+pub use shelf::Stores;
+pub(crate) use tail::{TailReader, TailWriter};

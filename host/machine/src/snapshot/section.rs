@@ -1,0 +1,153 @@
+//! The chunks of a snapshot file: a label, then at most [`CHUNK_BYTES`] of a section. The chunks of a section are
+//! consecutive.
+//!
+//! ```text
+//! Provenance               in a backup
+//! Module, Upload           for each module, and each unfinished upload
+//! Head, Previous, State    for each state machine, the main one first
+//! Behind, Tail, Module     after those of a machine that lags; the modules that only it still needs
+//! ```
+//!
+//! Before log version 6 no machine lags, and the main one has its head in the header and no machine in its labels.
+
+use rkv_state::CHUNK_BYTES;
+use rkv_storage::{SnapshotWriter, StorageError};
+use rkv_types::{LogIndex, ModuleId};
+
+const MODULE: u8 = 1;
+const UPLOAD: u8 = 2;
+const STATE: u8 = 3;
+const PREVIOUS: u8 = 4;
+const PROVENANCE: u8 = 5;
+const MACHINE: u8 = 6;
+const HEAD: u8 = 7;
+const BEHIND: u8 = 8;
+const TAIL: u8 = 9;
+
+/// What a section contains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Module(ModuleId),
+    /// An unfinished upload.
+    Upload(ModuleId),
+    /// The origin of a backup.
+    Provenance,
+    /// The host's part of a machine's state.
+    Head,
+    /// The state from before the last activation.
+    Previous,
+    /// The snapshot of the active module.
+    State,
+    /// The id of the last entry that head and state reflect, if that is not the one of the file. Empty before the first.
+    Behind,
+    /// The steps after that entry.
+    Tail,
+}
+
+/// Names a section.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Label {
+    /// The entry that added the machine which it belongs to.
+    pub(crate) machine: Option<LogIndex>,
+    pub(crate) kind: Kind,
+}
+
+impl From<Kind> for Label {
+    fn from(kind: Kind) -> Self {
+        let machine = None;
+        Self { machine, kind }
+    }
+}
+
+impl Label {
+    pub(crate) const MAX_BYTES: usize = 1 + 8 + 1 + 32;
+
+    /// A chunk of this section.
+    pub(crate) fn encode(self, bytes: &[u8]) -> Vec<u8> {
+        let mut chunk = Vec::with_capacity(Self::MAX_BYTES + bytes.len());
+        if let Some(since) = self.machine {
+            chunk.push(MACHINE);
+            chunk.extend(since.to_le_bytes());
+        }
+        let (tag, module) = match self.kind {
+            Kind::Module(module) => (MODULE, Some(module)),
+            Kind::Upload(module) => (UPLOAD, Some(module)),
+            Kind::Provenance => (PROVENANCE, None),
+            Kind::Head => (HEAD, None),
+            Kind::Previous => (PREVIOUS, None),
+            Kind::State => (STATE, None),
+            Kind::Behind => (BEHIND, None),
+            Kind::Tail => (TAIL, None),
+        };
+        chunk.push(tag);
+        chunk.extend(module.iter().flat_map(|module| module.0));
+        chunk.extend_from_slice(bytes);
+        chunk
+    }
+
+    /// The label of a chunk, and the rest. `None` if the tag is unknown or the chunk too short.
+    pub(crate) fn decode(chunk: &[u8]) -> Option<(Self, &[u8])> {
+        let (machine, chunk) = match chunk.split_first()? {
+            (&MACHINE, rest) => {
+                let (since, rest) = rest.split_first_chunk()?;
+                (Some(LogIndex::from_le_bytes(*since)), rest)
+            }
+            _ => (None, chunk),
+        };
+        let (tag, rest) = chunk.split_first()?;
+        let of_module = |kind: fn(ModuleId) -> Kind| {
+            let (module, bytes) = rest.split_first_chunk()?;
+            Some((kind(ModuleId(*module)), bytes))
+        };
+        let (kind, bytes) = match *tag {
+            MODULE => of_module(Kind::Module)?,
+            UPLOAD => of_module(Kind::Upload)?,
+            PROVENANCE => (Kind::Provenance, rest),
+            HEAD => (Kind::Head, rest),
+            PREVIOUS => (Kind::Previous, rest),
+            STATE => (Kind::State, rest),
+            BEHIND => (Kind::Behind, rest),
+            TAIL => (Kind::Tail, rest),
+            _ => return None,
+        };
+        Some((Self { machine, kind }, bytes))
+    }
+
+    /// Adds `bytes` to this section, in at least one chunk.
+    pub(crate) fn write(self, writer: &mut SnapshotWriter, bytes: &[u8]) -> Result<(), StorageError> {
+        if bytes.is_empty() {
+            return writer.write_chunk(&self.encode(bytes));
+        }
+        let mut pieces = bytes.chunks(CHUNK_BYTES as usize);
+        pieces.try_for_each(|piece| writer.write_chunk(&self.encode(piece)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_are_read_back() {
+        let module = ModuleId([7; 32]);
+        let kinds = [
+            Kind::Module(module),
+            Kind::Upload(module),
+            Kind::Provenance,
+            Kind::Head,
+            Kind::Previous,
+            Kind::State,
+            Kind::Behind,
+            Kind::Tail,
+        ];
+        for (kind, machine) in kinds.into_iter().flat_map(|kind| [(kind, None), (kind, Some(7))]) {
+            let label = Label { machine, kind };
+            let chunk = label.encode(b"xyz");
+            assert!(chunk.len() <= Label::MAX_BYTES + 3);
+            assert_eq!(Label::decode(&chunk), Some((label, &b"xyz"[..])));
+        }
+        for damaged in [&[MODULE, 1, 2][..], &[MACHINE, 1, 2], &[99], &[]] {
+            assert_eq!(Label::decode(damaged), None);
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! What the state machines of a node are built from: its snapshots, its log and its modules.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use rkv_storage::{
+    Database, LogStore, MachineFolders, PurgeFloor, SnapshotFile, SnapshotStore, StorageError,
+};
+use rkv_types::LogIndex;
+
+use super::{Contents, Kind};
+use crate::log::{ClusterState, Router, Seeds};
+use crate::registry::Registry;
+
+/// What all state machines of a node share.
+#[derive(Debug, Clone)]
+pub struct Stores {
+    /// The uploaded modules.
+    pub registry: Registry,
+    /// The snapshots.
+    pub snapshots: SnapshotStore,
+    /// The log.
+    pub log: LogStore,
+    /// Has the id of the cluster, from which seeds are derived, and the commands that trapped.
+    pub database: Database,
+    /// The crash records.
+    pub folders: MachineFolders,
+}
+
+/// The stores, with the contents of the snapshots. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct Shelf {
+    pub(crate) stores: Stores,
+    /// Every request for the status asks for them.
+    known: Arc<Mutex<Vec<Contents>>>,
+}
+
+impl Shelf {
+    pub(crate) fn new(stores: Stores) -> Self {
+        let known = Arc::default();
+        Self { stores, known }
+    }
+
+    /// The same for a state machine, whose modules have a log of their own.
+    pub(crate) fn for_machine(&self) -> Self {
+        let mut shelf = self.clone();
+        shelf.stores.registry = self.stores.registry.for_another_machine();
+        shelf
+    }
+
+    /// Applies entries to a state of the cluster.
+    pub(crate) fn router(&self, cluster: ClusterState) -> Router {
+        Router {
+            cluster,
+            seeds: Seeds::new(self.stores.database.clone()),
+            max_module_bytes: self.stores.registry.max_bytes(),
+        }
+    }
+
+    /// The contents of one of the node's snapshots.
+    pub(crate) fn contents(&self, file: SnapshotFile) -> Result<Contents, StorageError> {
+        let kept = self.stores.snapshots.unverified();
+        let mut known = self.known.lock();
+        // An open file would keep its place on the disk.
+        known.retain(|known| kept.iter().any(|file| file.id() == known.file.id()));
+        if let Some(known) = known.iter().find(|known| known.file.id() == file.id()) {
+            return Ok(known.clone());
+        }
+        let contents = Contents::of(file)?;
+        known.push(contents.clone());
+        Ok(contents)
+    }
+
+    /// The newest snapshot that is not damaged.
+    pub(crate) fn newest(&self) -> Result<Option<Contents>, StorageError> {
+        let newest = self.stores.snapshots.newest_good()?;
+        newest.map(|file| self.contents(file)).transpose()
+    }
+
+    /// The snapshots that are not damaged, newest first.
+    pub(crate) fn all(&self) -> impl Iterator<Item = Result<Contents, StorageError>> {
+        let snapshots = &self.stores.snapshots;
+        let newest_first = snapshots.indexes().into_iter().rev();
+        newest_first.filter_map(|index| match snapshots.at(index) {
+            Ok(file) => Some(self.contents(file?)),
+            Err(StorageError::Damaged { .. }) => None,
+            Err(error) => Some(Err(error)),
+        })
+    }
+
+    /// The snapshot in which the state of a machine is that after the entry at `index`.
+    pub(crate) fn with_part_at(
+        &self,
+        since: LogIndex,
+        index: LogIndex,
+    ) -> Result<Option<Contents>, StorageError> {
+        for contents in self.all() {
+            let contents = contents?;
+            if contents.part_at(since)?.is_some_and(|id| id.index == index) {
+                return Ok(Some(contents));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The entries after which the snapshots have the state of a machine, oldest first.
+    pub(crate) fn parts_of(&self, since: LogIndex) -> Vec<LogIndex> {
+        let part_at = |contents: Contents| Some(contents.part_at(since).ok()??.index);
+        let mut indexes: Vec<LogIndex> = self.unverified().filter_map(part_at).collect();
+        indexes.sort_unstable();
+        indexes.dedup();
+        indexes
+    }
+
+    /// The last entry that no machine of this node will ever apply again.
+    pub(crate) fn never_again(&self) -> Option<LogIndex> {
+        let PurgeFloor::Upto(floor) = self.stores.snapshots.purge_floor() else {
+            return None;
+        };
+        let mut lowest = floor.index;
+        for contents in self.unverified() {
+            for behind in contents.sections().filter(|it| it.label.kind == Kind::Behind) {
+                lowest = lowest.min(contents.part_at(behind.label.machine?).ok()??.index);
+            }
+        }
+        Some(lowest)
+    }
+
+    fn unverified(&self) -> impl Iterator<Item = Contents> {
+        let files = self.stores.snapshots.unverified().into_iter();
+        files.filter_map(|file| self.contents(file).ok())
+    }
+}

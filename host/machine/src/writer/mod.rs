@@ -1,0 +1,265 @@
+//! Writes snapshot files, a chunk at a time, while more entries are applied.
+
+mod part;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::{Duration, Instant};
+
+use rkv_storage::{SnapshotFile, SnapshotWriter, StorageError};
+use rkv_types::ModuleId;
+use rkv_wire::{SnapshotMeta, Wire, versions};
+use tokio::sync::oneshot::error::TryRecvError;
+
+use part::{PartWriter, Stepped};
+
+use crate::backup::Provenance;
+use crate::error::{FsmError, on_thread, with_module_stack};
+use crate::head::{FsmState, Header};
+use crate::log::ClusterState;
+use crate::machines::Machines;
+use crate::registry::Registry;
+use crate::snapshot::{Kind, Label};
+
+/// Attempts to write a snapshot. One fails if the states are replaced by those of another snapshot in the meantime.
+const ATTEMPTS: usize = 5;
+
+/// The pause after each chunk, as a multiple of the time that the chunk took. Commands need the same lock and the same disk.
+const LONG_PAUSE: u32 = 9;
+
+/// The pause if the snapshot must not take longer.
+const SHORT_PAUSE: u32 = 1;
+
+/// A chunk that took longer has waited for something else.
+const LONGEST_CHUNK: Duration = Duration::from_millis(100);
+
+/// What a snapshot is written for.
+#[derive(Debug, Clone)]
+pub enum Purpose {
+    /// This node keeps it. It has the state at the last checkpoint that asked for one, or else the present one.
+    Keep,
+    /// A copy of the present state, which is deleted when its last reader closes it. A backup says where it is from.
+    Copy(Option<Provenance>),
+}
+
+/// How far a snapshot is.
+#[derive(Debug)]
+pub enum Progress {
+    /// More is to be written.
+    Pending,
+    /// It is complete.
+    Done(SnapshotFile),
+    /// States were replaced by those of another snapshot in the meantime, so it has to begin again.
+    Outdated,
+}
+
+/// A snapshot that is being written.
+#[derive(Debug)]
+pub struct SnapshotJob {
+    machines: Machines,
+    purpose: Purpose,
+    output: Output,
+    unwritten: VecDeque<PartWriter>,
+    written: Vec<PartWriter>,
+    is_outdated: bool,
+}
+
+/// The file of a job.
+#[derive(Debug)]
+struct Output {
+    cluster: ClusterState,
+    /// `None` before the first step and after the last.
+    writer: Option<SnapshotWriter>,
+    modules: BTreeSet<ModuleId>,
+    /// The time of the last step for which commands may have waited.
+    busy: Duration,
+}
+
+impl Output {
+    /// Whether a machine that cannot write its state may lag.
+    fn has_parts(&self) -> bool {
+        self.cluster.log_version >= versions::HAS_PARTS
+    }
+
+    fn writer(&mut self) -> Result<&mut SnapshotWriter, FsmError> {
+        self.writer.as_mut().ok_or(FsmError::Ended)
+    }
+
+    /// Adds a module, unless the file has it.
+    fn add_module(&mut self, registry: &Registry, module: ModuleId) -> Result<(), FsmError> {
+        if self.modules.insert(module) {
+            let missing = || StorageError::Refused(format!("module {module} is not on disk"));
+            let bytes = registry.bytes(module)?.ok_or_else(missing)?;
+            Label::from(Kind::Module(module)).write(self.writer()?, &bytes)?;
+        }
+        Ok(())
+    }
+}
+
+impl Machines {
+    /// Freezes all states after the same entry. The machines get there first.
+    ///
+    /// # Errors
+    /// If a machine has stopped, or this build cannot tell what the log means.
+    pub async fn begin_snapshot(&self, purpose: Purpose) -> Result<SnapshotJob, FsmError> {
+        let freezing = self.freeze(matches!(purpose, Purpose::Keep)).await;
+        let needed = freezing.cluster.log_version;
+        if needed > versions::newest_log() {
+            return Err(FsmError::OldBuild { needed });
+        }
+        let (mut unwritten, mut is_outdated) = (VecDeque::new(), false);
+        for (machine, mut answer) in freezing.machines {
+            let frozen = loop {
+                let has_worked = machine.work().await;
+                match answer.try_recv() {
+                    Err(TryRecvError::Empty) if has_worked => {}
+                    frozen => break frozen.ok(),
+                }
+            };
+            match frozen {
+                Some(frozen) => unwritten.push_back(PartWriter::new(machine, frozen)),
+                None => is_outdated = true,
+            }
+        }
+        self.expect_running()?;
+        Ok(SnapshotJob {
+            machines: self.clone(),
+            purpose,
+            output: Output {
+                cluster: freezing.cluster,
+                writer: None,
+                modules: BTreeSet::new(),
+                busy: Duration::ZERO,
+            },
+            unwritten,
+            written: Vec::new(),
+            is_outdated,
+        })
+    }
+
+    /// Writes a snapshot on another thread.
+    ///
+    /// # Errors
+    /// If the disk fails. Before log version 6 also if a machine has no state that it can write.
+    pub async fn write_snapshot(&self, purpose: Purpose) -> Result<SnapshotFile, FsmError> {
+        for _ in 0..ATTEMPTS {
+            let job = self.begin_snapshot(purpose.clone()).await?;
+            if let Some(file) = on_thread(|| job.run()).await? {
+                return Ok(file);
+            }
+        }
+        Err(FsmError::Fault(format!(
+            "the state was replaced {ATTEMPTS} times during a snapshot"
+        )))
+    }
+}
+
+impl SnapshotJob {
+    /// Writes the next chunk. Blocks on the disk and on modules.
+    ///
+    /// # Errors
+    /// As [`Machines::write_snapshot`]. The job cannot go on then.
+    pub fn step(&mut self) -> Result<Progress, FsmError> {
+        if !self.machines.main().is_alive() {
+            return Err(FsmError::Ended);
+        }
+        if self.is_outdated {
+            return Ok(Progress::Outdated);
+        }
+        self.output.busy = Duration::ZERO;
+        if self.output.writer.is_none() {
+            self.begin_file()?;
+        }
+        let Some(part) = self.unwritten.front_mut() else {
+            return self.finish();
+        };
+        match with_module_stack(|| part.step(&mut self.output))? {
+            Stepped::Pending => {}
+            Stepped::Done => self.written.extend(self.unwritten.pop_front()),
+            Stepped::Outdated => self.is_outdated = true,
+        }
+        Ok(Progress::Pending)
+    }
+
+    /// Writes everything, with pauses for commands. `None` if it is outdated.
+    fn run(mut self) -> Result<Option<SnapshotFile>, FsmError> {
+        loop {
+            let (started, applied) = (Instant::now(), self.machines.dispatched());
+            match self.step()? {
+                Progress::Pending => {}
+                Progress::Done(file) => return Ok(Some(file)),
+                Progress::Outdated => return Ok(None),
+            }
+            if self.machines.dispatched() != applied {
+                let cycle = self.output.busy.min(LONGEST_CHUNK) * (1 + self.pause_factor()?);
+                std::thread::sleep(cycle.saturating_sub(started.elapsed()));
+            }
+        }
+    }
+
+    /// If the log grows faster than the snapshot, long pauses would let it grow without bound. And a client waits for a
+    /// backup.
+    fn pause_factor(&mut self) -> Result<u32, FsmError> {
+        let index = self.output.cluster.applied.map(|id| id.index);
+        let grown = self.machines.shelf().stores.log.bytes_after(index)?;
+        let has_time = grown < self.output.writer()?.content_bytes();
+        Ok(match self.purpose {
+            Purpose::Keep if has_time => LONG_PAUSE,
+            _ => SHORT_PAUSE,
+        })
+    }
+
+    /// Writes everything that belongs to the cluster.
+    fn begin_file(&mut self) -> Result<(), FsmError> {
+        let (stores, output) = (&self.machines.shelf().stores, &mut self.output);
+        let main = match self.unwritten.front_mut() {
+            Some(main) if !output.has_parts() => main.head()?,
+            _ => FsmState::default(),
+        };
+        let uploads = std::mem::take(&mut output.cluster.uploads);
+        let cluster = output.cluster.clone();
+        let meta = SnapshotMeta {
+            last_log_id: cluster.applied,
+            last_membership: cluster.membership.clone(),
+        };
+        let modules = cluster.modules.clone();
+        let header = Header { cluster, main }.to_wire();
+        let writer = output.writer.insert(match self.purpose {
+            Purpose::Keep => stores.snapshots.begin(meta, header)?,
+            Purpose::Copy(_) => stores.snapshots.begin_temporary(meta, header)?,
+        });
+        if let Purpose::Copy(Some(provenance)) = &self.purpose {
+            Label::from(Kind::Provenance).write(writer, &provenance.to_wire())?;
+        }
+        for module in modules.keys() {
+            output.add_module(&stores.registry, *module)?;
+        }
+        for (module, bytes) in uploads.iter().filter(|(_, bytes)| !bytes.is_empty()) {
+            Label::from(Kind::Upload(*module)).write(output.writer()?, bytes)?;
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self) -> Result<Progress, FsmError> {
+        if self.written.iter().any(PartWriter::is_outdated) {
+            return Ok(Progress::Outdated);
+        }
+        let file = match self.output.writer.take().ok_or(FsmError::Ended)?.finish() {
+            // A repair has replaced a state after its last chunk was read.
+            Err(StorageError::Superseded) => return Ok(Progress::Outdated),
+            finished => finished?,
+        };
+        let (Purpose::Keep, Some(covered)) = (&self.purpose, self.output.cluster.applied) else {
+            return Ok(Progress::Done(file));
+        };
+        let shelf = self.machines.shelf();
+        let contents = shelf.contents(file.clone())?;
+        for part in self.written.drain(..) {
+            part.stored_in(&contents);
+        }
+        let registry = &shelf.stores.registry;
+        if let Err(error) = registry.retain(&self.output.modules, covered.index) {
+            tracing::warn!(%error, "cannot delete a module that was removed");
+        }
+        Ok(Progress::Done(file))
+    }
+}

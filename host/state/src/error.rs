@@ -1,0 +1,67 @@
+//! Why a state cannot be opened, written or used.
+
+use std::io;
+
+use rkv_types::{Failure, TrapKind};
+use rkv_wasm::Fault;
+
+/// Why a state cannot be opened, written or used.
+#[derive(Debug, thiserror::Error)]
+pub enum StateError {
+    /// The module does not take a state.
+    #[error("the module cannot read its state: {}", .0.failure().message)]
+    Unreadable(Refusal),
+    /// The module trapped while it wrote its state.
+    #[error("{0}")]
+    Unwritable(TrapKind),
+    /// A failure that may be specific to this node, such as a trap on a command that had succeeded before.
+    #[error("{0}")]
+    Node(Fault),
+    /// A saved state or the commands after it cannot be read.
+    #[error(transparent)]
+    Disk(#[from] io::Error),
+}
+
+/// Why a module does not take a state. With the same limits, that is the same on every node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Refusal {
+    /// It returned an error.
+    Failure(Failure),
+    /// It trapped, or ran out of memory.
+    Fault(Fault),
+    /// Its description is not that from its upload.
+    Description,
+}
+
+impl Refusal {
+    /// The reply to an activation. The texts are part of the digest that nodes compare, so they must not change.
+    pub fn failure(&self) -> Failure {
+        let message = match self {
+            Self::Failure(failure) => return failure.clone(),
+            Self::Fault(fault) => fault.to_string(),
+            Self::Description => {
+                "the module describes itself otherwise than at its upload".to_owned()
+            }
+        };
+        Failure { code: 0, message }
+    }
+}
+
+impl StateError {
+    /// A fault of an instance that is given a state.
+    pub(crate) fn reading(fault: Fault) -> Self {
+        match fault {
+            Fault::Trap(_) | Fault::Memory => Self::Unreadable(Refusal::Fault(fault)),
+            Fault::Node(_) | Fault::Poisoned => Self::Node(fault),
+        }
+    }
+
+    /// A fault of an instance that writes its state.
+    pub(crate) fn writing(fault: Fault) -> Self {
+        match fault {
+            Fault::Trap(kind) => Self::Unwritable(kind),
+            Fault::Memory => Self::Unwritable(TrapKind::OutOfMemory),
+            Fault::Node(_) | Fault::Poisoned => Self::Node(fault),
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! A module with its state. Knows neither the log nor the cluster: nodes, activations, dry runs and `rkvd fsm check`
+//! give it commands, and get the same outcomes.
+//!
+//! ```text
+//! memory/   State for modules that keep it in their heap, with the recovery from traps
+//! saved     the bytes of a state, wherever they are
+//! spool     bytes that need not survive the process
+//! ```
+//!
+//! Every call needs a thread with [`rkv_wasm::THREAD_STACK_BYTES`] of stack.
+
+mod error;
+mod memory;
+mod saved;
+mod spool;
+
+use std::fmt::Debug;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rkv_types::{Failure, Limits, TrapKind};
+use rkv_wasm::{Context, Event, Module};
+
+pub use error::{Refusal, StateError};
+pub use memory::{Memory, Proof};
+pub use saved::{CHUNK_BYTES, Chunks, Saved};
+
+/// A module with its state. After an error it must not be used.
+pub trait State: Debug + Send {
+    /// Applies commands in their order, and returns an outcome for each, up to the first that traps. That one is undone.
+    /// A command fails exactly when it fails alone, however commands are cut into runs.
+    fn apply(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError>;
+
+    /// Answers queries of one caller. One that traps fails by itself.
+    fn query(
+        &mut self,
+        now: Context,
+        caller: Option<&str>,
+        queries: &[&[u8]],
+    ) -> Result<Vec<Response>, StateError>;
+
+    /// The present state, to be read while commands go on.
+    fn freeze(&mut self) -> Result<Box<dyn Frozen>, StateError>;
+
+    /// The present state, for another module. Whether the module traps on that is the same on every node.
+    fn save(&mut self, rules: Rules) -> Result<Saved, StateError>;
+
+    /// What it uses. Does not call the module.
+    fn usage(&self) -> Usage;
+}
+
+/// A state as it was at one moment. Outlives its [`State`].
+pub trait Frozen: Debug + Send {
+    /// The next piece of the module's snapshot.
+    fn read(&mut self) -> Result<Piece, StateError>;
+
+    /// Tells that the snapshot is stored for good, so that what led to it can be forgotten.
+    fn stored_as(&self, saved: Saved);
+}
+
+/// What a [`Frozen`] state has next.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Piece {
+    /// At most [`CHUNK_BYTES`].
+    Chunk(Vec<u8>),
+    /// The chunks so far are void, and the first one follows again.
+    Again,
+    /// The snapshot is complete.
+    End,
+}
+
+/// What a state runs with.
+#[derive(Debug, Clone)]
+pub struct Setup {
+    /// The module.
+    pub module: Module,
+    /// The limits of its activation.
+    pub limits: Limits,
+    /// A folder for files without a name. Without one, everything stays in memory.
+    pub scratch: Option<Arc<Path>>,
+    /// The state machine, for log lines.
+    pub machine: Option<Arc<str>>,
+}
+
+/// How limits are applied where that decides an outcome. The log says which rules hold, as all nodes must use the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rules {
+    /// Everything must fit into the limits. Near them, the outcome depends on what else a node's heap contains.
+    Tight,
+    /// Writing a state, and a command that has found no memory, get a heap of their own with room to spare. The fuel for
+    /// writing and reading a state grows with it.
+    Roomy,
+}
+
+/// Why a state is opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Opening {
+    /// The module takes it over, if it can within its limits. That is the same on every node.
+    Activation(Rules),
+    /// The module has written it. No outcome depends on this, so it gets all the room that it needs.
+    Resumption,
+}
+
+/// Gives a module a saved state, or an empty one.
+pub fn open(
+    setup: Setup,
+    saved: Option<Saved>,
+    opening: Opening,
+) -> Result<Box<dyn State>, StateError> {
+    Ok(Box::new(Memory::open(setup, saved, opening)?))
+}
+
+/// A command with everything that its outcome may depend on besides the state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Command {
+    /// Its place and time.
+    pub context: Context,
+    /// The user who sends it.
+    pub caller: Option<String>,
+    /// In the module's own encoding. Empty for a tick.
+    pub bytes: Bytes,
+}
+
+/// What a module answers to a command or a query.
+pub type Response = Result<Vec<u8>, Failed>;
+
+/// Why a command or query has no response.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Failed {
+    /// The module returned an error.
+    Refused(Failure),
+    /// The module trapped, and the state is as before.
+    Trapped(TrapKind),
+}
+
+/// What a command has led to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Outcome {
+    /// For its sender.
+    pub response: Response,
+    /// For listeners.
+    pub events: Vec<Event>,
+}
+
+/// What a state uses.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// Linear memory, in bytes.
+    pub memory_bytes: u64,
+    /// When the module wants to run next, in steady time.
+    pub wake_ms: Option<u64>,
+    /// Fuel of all calls so far.
+    pub fuel_burnt: u64,
+    /// Whether the next call is probably short enough for a thread that has other work.
+    pub is_fast: bool,
+    /// How often the state was built again after a fault.
+    pub rebuilds: u64,
+    /// How long the last command took that had to be undone.
+    pub recovery: Duration,
+}

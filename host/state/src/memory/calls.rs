@@ -1,0 +1,127 @@
+//! Calls into an instance that take several steps, or have a rule of ours.
+
+use rkv_types::{Description, Failure};
+use rkv_wasm::{Allowance, ApplyEntry, Fault, Instance, Restore, Snapshot};
+
+use super::room;
+use crate::spool::Spool;
+use crate::{CHUNK_BYTES, Command, Failed, Outcome, Refusal, Saved, Setup, StateError};
+
+/// A new instance with an empty state.
+pub(super) fn instantiate(setup: &Setup, allowance: Allowance) -> Result<Instance, StateError> {
+    let instance = setup.module.instantiate(&setup.limits);
+    let mut instance = instance.map_err(StateError::reading)?;
+    instance.allow(allowance);
+    Ok(instance)
+}
+
+/// Applies commands in one call.
+///
+/// Returns [`Fault::Memory`] also if the module has coped with a refused allocation: another node may have granted it, and
+/// then the states would differ.
+pub(super) fn apply(instance: &mut Instance, run: &[Command]) -> Result<Vec<Outcome>, Fault> {
+    let entries = run.iter().map(|command| ApplyEntry {
+        context: command.context,
+        caller: command.caller.as_deref(),
+        command: &command.bytes,
+    });
+    let outcomes = instance.apply(&entries.collect::<Vec<_>>())?;
+    if instance.memory_refused() {
+        return Err(Fault::Memory);
+    }
+    let outcomes = outcomes.into_iter().map(|outcome| Outcome {
+        response: outcome.response.map_err(Failed::Refused),
+        events: outcome.events,
+    });
+    Ok(outcomes.collect())
+}
+
+/// Gives an instance a saved state.
+pub(super) fn restore(instance: Instance, saved: &Saved) -> Result<Instance, StateError> {
+    let mut restoring = Proof::of(instance, saved.description())?;
+    for chunk in saved.chunks() {
+        restoring.write(&chunk?)?;
+    }
+    match saved.trap() {
+        Some(kind) => Err(StateError::Unwritable(kind)),
+        None => restoring.into_instance(),
+    }
+}
+
+/// The next chunk of an open snapshot. Closes that at its end.
+pub(super) fn next_chunk(
+    instance: &mut Instance,
+    open: &mut Option<Snapshot>,
+) -> Result<Option<Vec<u8>>, Fault> {
+    let Some(snapshot) = open.take() else {
+        return Ok(None);
+    };
+    let chunk = instance.read_snapshot(&snapshot, CHUNK_BYTES)?;
+    if chunk.is_empty() {
+        instance.close_snapshot(snapshot)?;
+        return Ok(None);
+    }
+    *open = Some(snapshot);
+    Ok(Some(chunk))
+}
+
+/// The state of an instance, as far as the module writes it. After a trap the instance cannot be used.
+pub(super) fn save(setup: &Setup, instance: &mut Instance) -> Result<Saved, StateError> {
+    let mut spool = Spool::new(setup.scratch.clone());
+    let mut write = || {
+        let mut open = Some(instance.open_snapshot()?);
+        while let Some(chunk) = next_chunk(instance, &mut open)? {
+            spool.push(chunk);
+        }
+        Ok(())
+    };
+    let trap = match write().map_err(StateError::writing) {
+        Ok(()) => None,
+        Err(StateError::Unwritable(kind)) => Some(kind),
+        Err(error) => return Err(error),
+    };
+    let description = setup.module.description().clone();
+    Ok(Saved::spooled(description, spool, trap))
+}
+
+/// Reads a snapshot while it is written, as a restart would. Otherwise the log could be purged for a state that nobody can
+/// read.
+#[derive(Debug)]
+pub struct Proof {
+    instance: Instance,
+    restore: Restore,
+}
+
+impl Proof {
+    /// Begins to read a snapshot with the module that writes it.
+    pub fn begin(setup: &Setup) -> Result<Self, StateError> {
+        let instance = instantiate(setup, room::spare(&setup.limits))?;
+        Self::of(instance, setup.module.description())
+    }
+
+    fn of(mut instance: Instance, writer: &Description) -> Result<Self, StateError> {
+        let restore = instance.begin_restore(writer);
+        let restore = restore.map_err(StateError::reading)?;
+        Ok(Self { instance, restore })
+    }
+
+    /// Reads the next chunk.
+    pub fn write(&mut self, chunk: &[u8]) -> Result<(), StateError> {
+        accepted(self.instance.restore_chunk(&self.restore, chunk))
+    }
+
+    /// Fails unless the module takes the state.
+    pub fn finish(self) -> Result<(), StateError> {
+        self.into_instance().map(drop)
+    }
+
+    fn into_instance(mut self) -> Result<Instance, StateError> {
+        accepted(self.instance.finish_restore(self.restore))?;
+        Ok(self.instance)
+    }
+}
+
+fn accepted(answer: Result<Result<(), Failure>, Fault>) -> Result<(), StateError> {
+    let answer = answer.map_err(StateError::reading)?;
+    answer.map_err(|failure| StateError::Unreadable(Refusal::Failure(failure)))
+}

@@ -1,0 +1,113 @@
+//! The snapshot of a module, wherever its bytes are.
+
+use std::fmt;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rkv_types::{Description, TrapKind};
+
+use crate::spool::Spool;
+use crate::{Frozen, Piece, StateError};
+
+/// The largest chunk of a snapshot, in bytes. Commands wait while the module writes one.
+pub const CHUNK_BYTES: u32 = 1 << 20;
+
+/// The chunks of a snapshot, as the module wrote them.
+pub type Chunks = Box<dyn Iterator<Item = io::Result<Bytes>> + Send>;
+
+type Source = Arc<dyn Fn() -> Chunks + Send + Sync>;
+
+/// The snapshot of a module. Can be read any number of times, and clones share it.
+#[derive(Clone)]
+pub struct Saved(Arc<Inner>);
+
+struct Inner {
+    description: Description,
+    bytes: u64,
+    source: Mutex<Source>,
+    trap: Option<TrapKind>,
+}
+
+impl Saved {
+    /// A snapshot of this many `bytes`, by the module with this `description`.
+    pub fn new(
+        description: Description,
+        bytes: u64,
+        source: impl Fn() -> Chunks + Send + Sync + 'static,
+    ) -> Self {
+        Self(Arc::new(Inner {
+            description,
+            bytes,
+            source: Mutex::new(Arc::new(source)),
+            trap: None,
+        }))
+    }
+
+    /// A snapshot that its module could not write.
+    pub fn unwritable(description: Description, kind: TrapKind) -> Self {
+        Self::spooled(description, Spool::default(), Some(kind))
+    }
+
+    /// Reads a frozen state to its end.
+    pub fn of(
+        frozen: &mut dyn Frozen,
+        description: Description,
+        scratch: Option<Arc<Path>>,
+    ) -> Result<Self, StateError> {
+        let mut spool = Spool::new(scratch.clone());
+        loop {
+            match frozen.read() {
+                Ok(Piece::Chunk(chunk)) => spool.push(chunk),
+                Ok(Piece::Again) => spool = Spool::new(scratch.clone()),
+                Ok(Piece::End) => return Ok(Self::spooled(description, spool, None)),
+                Err(StateError::Unwritable(kind)) => return Ok(Self::unwritable(description, kind)),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    pub(crate) fn spooled(description: Description, spool: Spool, trap: Option<TrapKind>) -> Self {
+        Self(Arc::new(Inner {
+            description,
+            bytes: spool.bytes(),
+            source: Mutex::new(Arc::new(move || Box::new(spool.blocks()))),
+            trap,
+        }))
+    }
+
+    /// The module that wrote it.
+    pub fn description(&self) -> &Description {
+        &self.0.description
+    }
+
+    /// Its size.
+    pub fn bytes(&self) -> u64 {
+        self.0.bytes
+    }
+
+    /// How the module trapped after the last chunk, if the snapshot is incomplete.
+    pub fn trap(&self) -> Option<TrapKind> {
+        self.0.trap
+    }
+
+    /// Reads it from the beginning.
+    pub fn chunks(&self) -> Chunks {
+        let source = Arc::clone(&self.0.source.lock());
+        source()
+    }
+
+    /// From now on reads the same chunks from `copy`, so that the file that has had them can go.
+    pub fn move_to(&self, copy: &Self) {
+        let source = Arc::clone(&copy.0.source.lock());
+        *self.0.source.lock() = source;
+    }
+}
+
+impl fmt::Debug for Saved {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes of {}", self.0.bytes, self.0.description.name)
+    }
+}
