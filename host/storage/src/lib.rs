@@ -31,7 +31,7 @@ mod new_database;
 mod restoration;
 mod schema;
 mod snapshot;
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 mod testing;
 mod trap_ledger;
 
@@ -52,4 +52,6 @@ pub use snapshot::{
     Chunks, IncomingSnapshot, MAX_CHUNK_BYTES, SnapshotFile, SnapshotId, SnapshotStore,
     SnapshotWriter, WriterPosition,
 };
+#[cfg(feature = "testing")]
+pub use testing::TestDisk;
 pub use trap_ledger::{ANY_MODULE, TrapLedger, skip_entry};

@@ -45,7 +45,7 @@ impl LogFile {
         })
     }
 
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn with_storage(storage: impl Storage + 'static) -> Self {
         Self {
             storage: Box::new(storage),

@@ -165,6 +165,8 @@ impl TestBackend {
         let failed = self.step(&mut disk);
         match (&failed, change) {
             (Ok(()), change) => disk.apply(change),
+            // The destructors of a killed process must not reach the disk.
+            (Err(_), _) if self.process != disk.process => {}
             (Err(_), Change::Bytes(offset, mut data)) => {
                 data.truncate(data.len() / 2);
                 disk.apply(Change::Bytes(offset, data));

@@ -1,11 +1,22 @@
 //! Simulated disks that lose unsynced data, tear writes and fail.
 
+#![cfg_attr(
+    not(test),
+    allow(dead_code, reason = "only this crate's own tests inject errors")
+)]
+
 mod backend;
+#[cfg(feature = "testing")]
+mod disk;
 mod files;
+#[cfg(test)]
 mod seeds;
 
 pub(super) use backend::{Fault, TestBackend};
+#[cfg(feature = "testing")]
+pub use disk::TestDisk;
 pub(super) use files::TestFiles;
+#[cfg(test)]
 pub(super) use seeds::seeds;
 
 /// Bytes that a disk writes completely or not at all.

@@ -1,0 +1,66 @@
+//! All that a node stores, on simulated disks. For the tests of other crates.
+
+use std::sync::Arc;
+
+use fastrand::Rng;
+
+use super::{TestBackend, TestFiles};
+use crate::files::{Files, publish};
+use crate::{DataDir, Database, LogFile, StorageError};
+
+/// The log's file grows by this many bytes. Small, because a power failure copies it.
+const EXTENT_BYTES: u64 = 256 << 10;
+
+/// The disk of a node, which loses and tears what was not synced when the power fails.
+#[derive(Debug)]
+pub struct TestDisk {
+    files: TestFiles,
+    database: TestBackend,
+    log: TestBackend,
+}
+
+impl Default for TestDisk {
+    fn default() -> Self {
+        Self {
+            files: TestFiles::new(),
+            database: TestBackend::default(),
+            log: TestBackend::holding(rkv_wal::new_file([1; 16], EXTENT_BYTES)),
+        }
+    }
+}
+
+impl TestDisk {
+    /// Opens the data directory with its database and its log. Those of the last process must have been dropped.
+    ///
+    /// # Errors
+    /// If they are damaged, or still open.
+    pub fn open(&self) -> Result<(DataDir, Database, LogFile), StorageError> {
+        let path = self.files.root().join("node");
+        let dir = DataDir::open_in(Arc::new(self.files.clone()), &path)?;
+        if !dir.database().exists() {
+            // The directory looks for this name, but redb does not write through `Files`.
+            let temp = dir.unfinished_database();
+            let file = self.files.append(&temp);
+            let file = file.map_err(StorageError::io("create", &temp))?;
+            publish(&self.files, &file, &temp, &dir.database())?;
+        }
+        let database = Database::with_backend(self.database.clone())?;
+        Ok((dir, database, LogFile::with_storage(self.log.clone())))
+    }
+
+    /// Kills the process: what it has opened can write no more. The next one sees all writes, synced or not.
+    pub fn kill(&mut self) {
+        self.files = self.files.kill();
+        self.database = self.database.kill();
+        self.log = self.log.kill();
+    }
+
+    /// Kills the process, and keeps of what was not synced a part that depends on `seed`.
+    pub fn power_failure(&mut self, seed: u64) {
+        self.kill();
+        let rng = &mut Rng::with_seed(seed);
+        self.files = self.files.power_failure(rng);
+        self.database = TestBackend::holding(self.database.power_failure(rng));
+        self.log = TestBackend::holding(self.log.power_failure(rng));
+    }
+}
