@@ -13,7 +13,7 @@ use rkv_tests::Cluster;
 use rkv_tests::wait::{check, until};
 use serde::Deserialize;
 
-const PACKAGES: [&str; 7] = [
+const PACKAGES: [&str; 8] = [
     "rkv-example-ledger",
     "rkv-example-lock",
     "rkv-example-queue",
@@ -21,6 +21,7 @@ const PACKAGES: [&str; 7] = [
     "rkv-faulty",
     "rkv-faulty-next",
     "rkv-quota",
+    "rkv-rows",
 ];
 
 /// The module in Python has 18 MB, and takes a debug build longer than a request may.

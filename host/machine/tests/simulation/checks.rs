@@ -1,0 +1,190 @@
+//! Comparisons of a node with the model, and with the other nodes.
+
+use std::collections::btree_map::Entry as Slot;
+use std::fmt::Debug;
+use std::sync::mpsc::channel;
+
+use openraft::EntryPayload;
+use rkv_types::{LogIndex, NodeId};
+use rkv_wire::{Command, Entry, LogId, Proposal, Reply};
+
+use crate::Checked;
+use crate::model::{Machine, Name, State};
+use crate::node::{Node, Transfer};
+use crate::rows::{Op, SUMMARY};
+use crate::store::{Store, text};
+use crate::world::{Record, addressed, at};
+
+/// The indexes that a restored cluster leaves out.
+const RESTORE_GAP: LogIndex = 1_000_000;
+
+/// Without the padding of a large reply.
+fn short(value: &impl Debug) -> String {
+    format!("{value:?}").chars().take(300).collect()
+}
+
+fn equal<T: PartialEq + Debug>(what: &str, found: &T, expected: &T) -> Checked {
+    match found == expected {
+        true => Ok(()),
+        false => Err(format!(
+            "{what} is {}, not {}",
+            short(found),
+            short(expected)
+        )),
+    }
+}
+
+pub(crate) fn reply(index: LogIndex, reply: &Reply, record: &mut Record<'_>) -> Checked {
+    let expected = &record.expected[at(index)];
+    if !expected.allows(reply) {
+        let (reply, expected) = (short(reply), short(expected));
+        return Err(format!("the reply to #{index} is {reply}, not {expected}"));
+    }
+    record.history.count(match reply {
+        Reply::Done => "Done",
+        Reply::Response(_) => "Response",
+        Reply::Refused(_) => "Refused",
+        Reply::Trapped(_) => "Trapped",
+        Reply::NoModule => "NoModule",
+        Reply::Rejected(_) => "Rejected",
+        Reply::Activated { .. } => "Activated",
+        Reply::Unapplied(_) => "Unapplied",
+        Reply::AlreadyApplied { .. } => "AlreadyApplied",
+        Reply::KeyReused => "KeyReused",
+        Reply::RightsChanged => "RightsChanged",
+    });
+    Ok(())
+}
+
+/// Checks a node that has applied all up to `index`.
+pub(crate) fn settled(
+    node: &mut Node,
+    id: NodeId,
+    index: LogIndex,
+    record: &mut Record<'_>,
+) -> Checked {
+    let state = &record.states[at(index)];
+    same_machines(node, state)?;
+    for (name, machine) in &state.machines {
+        let status = node.status(name)?;
+        if machine.is_quarantined {
+            equal(
+                &format!("the quarantine of {name}"),
+                &status.quarantine.is_some(),
+                &true,
+            )?;
+            continue;
+        }
+        same_state(node, name, machine)?;
+        if let Some(divergence) = status.divergence {
+            return Err(format!("{name} differs from the leader: {divergence}"));
+        }
+        let mark = status.digest.ok_or(format!("{name} has no digest"))?;
+        equal(
+            &format!("the index of the digest of {name}"),
+            &mark.index,
+            &index,
+        )?;
+        match record.digests.entry((machine.since, index)) {
+            Slot::Vacant(slot) => drop(slot.insert((id, mark.digest))),
+            Slot::Occupied(slot) if slot.get().1 == mark.digest => {
+                record.history.count("equal digests");
+            }
+            Slot::Occupied(slot) => {
+                let (other, _) = slot.get();
+                return Err(format!(
+                    "the digest of {name} at #{index} is not the one that node {other} had"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn same_machines(node: &Node, state: &State) -> Checked {
+    let mut names = node.names();
+    names.sort();
+    let expected = state.machines.keys().map(ToString::to_string).collect();
+    equal("the list of machines", &names, &expected)
+}
+
+fn same_state(node: &mut Node, name: Name, machine: &Machine) -> Checked {
+    let status = node.status(name)?;
+    if let Some(reason) = status.quarantine {
+        return Err(format!("{name} is quarantined: {reason}"));
+    }
+    if status.is_loading {
+        return Err(format!("{name} is still loading"));
+    }
+    equal(
+        &format!("the module of {name}"),
+        &status.module,
+        &machine.module,
+    )?;
+    if machine.module.is_some() {
+        let answer = node
+            .query(name, SUMMARY)
+            .map_err(|error| format!("{name}: {error}"))?;
+        equal(
+            &format!("the state of {name}"),
+            &answer,
+            &machine.rows.summary(0),
+        )?;
+    }
+    equal(
+        &format!("the wake time of {name}"),
+        &status.wake_ms,
+        &machine.rows.wake_ms(),
+    )?;
+    let kept = machine.kept.as_ref().map(|kept| kept.until);
+    equal(&format!("the kept state of {name}"), &status.kept, &kept)
+}
+
+/// Restores a backup into a new directory. Each machine must have its state, and go on from it.
+pub(crate) fn restores(backup: &Transfer, record: &Record<'_>) -> Checked {
+    let (state, engine) = (&record.states[at(backup.index())], &record.modules.engine);
+    // A restore syncs a dozen times.
+    let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
+    let folder = folder.map_err(text)?;
+    let path = folder.path().join("node");
+    let mut last = record.entries[at(backup.index())].log_id;
+    last.index += RESTORE_GAP;
+    Node::restore(backup, &path, last, engine)?;
+    let (mut node, applied) = Node::open(Store::in_folder(&path)?, engine)?;
+    equal("its first index", &applied, &Some(last.index))?;
+    node.settle()?;
+    same_machines(&node, state)?;
+    for (name, machine) in &state.machines {
+        // The older rules do not notice that a backup cannot be read.
+        if machine.is_quarantined || machine.is_troubled() && !state.has_new_rules {
+            continue;
+        }
+        same_state(&mut node, name, machine)?;
+        if machine.module.is_some() {
+            last.index += 1;
+            counts_on(&mut node, name, machine, last)?;
+        }
+    }
+    Ok(())
+}
+
+/// Only the count is compared: the new cluster has other seeds.
+fn counts_on(node: &mut Node, name: Name, machine: &Machine, log_id: LogId) -> Checked {
+    let note = Proposal::Command(Command {
+        bytes: Op::Note.json().into(),
+        ..Command::default()
+    });
+    let payload = EntryPayload::Normal(addressed(name, note).into());
+    let entries = [Entry { log_id, payload }];
+    let (sender, replies) = channel();
+    node.store.append(&entries)?;
+    node.hand_over(&entries, move |_, reply| drop(sender.send(reply)))?;
+    node.settle()?;
+    let count = format!(r#"{{"count":{},"#, machine.rows.count + 1);
+    match replies.try_recv() {
+        Ok(Reply::Response(response)) if response.starts_with(count.as_bytes()) => Ok(()),
+        reply => Err(format!(
+            "{name} answers its next command with {reply:?}, not with {count}"
+        )),
+    }
+}

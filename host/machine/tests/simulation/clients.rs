@@ -1,0 +1,245 @@
+//! Steps that send commands.
+
+use rkv_wire::{Command, Proposal};
+
+use crate::Checked;
+use crate::keys::{LONGEST_MS, Memory};
+use crate::model::{Expected, Name, Request};
+use crate::operator::{TIGHT, is_light};
+use crate::rows::{Context, Op};
+use crate::world::{World, addressed};
+
+/// Far below the tenth of [`TIGHT`] that a leader keeps free.
+const FILLING: Op = Op::Add {
+    rows: 64,
+    bytes: 4_000,
+};
+
+/// So many keyed commands with such replies are more than a machine keeps the texts of.
+const FLOOD: (usize, Op) = (600, Op::Answer { bytes: 15_000 });
+
+impl World<'_> {
+    pub(crate) fn clients_step(&mut self) -> Checked {
+        let name = self.some_machine();
+        let has_new_rules = self.model.state.has_new_rules;
+        match self.rng.u32(..100) {
+            0..8 if self.troubles.full_memory && has_new_rules => self.fill(name)?,
+            8..14 if self.troubles.floods && has_new_rules => self.flood(name),
+            14..18 => self.pause(),
+            // It was on its way while its machine was removed.
+            18..21 => {
+                let removed = self.rng.choice(&self.model.removed).copied();
+                self.send(removed.unwrap_or(name), Request::plain(Op::Note));
+            }
+            21..41 => (0..self.rng.u32(1..4)).for_each(|_| self.repeat()),
+            _ => (0..self.rng.u32(1..8)).for_each(|_| self.send_some(name)),
+        }
+        Ok(())
+    }
+
+    pub(crate) fn send_some(&mut self, name: Name) {
+        let name = if self.chance(20) {
+            self.some_machine()
+        } else {
+            name
+        };
+        let op = self.some_op(name);
+        let mut request = Request::plain(if self.is_predictable(name, op) {
+            op
+        } else {
+            Op::Note
+        });
+        if request.op != Op::Tick {
+            request.caller = self.rng.choice([None, Some("ann"), Some("bob")]).unwrap();
+            request.auth_revision = self.some_revision(name, request);
+            if self.chance(35) {
+                request.key = Some(self.record.end());
+                self.sent.push((name, request));
+            }
+        }
+        self.send(name, request);
+    }
+
+    fn some_op(&mut self, name: Name) -> Op {
+        let rows = &self.model.state.machines[name].rows;
+        let rng = &mut self.rng;
+        match rng.u32(..100) {
+            0..15 => Op::Add {
+                rows: rng.u64(1..40),
+                bytes: rng.u64(..200),
+            },
+            // A snapshot of several chunks.
+            15..18 => Op::Add {
+                rows: 300,
+                bytes: 4_000,
+            },
+            18..26 => Op::Remove {
+                rows: rng.choice([1, 30, 500]).unwrap(),
+            },
+            26..33 => Op::Answer {
+                bytes: rng.choice([100, 20_000, 100_000]).unwrap(),
+            },
+            33..41 => Op::Timer {
+                in_ms: rng.choice([0, 30, 500, 100_000]).unwrap(),
+            },
+            41..46 => Op::Tick,
+            46..53 => Op::Refuse,
+            53..59 if self.troubles.traps => Op::Panic,
+            59..61 if self.troubles.traps => Op::Eat,
+            61..68 if rows.is_unwritable => Op::BreakWriting(false),
+            61..68 if rows.is_unreadable => Op::BreakReading(false),
+            68..70 if self.troubles.broken_snapshots => Op::BreakWriting(true),
+            70..72 if self.troubles.broken_snapshots => Op::BreakReading(true),
+            _ => Op::Note,
+        }
+    }
+
+    /// Whether the rules say what becomes of a command, without a look at the leader's memory.
+    fn is_predictable(&self, name: Name, op: Op) -> bool {
+        let machine = &self.model.state.machines[name];
+        match op {
+            Op::Add { .. } | Op::Answer { .. } => {
+                is_light(machine.rows.bytes() + op.bytes(), machine.memory_limit)
+            }
+            // A node moves the state to a new heap before it gives up on a command, and a broken one cannot be moved.
+            Op::Eat => !machine.rows.is_broken(),
+            _ => true,
+        }
+    }
+
+    /// Outdated now and then, but not where another reason to refuse the command competes with that.
+    fn some_revision(&mut self, name: Name, request: Request) -> u64 {
+        let keys = &self.model.keys[name];
+        let is_known = request
+            .key()
+            .and_then(|key| keys.known(key, self.steady_ms));
+        let is_plain = is_known.is_none() && self.model.state.machines[name].module.is_some();
+        let revision = self.model.auth_revision;
+        match request.caller {
+            None => 0,
+            Some(_) if is_plain && self.chance(20) => self.rng.u64(1..=revision),
+            Some(_) => revision,
+        }
+    }
+
+    /// Sends an earlier key again, mostly with the same command.
+    fn repeat(&mut self) {
+        let recent = self
+            .sent
+            .len()
+            .saturating_sub(if self.rng.bool() { 4 } else { 40 });
+        let Some(&(name, mut request)) = self.rng.choice(&self.sent[recent..]) else {
+            return;
+        };
+        if self.chance(20) {
+            request.op = Op::Timer { in_ms: 1 };
+        }
+        self.send_again(name, request);
+    }
+
+    fn send_again(&mut self, name: Name, mut request: Request) {
+        let (Some(keys), Some(key)) = (self.model.keys.get(name), request.key()) else {
+            return;
+        };
+        match keys.memory(key, self.steady_ms) {
+            Memory::Uncertain => return,
+            Memory::Forgotten if !self.is_predictable(name, request.op) => return,
+            Memory::Known | Memory::Forgotten => self.record.history.count("repetition"),
+        }
+        request.auth_revision = self.some_revision(name, request);
+        self.send(name, request);
+    }
+
+    /// Adds rows until the leader would refuse them.
+    fn fill(&mut self, name: Name) -> Checked {
+        let machine = self.model.machine(name);
+        if machine.memory_limit != TIGHT || machine.is_quarantined {
+            return Ok(());
+        }
+        let soft_limit = TIGHT / 100 * 90;
+        while self.lead()?.status(name)?.memory_bytes <= soft_limit {
+            if self.model.machine(name).rows.bytes() > soft_limit {
+                return Err(format!("{name} reports less memory than its rows have"));
+            }
+            self.send(name, Request::plain(FILLING));
+        }
+        self.record.history.add("full", name);
+        Ok(())
+    }
+
+    /// Repeats a command and a refusal after many others. Once in a run, because each later snapshot has their replies.
+    fn flood(&mut self, name: Name) {
+        let (commands, op) = FLOOD;
+        if !self.is_predictable(name, op) {
+            return;
+        }
+        self.troubles.floods = false;
+        let keyed = |op, key| Request {
+            key: Some(key),
+            ..Request::plain(op)
+        };
+        let end = self.record.end();
+        let first = [keyed(Op::Note, end), keyed(Op::Refuse, end + 1)];
+        for request in first {
+            self.sent.push((name, request));
+            self.send(name, request);
+        }
+        let details = format!("#{} {name}: {commands} keyed commands", self.record.end());
+        self.record.history.add("flood", details);
+        for _ in 0..commands {
+            let (proposal, expected) = self.command(name, keyed(op, self.record.end()));
+            self.append(Some(proposal), expected);
+        }
+        for request in first {
+            self.send_again(name, request);
+        }
+    }
+
+    fn pause(&mut self) {
+        let ms = self
+            .rng
+            .choice([1_000, 25_000, 50_000, LONGEST_MS])
+            .unwrap();
+        self.steady_ms += ms;
+        self.record.history.add("pause", format!("{ms} ms"));
+    }
+
+    pub(crate) fn add_many_rows(&mut self, name: Name) {
+        let (rows, bytes) = (50_000, 8);
+        (0..12).for_each(|_| self.send(name, Request::plain(Op::Add { rows, bytes })));
+    }
+
+    fn send(&mut self, name: Name, request: Request) {
+        let mut details = format!("{name}: {}", request.op.json());
+        if let Some(caller) = request.caller {
+            let (checked, now) = (request.auth_revision, self.model.auth_revision);
+            details += &format!(" by {caller} at revision {checked} of {now}");
+        }
+        if let Some(key) = request.key {
+            details += &format!(" with key {key}");
+        }
+        let (proposal, expected) = self.command(name, request);
+        self.propose(request.op.kind(), details, proposal, expected);
+    }
+
+    fn command(&mut self, name: Name, request: Request) -> (Proposal, Expected) {
+        let context = Context {
+            index: self.record.end(),
+            steady_ms: self.steady_ms,
+            caller: request.caller,
+        };
+        // Afterwards, so that what was decided about a key holds for this command.
+        self.steady_ms += self.rng.u64(..20);
+        let command = Command {
+            wall_ms: context.steady_ms,
+            steady_ms: context.steady_ms,
+            bytes: request.op.json().into(),
+            idempotency_key: request.key.map(|key| key.to_string()),
+            caller: request.caller.map(str::to_owned),
+            auth_revision: request.auth_revision,
+            ..Command::default()
+        };
+        let expected = self.model.command(name, request, context);
+        (addressed(name, Proposal::Command(command)), expected)
+    }
+}

@@ -1,0 +1,60 @@
+//! What has happened in a run: lines for people, and their kinds for the test of coverage.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+
+/// Lines that a failure prints.
+const SHORT: usize = 40;
+
+/// All that must happen in the gate.
+#[rustfmt::skip]
+pub(crate) const KINDS: &[&str] = &[
+    // Commands.
+    "note", "add", "remove", "answer", "timer", "tick", "refuse", "panic", "eat", "break writing", "break reading", "mend",
+    "repetition", "flood", "full", "pause",
+    // Administration.
+    "upload", "remove module", "add machine", "add machine again", "remove machine", "migrate", "reset", "forced reset",
+    "roll back", "previous", "from snapshot", "foreign engine", "drop previous", "rights", "checkpoint", "raise",
+    // Fates.
+    "new leader", "hand over", "work", "settle", "trapping query", "shutdown", "kill", "power failure", "start",
+    "begin snapshot", "begin backup", "snapshot", "restore", "install", "join by log", "join by snapshot",
+    // What was compared.
+    "equal digests", "Done", "Response", "Refused", "Trapped", "NoModule", "Rejected", "Activated", "Unapplied",
+    "AlreadyApplied", "KeyReused", "RightsChanged",
+];
+
+/// Has nothing that differs between two runs of a seed, such as paths or times.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    lines: Vec<String>,
+    kinds: BTreeSet<&'static str>,
+}
+
+impl History {
+    pub(crate) fn add(&mut self, kind: &'static str, details: impl Display) {
+        self.count(kind);
+        self.lines.push(format!("{kind:>18}  {details}"));
+    }
+
+    /// For what is too frequent to have a line.
+    pub(crate) fn count(&mut self, kind: &'static str) {
+        self.kinds.insert(kind);
+    }
+
+    pub(crate) fn lines(&self) -> &[String] {
+        &self.lines
+    }
+
+    pub(crate) fn kinds(&self) -> impl Iterator<Item = &'static str> {
+        self.kinds.iter().copied()
+    }
+
+    /// The last lines, or all of them.
+    pub(crate) fn end(&self, is_whole: bool) -> String {
+        let skipped = match is_whole {
+            true => 0,
+            false => self.lines.len().saturating_sub(SHORT),
+        };
+        self.lines[skipped..].join("\n")
+    }
+}

@@ -1,0 +1,84 @@
+//! The model of the idempotency keys of one machine.
+
+use std::collections::BTreeMap;
+
+use rkv_types::LogIndex;
+use rkv_wire::{Reply, StateSource};
+
+use crate::rows::{Context, Op};
+
+/// A key is remembered for at least this long.
+const SURE_MS: u64 = 60_000;
+/// And for at most this long.
+pub(crate) const LONGEST_MS: u64 = 600_000;
+
+/// Keys belong to their callers.
+pub(crate) type Key = (Option<&'static str>, u64);
+
+/// What a machine knows of a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Memory {
+    Known,
+    Forgotten,
+    /// The rules allow both, so the key is not sent.
+    Uncertain,
+}
+
+/// The last command with a key that the module got.
+#[derive(Debug)]
+pub(crate) struct First {
+    pub(crate) op: Op,
+    pub(crate) index: LogIndex,
+    pub(crate) reply: Reply,
+    steady_ms: u64,
+    memory: Memory,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Keys(BTreeMap<Key, First>);
+
+impl Keys {
+    pub(crate) fn memory(&self, key: Key, steady_ms: u64) -> Memory {
+        let Some(first) = self.0.get(&key) else {
+            return Memory::Forgotten;
+        };
+        match (first.memory, steady_ms - first.steady_ms) {
+            (_, LONGEST_MS..) => Memory::Forgotten,
+            (Memory::Known, SURE_MS..) => Memory::Uncertain,
+            (memory, _) => memory,
+        }
+    }
+
+    pub(crate) fn known(&self, key: Key, steady_ms: u64) -> Option<&First> {
+        let first = self.0.get(&key);
+        first.filter(|_| self.memory(key, steady_ms) == Memory::Known)
+    }
+
+    pub(crate) fn add(&mut self, key: Key, op: Op, context: Context, reply: Reply) {
+        let first = First {
+            op,
+            index: context.index,
+            reply,
+            steady_ms: context.steady_ms,
+            memory: Memory::Known,
+        };
+        self.0.insert(key, first);
+    }
+
+    /// Follows an activation. `until` is the one that has replaced the kept state.
+    pub(crate) fn activate(&mut self, state: StateSource, until: LogIndex) {
+        for first in self.0.values_mut() {
+            first.memory = match (state, first.memory) {
+                (StateSource::Reset, _) => Memory::Forgotten,
+                (StateSource::Previous, _) if first.index >= until => Memory::Forgotten,
+                // The effect is back, but nothing promises that the key is.
+                (StateSource::Previous, Memory::Forgotten) => Memory::Uncertain,
+                // The new module has not got the command.
+                (StateSource::Snapshot(_), _) if matches!(first.reply, Reply::Trapped(_)) => {
+                    Memory::Uncertain
+                }
+                (_, memory) => memory,
+            };
+        }
+    }
+}

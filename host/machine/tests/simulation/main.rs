@@ -1,0 +1,178 @@
+//! A seeded simulation of the applying side: one random log, several replicas of the real code with a fate of their own
+//! each, and a plain model that applies each entry once. `tests/README.md` says how to run it.
+//!
+//! ```text
+//! world                         the log, the model and the replicas; picks the steps
+//! clients  operator  fates      the steps: commands, administration, what happens to one replica
+//! replica  checks               drives one node, and compares it with the model
+//! model  keys  rows             what should happen: to machines, idempotency keys, the guest
+//! node                          the only file that knows the code under test
+//! store  modules  history       the disk and log of a node, the guest's versions, what has happened
+//! ```
+
+mod checks;
+mod clients;
+mod fates;
+mod history;
+mod keys;
+mod model;
+mod modules;
+mod node;
+mod operator;
+mod replica;
+mod rows;
+mod store;
+mod world;
+
+use std::collections::BTreeSet;
+use std::env;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use history::{History, KINDS};
+use modules::Modules;
+use world::{World, simulate};
+
+/// The error is one line about what went wrong.
+type Checked<T = ()> = Result<T, String>;
+
+/// The seeds that the tests below share out.
+const GATE: Range<u64> = 0..32;
+
+fn number(variable: &str) -> Option<u64> {
+    let text = env::var(variable).ok()?;
+    let number = text.parse();
+    Some(number.unwrap_or_else(|_| panic!("{variable}={text} is not a number")))
+}
+
+fn passing(seed: u64, modules: &Modules) -> History {
+    simulate(seed, modules, World::walk).unwrap_or_else(|report| panic!("{report}"))
+}
+
+/// Runs all of the seeds, since several failures tell more than the first. Returns the kinds of what has happened.
+fn run(seeds: impl Iterator<Item = u64>) -> BTreeSet<&'static str> {
+    let modules = Modules::new();
+    let (mut kinds, mut failed) = (BTreeSet::new(), Vec::new());
+    for seed in seeds {
+        match simulate(seed, &modules, World::walk) {
+            Ok(history) => kinds.extend(history.kinds()),
+            Err(report) => {
+                eprintln!("{report}");
+                failed.push(seed);
+            }
+        }
+    }
+    assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
+    kinds
+}
+
+#[test]
+fn the_first_seeds_reach_every_kind_of_step_and_reply() {
+    let seen = run(GATE.start..16);
+    let missing: Vec<_> = KINDS.iter().filter(|kind| !seen.contains(*kind)).collect();
+    assert!(missing.is_empty(), "never happened: {missing:?}");
+}
+
+#[test]
+fn further_seeds() {
+    run(16..24);
+}
+
+#[test]
+fn the_last_seeds() {
+    run(24..GATE.end);
+}
+
+#[test]
+fn a_seed_repeats_its_history() {
+    let modules = Modules::new();
+    for seed in GATE.take(2) {
+        let (first, second) = (passing(seed, &modules), passing(seed, &modules));
+        for (first, second) in first.lines().iter().zip(second.lines()) {
+            assert_eq!(first, second, "seed {seed}");
+        }
+        assert_eq!(first.lines().len(), second.lines().len(), "seed {seed}");
+    }
+}
+
+/// The seeds that the environment asks for, or else one after those of the gate.
+#[test]
+fn chosen_seeds() {
+    let first = number("RKV_SEED");
+    match (first, number("RKV_SIMULATE_MINUTES")) {
+        (_, Some(minutes)) => {
+            let end = Instant::now() + Duration::from_secs(60 * minutes);
+            let seeds = (first.unwrap_or(GATE.end)..).take_while(|_| Instant::now() < end);
+            run(seeds.inspect(|seed| println!("seed {seed}")));
+        }
+        (Some(seed), None) => println!("{}", passing(seed, &Modules::new()).lines().join("\n")),
+        (None, None) => drop(passing(GATE.end, &Modules::new())),
+    }
+}
+
+#[test]
+#[ignore = "burns the fuel of several large restores"]
+fn a_state_of_600_000_rows_is_restored_and_activated() {
+    let walked = simulate(0, &Modules::new(), World::walk_with_many_rows);
+    walked.unwrap_or_else(|report| panic!("{report}"));
+}
+
+/// Faults that were mended are put back, to show that the gate's seeds would find them again.
+#[cfg(feature = "failpoints")]
+mod deliberate_bugs {
+    use std::process::Command;
+
+    use super::*;
+
+    /// Set in the process that arms the failpoint.
+    const CHILD: &str = "RKV_SIMULATE_BUG";
+
+    /// Failpoints are global, so the test `test` runs once more in a process of its own.
+    fn is_found(test: &str, failpoint: &str) {
+        if env::var_os(CHILD).is_some() {
+            return find(failpoint);
+        }
+        let child = Command::new(env::current_exe().unwrap())
+            .args([
+                "--exact",
+                &format!("deliberate_bugs::{test}"),
+                "--nocapture",
+            ])
+            .env(CHILD, failpoint)
+            .output()
+            .unwrap();
+        let output = String::from_utf8_lossy(&[child.stdout, child.stderr].concat()).into_owned();
+        let is_found = output.contains(&format!("{failpoint} was found"));
+        assert!(child.status.success() && is_found, "{output}");
+    }
+
+    fn find(failpoint: &str) {
+        let modules = Modules::new();
+        fail::cfg(failpoint, "return").unwrap();
+        let mut seeds = GATE;
+        let seed = seeds.find(|seed| simulate(*seed, &modules, World::walk).is_err());
+        let seed = seed.unwrap_or_else(|| panic!("no seed of the gate finds {failpoint}"));
+        // Otherwise any other fault would pass for this one.
+        fail::remove(failpoint);
+        passing(seed, &modules);
+        println!("{failpoint} was found by seed {seed}");
+    }
+
+    #[test]
+    fn refused_commands_replayed() {
+        is_found("refused_commands_replayed", "refused-commands-replayed");
+    }
+
+    #[test]
+    fn activation_overtakes_upload() {
+        is_found("activation_overtakes_upload", "activation-overtakes-upload");
+    }
+
+    #[test]
+    fn replay_begins_before_machine() {
+        is_found(
+            "replay_begins_before_machine",
+            "replay-begins-before-machine",
+        );
+    }
+}

@@ -1,0 +1,255 @@
+//! The model of a cluster. It applies each entry once, and has no snapshots, batches or replays.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rkv_types::{LogIndex, MAIN_MACHINE, ModuleId};
+use rkv_wire::{Activation, Reply, StateSource};
+
+use crate::keys::{Key, Keys};
+use crate::rows::{Context, Op, Rows};
+
+pub(crate) type Name = &'static str;
+
+/// The replies that are right for an entry.
+#[derive(Debug, Clone)]
+pub(crate) enum Expected {
+    Exactly(Reply),
+    /// That of the command at this index, or what stands for it once its text was dropped.
+    Repeated(LogIndex, Reply),
+    Refused,
+    Rejected,
+    Unapplied,
+    /// A machine without a state cannot tell.
+    Anything,
+}
+
+impl Expected {
+    pub(crate) const DONE: Self = Self::Exactly(Reply::Done);
+
+    pub(crate) fn allows(&self, reply: &Reply) -> bool {
+        match (self, reply) {
+            (Self::Repeated(first, Reply::Response(_)), Reply::AlreadyApplied { index }) => {
+                first == index
+            }
+            (Self::Repeated(_, Reply::Refused(first)), Reply::Refused(now)) => {
+                first.code == now.code
+            }
+            (Self::Exactly(expected) | Self::Repeated(_, expected), _) => expected == reply,
+            (Self::Refused, Reply::Refused(_))
+            | (Self::Rejected, Reply::Rejected(_))
+            | (Self::Unapplied, Reply::Unapplied(_))
+            | (Self::Anything, _) => true,
+            _ => false,
+        }
+    }
+}
+
+/// A command as a client sends it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Request {
+    pub(crate) op: Op,
+    pub(crate) caller: Option<&'static str>,
+    pub(crate) key: Option<u64>,
+    pub(crate) auth_revision: u64,
+}
+
+impl Request {
+    pub(crate) fn plain(op: Op) -> Self {
+        Self {
+            op,
+            caller: None,
+            key: None,
+            auth_revision: 0,
+        }
+    }
+
+    pub(crate) fn key(&self) -> Option<Key> {
+        self.key.map(|key| (self.caller, key))
+    }
+}
+
+/// The state from before the last activation.
+#[derive(Debug, Clone)]
+pub(crate) struct Kept {
+    pub(crate) module: ModuleId,
+    pub(crate) until: LogIndex,
+    pub(crate) rows: Rows,
+    commands: u64,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Machine {
+    /// The entry that added it. Its name may have been used before.
+    pub(crate) since: LogIndex,
+    pub(crate) module: Option<ModuleId>,
+    /// The module that was active before.
+    pub(crate) before: Option<ModuleId>,
+    pub(crate) memory_limit: u64,
+    pub(crate) rows: Rows,
+    pub(crate) kept: Option<Kept>,
+    /// The last activation that did not migrate the state.
+    pub(crate) state_since: LogIndex,
+    /// By an activation for another engine, the only cause that is injected.
+    pub(crate) is_quarantined: bool,
+    commands: u64,
+}
+
+impl Machine {
+    /// Whether no node can save its state and read it again.
+    pub(crate) fn is_troubled(&self) -> bool {
+        self.is_quarantined || self.rows.is_broken()
+    }
+
+    /// Whether a leader would keep the module for it.
+    pub(crate) fn needs(&self, module: ModuleId) -> bool {
+        let kept = self.kept.as_ref().map(|kept| kept.module);
+        self.is_quarantined || [self.module, self.before, kept].contains(&Some(module))
+    }
+
+    /// The state that an activation begins with, or the reply that it fails with.
+    fn next_state(&self, activation: &Activation) -> Result<Rows, Expected> {
+        if activation.expect.is_some() && activation.expect != self.module {
+            return Err(Expected::Rejected);
+        }
+        let kept = self.kept.as_ref();
+        let kept = kept.filter(|kept| kept.module == activation.module);
+        match (activation.state, kept) {
+            (StateSource::Previous, None) => Err(Expected::Rejected),
+            _ if activation.keep_previous && self.rows.is_unwritable => Err(Expected::Refused),
+            (StateSource::Migrate, _) if self.rows.is_broken() => Err(Expected::Refused),
+            (StateSource::Previous, Some(kept)) if kept.rows.is_broken() => Err(Expected::Refused),
+            (StateSource::Previous, Some(kept)) => Ok(kept.rows.clone()),
+            (StateSource::Reset, _) => Ok(Rows::default()),
+            // All versions compute the same, so a replay must arrive at the state that was acknowledged.
+            (StateSource::Migrate | StateSource::Snapshot(_), _) => Ok(self.rows.clone()),
+        }
+    }
+}
+
+/// What replicas are compared with after an entry.
+#[derive(Debug, Clone)]
+pub(crate) struct State {
+    pub(crate) machines: BTreeMap<Name, Machine>,
+    /// Whether the log version was raised to the newest.
+    pub(crate) has_new_rules: bool,
+}
+
+impl State {
+    /// Whether the older rules let a snapshot fail here.
+    pub(crate) fn excuses_snapshots(&self) -> bool {
+        !self.has_new_rules && self.machines.values().any(Machine::is_troubled)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Model {
+    pub(crate) state: State,
+    pub(crate) modules: BTreeSet<ModuleId>,
+    /// Names of machines that were removed, and perhaps added again.
+    pub(crate) removed: BTreeSet<Name>,
+    pub(crate) auth_revision: u64,
+    pub(crate) keys: BTreeMap<Name, Keys>,
+}
+
+impl Model {
+    pub(crate) fn new() -> Self {
+        let mut model = Self {
+            state: State {
+                machines: BTreeMap::new(),
+                has_new_rules: false,
+            },
+            modules: BTreeSet::new(),
+            removed: BTreeSet::new(),
+            auth_revision: 1,
+            keys: BTreeMap::new(),
+        };
+        model.add_machine(MAIN_MACHINE, 0);
+        model
+    }
+
+    pub(crate) fn add_machine(&mut self, name: Name, since: LogIndex) {
+        let new = Machine {
+            since,
+            ..Machine::default()
+        };
+        self.state.machines.entry(name).or_insert(new);
+        self.keys.entry(name).or_default();
+    }
+
+    pub(crate) fn remove_machine(&mut self, name: Name) {
+        if self.state.machines.remove(name).is_some() {
+            self.removed.insert(name);
+        }
+        self.keys.remove(name);
+    }
+
+    pub(crate) fn machine(&mut self, name: Name) -> &mut Machine {
+        self.state.machines.get_mut(name).unwrap()
+    }
+
+    pub(crate) fn command(&mut self, name: Name, request: Request, context: Context) -> Expected {
+        let Some(machine) = self.state.machines.get_mut(name) else {
+            return Expected::Rejected;
+        };
+        let keys = self.keys.get_mut(name).unwrap();
+        machine.commands += 1;
+        if machine.is_quarantined {
+            return Expected::Unapplied;
+        }
+        if machine.module.is_none() {
+            return Expected::Exactly(Reply::NoModule);
+        }
+        match request
+            .key()
+            .and_then(|key| keys.known(key, context.steady_ms))
+        {
+            Some(first) if first.op != request.op => return Expected::Exactly(Reply::KeyReused),
+            Some(first) => return Expected::Repeated(first.index, first.reply.clone()),
+            None => {}
+        }
+        if (1..self.auth_revision).contains(&request.auth_revision) {
+            return Expected::Exactly(Reply::RightsChanged);
+        }
+        let reply = machine.rows.apply(request.op, context);
+        if let Some(key) = request.key() {
+            keys.add(key, request.op, context, reply.clone());
+        }
+        Expected::Exactly(reply)
+    }
+
+    pub(crate) fn activate(
+        &mut self,
+        name: Name,
+        activation: &Activation,
+        index: LogIndex,
+    ) -> Expected {
+        let machine = self.machine(name);
+        let rows = match machine.next_state(activation) {
+            Ok(rows) => rows,
+            Err(expected) => return expected,
+        };
+        let (until, dropped) = match (activation.state, &machine.kept) {
+            (StateSource::Previous, Some(kept)) => (kept.until, machine.commands - kept.commands),
+            _ => (0, 0),
+        };
+        let replaced = std::mem::replace(&mut machine.rows, rows);
+        let kept = machine.module.filter(|_| activation.keep_previous);
+        machine.kept = kept.map(|module| Kept {
+            module,
+            until: index,
+            rows: replaced,
+            commands: machine.commands,
+        });
+        machine.before = machine.module.replace(activation.module);
+        machine.memory_limit = activation.limits.memory_bytes;
+        machine.is_quarantined = false;
+        if activation.state != StateSource::Migrate {
+            machine.state_since = index;
+        }
+        self.keys
+            .get_mut(name)
+            .unwrap()
+            .activate(activation.state, until);
+        Expected::Exactly(Reply::Activated { dropped })
+    }
+}

@@ -1,0 +1,58 @@
+//! Versions of the guest `fsm-guest/rows`, and an engine that has their native code.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+
+use bytes::Bytes;
+use rkv_guest_tools::{guest, link_compiled};
+use rkv_types::ModuleId;
+use rkv_wasm::{Engine, MAX_MODULE_BYTES};
+use sha2::{Digest, Sha256};
+use tempfile::TempDir;
+
+const VERSIONS: u8 = 6;
+
+/// Shared by all nodes and seeds of a test.
+pub(crate) struct Modules {
+    pub(crate) engine: Engine,
+    pub(crate) versions: Vec<(ModuleId, Bytes)>,
+    _cache: TempDir,
+}
+
+impl Modules {
+    pub(crate) fn new() -> Self {
+        let cache = tempfile::tempdir().unwrap();
+        link_compiled(cache.path());
+        let engine = Engine::new(Some(cache.path().to_owned())).unwrap();
+        let original = guest("rkv-rows");
+        let id = engine.load(&original, MAX_MODULE_BYTES).unwrap().id();
+        let versions: Vec<_> = (0..VERSIONS).map(|n| version(&original, n)).collect();
+        // A custom section changes no code, so the versions share the entry of the original. That saves seconds.
+        let entries: Vec<_> = fs::read_dir(cache.path()).unwrap().flatten().collect();
+        for entry in entries {
+            let name = entry.file_name().into_string().unwrap();
+            if let Some(suffix) = name.strip_prefix(&id.to_string()) {
+                for (id, _) in &versions {
+                    symlink(entry.path(), cache.path().join(format!("{id}{suffix}"))).unwrap();
+                }
+            }
+        }
+        Self {
+            engine,
+            versions,
+            _cache: cache,
+        }
+    }
+
+    /// A name for the history.
+    pub(crate) fn label(&self, module: ModuleId) -> String {
+        let number = self.versions.iter().position(|(id, _)| *id == module);
+        format!("v{}", number.unwrap())
+    }
+}
+
+/// The component with a custom section `v` at its end.
+fn version(original: &[u8], number: u8) -> (ModuleId, Bytes) {
+    let bytes = [original, &[0, 3, 1, b'v', number]].concat();
+    (ModuleId(Sha256::digest(&bytes).into()), bytes.into())
+}

@@ -1,0 +1,314 @@
+//! The code under test behind a synchronous interface. No other file names `rkv_machine`.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use openraft::storage::RaftStateMachine;
+use rkv_machine::{
+    Backup, FsmHandle, FsmStatus, Machines, Provenance, Registry, Responder, SnapshotBuilder,
+    StateMachine, Stores,
+};
+use rkv_storage::{
+    CrashRecord, MachineFolders, ModuleStore, Restoration, SnapshotFile, SnapshotId, SnapshotStore,
+};
+use rkv_types::config::MAX_MODULE_BYTES;
+use rkv_types::{LogIndex, MAIN_MACHINE, Mark, ModuleId, NodeInfo};
+use rkv_wasm::{Engine, THREAD_STACK_BYTES, mark_guest_stack};
+use rkv_wire::{Activation, Checkpoint, Entry, LogId, Reply};
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::mpsc;
+
+use crate::Checked;
+use crate::store::{CLUSTER, Store, text};
+
+/// Turns a machine that hangs into a failure.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// What a node says about one of its machines.
+#[derive(Debug)]
+pub(crate) struct Status {
+    /// The digest of all outcomes. Once the node is settled, its index is that of the last entry handed over.
+    pub(crate) digest: Option<Mark>,
+    pub(crate) quarantine: Option<String>,
+    /// How a checkpoint of the leader has differed.
+    pub(crate) divergence: Option<String>,
+    pub(crate) module: Option<ModuleId>,
+    pub(crate) memory_bytes: u64,
+    pub(crate) wake_ms: Option<u64>,
+    /// The activation whose previous state this node has.
+    pub(crate) kept: Option<LogIndex>,
+    /// The bases that this node offers for `from=snapshot`.
+    pub(crate) snapshots: Vec<LogIndex>,
+    pub(crate) is_loading: bool,
+}
+
+/// What a snapshot is written for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Kept,
+    Backup,
+}
+
+/// A snapshot or backup as it travels.
+pub(crate) struct Transfer {
+    id: SnapshotId,
+    bytes: Vec<u8>,
+}
+
+impl Transfer {
+    fn of(file: &SnapshotFile) -> Checked<Self> {
+        let mut bytes = vec![0; usize::try_from(file.size()).map_err(text)?];
+        file.read_at(0, &mut bytes).map_err(text)?;
+        let id = file.id();
+        Ok(Self { id, bytes })
+    }
+
+    /// The last entry that it covers.
+    pub(crate) fn index(&self) -> LogIndex {
+        self.id.last_log_id.map_or(0, |id| id.index)
+    }
+}
+
+/// The result of a step of a [`Job`].
+pub(crate) enum Progress {
+    #[allow(dead_code, reason = "the first step writes everything so far")]
+    Pending,
+    Done(Transfer),
+    Failed(String),
+}
+
+/// A snapshot that is being written. It is dropped before its node, and before an installation.
+pub(crate) struct Job {
+    purpose: Purpose,
+    machines: Machines,
+    runtime: Handle,
+}
+
+impl Job {
+    pub(crate) fn step(&mut self) -> Progress {
+        let provenance = Provenance {
+            cluster: CLUSTER,
+            node: 1,
+            time_ms: 0,
+            version: "simulated".to_owned(),
+        };
+        let builder = SnapshotBuilder::new(self.machines.clone(), None);
+        let written = match self.purpose {
+            Purpose::Kept => self.runtime.block_on(builder.write_kept()),
+            Purpose::Backup => self.runtime.block_on(self.machines.backup(provenance)),
+        };
+        match written.map_err(text).and_then(|file| Transfer::of(&file)) {
+            Ok(transfer) => Progress::Done(transfer),
+            Err(reason) => Progress::Failed(reason),
+        }
+    }
+}
+
+/// The applying side of one process. Dropping it is the end of the process.
+pub(crate) struct Node {
+    runtime: Runtime,
+    machines: Machines,
+    snapshots: SnapshotStore,
+    pub(crate) store: Store,
+}
+
+impl Node {
+    /// Starts from the newest snapshot. Also returns the last entry that need not be handed over.
+    pub(crate) fn open(store: Store, engine: &Engine) -> Checked<(Self, Option<LogIndex>)> {
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(2)
+            .thread_stack_size(THREAD_STACK_BYTES)
+            .on_thread_start(mark_guest_stack)
+            .enable_time()
+            .build()
+            .map_err(text)?;
+        let (_, last) = store.bounds()?;
+        let modules = ModuleStore::open(&store.dir).map_err(text)?;
+        let snapshots = SnapshotStore::open(&store.dir).map_err(text)?;
+        store.purge(None, snapshots.purge_floor())?;
+        let engine = engine.with_own_messages();
+        let stores = Stores {
+            registry: Registry::new(engine, modules, MAX_MODULE_BYTES, u64::MAX),
+            snapshots: snapshots.clone(),
+            log: store.log.clone(),
+            database: store.database.clone(),
+            folders: MachineFolders::new(&store.dir, last),
+        };
+        let crashes = CrashRecord::open(&store.dir, last).map_err(text)?;
+        let node = Self {
+            runtime,
+            machines: Machines::open(stores, crashes).map_err(text)?,
+            snapshots,
+            store,
+        };
+        let newest = node.snapshots.newest_good().map_err(text)?;
+        let applied = newest.as_ref().and_then(|file| file.meta().last_log_id);
+        if let Some(file) = newest {
+            node.take_state(file)?;
+        }
+        Ok((node, applied.map(|id| id.index)))
+    }
+
+    /// Creates a data directory at `path` as `rkvd restore` does. Its log continues after `last`.
+    pub(crate) fn restore(backup: &Transfer, path: &Path, last: LogId, engine: &Engine) -> Checked {
+        let file = path.with_extension("backup");
+        fs::write(&file, &backup.bytes).map_err(text)?;
+        let backup = Backup::open(&file, |_| {}).map_err(text)?;
+        let restoration = Restoration::begin(path, 1).map_err(text)?;
+        let (node, fingerprint) = ((1, NodeInfo::default()), engine.fingerprint());
+        let first = backup.found(restoration.snapshots(), node, last, fingerprint, |_| {});
+        restoration.finish(&first.map_err(text)?).map_err(text)
+    }
+
+    /// Marks the first activation of `PUT /machines/NAME`.
+    pub(crate) fn only_if_new(activation: Activation) -> Activation {
+        activation
+    }
+
+    /// What a node does before its process ends in good order.
+    pub(crate) fn shut_down(&mut self) {
+        self.runtime.block_on(self.machines.close());
+    }
+
+    /// Applies the cluster's part of entries that are in the log, and queues those of the machines.
+    pub(crate) fn hand_over(
+        &mut self,
+        entries: &[Entry],
+        on_reply: impl Fn(LogIndex, Reply) + Clone + Send + 'static,
+    ) -> Checked {
+        let (waiting, mut answered) = mpsc::channel::<()>(1);
+        let applicable = move |entry: &Entry| {
+            let (index, on_reply) = (entry.log_id.index, on_reply.clone());
+            let waiting = waiting.clone();
+            let responder = Responder(Box::new(move |reply| {
+                on_reply(index, reply);
+                drop(waiting);
+            }));
+            (entry.clone(), Some(responder))
+        };
+        let applied = self
+            .machines
+            .apply(entries.iter().map(applicable).collect());
+        self.runtime.block_on(applied).map_err(text)?;
+        // The machines have tasks of their own, which must not run during later steps.
+        self.runtime.block_on(answered.recv());
+        self.settle()
+    }
+
+    /// One machine applies one batch. Returns whether it had one.
+    pub(crate) fn work(&mut self, _machine: &str) -> Checked<bool> {
+        Ok(false)
+    }
+
+    /// All machines apply all that they were handed.
+    pub(crate) fn settle(&mut self) -> Checked {
+        let settle = async { tokio::time::timeout(PATIENCE, self.machines.settle()).await };
+        let settled = self.runtime.block_on(settle);
+        settled.map_err(|_| "a machine hangs".to_owned())
+    }
+
+    pub(crate) fn begin_snapshot(&mut self, purpose: Purpose) -> Job {
+        Job {
+            purpose,
+            machines: self.machines.clone(),
+            runtime: self.runtime.handle().clone(),
+        }
+    }
+
+    /// Purges the log as a node does after a snapshot.
+    pub(crate) fn purge(&mut self) -> Checked {
+        let newest = self.snapshots.newest_good().map_err(text)?;
+        let upto = newest.and_then(|file| file.meta().last_log_id);
+        self.store.purge(upto, self.snapshots.purge_floor())
+    }
+
+    /// The last entry that the newest snapshot covers.
+    pub(crate) fn covered(&self) -> Option<LogIndex> {
+        self.snapshots.indexes().last().copied()
+    }
+
+    /// What it would send to a node that is behind.
+    pub(crate) fn newest_snapshot(&self) -> Checked<Option<Transfer>> {
+        let mut raft = StateMachine::new(self.machines.clone(), self.store.log.clone());
+        let newest = self.runtime.block_on(raft.get_current_snapshot());
+        let file = newest.map_err(text)?.and_then(|newest| newest.snapshot);
+        file.as_ref().map(Transfer::of).transpose()
+    }
+
+    /// Receives a snapshot that is ahead of the log, and continues after it.
+    pub(crate) fn install(&mut self, transfer: &Transfer) -> Checked {
+        let mut incoming = self.snapshots.incoming(transfer.id).map_err(text)?;
+        incoming.write_at_end(&transfer.bytes).map_err(text)?;
+        self.take_state(incoming.finish().map_err(text)?)
+    }
+
+    fn take_state(&self, file: SnapshotFile) -> Checked {
+        let installed = self.runtime.block_on(self.machines.install(file));
+        installed.map_err(text)
+    }
+
+    pub(crate) fn query(&mut self, machine: &str, query: &'static [u8]) -> Checked<Bytes> {
+        let machine = self.machine(machine)?;
+        let answers = machine.query(None, vec![Bytes::from_static(query)]);
+        let mut answers = self.runtime.block_on(answers).map_err(text)?;
+        answers.remove(0).map_err(text)
+    }
+
+    /// The names of all machines.
+    pub(crate) fn names(&self) -> Vec<String> {
+        let all = self.machines.all();
+        all.iter().map(|fsm| name_of(fsm).to_owned()).collect()
+    }
+
+    pub(crate) fn status(&self, machine: &str) -> Checked<Status> {
+        let machine = self.machine(machine)?;
+        let status = FsmStatus::of(&machine);
+        let divergence = *machine.divergences().borrow();
+        Ok(Status {
+            digest: status.digest,
+            quarantine: status.quarantine,
+            divergence: divergence.map(|divergence| format!("{divergence:?}")),
+            module: status.module,
+            memory_bytes: status.memory_bytes,
+            wake_ms: machine.view().wake_ms,
+            kept: status.previous,
+            snapshots: status.snapshots,
+            is_loading: false,
+        })
+    }
+
+    /// The digests that a leader puts into a checkpoint for this machine.
+    pub(crate) fn checkpoint(&self, machine: &str) -> Checked<Checkpoint> {
+        let view = self.machine(machine)?.view();
+        let is_correct = view.quarantine().is_none();
+        Ok(Checkpoint {
+            outcomes: view.newest_checkpoint().filter(|_| is_correct),
+            state: view.newest_snapshot().filter(|_| is_correct),
+            snapshot: false,
+        })
+    }
+
+    /// What a leader puts into [`Activation::skip`].
+    pub(crate) fn left_out_after(
+        &mut self,
+        machine: &str,
+        base: LogIndex,
+    ) -> Checked<Vec<LogIndex>> {
+        let machine = self.machine(machine)?;
+        self.runtime
+            .block_on(machine.traps_after(base))
+            .map_err(text)
+    }
+
+    fn machine(&self, name: &str) -> Checked<FsmHandle> {
+        let mut all = self.machines.all().into_iter();
+        let found = all.find(|fsm| name_of(fsm) == name);
+        found.ok_or_else(|| format!("there is no machine {name}"))
+    }
+}
+
+fn name_of(fsm: &FsmHandle) -> &str {
+    fsm.name().map_or(MAIN_MACHINE, |name| name.as_str())
+}

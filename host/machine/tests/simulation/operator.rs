@@ -1,0 +1,368 @@
+//! Steps of administration, with the entries that a leader proposes for them.
+
+use std::collections::BTreeSet;
+
+use rkv_auth::{Change, Kind};
+use rkv_types::{Limits, LogIndex, MAIN_MACHINE, ModuleId};
+use rkv_wire::{Activation, Checkpoint, Proposal, StateSource, versions};
+
+use crate::Checked;
+use crate::model::{Expected, Name};
+use crate::node::{Node, Purpose};
+use crate::world::{World, addressed};
+
+/// The machines that come and go.
+const NAMES: [Name; 3] = ["a", "b", "c"];
+
+/// A limit of memory that is soon reached.
+pub(crate) const TIGHT: u64 = 8 << 20;
+/// One that is never reached.
+const ROOMY: u64 = 64 << 20;
+
+/// Whether rows of so many bytes leave room for several copies of them, as the older rules need.
+pub(crate) fn is_light(bytes: u64, limit: u64) -> bool {
+    bytes <= limit / 16
+}
+
+impl World<'_> {
+    pub(crate) fn operator_step(&mut self) -> Checked {
+        let name = self.some_machine();
+        let machine = self.model.machine(name);
+        if machine.module.is_none() {
+            return self.give_first_module(name);
+        }
+        if machine.is_quarantined {
+            return match self.rng.u32(..4) {
+                0 => self.reset(name, false),
+                1 => self.add_machine(),
+                _ => self.checkpoint_with_snapshot(),
+            };
+        }
+        match self.rng.u32(..100) {
+            0..14 => return self.add_machine(),
+            14..18 => self.remove_machine(),
+            18..30 => return self.migrate(name),
+            30..33 => return self.reset(name, true),
+            33..35 => return self.reset(name, false),
+            35..39 => self.roll_back(name),
+            39..46 => self.go_to_previous(name),
+            46..56 => return self.replay_from_snapshot(name),
+            56..58 => self.drop_previous(name),
+            58..62 if self.troubles.foreign_engines => self.activate_for_foreign_engine(name),
+            62..74 if self.troubles.removed_modules => self.remove_module(),
+            74..86 if self.troubles.rights => self.change_rights(),
+            86..92 => return self.checkpoint_with_snapshot(),
+            _ => {
+                let checkpoint = Proposal::Checkpoint(self.lead()?.checkpoint(name)?);
+                self.propose(
+                    "checkpoint",
+                    name,
+                    addressed(name, checkpoint),
+                    Expected::DONE,
+                );
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn raise_version(&mut self) {
+        self.model.state.has_new_rules = true;
+        let raise = Proposal::RaiseVersion(versions::newest_log());
+        self.propose("raise", "to the newest log version", raise, Expected::DONE);
+    }
+
+    fn change_rights(&mut self) {
+        let kind = Some(Kind::AddRole(format!("role-{}", self.record.end())));
+        self.model.auth_revision += 1;
+        let details = format!("revision {}", self.model.auth_revision);
+        self.propose(
+            "rights",
+            details,
+            Proposal::Auth(Change { kind }),
+            Expected::DONE,
+        );
+    }
+
+    fn checkpoint_with_snapshot(&mut self) -> Checked {
+        let checkpoint = Proposal::Checkpoint(Checkpoint {
+            snapshot: true,
+            ..self.lead()?.checkpoint(MAIN_MACHINE)?
+        });
+        self.propose("checkpoint", "with a snapshot", checkpoint, Expected::DONE);
+        Ok(())
+    }
+
+    /// Some version, which is uploaded first if the cluster lacks it.
+    fn some_module(&mut self) -> Checked<ModuleId> {
+        let modules = self.record.modules;
+        let (module, bytes) = self.rng.choice(&modules.versions).unwrap();
+        let (module, size) = (*module, bytes.len() as u64);
+        if self.model.modules.contains(&module) {
+            return Ok(module);
+        }
+        let cut = self.rng.usize(1..bytes.len());
+        for piece in [0..cut, cut..bytes.len()] {
+            let (offset, bytes) = (piece.start as u64, bytes.slice(piece));
+            let chunk = Proposal::ModuleChunk {
+                module,
+                offset,
+                bytes,
+            };
+            self.append(Some(chunk), Expected::DONE);
+            // A snapshot may have half of an upload.
+            if self.chance(15) {
+                self.lead()?;
+                self.replicas[self.leader].write_now(Purpose::Kept, &mut self.record)?;
+            }
+        }
+        self.model.modules.insert(module);
+        let commit = Proposal::ModuleCommit { module, size };
+        self.propose("upload", modules.label(module), commit, Expected::DONE);
+        Ok(module)
+    }
+
+    fn remove_module(&mut self) {
+        let machines = &self.model.state.machines;
+        let mut unused = self.model.modules.clone();
+        unused.retain(|module| !machines.values().any(|machine| machine.needs(*module)));
+        if let Some(module) = self.rng.choice(unused) {
+            self.model.modules.remove(&module);
+            let label = self.record.modules.label(module);
+            self.propose(
+                "remove module",
+                label,
+                Proposal::RemoveModule { module },
+                Expected::DONE,
+            );
+        }
+    }
+
+    /// `PUT /machines/NAME`, which may end before its activation.
+    fn add_machine(&mut self) -> Checked {
+        let name = self.rng.choice(NAMES).unwrap();
+        let active = self.model.state.machines.get(name).and_then(|it| it.module);
+        self.model.add_machine(name, self.record.end());
+        let machine = name.parse().unwrap();
+        self.propose(
+            "add machine",
+            name,
+            Proposal::AddMachine { machine },
+            Expected::DONE,
+        );
+        match active {
+            None if self.chance(85) => self.give_first_module(name)?,
+            // A leader whose machine is still loading takes it for a new one.
+            Some(module) if self.troubles.repeated_additions && self.model.state.has_new_rules => {
+                let is_quarantined = self.model.machine(name).is_quarantined;
+                let activation = Node::only_if_new(Activation {
+                    keep_previous: !is_quarantined,
+                    ..self.activation(module, StateSource::Reset, 0)
+                });
+                let expected = if is_quarantined {
+                    Expected::Anything
+                } else {
+                    Expected::Rejected
+                };
+                let proposal = addressed(name, Proposal::Activate(activation));
+                self.propose("add machine again", name, proposal, expected);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub(crate) fn give_first_module(&mut self, name: Name) -> Checked {
+        let module = self.some_module()?;
+        let mut activation = self.activation(module, StateSource::Reset, 0);
+        if self.model.state.has_new_rules {
+            activation = Node::only_if_new(activation);
+        }
+        self.activate("first module", name, activation);
+        Ok(())
+    }
+
+    fn remove_machine(&mut self) {
+        let name = self.rng.choice(NAMES).unwrap();
+        self.model.remove_machine(name);
+        let machine = name.parse().unwrap();
+        self.propose(
+            "remove machine",
+            name,
+            Proposal::RemoveMachine { machine },
+            Expected::DONE,
+        );
+    }
+
+    fn migrate(&mut self, name: Name) -> Checked {
+        let module = self.some_module()?;
+        let bytes = self.model.machine(name).rows.peak_bytes;
+        let mut activation = self.activation(module, StateSource::Migrate, bytes);
+        // Mostly another one is active.
+        activation.expect = self.chance(10).then_some(module);
+        self.activate("migrate", name, activation);
+        Ok(())
+    }
+
+    pub(crate) fn activate_with_default_limits(&mut self) -> Checked {
+        let module = self.some_module()?;
+        let activation = Activation {
+            limits: Limits::DEFAULT,
+            ..self.activation(module, StateSource::Migrate, 0)
+        };
+        self.activate("migrate", MAIN_MACHINE, activation);
+        Ok(())
+    }
+
+    fn reset(&mut self, name: Name, keep_previous: bool) -> Checked {
+        let module = self.some_module()?;
+        let activation = Activation {
+            keep_previous,
+            ..self.activation(module, StateSource::Reset, 0)
+        };
+        if keep_previous {
+            self.activate("reset", name, activation);
+            return Ok(());
+        }
+        self.activate("forced reset", name, activation);
+        self.checkpoint_with_snapshot()
+    }
+
+    fn roll_back(&mut self, name: Name) {
+        let machine = self.model.machine(name);
+        let (expect, bytes) = (machine.module, machine.rows.peak_bytes);
+        if let Some(module) = machine.before {
+            let activation = self.activation(module, StateSource::Migrate, bytes);
+            self.activate(
+                "roll back",
+                name,
+                Activation {
+                    expect,
+                    ..activation
+                },
+            );
+        }
+    }
+
+    fn go_to_previous(&mut self, name: Name) {
+        let machine = self.model.machine(name);
+        let expect = machine.module;
+        if let Some(kept) = machine.kept.clone() {
+            let activation =
+                self.activation(kept.module, StateSource::Previous, kept.rows.peak_bytes);
+            self.activate(
+                "previous",
+                name,
+                Activation {
+                    expect,
+                    ..activation
+                },
+            );
+        }
+    }
+
+    fn drop_previous(&mut self, name: Name) {
+        self.model.machine(name).kept = None;
+        self.propose(
+            "drop previous",
+            name,
+            addressed(name, Proposal::DropPrevious),
+            Expected::DONE,
+        );
+    }
+
+    /// No node can run the module, so the machine is quarantined on all of them until a forced reset.
+    fn activate_for_foreign_engine(&mut self, name: Name) {
+        let machine = self.model.machine(name);
+        machine.is_quarantined = true;
+        let module = machine.module.unwrap();
+        let activation = Proposal::Activate(Activation {
+            fingerprint: [0xff; 32],
+            ..self.activation(module, StateSource::Migrate, 0)
+        });
+        self.propose(
+            "foreign engine",
+            name,
+            addressed(name, activation),
+            Expected::Unapplied,
+        );
+    }
+
+    fn replay_from_snapshot(&mut self, name: Name) -> Checked {
+        let module = self.some_module()?;
+        let mut base = self.common_snapshot(name)?;
+        if base.is_none() {
+            self.checkpoint_with_snapshot()?;
+            self.catch_up_all()?;
+            for replica in &mut self.replicas {
+                replica.write_now(Purpose::Kept, &mut self.record)?;
+            }
+            // Otherwise there would be nothing to replay.
+            if self.troubles.rights {
+                self.change_rights();
+            }
+            (0..self.rng.u32(..16)).for_each(|_| self.send_some(name));
+            base = self.common_snapshot(name)?;
+        }
+        let Some(base) = base else { return Ok(()) };
+        let bytes = self.model.machine(name).rows.peak_bytes;
+        let activation = Activation {
+            keep_previous: false,
+            skip: self.lead()?.left_out_after(name, base)?,
+            ..self.activation(module, StateSource::Snapshot(base), bytes)
+        };
+        self.last_replay = Some(self.record.end());
+        self.activate("from snapshot", name, activation);
+        self.checkpoint_with_snapshot()?;
+        // Nothing keeps a node from replacing the base before it has applied the activation. It would then be repaired.
+        self.catch_up_all()
+    }
+
+    /// The newest snapshot of the machine's present state that all replicas have, once none is writing another.
+    fn common_snapshot(&mut self, name: Name) -> Checked<Option<LogIndex>> {
+        self.catch_up_all()?;
+        let mut common: Option<BTreeSet<LogIndex>> = None;
+        for replica in &mut self.replicas {
+            replica.finish_job(&mut self.record)?;
+            let own: BTreeSet<_> = replica.node().status(name)?.snapshots.into_iter().collect();
+            common = Some(common.map_or_else(|| own.clone(), |common| &common & &own));
+        }
+        let since = self.model.machine(name).state_since;
+        Ok(common
+            .and_then(|mut all| all.pop_last())
+            .filter(|base| *base >= since))
+    }
+
+    /// An activation with enough memory for rows of so many bytes.
+    fn activation(&mut self, module: ModuleId, state: StateSource, bytes: u64) -> Activation {
+        let is_tight = is_light(bytes, TIGHT) && self.chance(65);
+        Activation {
+            module,
+            time_ms: self.steady_ms,
+            limits: Limits {
+                memory_bytes: if is_tight { TIGHT } else { ROOMY },
+                ..Limits::DEFAULT
+            },
+            fingerprint: self.record.modules.engine.fingerprint(),
+            expect: None,
+            state,
+            keep_previous: true,
+            skip: Vec::new(),
+        }
+    }
+
+    fn activate(&mut self, kind: &'static str, name: Name, activation: Activation) {
+        let expected = self.model.activate(name, &activation, self.record.end());
+        let details = format!(
+            "{name}: {} with {} MiB, {:?}, expecting {expected:?}",
+            self.record.modules.label(activation.module),
+            activation.limits.memory_bytes >> 20,
+            activation.state,
+        );
+        self.propose(
+            kind,
+            details,
+            addressed(name, Proposal::Activate(activation)),
+            expected,
+        );
+    }
+}

@@ -1,0 +1,350 @@
+//! A node with its disk, driven as openraft and the daemon would, and checked after each call.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+use fastrand::Rng;
+use rkv_storage::TestDisk;
+use rkv_types::{LogIndex, NodeId};
+use rkv_wire::Reply;
+
+use crate::model::{Name, State};
+use crate::node::{Job, Node, Progress, Purpose, Transfer};
+use crate::rows::PANIC;
+use crate::store::Store;
+use crate::world::{Record, at};
+use crate::{Checked, checks};
+
+/// Far more steps than any snapshot here has chunks.
+const MAX_JOB_STEPS: usize = 10_000;
+
+/// A snapshot that is being written.
+struct Writing {
+    job: Job,
+    purpose: Purpose,
+    /// The first entry whose state it may have.
+    from: LogIndex,
+}
+
+/// What a crash loses.
+struct Process {
+    writing: Option<Writing>,
+    node: Node,
+    /// The next entry to append.
+    logged: LogIndex,
+    /// The next entry to hand over.
+    handed: LogIndex,
+    /// What [`Self::handed`] was at the last comparison with the model.
+    checked: Option<LogIndex>,
+    /// Entries that were handed over and have no reply yet.
+    awaited: BTreeSet<LogIndex>,
+    replies: (Sender<(LogIndex, Reply)>, Receiver<(LogIndex, Reply)>),
+}
+
+pub(crate) struct Replica {
+    pub(crate) id: NodeId,
+    process: Option<Process>,
+    disk: TestDisk,
+    /// The most that any of its processes was handed.
+    committed: LogIndex,
+}
+
+impl Replica {
+    pub(crate) fn new(id: NodeId) -> Self {
+        Self {
+            id,
+            process: None,
+            disk: TestDisk::default(),
+            committed: 0,
+        }
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.process.is_some()
+    }
+
+    pub(crate) fn node(&mut self) -> &mut Node {
+        &mut self.process().node
+    }
+
+    fn process(&mut self) -> &mut Process {
+        self.process.as_mut().expect("the replica runs")
+    }
+
+    /// Writes a line of the history, does `work`, and checks the replies that have arrived.
+    fn step(
+        &mut self,
+        (kind, details): (&'static str, impl Display),
+        record: &mut Record<'_>,
+        work: impl FnOnce(&mut Process, &mut Record<'_>) -> Checked,
+    ) -> Checked {
+        let (id, process) = (self.id, self.process());
+        record.history.add(kind, format!("node {id} {details}"));
+        let done = work(process, record);
+        let done = process.check_replies(record).and(done);
+        self.committed = self.committed.max(self.process().handed);
+        done.map_err(|reason| format!("node {id}: {reason}"))
+    }
+
+    pub(crate) fn start(&mut self, record: &mut Record<'_>) -> Checked {
+        let id = self.id;
+        let started = Process::start(&self.disk, id, record);
+        let process = started.map_err(|reason| format!("node {id} does not start: {reason}"))?;
+        let details = format!("node {id} at #{}", process.handed);
+        record.history.add("start", details);
+        if process.logged < self.committed {
+            return Err(format!("node {id} has lost entries of its log"));
+        }
+        self.process = Some(process);
+        Ok(())
+    }
+
+    pub(crate) fn shut_down(&mut self, record: &mut Record<'_>) -> Checked {
+        self.step(("shutdown", ""), record, |process, _| {
+            process.writing = None;
+            process.node.shut_down();
+            Ok(())
+        })?;
+        self.process = None;
+        Ok(())
+    }
+
+    pub(crate) fn kill(&mut self, record: &mut Record<'_>) -> Checked {
+        self.step(("kill", ""), record, |_, _| Ok(()))?;
+        // First, so that no destructor tidies up.
+        self.disk.kill();
+        self.process = None;
+        Ok(())
+    }
+
+    pub(crate) fn lose_power(&mut self, seed: u64, record: &mut Record<'_>) -> Checked {
+        self.step(("power failure", ""), record, |_, _| Ok(()))?;
+        self.disk.kill();
+        self.process = None;
+        self.disk.power_failure(seed);
+        Ok(())
+    }
+
+    /// Gets some more of the log, and hands over a part of what it has.
+    pub(crate) fn receive(&mut self, rng: &mut Rng, record: &mut Record<'_>) -> Checked {
+        let from = self.process().handed;
+        let most = rng.choice([1, 4, 16, 64, 1_024]).unwrap();
+        let to = record.end().min(from + rng.u64(1..=most));
+        let logged = record.end().min(to + rng.u64(..4));
+        if from == to {
+            return Ok(());
+        }
+        let details = format!("#{from} to #{}", to - 1);
+        self.step(("hand over", details), record, |process, record| {
+            if process.logged < logged {
+                let entries = &record.entries[at(process.logged)..at(logged)];
+                process.node.store.append(entries)?;
+                process.logged = logged;
+            }
+            process.awaited.extend(from..to);
+            process.handed = to;
+            let replies = process.replies.0.clone();
+            // Nobody listens to what a process says while it is dropped.
+            let on_reply = move |index, reply| drop(replies.send((index, reply)));
+            process
+                .node
+                .hand_over(&record.entries[at(from)..at(to)], on_reply)
+        })
+    }
+
+    pub(crate) fn work(&mut self, machine: Name, record: &mut Record<'_>) -> Checked {
+        if !self.node().names().iter().any(|name| name == machine) {
+            return Ok(());
+        }
+        self.step(("work", machine), record, |process, _| {
+            process.node.work(machine).map(drop)
+        })
+    }
+
+    /// Applies all that was handed over, and compares the node with the model and with the others.
+    pub(crate) fn settle(&mut self, record: &mut Record<'_>) -> Checked {
+        let (id, process) = (self.id, self.process());
+        let handed = process.handed;
+        if handed == 0 || process.checked == Some(handed) {
+            return Ok(());
+        }
+        let details = format!("at #{}", handed - 1);
+        self.step(("settle", details), record, |process, record| {
+            process.node.settle()?;
+            process.check_replies(record)?;
+            process.checked = Some(handed);
+            checks::settled(&mut process.node, id, handed - 1, record)?;
+            match process.awaited.first() {
+                Some(index) => Err(format!("#{index} has no reply")),
+                None => Ok(()),
+            }
+        })
+    }
+
+    pub(crate) fn catch_up(&mut self, rng: &mut Rng, record: &mut Record<'_>) -> Checked {
+        if !self.is_running() {
+            self.start(record)?;
+        }
+        while self.process().handed < record.end() {
+            self.receive(rng, record)?;
+            // The machine that was added last runs ahead of the others.
+            let machines = &record.states[at(self.process().handed - 1)].machines;
+            let newest = machines.iter().max_by_key(|(_, machine)| machine.since);
+            if let Some((&name, _)) = newest.filter(|_| rng.u32(..4) == 0) {
+                self.work(name, record)?;
+            }
+        }
+        self.settle(record)
+    }
+
+    /// Makes the node build the state of a machine again, wherever that is in its queue.
+    pub(crate) fn send_trapping_query(
+        &mut self,
+        machine: Name,
+        record: &mut Record<'_>,
+    ) -> Checked {
+        self.step(("trapping query", machine), record, |process, _| {
+            process.checked = None;
+            match process.node.query(machine, PANIC) {
+                Ok(_) => Err(format!("{machine} has answered a query that traps")),
+                Err(_) => Ok(()),
+            }
+        })
+    }
+
+    pub(crate) fn install(&mut self, transfer: &Transfer, record: &mut Record<'_>) -> Checked {
+        let index = transfer.index();
+        if index < self.process().logged {
+            return Ok(());
+        }
+        self.step(
+            ("install", format!("of #{index}")),
+            record,
+            |process, record| {
+                process.writing = None;
+                process.node.install(transfer)?;
+                process.node.purge()?;
+                // What was still queued is given up.
+                process.check_replies(record)?;
+                process.awaited.clear();
+                (process.logged, process.handed) = (index + 1, index + 1);
+                Ok(())
+            },
+        )
+    }
+
+    pub(crate) fn begin_job(&mut self, purpose: Purpose, record: &mut Record<'_>) -> Checked {
+        let (committed, process) = (self.committed, self.process());
+        // After a start, a node first applies what it knows to be committed.
+        let is_replaying = process.handed < committed.max(1);
+        let next = process.node.covered().map_or(0, |index| index + 1);
+        let (kind, from) = match purpose {
+            // It may be that of a checkpoint.
+            Purpose::Kept => ("begin snapshot", next),
+            Purpose::Backup => ("begin backup", process.handed.saturating_sub(1)),
+        };
+        if is_replaying || process.writing.is_some() || from >= process.handed {
+            return Ok(());
+        }
+        let details = format!("at #{}", process.handed - 1);
+        self.step((kind, details), record, |process, _| {
+            let job = process.node.begin_snapshot(purpose);
+            process.writing = Some(Writing { job, purpose, from });
+            Ok(())
+        })
+    }
+
+    pub(crate) fn step_job(&mut self, record: &mut Record<'_>) -> Checked {
+        let Some(mut writing) = self.process().writing.take() else {
+            return Ok(());
+        };
+        let (progress, purpose, from) = (writing.job.step(), writing.purpose, writing.from);
+        let transfer = match progress {
+            Progress::Pending => {
+                self.process().writing = Some(writing);
+                return Ok(());
+            }
+            Progress::Done(transfer) => transfer,
+            Progress::Failed(reason) => {
+                return self.step(("no snapshot", ""), record, |process, record| {
+                    let states = &record.states[at(from)..at(process.handed)];
+                    match states.iter().any(State::excuses_snapshots) {
+                        true => Ok(()),
+                        false => Err(format!("cannot write a snapshot ({purpose:?}): {reason}")),
+                    }
+                });
+            }
+        };
+        drop(writing);
+        let index = transfer.index();
+        let kind = if purpose == Purpose::Kept {
+            "snapshot"
+        } else {
+            "restore"
+        };
+        self.step((kind, format!("of #{index}")), record, |process, record| {
+            if !(from..process.handed).contains(&index) {
+                return Err(format!(
+                    "it has written #{index}, and #{from} was the least"
+                ));
+            }
+            match purpose {
+                Purpose::Kept => process.node.purge(),
+                Purpose::Backup => checks::restores(&transfer, record)
+                    .map_err(|reason| format!("its backup of #{index}, restored: {reason}")),
+            }
+        })
+    }
+
+    pub(crate) fn finish_job(&mut self, record: &mut Record<'_>) -> Checked {
+        for _ in 0..MAX_JOB_STEPS {
+            if self.process().writing.is_none() {
+                return Ok(());
+            }
+            self.step_job(record)?;
+        }
+        Err(format!("node {}: a snapshot does not end", self.id))
+    }
+
+    /// Writes a snapshot or backup while nothing else happens.
+    pub(crate) fn write_now(&mut self, purpose: Purpose, record: &mut Record<'_>) -> Checked {
+        self.finish_job(record)?;
+        self.begin_job(purpose, record)?;
+        self.finish_job(record)
+    }
+}
+
+impl Process {
+    fn start(disk: &TestDisk, id: NodeId, record: &Record<'_>) -> Checked<Self> {
+        let store = Store::on_test_disk(disk, id)?;
+        let (purged, last) = store.bounds()?;
+        let (node, applied) = Node::open(store, &record.modules.engine)?;
+        if purged > applied {
+            return Err(format!("it is at {applied:?}, and has purged {purged:?}"));
+        }
+        let next = |index: Option<LogIndex>| index.map_or(0, |index| index + 1);
+        Ok(Self {
+            writing: None,
+            node,
+            logged: next(last),
+            handed: next(applied),
+            checked: None,
+            awaited: BTreeSet::new(),
+            replies: channel(),
+        })
+    }
+
+    fn check_replies(&mut self, record: &mut Record<'_>) -> Checked {
+        let mut replies: Vec<_> = self.replies.1.try_iter().collect();
+        // The first one that is wrong is nearest to the cause.
+        replies.sort_by_key(|(index, _)| *index);
+        for (index, reply) in replies {
+            if !self.awaited.remove(&index) {
+                return Err(format!("#{index} has a second reply"));
+            }
+            checks::reply(index, &reply, record)?;
+        }
+        Ok(())
+    }
+}

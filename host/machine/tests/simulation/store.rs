@@ -1,0 +1,97 @@
+//! The directory, database and log of a node, used as openraft uses them.
+
+use std::fmt::Display;
+use std::path::Path;
+
+use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
+use rkv_storage::{DataDir, Database, LogFile, LogLimits, LogStore, Origin, PurgeFloor, TestDisk};
+use rkv_types::{ClusterId, LogIndex, NodeId};
+use rkv_wire::{Entry, LogId, Vote};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::Checked;
+
+/// Fixed, since the seeds of commands depend on it.
+pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);
+
+/// Small, so that replays read from the disk, and in several portions.
+const LIMITS: LogLimits = LogLimits {
+    tail_bytes: 16 << 10,
+    read_bytes: 4 << 10,
+    ..LogLimits::DEFAULT
+};
+
+pub(crate) fn text(error: impl Display) -> String {
+    error.to_string()
+}
+
+/// Each call returns once the log's thread has nothing left to do, so that a crash finds the same disk in each run.
+pub(crate) struct Store {
+    pub(crate) log: LogStore,
+    pub(crate) database: Database,
+    pub(crate) dir: DataDir,
+    /// Only waits for the log's thread.
+    runtime: Runtime,
+}
+
+impl Store {
+    pub(crate) fn on_test_disk(disk: &TestDisk, id: NodeId) -> Checked<Self> {
+        let (dir, database, log) = disk.open().map_err(text)?;
+        if database.identity().map_err(text)?.is_none() {
+            database.create_identity(id, Origin::Join).map_err(text)?;
+            database.adopt_cluster(CLUSTER).map_err(text)?;
+        }
+        Self::new(dir, database, log)
+    }
+
+    pub(crate) fn in_folder(path: &Path) -> Checked<Self> {
+        let dir = DataDir::open(path).map_err(text)?;
+        let database = Database::open(dir.database()).map_err(text)?;
+        let log = LogFile::open(&dir, &database).map_err(text)?;
+        Self::new(dir, database, log)
+    }
+
+    fn new(dir: DataDir, database: Database, log: LogFile) -> Checked<Self> {
+        Ok(Self {
+            log: LogStore::open(log, LIMITS).map_err(text)?,
+            database,
+            dir,
+            runtime: Builder::new_current_thread().build().map_err(text)?,
+        })
+    }
+
+    /// The last entry that was purged, and the last one of the log.
+    pub(crate) fn bounds(&self) -> Checked<(Option<LogIndex>, Option<LogIndex>)> {
+        let state = self.runtime.block_on(self.log.clone().get_log_state());
+        let state = state.map_err(text)?;
+        let index = |id: Option<LogId>| id.map(|id| id.index);
+        Ok((index(state.last_purged_log_id), index(state.last_log_id)))
+    }
+
+    pub(crate) fn append(&self, entries: &[Entry]) -> Checked {
+        let mut log = self.log.clone();
+        let appended = self.runtime.block_on(log.blocking_append(entries.to_vec()));
+        appended.map_err(text)
+    }
+
+    /// Purges up to a snapshot, as far as `floor` allows.
+    pub(crate) fn purge(&self, upto: Option<LogId>, floor: PurgeFloor) -> Checked {
+        let mut log = self.log.clone();
+        log.set_purge_floor(floor).map_err(text)?;
+        let purge = async {
+            if let Some(upto) = upto {
+                log.purge(upto).await?;
+            }
+            // A purge is only queued, and a vote is awaited.
+            log.save_vote(&Vote::new(1, 1)).await
+        };
+        self.runtime.block_on(purge).map_err(text)
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        // Fails if the process was killed.
+        let _ = self.log.close();
+    }
+}
