@@ -8,7 +8,7 @@ use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::error::Problem;
+use crate::error::{ALREADY_APPLIED, Problem, RESPONSE_GONE};
 use crate::transport::{Answer, Call, Node, Silence};
 use crate::{Client, Error};
 
@@ -139,6 +139,12 @@ impl Client {
             redirects = 0;
             let node_name = node.to_string();
             let error = match failed {
+                Failed::Refused(problem) if problem.code == ALREADY_APPLIED => {
+                    return Err(Error::Unknown {
+                        node: node_name,
+                        reason: RESPONSE_GONE.to_owned(),
+                    });
+                }
                 Failed::Refused(problem) => {
                     return Err(Error::Refused {
                         node: node_name,

@@ -1,4 +1,4 @@
-//! Members, health and backups.
+//! Members, health, backups and upgrades.
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
@@ -132,6 +132,21 @@ impl Client {
     pub async fn transfer_leadership(&self, id: u64) -> Result<(), Error> {
         let call = Call::new(Method::POST, format!("/leader?id={id}"));
         self.call(call, Repeat::Safe).await.map(drop)
+    }
+
+    /// Lets the cluster use all that the version of its nodes can do, and returns its log version. Nodes cannot return to
+    /// an older version afterwards. It can be repeated.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with the status 409 if a member is older or does not answer, and with 404 by an older node.
+    pub async fn finish_upgrade(&self) -> Result<u32, Error> {
+        #[derive(Deserialize)]
+        struct Finished {
+            log_version: u32,
+        }
+        let call = Call::new(Method::POST, "/upgrade");
+        let finished: Finished = self.call(call, Repeat::Safe).await?.json().await?;
+        Ok(finished.log_version)
     }
 
     /// Everything that the cluster has, for `rkvd restore`.

@@ -2,6 +2,13 @@
 
 use serde::Deserialize;
 
+/// The code of the answer to a repeated write whose first response the cluster has not kept.
+pub(crate) const ALREADY_APPLIED: &str = "already_applied";
+
+/// Marks that case in [`Error::Unknown`]. A variant of its own would break the matches of callers, and they must not take
+/// it for a refusal and write again.
+pub(crate) const RESPONSE_GONE: &str = "its response is no longer kept";
+
 /// Why a request failed, by what the caller can do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -38,8 +45,8 @@ pub enum Error {
         /// Why it is not.
         reason: String,
     },
-    /// The request may have taken effect, now or later.
-    #[error("{node} did not confirm the request, which may have taken effect: {reason}")]
+    /// The request may have taken effect, now or later. It has for certain if [`is_applied`](Self::is_applied).
+    #[error("{node} {}: {reason}", what_is_known(.reason))]
     Unknown {
         /// Address of the node.
         node: String,
@@ -93,12 +100,25 @@ pub struct Failure {
     pub message: String,
 }
 
+fn what_is_known(reason: &str) -> &'static str {
+    match reason {
+        RESPONSE_GONE => "has applied the request",
+        _ => "did not confirm the request, which may have taken effect",
+    }
+}
+
 impl Error {
+    /// Whether the write was carried out, once, and only its response is lost. Do not send it again. What the response
+    /// would have told is unknown, such as whether the conditions of a transaction held.
+    pub fn is_applied(&self) -> bool {
+        matches!(self, Self::Unknown { reason, .. } if reason == RESPONSE_GONE)
+    }
+
     /// The code of a refusal, such as `no_such_key`.
     pub fn code(&self) -> Option<&str> {
         match self {
             Self::Refused { problem, .. } => Some(&problem.code),
-            _ => None,
+            _ => self.is_applied().then_some(ALREADY_APPLIED),
         }
     }
 }

@@ -135,7 +135,12 @@ impl Client {
     /// See [`Error`].
     pub async fn grant_lease(&self, ttl: Duration) -> Result<Granted, Error> {
         let call = Call::new(Method::POST, format!("/leases?ttl={}ms", ttl.as_millis()));
-        self.call(call.once(), Repeat::Safe).await?.json().await
+        let answer = match self.call(call.clone().once(), Repeat::Safe).await {
+            // Nobody knows the id of that lease, so it ends without keys.
+            Err(error) if error.is_applied() => self.call(call.once(), Repeat::Safe).await,
+            answer => answer,
+        };
+        answer?.json().await
     }
 
     /// Gives a lease its whole time again.
@@ -190,7 +195,19 @@ impl Client {
             then: vec![Step::put_with(name, value, lease.id())],
             otherwise: vec![Step::get(name)],
         };
-        let done = self.txn(&txn).await?;
+        let done = match self.txn(&txn).await {
+            // The lease of the key tells who has won.
+            Err(error) if error.is_applied() => {
+                let owner = self.get(name).await?;
+                let token = owner.as_ref().map_or(0, |owner| owner.revision);
+                if owner.is_some_and(|owner| owner.lease == lease.id()) {
+                    return Ok(Ok(Lock { lease, token }));
+                }
+                lease.end().await?;
+                return Ok(Err(token));
+            }
+            done => done?,
+        };
         if done.succeeded {
             let token = done.revision;
             return Ok(Ok(Lock { lease, token }));

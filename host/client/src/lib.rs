@@ -6,15 +6,16 @@
 //!
 //! A [`Client`] finds the leader and further members by itself, and goes on with another node if one fails. A write has an
 //! idempotency key, so it is repeated without the risk that it takes effect twice. If the outcome cannot be learned in
-//! time, the error is [`Error::Unknown`].
+//! time, the error is [`Error::Unknown`]. If the write took effect and only its response is lost, [`Error::is_applied`] says so.
 //!
 //! - [`keys`]: read, write, compare and set, lists, transactions
 //! - [`watch`]: changes of keys, and events of a state machine, without a gap
 //! - [`lease`]: leases that renew themselves, locks and elections
-//! - [`machine`]: commands and queries, and replacing the state machine
+//! - [`machine`]: commands and queries, modules and dry runs
+//! - [`switch`]: replacing the module, and going back
 //! - [`machines`]: several state machines in one cluster
 //! - [`worker`]: work on its events that goes on where it has stopped
-//! - [`cluster`]: members, health, backups
+//! - [`cluster`]: members, health, backups, upgrades
 
 mod call;
 pub mod cluster;
@@ -27,6 +28,7 @@ pub mod machine;
 pub mod machines;
 mod nodes;
 mod sse;
+pub mod switch;
 mod transport;
 mod trust;
 pub mod watch;

@@ -1,9 +1,10 @@
-//! The state machine: commands, queries, and replacing it while the cluster runs.
+//! The state machine: commands, queries, and modules that could take its place.
 
 use bytes::Bytes;
 use http::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::call::Repeat;
 use crate::keys::{encoded, to_json};
@@ -49,6 +50,35 @@ pub struct DryRun {
     /// What the module makes of commands that the active one has carried out. Older nodes do not try that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay: Option<Replay>,
+}
+
+/// A dry run, and what it shows about the state. Older nodes do not look at that, and find nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Trial {
+    /// Whether the module takes over the state, and how it answers.
+    #[serde(flatten)]
+    pub dry_run: DryRun,
+    /// The module writes other bytes than it has just read, although the schema is the same.
+    #[serde(default)]
+    pub state_changed: bool,
+    /// The same commands leave the two modules with different states, although the schema is the same.
+    #[serde(default)]
+    pub state_differs: bool,
+    /// Commands that the module has refused have changed its state.
+    #[serde(default)]
+    pub refusals_change_state: bool,
+}
+
+impl Trial {
+    /// Whether anything was found that a person should see before the module is activated.
+    pub fn has_differences(&self) -> bool {
+        let replay = self.dry_run.replay.as_ref();
+        replay.is_some_and(|replay| replay.differences > 0)
+            || self.state_changed
+            || self.state_differs
+            || self.refusals_change_state
+    }
 }
 
 /// The last commands of the log, carried out by the active module and by the new one.
@@ -194,7 +224,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn dry_run(&self, module: &str) -> Result<DryRun, Error> {
-        self.try_module(module, "").await
+        Ok(self.trial(module, None).await?.dry_run)
     }
 
     /// As [`dry_run`](Self::dry_run), with so many of the last commands in [`DryRun::replay`].
@@ -202,44 +232,27 @@ impl Client {
     /// # Errors
     /// See [`Error`]. Older nodes refuse it.
     pub async fn dry_run_with(&self, module: &str, commands: u64) -> Result<DryRun, Error> {
-        self.try_module(module, &format!("?commands={commands}"))
-            .await
+        Ok(self.trial(module, Some(commands)).await?.dry_run)
     }
 
-    async fn try_module(&self, module: &str, parameters: &str) -> Result<DryRun, Error> {
-        let path = self.route(&format!("modules/{}/dry-run", encoded(module)));
-        let target = path + parameters;
-        let call = Call::new(Method::POST, target);
-        self.call(call, Repeat::Safe).await?.json().await
-    }
-
-    /// Makes a module the state machine, on every node at the same log index.
+    /// A dry run with all that it finds. Without a number of `commands`, the node decides.
     ///
     /// # Errors
-    /// See [`Error`]. The outcome can be unknown: [`machines`](Self::machines) and `GET /fsm` tell which module is active.
-    pub async fn activate(&self, module: &str, start: Start) -> Result<Switched, Error> {
-        let start = match start {
-            Start::State => "",
-            Start::Empty => "&state=reset",
-            Start::Snapshot => "&from=snapshot",
-        };
-        let target = self.route(&format!("activate?module={}{start}", encoded(module)));
+    /// See [`Error`]. Older nodes refuse a number.
+    pub async fn trial(&self, module: &str, commands: Option<u64>) -> Result<Trial, Error> {
+        let mut target = self.route(&format!("modules/{}/dry-run", encoded(module)));
+        if let Some(commands) = commands {
+            target += &format!("?commands={commands}");
+        }
         let call = Call::new(Method::POST, target);
-        self.call(call, Repeat::Unsafe).await?.json().await
-    }
-
-    /// Activates the module from before the last activation, with the present state, or with the one that it had.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn roll_back(&self, with_previous_state: bool) -> Result<Switched, Error> {
-        let state = if with_previous_state {
-            "?state=previous"
-        } else {
-            ""
-        };
-        let call = Call::new(Method::POST, self.route(&format!("rollback{state}")));
-        self.call(call, Repeat::Unsafe).await?.json().await
+        let answer = self.call(call, Repeat::Safe).await?.bytes().await?;
+        let all: Value = parse(&answer)?;
+        Ok(Trial {
+            dry_run: parse(&answer)?,
+            state_changed: all["state_changed"] == true,
+            state_differs: all["replay"]["state_differs"] == true,
+            refusals_change_state: all["replay"]["refusals_change_state"] == true,
+        })
     }
 }
 

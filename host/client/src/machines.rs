@@ -33,7 +33,24 @@ pub struct Machine {
     pub quarantine: Option<String>,
 }
 
-/// What a new state machine may use. Without limits of its own, that is what the smallest node can give.
+/// A state machine, and how it fares on the node that was asked. Older nodes tell only [`machine`](Self::machine).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Details {
+    /// Its name, module and memory.
+    #[serde(flatten)]
+    pub machine: Machine,
+    /// The memory that it may use.
+    pub memory_limit_bytes: Option<u64>,
+    /// What is wrong although it serves requests, such as that it is full.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+    /// Whether the node is still loading its module or its state.
+    #[serde(default)]
+    pub loading: bool,
+}
+
+/// What a state machine may use. Without a limit, it keeps the one that it has, and a new one gets the cluster's default.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Limits {
     /// Memory in MiB.
@@ -65,6 +82,14 @@ impl Client {
         self.get_json("/machines").await
     }
 
+    /// As [`machines`](Self::machines), with their limits and troubles.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn machine_details(&self) -> Result<Vec<Details>, Error> {
+        self.get_json("/machines").await
+    }
+
     /// Adds a state machine with a module that was [uploaded](Self::upload), and an empty state. Does nothing if it is there
     /// with this module.
     ///
@@ -77,14 +102,8 @@ impl Client {
         module: &str,
         limits: Limits,
     ) -> Result<Switched, Error> {
-        let mut target = format!("/machines/{}?module={}", encoded(name), encoded(module));
-        for (parameter, limit) in [("memory_mb", limits.memory_mb), ("fuel", limits.fuel)] {
-            if let Some(limit) = limit {
-                target += &format!("&{parameter}={limit}");
-            }
-        }
-        let call = Call::new(Method::PUT, target);
-        self.call(call, Repeat::Unsafe).await?.json().await
+        let added = self.add_machine_with(name, module, limits, false);
+        Ok(added.await?.switched)
     }
 
     /// Removes a state machine with its state. Its module stays.
@@ -96,11 +115,16 @@ impl Client {
         self.call(call, Repeat::Unsafe).await.map(drop)
     }
 
-    /// The path of a route of the state machine that this client is for. Older nodes know only `/fsm`.
-    pub(crate) fn route(&self, rest: &str) -> String {
+    /// The path of the state machine that this client is for. Older nodes know only `/fsm`.
+    pub(crate) fn path(&self) -> String {
         match &self.machine {
-            None => format!("/fsm/{rest}"),
-            Some(name) => format!("/machines/{}/{rest}", encoded(name)),
+            None => "/fsm".to_owned(),
+            Some(name) => format!("/machines/{}", encoded(name)),
         }
+    }
+
+    /// The path of one of its routes.
+    pub(crate) fn route(&self, rest: &str) -> String {
+        format!("{}/{rest}", self.path())
     }
 }

@@ -1,3 +1,5 @@
+mod repeats;
+
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -181,6 +183,8 @@ async fn each_state_machine_has_routes_of_its_own() {
             format!("POST {path}/apply"),
             format!("POST {path}/query"),
             format!("POST {path}/activate?module=m&state=reset"),
+            "GET /machines".to_owned(),
+            format!("GET {path}"),
             format!("POST {path}/rollback?state=previous"),
             format!("GET {path}/events?prefix=k%2F&after=3.1"),
         ];

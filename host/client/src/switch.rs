@@ -1,0 +1,263 @@
+//! Replacing the module of a state machine, and going back.
+
+use std::time::{Duration, Instant};
+
+use http::{Method, StatusCode};
+use serde::{Deserialize, Serialize};
+
+use crate::call::Repeat;
+use crate::keys::encoded;
+use crate::machine::{Description, Start, Switched};
+use crate::machines::Limits;
+use crate::transport::Call;
+use crate::{Client, Error};
+
+/// The pause before a rollback is repeated.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// How long a node gets to catch up with the leader before it tells which module is active.
+const CATCH_UP: Duration = Duration::from_secs(2);
+
+/// How a module is activated. By default it takes over the state and the limits of the active one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Options {
+    start: Start,
+    limits: Limits,
+    force: bool,
+}
+
+impl Options {
+    /// The state that the module starts with.
+    #[must_use]
+    pub fn start(self, start: Start) -> Self {
+        Self { start, ..self }
+    }
+
+    /// What the module may use.
+    #[must_use]
+    pub fn limits(self, limits: Limits) -> Self {
+        Self { limits, ..self }
+    }
+
+    /// Accepts more memory than the smallest node can give, and a reset whose old state cannot be kept.
+    #[must_use]
+    pub fn force(self, force: bool) -> Self {
+        Self { force, ..self }
+    }
+
+    fn parameters(self) -> String {
+        let start = match self.start {
+            Start::State => "",
+            Start::Empty => "&state=reset",
+            Start::Snapshot => "&from=snapshot",
+        };
+        let mut parameters = start.to_owned();
+        let Limits { memory_mb, fuel } = self.limits;
+        for (name, limit) in [("memory_mb", memory_mb), ("fuel", fuel)] {
+            if let Some(limit) = limit {
+                parameters += &format!("&{name}={limit}");
+            }
+        }
+        if self.force {
+            parameters += "&force=true";
+        }
+        parameters
+    }
+}
+
+/// The result of an activation or a rollback, with what the cluster has to say about it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Activated {
+    /// What is active now.
+    #[serde(flatten)]
+    pub switched: Switched,
+    /// For people, such as that the memory limits add up to more than a node has.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// The modules of a state machine, present and past.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Overview {
+    /// `None` until a module is activated.
+    pub active: Option<Activation>,
+    /// Those before it. A rollback returns to the last one.
+    pub history: Vec<Activation>,
+    /// The state from before the last activation, if it was kept.
+    pub previous: Option<Kept>,
+}
+
+/// A module that is or was active.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Activation {
+    /// Its sha256.
+    pub module: String,
+    /// The log index of the switch.
+    pub since: u64,
+    /// What it says of itself.
+    #[serde(flatten)]
+    pub description: Description,
+}
+
+/// A state that is kept for a rollback. The next activation drops it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Kept {
+    /// The module that it belongs to.
+    pub module: String,
+    /// Its size.
+    pub bytes: u64,
+    /// Commands that it does not have.
+    pub commands_since: u64,
+    /// Whether it has commands that the present state lacks, as after a reset. Older nodes do not tell.
+    pub last_copy: Option<bool>,
+}
+
+impl Client {
+    /// The active module, earlier ones, and the state that is kept for a rollback.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn overview(&self) -> Result<Overview, Error> {
+        // A node tells what it has applied, and the list of machines makes it catch up first. One that cannot is asked all
+        // the same: a switch may be what repairs it.
+        let brief = self.with_timeout(CATCH_UP.min(self.timeout));
+        let _ = brief.single_round().machines().await;
+        self.get_json(&self.path()).await
+    }
+
+    /// Makes a module the state machine, on every node at the same log index. That drops the state in
+    /// [`Overview::previous`].
+    ///
+    /// # Errors
+    /// See [`Error`]. The outcome can be unknown: [`overview`](Self::overview) tells which module is active.
+    pub async fn activate(&self, module: &str, start: Start) -> Result<Switched, Error> {
+        let options = Options::default().start(start);
+        Ok(self.activate_with(module, options).await?.switched)
+    }
+
+    /// As [`activate`](Self::activate), with all options.
+    ///
+    /// # Errors
+    /// As [`activate`](Self::activate).
+    pub async fn activate_with(&self, module: &str, options: Options) -> Result<Activated, Error> {
+        let (module, options) = (encoded(module), options.parameters());
+        let target = self.route(&format!("activate?module={module}{options}"));
+        self.switch(Method::POST, target).await
+    }
+
+    /// As [`add_machine`](Self::add_machine). `force` accepts more memory than the smallest node can give.
+    ///
+    /// # Errors
+    /// As [`add_machine`](Self::add_machine).
+    pub async fn add_machine_with(
+        &self,
+        name: &str,
+        module: &str,
+        limits: Limits,
+        force: bool,
+    ) -> Result<Activated, Error> {
+        // Older nodes refuse the parameter, so it is sent only where it has an effect.
+        let force = force && limits.memory_mb.is_some();
+        let options = Options::default().limits(limits).force(force).parameters();
+        let (name, module) = (encoded(name), encoded(module));
+        let target = format!("/machines/{name}?module={module}{options}");
+        self.switch(Method::PUT, target).await
+    }
+
+    /// Activates the module from before the last activation, with the present state, or with the one that it had.
+    ///
+    /// A second rollback undoes the first. So the request names the module that it replaces, and is repeated after a lost
+    /// answer only if that tells the two apart.
+    ///
+    /// # Errors
+    /// See [`Error`]. If the outcome is unknown, look at [`overview`](Self::overview) before calling it again.
+    pub async fn roll_back(&self, with_previous_state: bool) -> Result<Switched, Error> {
+        let seen = self.overview().await?;
+        let done = self.roll_back_from(&seen, with_previous_state, false);
+        Ok(done.await?.switched)
+    }
+
+    /// As [`roll_back`](Self::roll_back), but refused unless the module of `seen` is still active. `force` returns to the
+    /// previous state even if the present one cannot be kept.
+    ///
+    /// # Errors
+    /// As [`roll_back`](Self::roll_back).
+    pub async fn roll_back_from(
+        &self,
+        seen: &Overview,
+        with_previous_state: bool,
+        force: bool,
+    ) -> Result<Activated, Error> {
+        let deadline = Instant::now() + self.timeout;
+        let target = |expect: Option<&Activation>| {
+            let parameters = [
+                with_previous_state.then(|| "state=previous".to_owned()),
+                force.then(|| "force=true".to_owned()),
+                expect.map(|active| format!("expect={}", encoded(&active.module))),
+            ];
+            let parameters: Vec<String> = parameters.into_iter().flatten().collect();
+            match parameters.is_empty() {
+                true => self.route("rollback"),
+                false => self.route(&format!("rollback?{}", parameters.join("&"))),
+            }
+        };
+        let guarded = target(seen.active.as_ref());
+        let unknown = match self.switch(Method::POST, guarded.clone()).await {
+            Err(error) if lacks_expect(&error) => {
+                return self.switch(Method::POST, target(None)).await;
+            }
+            Err(error @ Error::Unknown { .. }) => error,
+            done => return done,
+        };
+        // After a reset, the same module can be on both sides of the rollback.
+        let intended = match (&seen.active, seen.history.last()) {
+            (Some(active), Some(before)) if active.module != before.module => &before.module,
+            _ => return Err(unknown),
+        };
+        while !self.is_single_round && Instant::now() + PAUSE < deadline {
+            tokio::time::sleep(PAUSE).await;
+            let client = self.with_timeout(deadline.saturating_duration_since(Instant::now()));
+            match client.switch(Method::POST, guarded.clone()).await {
+                Ok(done) => return Ok(done),
+                Err(Error::Unknown { .. }) => {}
+                // This says nothing about the first request.
+                Err(_) => {
+                    let now = client.overview().await.unwrap_or_default();
+                    let active = now.active.filter(|active| active.module == *intended);
+                    let kept = seen.previous.as_ref().filter(|_| with_previous_state);
+                    return active.map(|active| found(active, kept)).ok_or(unknown);
+                }
+            }
+        }
+        Err(unknown)
+    }
+
+    async fn switch(&self, method: Method, target: String) -> Result<Activated, Error> {
+        let call = Call::new(method, target);
+        self.call(call, Repeat::Unsafe).await?.json().await
+    }
+}
+
+/// Whether an older node has refused a rollback for its parameter `expect`.
+fn lacks_expect(error: &Error) -> bool {
+    matches!(error, Error::Refused { problem, .. }
+        if problem.status == StatusCode::BAD_REQUEST && problem.detail.contains("no parameter `expect`"))
+}
+
+/// Stands for the lost answer to a rollback. It cannot count commands that came while the request was on its way.
+fn found(active: Activation, restored: Option<&Kept>) -> Activated {
+    Activated {
+        switched: Switched {
+            module: active.module,
+            index: Some(active.since),
+            dropped_commands: restored.map_or(0, |kept| kept.commands_since),
+        },
+        warnings: Vec::new(),
+    }
+}

@@ -1,0 +1,115 @@
+//! Requests whose first answer is lost.
+
+use super::*;
+
+type Requests = Arc<Mutex<Vec<String>>>;
+
+fn lost() -> Response {
+    problem(504, "\"outcome\":\"unknown\"")
+}
+
+fn applied() -> Response {
+    problem(409, "\"code\":\"already_applied\",\"outcome\":\"applied\"")
+}
+
+fn overview(active: &str, before: &str) -> Response {
+    let body = serde_json::json!({
+        "active": { "module": active, "since": 9 },
+        "history": [{ "module": before, "since": 1 }],
+        "previous": { "module": before, "commands_since": 4 },
+    });
+    body.to_string().into_response()
+}
+
+/// A node whose module `new` has followed `old`. `answer` gets the number of a rollback, from 0, and its query. The first
+/// one takes effect if `is_done`.
+async fn rolling_back(
+    old: &'static str,
+    is_done: bool,
+    answer: fn(usize, &str) -> Response,
+) -> (Client, Requests) {
+    let requests = Requests::default();
+    let seen = Arc::clone(&requests);
+    let node = node(move |_, request| {
+        let mut seen = seen.lock().unwrap();
+        match request.uri().path() {
+            "/fsm" if is_done && !seen.is_empty() => overview(old, "new"),
+            "/fsm" => overview("new", old),
+            "/fsm/rollback" => {
+                let query = request.uri().query().unwrap_or_default();
+                seen.push(query.to_owned());
+                answer(seen.len() - 1, query)
+            }
+            _ => StatusCode::NOT_FOUND.into_response(),
+        }
+    });
+    (client(&[&node.await]), requests)
+}
+
+fn lost_then_conflict(number: usize, _: &str) -> Response {
+    match number {
+        0 => lost(),
+        _ => problem(409, "\"code\":\"conflict\""),
+    }
+}
+
+#[tokio::test]
+async fn a_repeated_rollback_does_not_undo_the_first() {
+    let (client, requests) = rolling_back("old", true, lost_then_conflict).await;
+    let done = client.roll_back(true).await.unwrap();
+    assert_eq!((&done.module[..], done.dropped_commands), ("old", 4));
+    assert_eq!(*requests.lock().unwrap(), ["state=previous&expect=new"; 2]);
+}
+
+#[tokio::test]
+async fn a_conflict_is_no_success_while_another_module_is_active() {
+    let (client, _) = rolling_back("old", false, lost_then_conflict).await;
+    let done = client.roll_back(false).await;
+    assert!(matches!(done, Err(Error::Unknown { .. })), "{done:?}");
+}
+
+#[tokio::test]
+async fn a_rollback_to_the_same_module_is_not_repeated() {
+    let (client, requests) = rolling_back("new", true, lost_then_conflict).await;
+    let done = client.roll_back(true).await;
+    assert!(matches!(done, Err(Error::Unknown { .. })), "{done:?}");
+    assert_eq!(requests.lock().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn an_older_node_gets_one_rollback_without_a_condition() {
+    let older = |_, query: &str| match query {
+        "" => lost(),
+        _ => {
+            let body = r#"{"status":400,"detail":"there is no parameter `expect` here"}"#;
+            let content_type = [(header::CONTENT_TYPE, "application/problem+json")];
+            (StatusCode::BAD_REQUEST, content_type, body).into_response()
+        }
+    };
+    let (client, requests) = rolling_back("old", false, older).await;
+    let done = client.roll_back(false).await;
+    assert!(matches!(done, Err(Error::Unknown { .. })), "{done:?}");
+    assert_eq!(*requests.lock().unwrap(), ["expect=new", ""]);
+}
+
+#[tokio::test]
+async fn a_write_whose_response_is_gone_is_not_refused() {
+    let node = node(|number, _| if number == 0 { lost() } else { applied() }).await;
+    let error = client(&[&node]).add("n", 1).await.unwrap_err();
+    assert!(error.is_applied() && !matches!(error, Error::Refused { .. }));
+    assert_eq!(error.code(), Some("already_applied"));
+    assert!(error.to_string().contains("has applied"), "{error}");
+}
+
+#[tokio::test]
+async fn a_lock_is_held_although_the_responses_are_gone() {
+    let node = node(|number, _| match number {
+        0 => r#"{"items":[]}"#.into_response(),
+        1 | 3 => applied(),
+        2 => r#"{"id":"5","ttl":600}"#.into_response(),
+        _ => r#"{"items":[{"key":"l","value":"me","revision":8,"lease":"5"}]}"#.into_response(),
+    });
+    let client = client(&[&node.await]);
+    let lock = client.try_lock("l", "me", Duration::from_secs(600)).await;
+    assert_eq!(lock.unwrap().unwrap().token(), 8);
+}
