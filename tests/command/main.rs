@@ -1,6 +1,8 @@
 //! `rkv`, as people and scripts use it.
 
+mod answers;
 mod documents;
+mod switches;
 mod tools;
 
 use std::fs;
@@ -15,6 +17,17 @@ use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Cluster, Process, guest, rkvd, run_program};
 use serde_json::Value;
 use tempfile::TempDir;
+
+/// What the program says on standard error. Fails unless it ends with this code.
+async fn warned(nodes: &[SocketAddr], arguments: &[&str], code: i32) -> String {
+    let output = run(nodes, arguments, b"").await;
+    assert_eq!(
+        output.status.code(),
+        Some(code),
+        "{arguments:?}: {output:?}"
+    );
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
 
 #[tokio::test]
 async fn keys_and_values_are_bytes() {
@@ -176,6 +189,8 @@ async fn a_new_folder_is_built_and_shipped() {
     let folder = folder.to_str().expect("a path");
     said(&nodes, &["fsm", "new", folder], 0).await;
     said(&nodes, &["fsm", "new", folder], 1).await;
+    let manifest = fs::read_to_string(format!("{folder}/Cargo.toml")).expect("a manifest");
+    assert!(manifest.contains("{ path = \"sdk\","), "{manifest}");
     // The versions of this workspace need no download.
     let lock = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.lock");
     fs::copy(lock, format!("{folder}/Cargo.lock")).expect("a copy");
@@ -218,6 +233,7 @@ async fn a_new_folder_is_built_and_shipped() {
     };
     test().await;
     let folder_of = |file: &str| place.join("errands").join(file);
+    let first = fs::read_to_string(folder_of("src/lib.rs")).expect("a first version");
     let second = fs::read_to_string(folder_of("version-2.rs")).expect("a second version");
     // The usual slip: nobody could read its state after the next restart.
     let slip = second.replace("vec![1, 2]", "vec![1]");
@@ -251,6 +267,33 @@ async fn a_new_folder_is_built_and_shipped() {
     assert_eq!(query("\"open\"").await, r#"{"1":"sweep"}"#);
     said(&nodes, &["fsm", "call", r#"{"finish":{"id":1}}"#], 0).await;
     assert_eq!(query("\"finished\"").await, "1");
+    slips_are_found_with_the_log(&nodes, folder, &first).await;
+}
+
+/// Random bytes are no commands of this module, so only those of the log show these. The machines `one` and `two` run the
+/// `first` version. Part of the test above, which has compiled the dependencies.
+async fn slips_are_found_with_the_log(nodes: &[SocketAddr], folder: &str, first: &str) {
+    let signed = first
+        .replace("last: u64", "last: i64")
+        .replace("(self.last", "(self.last as u64");
+    let careless = first.replace(
+        "remove(&id)",
+        "remove(&id).or_else(|| { self.last += 1; None })",
+    );
+    let mut told = Vec::new();
+    for (machine, source) in [("one", signed), ("two", careless)] {
+        for (command, code) in [
+            (r#"{"add":{"task":"a"}}"#, 0),
+            (r#"{"finish":{"id":7}}"#, 1),
+        ] {
+            said(nodes, &["fsm", "call", "--machine", machine, command], code).await;
+        }
+        fs::write(format!("{folder}/src/lib.rs"), source).expect("writes");
+        let ship = ["fsm", "ship", folder, "--unchecked", "--machine", machine];
+        told.push(warned(nodes, &ship, 0).await);
+    }
+    assert!(told[0].contains("lead to another state"), "{told:?}");
+    assert!(told[1].contains("refuses change its state"), "{told:?}");
 }
 
 #[tokio::test]

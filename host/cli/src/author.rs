@@ -7,18 +7,18 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, anyhow, bail};
 use serde::Deserialize;
 
+use crate::sdk;
+
 /// What a new folder has: the state machine of `docs/first-state-machine.md`.
 const MANIFEST: &str = include_str!("../template/manifest.toml");
 const SOURCE: &str = include_str!("../template/lib.rs");
 const SECOND_SOURCE: &str = include_str!("../template/version-2.rs");
 
-/// The place of the SDK in the manifest of the template.
-const SDK: &str = "git = \"https://example.com/rkv.git\"";
+/// The place of the SDK in the manifest of the template, and the folder that it names.
+const SDK: &str = "path = \"sdk\"";
+const SDK_FOLDER: &str = "sdk";
 
 const OWN_WORKSPACE: &str = "\n# Not a member of the workspace around this folder.\n[workspace]\n";
-
-/// The SDK in the checkout from which this program was built.
-const BUILT_FROM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fsm-guest/sdk");
 
 /// Makes a folder with a state machine that builds.
 pub(crate) fn new(folder: &Path, sdk: Option<&str>) -> anyhow::Result<()> {
@@ -33,29 +33,54 @@ pub(crate) fn new(folder: &Path, sdk: Option<&str>) -> anyhow::Result<()> {
     if folder.exists() {
         bail!("{} exists already", folder.display());
     }
-    let sdk = match sdk {
-        Some(url) if url.contains("://") => format!("git = {url:?}"),
-        Some(path) => format!("path = {:?}", fs::canonicalize(path).context("--sdk")?),
-        None => {
-            let place = fs::canonicalize(BUILT_FROM);
-            let place = place.context("--sdk is missing: the address or the path of rkv's SDK")?;
-            format!("path = {place:?}")
-        }
+    let given = match sdk {
+        Some(url) if url.contains("://") => Some(format!("git = {url:?}")),
+        Some(path) => Some(format!(
+            "path = {:?}",
+            fs::canonicalize(path).context("--sdk")?
+        )),
+        None => None,
     };
-    let manifest = MANIFEST
-        .replace("\"jobs\"", &format!("{name:?}"))
-        .replace(SDK, &sdk);
     let source = folder.join("src");
     fs::create_dir_all(&source).with_context(|| format!("cannot make {}", source.display()))?;
     let named = |text: &str| text.replace("\"jobs\"", &format!("{name:?}"));
-    fs::write(folder.join("Cargo.toml"), &manifest)?;
     fs::write(source.join("lib.rs"), named(SOURCE))?;
     fs::write(folder.join("version-2.rs"), named(SECOND_SOURCE))?;
     fs::write(folder.join(".gitignore"), "/target\n")?;
-    if is_in_foreign_workspace(folder) {
-        fs::write(folder.join("Cargo.toml"), manifest + OWN_WORKSPACE)?;
+
+    // Without dependencies at first: cargo is asked where the package belongs, which decides where its SDK is.
+    let (path, mut manifest) = (folder.join("Cargo.toml"), named(MANIFEST));
+    fs::write(
+        &path,
+        manifest.split("[dependencies]").next().unwrap_or_default(),
+    )?;
+    let is_foreign = is_in_foreign_workspace(folder);
+    if is_foreign {
+        manifest += OWN_WORKSPACE;
     }
-    Ok(())
+    let shared = || (!is_foreign).then(|| sdk_of_workspace(folder)).flatten();
+    match given.or_else(shared) {
+        Some(place) => manifest = manifest.replace(SDK, &place),
+        None => sdk::write(&folder.join(SDK_FOLDER))?,
+    }
+    Ok(fs::write(path, manifest)?)
+}
+
+/// The place of the SDK that the workspace of a folder has already. It cannot have two packages of one name.
+fn sdk_of_workspace(folder: &Path) -> Option<String> {
+    let folder = fs::canonicalize(folder).ok()?;
+    let workspace = Workspace::of(&folder.join("Cargo.toml")).ok()?;
+    let found = workspace.packages.iter().find(|it| it.name == sdk::PACKAGE);
+    let place = found?.manifest_path.parent()?;
+    // A relative path stays right in another checkout.
+    let mut up = PathBuf::new();
+    for ancestor in folder.ancestors() {
+        if let Ok(down) = place.strip_prefix(ancestor) {
+            return Some(format!("path = {:?}", up.join(down)));
+        }
+        up.push("..");
+    }
+    None
 }
 
 /// cargo refuses a package below a workspace that does not list it, such as a checkout of rkv.
@@ -134,13 +159,20 @@ mod tests {
     fn a_new_folder_below_a_workspace_is_a_member_only_if_that_lists_it() {
         let outer = tempfile::tempdir().expect("a folder");
         let outer = fs::canonicalize(outer.path()).expect("a path");
-        let manifest = "[workspace]\nresolver = \"3\"\nmembers = [\"listed\"]\n";
+        let manifest = "[workspace]\nresolver = \"3\"\nmembers = [\"listed*\"]\n";
         fs::write(outer.join("Cargo.toml"), manifest).expect("writes");
-        for (name, root) in [("listed", outer.clone()), ("other", outer.join("other"))] {
+        for (name, root) in [
+            ("listed", outer.clone()),
+            ("listed-too", outer.clone()),
+            ("other", outer.join("other")),
+        ] {
             let folder = outer.join(name);
             new(&folder, None).expect("a new folder");
             let workspace = Workspace::of(&folder.join("Cargo.toml")).expect("cargo reads it");
             assert_eq!(workspace.workspace_root, root);
+            // An installed program has no checkout to point to.
+            let copy = workspace.packages.iter().find(|it| it.name == sdk::PACKAGE);
+            assert!(copy.expect("an SDK").manifest_path.starts_with(&root));
         }
     }
 

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::Outcome;
 use crate::args::Bench;
-use crate::output::Output;
+use crate::output::{Output, applied};
 
 pub(crate) async fn run(client: &Client, output: Output, bench: Bench) -> anyhow::Result<Outcome> {
     let prefix = format!("rkv-bench/{}/", std::process::id());
@@ -22,7 +22,7 @@ pub(crate) async fn run(client: &Client, output: Output, bench: Bench) -> anyhow
     let measured = futures::future::try_join_all(clients).await;
     let elapsed = begin.elapsed();
     for key in &keys {
-        client.delete(key).await?;
+        applied(client.delete(key).await)?;
     }
     let mut times: Vec<Duration> = measured?.into_iter().flatten().collect();
     times.sort_unstable();
@@ -56,14 +56,14 @@ async fn one_client(
     value: &str,
     bench: &Bench,
 ) -> Result<Vec<Duration>, Error> {
-    client.put(key, value).await?;
+    applied(client.put(key, value).await)?;
     let (begin, mut times) = (Instant::now(), Vec::new());
     while begin.elapsed() < bench.time {
         let sent = Instant::now();
         if bench.reads {
             client.get(key).await?;
         } else {
-            client.put(key, value).await?;
+            applied(client.put(key, value).await)?;
         }
         times.push(sent.elapsed());
     }

@@ -1,4 +1,4 @@
-//! Nodes, backups and requests of the user's own.
+//! Nodes, upgrades, backups and requests of the user's own.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -8,29 +8,50 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use rkv_client::Client;
 use rkv_client::cluster::Member;
+use rkv_client::{Client, Error};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::Outcome;
 use crate::args::{Args, Node};
-use crate::output::Output;
+use crate::output::{Output, ask_on_terminal};
+use crate::stats::{Cluster, Usage, warning_line};
 
 /// Between two looks for a file.
 const FILE_PAUSE: Duration = Duration::from_millis(200);
 
-const OPEN: &str = "warning: whoever reaches a node can read and change everything. To close it: `rkv user add root --role \
-                    root`, then `rkv auth on`";
+const OPEN: &str = "whoever reaches a node can read and change everything. To close it: `rkv user add root --role root`, \
+                    then `rkv auth on`";
+
+const UNFINISHED: &str = "upgrade: not finished, so nodes can still return to the older version. `rkv upgrade finish` \
+                          closes that way, and turns on what is new";
 
 pub(crate) async fn status(client: &Client, output: Output) -> anyhow::Result<Outcome> {
     let members = client.members().await?;
-    let fsm: Value = client.get_json("/fsm").await?;
+    // At once, since each waits for nodes that are silent.
+    let (fsm, stats) = tokio::join!(client.get_json::<Value>("/fsm"), Cluster::ask(client));
+    let fsm = fsm?;
     // An older node does not know the question.
     let auth: Value = client.get_json("/auth").await.unwrap_or_default();
     let is_remote = members.iter().any(|member| !is_loopback(&member.http_addr));
     let open = is_remote && auth["enabled"] == false;
-    let status = json!({ "nodes": members, "state_machine": fsm["active"], "open": open });
+    let (stats, mut warnings) = match stats {
+        Ok(stats) => {
+            let warnings = stats.warnings();
+            (stats, warnings)
+        }
+        Err(error) => {
+            let warning = format!("the troubles of the nodes are unknown: {error}");
+            (Cluster::default(), [warning].into())
+        }
+    };
+    warnings.extend(open.then(|| OPEN.to_owned()));
+    let usage = stats.usage();
+    let status = json!({
+        "nodes": members, "state_machine": fsm["active"], "open": open,
+        "machines": usage, "warnings": warnings, "upgrade_unfinished": stats.awaits_finish(),
+    });
     output.print(&status, |_| {
         let text = |value: &Value| value.as_str().unwrap_or("none").to_owned();
         let active = &fsm["active"];
@@ -40,16 +61,32 @@ pub(crate) async fn status(client: &Client, output: Output) -> anyhow::Result<Ou
             text(&active["name"]),
             text(&active["version"])
         ));
-        let nodes = fsm["nodes"].as_array().into_iter().flatten();
-        let mut warnings: Vec<String> = nodes
-            .flat_map(|node| node["warnings"].as_array().into_iter().flatten())
-            .map(|warning| format!("warning: {}", text(warning)))
-            .collect();
-        warnings.extend(open.then(|| OPEN.to_owned()));
-        warnings.sort_unstable();
-        warnings.dedup();
-        lines.extend(warnings);
+        // For a sound cluster with one machine, scripts take the line above for the last one.
+        if usage.len() > 1 || !warnings.is_empty() {
+            lines.extend(usage.iter().map(Usage::line));
+        }
+        lines.extend(stats.awaits_finish().then(|| UNFINISHED.to_owned()));
+        lines.extend(warnings.iter().map(|warning| warning_line(warning)));
         lines.join("\n")
+    })?;
+    Ok(Outcome::Done)
+}
+
+pub(crate) async fn finish_upgrade(
+    client: &Client,
+    output: Output,
+    yes: bool,
+) -> anyhow::Result<Outcome> {
+    let question = "Finish the upgrade? No node can return to the older version afterwards.";
+    ask_on_terminal(question, yes)?;
+    let version = match client.finish_upgrade().await {
+        Err(Error::Refused { node, problem }) if problem.status == 404 => {
+            bail!("{node} runs an older version of rkvd: upgrade every node first")
+        }
+        finished => finished?,
+    };
+    output.print(&json!({ "log_version": version }), |_| {
+        format!("the upgrade is finished: log version {version}")
     })?;
     Ok(Outcome::Done)
 }
@@ -97,11 +134,16 @@ pub(crate) async fn node(client: &Client, output: Output, node: Node) -> anyhow:
             let invitation = client.invite_node().await?;
             output.print(&json!({ "join": invitation }), |_| invitation.clone())?;
         }
-        Node::Rm { id } => {
+        Node::Rm { id, yes } => {
             let members = client.members().await?;
             let Some(member) = members.iter().find(|member| member.id == id) else {
                 bail!("node {id} is no member");
             };
+            let question = format!(
+                "Remove node {id} at {}? Its id cannot be used again.",
+                member.http_addr
+            );
+            ask_on_terminal(&question, yes)?;
             client.remove_node(id, &member.addr).await?;
         }
     }

@@ -31,13 +31,17 @@ pub(crate) fn check(component: &Path, options: &[String]) -> anyhow::Result<u8> 
 }
 
 /// Checks a component before it is shipped. A module that cannot be checked is for the cluster to refuse.
-pub(crate) fn check_before_shipping(component: &Path) -> anyhow::Result<()> {
+pub(crate) fn check_before_shipping(component: &Path, options: &[String]) -> anyhow::Result<()> {
     let mut check = daemon();
-    check.args(["fsm", "check"]).arg(component);
+    check.args(["fsm", "check"]).args(options).arg(component);
     // The result of `ship` is on standard output.
     match check.stdout(io::stderr()).status() {
         Ok(status) if status.code() == Some(1) => {
             bail!("the module has not passed the check: --unchecked ships it all the same")
+        }
+        // A mistake in the options must not pass for a check.
+        Ok(status) if !status.success() && !options.is_empty() => {
+            bail!("the module could not be checked with these options")
         }
         Ok(_) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {

@@ -9,17 +9,18 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, bail};
 use rkv_client::Client;
 use rkv_client::machine::Start;
+use rkv_client::switch::Options;
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStderr, Command};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::Outcome;
 use crate::component::Component;
 use crate::daemon::daemon;
 use crate::keys::read;
-use crate::machine::{events, switched};
+use crate::machine::events;
 use crate::output::{Output, shown};
+use crate::{Outcome, dry_run, switch};
 
 /// How often the files are looked at.
 const INTERVAL: Duration = Duration::from_millis(300);
@@ -147,22 +148,33 @@ async fn renew(client: &Client, output: Output, source: &Path, seen: &mut Files)
     }
 }
 
+/// Never asks and never refuses, unlike `ship`: the state of this node is made to be thrown away.
 async fn take(client: &Client, output: Output, source: &Path) -> anyhow::Result<()> {
     let module = client.upload(read(built(source).await?.path())?).await?;
-    let tried = client.dry_run(&module.module).await?;
-    let start = match tried.reason {
+    let tried = client.trial(&module.module, None).await?;
+    let start = match &tried.dry_run.reason {
         None => {
-            eprintln!("it takes over the state of {} bytes", tried.state_bytes);
+            eprintln!(
+                "it takes over the state of {} bytes",
+                tried.dry_run.state_bytes
+            );
+            if tried.has_differences() {
+                eprintln!("{}", dry_run::findings(&tried).join("\n"));
+            }
             Start::State
         }
         Some(reason) => {
             let reason = shown(reason.as_bytes());
             eprintln!("it cannot take over the state, and begins with an empty one: {reason}");
+            eprintln!(
+                "until the next version is saved, `rkv fsm rollback --previous` brings the state back"
+            );
             Start::Empty
         }
     };
-    let active = client.activate(&module.module, start).await?;
-    Ok(output.print(&active, switched)?)
+    let options = Options::default().start(start);
+    let active = client.activate_with(&module.module, options).await?;
+    Ok(switch::report(output, &active)?)
 }
 
 /// Builds the component beside the node, which goes on meanwhile.

@@ -1,23 +1,46 @@
 //! What a dry run has found, for people.
 
-use rkv_client::machine::{Difference, DryRun, Replay};
+use rkv_client::machine::{Difference, Replay, Trial};
 
 use crate::output::shown;
+use crate::wording::with_flags;
 
 /// Characters of an answer that are shown.
 const MAX_SHOWN: usize = 60;
 
-pub(crate) fn summary(tried: &DryRun) -> String {
-    let verdict = match &tried.reason {
-        None => format!("it takes over the state, in {} ms", tried.elapsed_ms),
+const STATE_CHANGED: &str = "the module writes another state than it has read, under the same schema. If a type has \
+                             changed, raise `schema` and convert the state in `migrate`";
+const STATE_DIFFERS: &str = "the same commands lead to another state, under the same schema. If a type has changed, the \
+                             present state is misread: raise `schema` and convert the state in `migrate`";
+const REFUSALS_CHANGE_STATE: &str = "commands that the module refuses change its state, and that is not undone. Check a \
+                                     command before the first change";
+
+pub(crate) fn summary(tried: &Trial) -> String {
+    let verdict = match &tried.dry_run.reason {
+        None => format!(
+            "it takes over the state, in {} ms",
+            tried.dry_run.elapsed_ms
+        ),
         Some(reason) => format!(
             "it does not take over the state: {}",
-            shown(reason.as_bytes())
+            shown(with_flags(reason).as_bytes())
         ),
     };
-    let replay = tried.replay.iter().flat_map(replay);
-    let lines: Vec<String> = std::iter::once(verdict).chain(replay).collect();
+    let lines: Vec<String> = std::iter::once(verdict).chain(findings(tried)).collect();
     lines.join("\n")
+}
+
+/// What the module does to commands and to the state.
+pub(crate) fn findings(tried: &Trial) -> Vec<String> {
+    let of_state = [
+        (tried.state_changed, STATE_CHANGED),
+        (tried.state_differs, STATE_DIFFERS),
+        (tried.refusals_change_state, REFUSALS_CHANGE_STATE),
+    ];
+    let of_state = of_state.into_iter().filter(|(is_found, _)| *is_found);
+    let of_commands = tried.dry_run.replay.iter().flat_map(replay);
+    let warnings = of_state.map(|(_, text)| format!("warning: {text}"));
+    of_commands.chain(warnings).collect()
 }
 
 /// A line for all commands, and one for each of the first differences.
@@ -63,7 +86,14 @@ fn brief(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rkv_client::machine::DryRun;
+
     use super::*;
+
+    fn summary(tried: &DryRun) -> String {
+        let json = serde_json::to_value(tried).unwrap();
+        super::summary(&serde_json::from_value(json).unwrap())
+    }
 
     fn tried(differences: u64, first: &[(&str, &str)]) -> DryRun {
         let difference = |(old, new): &(&str, &str)| Difference {

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::Outcome;
 use crate::args::Put;
-use crate::output::{Output, confirm, shown};
+use crate::output::{Output, applied, confirm, shown};
 
 /// Keys that are deleted in one transaction.
 const BATCH: usize = 100;
@@ -67,13 +67,20 @@ pub(crate) async fn put(client: &Client, output: Output, put: Put) -> anyhow::Re
         (None, Some(lease)) => Step::put_with(&put.key, value, lease),
         (None, None) => Step::put(&put.key, value),
     };
-    let done = client
-        .txn(&Txn {
-            conditions: condition.into_iter().collect(),
-            then: vec![step],
-            otherwise: Vec::new(),
-        })
-        .await?;
+    let txn = Txn {
+        conditions: condition.into_iter().collect(),
+        then: vec![step],
+        otherwise: Vec::new(),
+    };
+    let done = match client.txn(&txn).await {
+        Err(error) if error.is_applied() && !txn.conditions.is_empty() => {
+            return Err(error).context("whether the condition held is unknown");
+        }
+        done => output.response(done)?,
+    };
+    let Some(done) = done else {
+        return Ok(Outcome::Done);
+    };
     let result = json!({ "written": done.succeeded, "revision": done.revision });
     if !done.succeeded {
         if output.json {
@@ -107,13 +114,17 @@ pub(crate) async fn delete(
                 then,
                 ..Txn::default()
             };
-            let results = client.txn(&txn).await?.results;
-            deleted += results.iter().map(|result| result.deleted).sum::<i64>();
+            deleted += match applied(client.txn(&txn).await)? {
+                Some(done) => done.results.iter().map(|result| result.deleted).sum(),
+                // They were listed just now, and are gone.
+                None => i64::try_from(batch.len())?,
+            };
         }
     }
     let is_one = keys.len() == 1;
     for key in keys {
-        let existed = client.delete(&key).await?;
+        // Without a response, it is gone all the same.
+        let existed = applied(client.delete(&key).await)?.unwrap_or(true);
         deleted += i64::from(existed);
         if is_one && !existed {
             output.print(&json!({ "deleted": 0 }), |_| "0".to_owned())?;
@@ -146,8 +157,9 @@ pub(crate) async fn add(
     key: &str,
     by: i64,
 ) -> anyhow::Result<Outcome> {
-    let sum = client.add(key, by).await?;
-    output.print(&json!({ "value": sum }), |_| sum.to_string())?;
+    if let Some(sum) = output.response(client.add(key, by).await)? {
+        output.print(&json!({ "value": sum }), |_| sum.to_string())?;
+    }
     Ok(Outcome::Done)
 }
 

@@ -1,18 +1,16 @@
 //! The state machines of the cluster.
 
-use std::path::Path;
-
 use rkv_client::Client;
-use rkv_client::machines::{self, Limits};
+use rkv_client::machines::Details;
 
 use crate::Outcome;
-use crate::args::Machine;
+use crate::args::{Machine, Room};
 use crate::component::Component;
-use crate::machine::{switched, upload};
-use crate::output::{Output, shown};
-
-/// Digits of the sha256 that is the id of a module.
-const ID_DIGITS: usize = 64;
+use crate::modules::{complete, id_in, upload};
+use crate::output::{Output, ask_on_terminal, shown};
+use crate::stats::memory;
+use crate::switch::report;
+use crate::wording::{reworded, with_flags};
 
 pub(crate) async fn run(
     client: &Client,
@@ -21,33 +19,50 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Outcome> {
     match machine {
         Machine::Ls => {
-            for machine in client.machines().await? {
+            for machine in client.machine_details().await? {
                 output.print(&machine, describe)?;
             }
         }
-        Machine::Add {
-            name,
-            module,
-            memory_mb,
-            fuel,
-        } => {
-            let module = match id(&module) {
-                Some(id) => id.to_owned(),
+        Machine::Add { name, module, room } => {
+            let module = match id_in(&module) {
+                Some(id) => complete(client, id).await?,
                 None => upload(client, Component::of(&module)?.path()).await?.module,
             };
-            let limits = Limits { memory_mb, fuel };
-            let added = client.add_machine(&name, &module, limits).await?;
-            output.print(&added, switched)?;
+            add(client, output, &name, &module, &room).await?;
         }
-        Machine::Rm { name } => client.remove_machine(&name).await?,
+        Machine::Rm { name, yes } => {
+            let question = format!(
+                "Delete the state machine {} and its state? Only a backup brings it back.",
+                shown(name.as_bytes())
+            );
+            ask_on_terminal(&question, yes)?;
+            client.remove_machine(&name).await?;
+        }
     }
     Ok(Outcome::Done)
 }
 
-fn describe(machine: &machines::Machine) -> String {
+pub(crate) async fn add(
+    client: &Client,
+    output: Output,
+    name: &str,
+    module: &str,
+    room: &Room,
+) -> anyhow::Result<()> {
+    let reword = |detail: &str| match detail.contains("/activate") {
+        true => format!("{detail}, as does `rkv fsm ship --machine {name}`"),
+        false => with_flags(detail),
+    };
+    let added = client.add_machine_with(name, module, room.limits(), room.force);
+    let added = added.await.map_err(|error| reworded(error, reword))?;
+    Ok(report(output, &added)?)
+}
+
+/// The column of troubles is empty if there are none: scripts look at it.
+fn describe(details: &Details) -> String {
+    let machine = &details.machine;
     let text = |text: &Option<String>| shown(text.as_deref().unwrap_or_default().as_bytes());
-    let mut line = format!("{}\t", machine.machine);
-    line += &match machine.module {
+    let module = match machine.module {
         Some(_) => format!(
             "{}\t{} {}",
             text(&machine.module),
@@ -56,15 +71,16 @@ fn describe(machine: &machines::Machine) -> String {
         ),
         None => "no module".to_owned(),
     };
-    if machine.quarantine.is_some() {
-        line += &format!("\tout of order: {}", text(&machine.quarantine));
-    }
-    line
-}
-
-/// The id of a module, unless it is the path of one.
-fn id(module: &Path) -> Option<&str> {
-    let text = module.to_str()?;
-    let is_id = text.len() == ID_DIGITS && text.bytes().all(|digit| digit.is_ascii_hexdigit());
-    is_id.then_some(text)
+    let quarantine = machine.quarantine.iter();
+    let troubles: Vec<String> = quarantine
+        .map(|reason| format!("out of order: {reason}"))
+        .chain(details.loading.then(|| "loading".to_owned()))
+        .chain(details.warnings.iter().map(|it| format!("warning: {it}")))
+        .collect();
+    format!(
+        "{}\t{module}\t{}\t{}",
+        machine.machine,
+        shown(troubles.join("; ").as_bytes()),
+        memory(machine.memory_bytes, details.memory_limit_bytes)
+    )
 }

@@ -14,11 +14,17 @@ mod keys;
 mod lease;
 mod machine;
 mod machines;
+mod modules;
 mod output;
+mod sdk;
 mod shell;
+mod ship;
+mod stats;
+mod switch;
 mod top;
 mod transfer;
 mod users;
+mod wording;
 
 use std::fs;
 use std::io::{self, IsTerminal};
@@ -29,7 +35,7 @@ use anyhow::Context as _;
 use clap::{CommandFactory, Parser};
 use rkv_client::{Client, Error};
 
-use args::{Args, Command, Node};
+use args::{Args, Command, Node, Upgrade};
 use output::Output;
 
 /// What a command has come to, beside success.
@@ -143,6 +149,9 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Node(node) => cluster::node(&client, output, node).await,
         Command::Leader { id } => cluster::leader(&client, output, id).await,
         Command::Backup { file } => cluster::backup(&client, output, &file).await,
+        Command::Upgrade(Upgrade::Finish { yes }) => {
+            cluster::finish_upgrade(&client, output, yes).await
+        }
         Command::Fsm(fsm) => machine::run(&client, output, fsm).await,
         Command::Machine(machine) => machines::run(&client, output, machine).await,
         Command::Auth { switch } => users::auth(&client, output, switch).await,

@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal, Write};
 
+use anyhow::bail;
 use serde::Serialize;
 use serde_json::json;
 
@@ -23,6 +24,23 @@ impl Output {
             false => text(value),
         };
         writeln!(io::stdout(), "{line}")
+    }
+
+    /// The response to a write. `None`, after saying so, if the write took effect and its response is lost.
+    pub(crate) fn response<T>(
+        self,
+        result: Result<T, rkv_client::Error>,
+    ) -> anyhow::Result<Option<T>> {
+        match result {
+            Err(error) if error.is_applied() => {
+                match self.json {
+                    true => self.print(&json!({ "applied": true }), ToString::to_string)?,
+                    false => eprintln!("rkv: {error}"),
+                }
+                Ok(None)
+            }
+            result => Ok(Some(result?)),
+        }
     }
 
     /// Prints why a command failed.
@@ -65,6 +83,25 @@ pub(crate) fn confirm(question: &str) -> io::Result<bool> {
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
+}
+
+/// Fails if a person at a terminal declines. Scripts are not asked, nor is anybody who would not see the question.
+pub(crate) fn ask_on_terminal(question: &str, yes: bool) -> anyhow::Result<()> {
+    let can_ask = io::stdin().is_terminal() && io::stderr().is_terminal();
+    if can_ask && !yes && !confirm(question)? {
+        bail!("nothing was changed");
+    }
+    Ok(())
+}
+
+/// For a write whose response the caller can do without. `None` if it took effect and the response is lost.
+pub(crate) fn applied<T>(
+    result: Result<T, rkv_client::Error>,
+) -> Result<Option<T>, rkv_client::Error> {
+    match result {
+        Err(error) if error.is_applied() => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 #[cfg(test)]

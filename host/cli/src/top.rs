@@ -5,40 +5,13 @@ use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use rkv_client::Client;
-use serde::{Deserialize, Serialize};
 
 use crate::Outcome;
 use crate::output::Output;
+use crate::stats::{Cluster, Node, warning_line};
 
 /// Clears a terminal, and begins at its top.
 const CLEAR: &str = "\x1b[H\x1b[2J";
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Cluster {
-    nodes: Vec<Node>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Node {
-    id: u64,
-    /// `None` if the node does not answer.
-    stats: Option<Stats>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Stats {
-    state: String,
-    last_log_index: Option<u64>,
-    applied_index: Option<u64>,
-    fsm: Fsm,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Fsm {
-    commands: u64,
-    queries: u64,
-    memory_bytes: u64,
-}
 
 /// What a node had done when it was asked last: commands and queries.
 type Before = BTreeMap<u64, (u64, u64)>;
@@ -55,7 +28,7 @@ pub(crate) async fn run(
         if shown > 0 {
             tokio::time::sleep(every).await;
         }
-        let cluster: Cluster = client.get_json("/stats?scope=cluster").await?;
+        let cluster = Cluster::ask(client).await?;
         let elapsed = asked.elapsed();
         asked = Instant::now();
         if io::stdout().is_terminal() {
@@ -101,6 +74,12 @@ fn table(cluster: &Cluster, before: &Before, elapsed: Duration) -> String {
             rate(queries, old.1),
             stats.fsm.memory_bytes >> 20
         );
+    }
+    for usage in cluster.usage() {
+        text += &format!("\n{}", usage.line());
+    }
+    for warning in cluster.warnings() {
+        text += &format!("\n{}", warning_line(&warning));
     }
     text
 }

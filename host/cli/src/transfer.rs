@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::Outcome;
 use crate::keys::read;
-use crate::output::Output;
+use crate::output::{Output, applied};
 
 /// Keys in one transaction, and the most bytes of it.
 const BATCH_KEYS: usize = 100;
@@ -115,7 +115,7 @@ impl<'a> Writer<'a> {
             then: std::mem::take(&mut self.steps),
             ..Txn::default()
         };
-        let done = self.client.txn(&txn).await;
+        let done = applied(self.client.txn(&txn).await);
         done.with_context(|| format!("after {} keys", self.written))?;
         self.written += txn.then.len();
         self.bytes = 0;

@@ -4,13 +4,15 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
+use rkv_client::machine::Start;
+use rkv_client::machines::Limits;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Fsm {
     /// Make a folder with a small state machine that builds
     New {
         folder: PathBuf,
-        /// The address or the path of rkv's SDK [default: the one that this program was built with]
+        /// The address or the path of rkv's SDK [default: a copy in the new folder]
         #[arg(long, value_name = "SDK")]
         sdk: Option<String>,
     },
@@ -44,6 +46,7 @@ pub(crate) enum Fsm {
     Upload { file: PathBuf },
     /// Try whether a module can take over the present state
     DryRun {
+        /// The id of a module, or at least its first 6 digits
         module: String,
         /// Also run so many of the last commands again, and compare what they do [default: the node decides]
         #[arg(long, value_name = "NUMBER")]
@@ -53,34 +56,29 @@ pub(crate) enum Fsm {
     },
     /// Make a module the state machine
     Activate {
+        /// The id of a module, or at least its first 6 digits
         module: String,
-        /// Begin with an empty state. The present one is kept for a rollback
-        #[arg(long)]
-        reset: bool,
+        #[command(flatten)]
+        how: Replace,
         #[command(flatten)]
         on: On,
     },
     /// Return to the module from before
     Rollback {
-        /// With the state that it had, without what was written since
+        /// With the state that it had, without what was written since. The present state is kept in its place
         #[arg(long)]
         previous: bool,
+        /// Accept the loss of the last copy of a state
+        #[arg(long)]
+        force: bool,
+        /// Do not ask on a terminal
+        #[arg(short, long)]
+        yes: bool,
         #[command(flatten)]
         on: On,
     },
     /// Check, upload, try and activate a module. Adds the state machine if there is none of this name
-    Ship {
-        /// The component or core module, or the folder to build it from
-        file: PathBuf,
-        /// Do not run `rkvd fsm check` before
-        #[arg(long)]
-        unchecked: bool,
-        /// Begin with an empty state. The present one is kept for a rollback
-        #[arg(long)]
-        reset: bool,
-        #[command(flatten)]
-        on: On,
-    },
+    Ship(Ship),
     /// Print what the module has logged on a node, also the text of a panic
     Log {
         /// Go on with new messages
@@ -114,29 +112,97 @@ pub(crate) enum Fsm {
 }
 
 // No documentation: it would replace that of the commands.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub(crate) struct On {
     /// The state machine that is meant [default: RKV_MACHINE, else main]
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) machine: Option<String>,
 }
 
+#[derive(Debug, clap::Args)]
+pub(crate) struct Ship {
+    /// The component or core module, or the folder to build it from
+    pub(crate) file: PathBuf,
+    /// Do not run `rkvd fsm check` before
+    #[arg(long)]
+    pub(crate) unchecked: bool,
+    /// Run so many of the last commands again, and compare what they do [default: the node decides]
+    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["reset", "from_snapshot"])]
+    pub(crate) commands: Option<u64>,
+    #[command(flatten)]
+    pub(crate) how: Replace,
+    #[command(flatten)]
+    pub(crate) on: On,
+    /// Options of `rkvd fsm check`, such as --entries FILE
+    #[arg(last = true, conflicts_with = "unchecked")]
+    pub(crate) options: Vec<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Replace {
+    /// Begin with an empty state. The present one is kept for a rollback
+    #[arg(long)]
+    pub(crate) reset: bool,
+    /// Begin with the last snapshot and the commands since, if the active module is broken or full
+    #[arg(long, conflicts_with = "reset")]
+    from_snapshot: bool,
+    #[command(flatten)]
+    pub(crate) room: Room,
+    /// Do not ask on a terminal
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+}
+
+impl Replace {
+    pub(crate) fn start(&self) -> Start {
+        match (self.reset, self.from_snapshot) {
+            (true, _) => Start::Empty,
+            (false, true) => Start::Snapshot,
+            (false, false) => Start::State,
+        }
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Room {
+    /// Memory that it may use, in MiB [default: as before; for a new state machine, an eighth of what the smallest node
+    /// can give]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) memory_mb: Option<u64>,
+    /// Instructions that one command may run
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) fuel: Option<u64>,
+    /// Accept more memory than a node can give and, when a module is replaced, the loss of the last copy of a state
+    #[arg(long)]
+    pub(crate) force: bool,
+}
+
+impl Room {
+    pub(crate) fn limits(&self) -> Limits {
+        Limits {
+            memory_mb: self.memory_mb,
+            fuel: self.fuel,
+        }
+    }
+}
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Machine {
-    /// List the state machines and their modules
+    /// List the state machines with their modules, troubles and memory
     Ls,
     /// Add a state machine with an empty state. Does nothing if it is there with this module
     Add {
         name: String,
         /// The component or core module, the folder to build it from, or the id of a module that was uploaded
         module: PathBuf,
-        /// Memory that it may use, in MiB [default: an eighth of what the smallest node can give]
-        #[arg(long, value_name = "NUMBER")]
-        memory_mb: Option<u64>,
-        /// Instructions that one command may run
-        #[arg(long, value_name = "NUMBER")]
-        fuel: Option<u64>,
+        #[command(flatten)]
+        room: Room,
     },
     /// Remove a state machine and its state. Its module stays
-    Rm { name: String },
+    Rm {
+        name: String,
+        /// Do not ask on a terminal
+        #[arg(short, long)]
+        yes: bool,
+    },
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::{Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
-pub(crate) use fsm::{Fsm, Machine, On};
+pub(crate) use fsm::{Fsm, Machine, On, Replace, Room, Ship};
 pub(crate) use keys::{Bench, Hold, Lease, Put};
 pub(crate) use users::{Grant, Role, Switch, Token, User};
 
@@ -152,7 +152,7 @@ pub(crate) enum Command {
         #[arg(long, value_name = "NODE", conflicts_with = "file")]
         from: Option<String>,
     },
-    /// Show the nodes and the state machine
+    /// Show the nodes, the state machines, and what is wrong with them
     Status,
     /// Show what each node does, again and again
     Top {
@@ -171,6 +171,9 @@ pub(crate) enum Command {
     Leader { id: Option<u64> },
     /// Write a backup of the whole cluster for `rkvd restore`
     Backup { file: PathBuf },
+    /// Finish an upgrade of the nodes
+    #[command(subcommand)]
+    Upgrade(Upgrade),
     /// Replace the state machine, and send it commands
     #[command(subcommand)]
     Fsm(Fsm),
@@ -244,7 +247,22 @@ pub(crate) enum Node {
         files: Vec<PathBuf>,
     },
     /// Remove a node. Its id cannot be used again
-    Rm { id: u64 },
+    Rm {
+        id: u64,
+        /// Do not ask on a terminal
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Upgrade {
+    /// Use all that the new version can do, once every node runs it. No node can return to the old version afterwards
+    Finish {
+        /// Do not ask on a terminal
+        #[arg(short, long)]
+        yes: bool,
+    },
 }
 
 /// A duration such as `30s`. A number without a unit is in seconds.

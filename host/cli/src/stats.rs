@@ -1,0 +1,195 @@
+//! What all nodes say of themselves and of their state machines. Older nodes leave some of it out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
+
+use rkv_client::machines::MAIN;
+use rkv_client::{Client, Error};
+use serde::{Deserialize, Serialize};
+
+use crate::output::shown;
+
+/// Nodes that know no later log version than the one before this raise theirs by themselves.
+const FIRST_FINISHED_BY_HAND: u32 = 6;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Cluster {
+    pub(crate) nodes: Vec<Node>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Node {
+    pub(crate) id: u64,
+    /// `None` if the node does not answer.
+    pub(crate) stats: Option<Stats>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Stats {
+    pub(crate) state: String,
+    pub(crate) last_log_index: Option<u64>,
+    pub(crate) applied_index: Option<u64>,
+    pub(crate) fsm: Fsm,
+    machines: BTreeMap<String, Fsm>,
+    warnings: Vec<String>,
+    log_version: u32,
+    newest_log_version: u32,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Fsm {
+    pub(crate) commands: u64,
+    pub(crate) queries: u64,
+    pub(crate) memory_bytes: u64,
+    memory_limit_bytes: Option<u64>,
+    quarantine: Option<String>,
+    warnings: Vec<String>,
+    loading: bool,
+}
+
+/// The memory of a state machine, on the node where it needs most.
+#[derive(Debug, Serialize)]
+pub(crate) struct Usage<'a> {
+    machine: &'a str,
+    memory_bytes: u64,
+    memory_limit_bytes: Option<u64>,
+}
+
+impl Usage<'_> {
+    pub(crate) fn line(&self) -> String {
+        let memory = memory(self.memory_bytes, self.memory_limit_bytes);
+        format!("machine {}: {memory}", self.machine)
+    }
+}
+
+/// Rounded up, so that a small state does not look like none.
+pub(crate) fn memory(bytes: u64, limit: Option<u64>) -> String {
+    let mib = |bytes: u64| bytes.div_ceil(1 << 20);
+    match limit.filter(|limit| *limit > 0) {
+        Some(limit) => format!("{} of {} MiB", mib(bytes), mib(limit)),
+        None => format!("{} MiB", mib(bytes)),
+    }
+}
+
+impl Stats {
+    fn machines(&self) -> impl Iterator<Item = (&str, &Fsm)> {
+        let others = self.machines.iter().map(|(name, fsm)| (name.as_str(), fsm));
+        iter::once((MAIN, &self.fsm)).chain(others)
+    }
+}
+
+impl Cluster {
+    pub(crate) async fn ask(client: &Client) -> Result<Self, Error> {
+        client.get_json("/stats?scope=cluster").await
+    }
+
+    fn answering(&self) -> impl Iterator<Item = (u64, &Stats)> {
+        let nodes = self.nodes.iter();
+        nodes.filter_map(|node| Some((node.id, node.stats.as_ref()?)))
+    }
+
+    /// Every state machine, the main one first.
+    pub(crate) fn usage(&self) -> Vec<Usage<'_>> {
+        let mut most = BTreeMap::new();
+        for (name, fsm) in self.answering().flat_map(|(_, stats)| stats.machines()) {
+            let known = most.entry((name != MAIN, name)).or_insert((0, None));
+            *known = (fsm.memory_bytes, fsm.memory_limit_bytes).max(*known);
+        }
+        let usage = |((_, machine), (memory_bytes, memory_limit_bytes))| Usage {
+            machine,
+            memory_bytes,
+            memory_limit_bytes,
+        };
+        most.into_iter().map(usage).collect()
+    }
+
+    /// What is wrong with any state machine or node. What several nodes say of a machine is there once.
+    pub(crate) fn warnings(&self) -> BTreeSet<String> {
+        let mut all = BTreeSet::new();
+        for (id, stats) in self.answering() {
+            for (name, fsm) in stats.machines() {
+                all.extend(fsm.warnings.iter().map(|warning| match name {
+                    MAIN => warning.clone(),
+                    name => format!("machine {name}: {warning}"),
+                }));
+                if let Some(reason) = &fsm.quarantine {
+                    all.insert(format!(
+                        "machine {name} is out of order on node {id}: {reason}"
+                    ));
+                }
+                if fsm.loading {
+                    all.insert(format!("machine {name} is loading on node {id}"));
+                }
+            }
+            for warning in &stats.warnings {
+                if !all.contains(warning) {
+                    all.insert(format!("node {id}: {warning}"));
+                }
+            }
+        }
+        all
+    }
+
+    /// Whether every member could use a newer log version than the cluster does.
+    pub(crate) fn awaits_finish(&self) -> bool {
+        let stats = || self.answering().map(|(_, stats)| stats);
+        let used = stats().map(|it| it.log_version).max().unwrap_or_default();
+        let newest = stats().map(|it| it.newest_log_version).min();
+        stats().count() == self.nodes.len()
+            && newest.is_some_and(|newest| newest >= FIRST_FINISHED_BY_HAND && used < newest)
+    }
+}
+
+pub(crate) fn warning_line(warning: &str) -> String {
+    format!("warning: {}", shown(warning.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn cluster(stats: &[Value]) -> Cluster {
+        let node = |(id, stats)| json!({ "id": id, "stats": stats });
+        let nodes: Vec<Value> = (1_u64..).zip(stats).map(node).collect();
+        serde_json::from_value(json!({ "nodes": nodes })).unwrap()
+    }
+
+    #[test]
+    fn an_upgrade_can_be_finished_once_all_members_are_new() {
+        let node =
+            |used: u32, newest: u32| json!({ "log_version": used, "newest_log_version": newest });
+        assert!(cluster(&[node(5, 6), node(5, 6)]).awaits_finish());
+        for other in [node(6, 6), node(5, 5), Value::Null] {
+            assert!(!cluster(&[node(5, 6), other]).awaits_finish());
+        }
+        assert!(!cluster(&[node(1, 5)]).awaits_finish());
+        assert!(!cluster(&[]).awaits_finish());
+    }
+
+    #[test]
+    fn every_machine_has_its_memory_and_its_troubles() {
+        let jobs = |mib: u64| json!({ "memory_bytes": mib << 20, "memory_limit_bytes": 16 << 20, "warnings": ["full"] });
+        let cluster = cluster(&[
+            json!({ "machines": { "jobs": jobs(15) }, "warnings": ["too much", "machine jobs: full"] }),
+            json!({ "fsm": { "quarantine": "differs" }, "machines": { "jobs": jobs(14), "a": { "loading": true } } }),
+        ]);
+        let lines: Vec<String> = cluster.usage().iter().map(Usage::line).collect();
+        let expected = [
+            "machine main: 0 MiB",
+            "machine a: 0 MiB",
+            "machine jobs: 15 of 16 MiB",
+        ];
+        assert_eq!(lines, expected);
+        let expected = [
+            "machine a is loading on node 2",
+            "machine jobs: full",
+            "machine main is out of order on node 2: differs",
+            "node 1: too much",
+        ];
+        assert_eq!(Vec::from_iter(cluster.warnings()), expected);
+    }
+}

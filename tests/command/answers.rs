@@ -1,0 +1,123 @@
+//! What the program makes of answers that a real node gives only in rare moments.
+
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+
+use super::*;
+
+/// Runs the program against a node with an answer for each path. Returns its standard output and error.
+async fn against(answers: &Value, arguments: &[&str], code: i32) -> (String, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let nodes = [listener.local_addr().expect("an address")];
+    let serve = async {
+        loop {
+            let (stream, _) = listener.accept().await.expect("a client");
+            let (mut stream, mut head) = (BufReader::new(stream), String::new());
+            while stream.read_line(&mut head).await.expect("a request") > 2 {}
+            let length = head
+                .lines()
+                .find_map(|line| line.strip_prefix("content-length: "));
+            let mut body = vec![0; length.map_or(0, |it| it.parse().expect("a number"))];
+            stream.read_exact(&mut body).await.expect("a body");
+            let path = head.split([' ', '?']).nth(1).unwrap_or_default();
+            let missing = json!({ "status": 404 });
+            let answer = answers.get(path).unwrap_or(&missing);
+            let (status, kind) = match answer["status"].as_u64() {
+                Some(status) => (status, "problem+json"),
+                None => (200, "json"),
+            };
+            let text = format!(
+                "HTTP/1.1 {status} \r\nconnection: close\r\ncontent-type: application/{kind}\r\n\r\n{answer}"
+            );
+            stream.write_all(text.as_bytes()).await.expect("it reads");
+        }
+    };
+    let output = tokio::select! {
+        output = run(&nodes, arguments, b"") => output,
+        never = serve => never,
+    };
+    assert_eq!(
+        output.status.code(),
+        Some(code),
+        "{arguments:?}: {output:?}"
+    );
+    let text = |bytes| String::from_utf8(bytes).expect("text");
+    (text(output.stdout), text(output.stderr))
+}
+
+#[tokio::test]
+async fn a_write_whose_response_is_gone_is_done() {
+    let gone = json!({ "status": 409, "code": "already_applied", "outcome": "applied" });
+    let answers = json!({ "/txn": gone, "/fsm/apply": gone });
+    for write in [
+        &["put", "a", "1"][..],
+        &["incr", "n"],
+        &["fsm", "call", "c"],
+    ] {
+        let (printed, told) = against(&answers, write, 0).await;
+        assert!(printed.is_empty() && told.contains("has applied"), "{told}");
+    }
+    let (printed, _) = against(&answers, &["incr", "n", "-o", "json"], 0).await;
+    assert_eq!(printed, "{\"applied\":true}\n");
+    assert_eq!(against(&answers, &["del", "a", "b"], 0).await.0, "2\n");
+    let (_, told) = against(&answers, &["put", "a", "1", "--if-absent"], 5).await;
+    assert!(told.contains("whether the condition held"), "{told}");
+}
+
+#[tokio::test]
+async fn an_unfinished_upgrade_and_a_full_machine_are_shown() {
+    let jobs = json!({
+        "machine": "jobs", "since": 1, "module": "m", "name": "queue", "version": "1",
+        "memory_bytes": 15 << 20, "memory_limit_bytes": 16 << 20, "warnings": ["full"],
+    });
+    let stats = json!({ "log_version": 5, "newest_log_version": 6, "machines": { "jobs": jobs } });
+    let answers = json!({
+        "/servers": [], "/fsm": {}, "/machines": [jobs], "/stats": { "nodes": [{ "id": 1, "stats": stats }] },
+    });
+    let trouble = "warning: machine jobs: full";
+    let (status, _) = against(&answers, &["status"], 0).await;
+    assert!(
+        status.contains("`rkv upgrade finish`") && status.contains(trouble),
+        "{status}"
+    );
+    let (top, _) = against(&answers, &["top", "--times", "1"], 0).await;
+    assert!(
+        top.contains("machine jobs: 15 of 16 MiB") && top.contains(trouble),
+        "{top}"
+    );
+    let (list, _) = against(&answers, &["machine", "ls"], 0).await;
+    assert_eq!(list, "jobs\tm\tqueue 1\twarning: full\t15 of 16 MiB\n");
+    let (_, told) = against(&answers, &["upgrade", "finish"], 1).await;
+    assert!(told.contains("older version"), "{told}");
+}
+
+#[tokio::test]
+async fn findings_and_warnings_of_the_cluster_are_passed_on() {
+    let replay = json!({
+        "from": 1, "to": 2, "commands": 2, "differences": 0, "first": [], "old_ms": 0, "new_ms": 0,
+        "state_differs": true, "refusals_change_state": true,
+    });
+    let mut answers = json!({
+        "/fsm": {},
+        "/fsm/modules": { "module": "m", "size": 1 },
+        "/fsm/modules/m/dry-run": {
+            "accepted": true, "state_bytes": 1, "elapsed_ms": 1, "state_changed": true, "replay": replay,
+        },
+        "/fsm/activate": { "module": "m", "dropped_commands": 0, "warnings": ["lower memory_mb"] },
+    });
+    let ship = ["fsm", "ship", "--unchecked", "-"];
+    let (printed, told) = against(&answers, &ship, 0).await;
+    assert_eq!(printed, "m is active\n");
+    for finding in [
+        "than it has read",
+        "lead to another state",
+        "refuses change its state",
+        "lower --memory-mb",
+    ] {
+        assert!(told.contains(finding), "{told}");
+    }
+    answers["/fsm"] = json!({ "previous": { "module": "kv", "last_copy": true } });
+    assert!(against(&answers, &ship, 1).await.1.contains("last copy"));
+    against(&answers, &["fsm", "activate", "m", "--force"], 0).await;
+}

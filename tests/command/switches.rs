@@ -1,0 +1,176 @@
+//! Replacing and removing state machines without losing data by accident.
+
+use super::*;
+
+const OPEN: &str = r#"{"open":{"account":"alice"}}"#;
+
+fn component(cluster: &Cluster, package: &str) -> String {
+    let file = cluster.folder().join(format!("{package}.wasm"));
+    fs::write(&file, guest(package)).expect("writes");
+    file.to_str().expect("a path").to_owned()
+}
+
+/// Runs the program on a terminal, which `script` provides, and types an answer. Returns what the terminal shows.
+async fn typed(nodes: &[SocketAddr], arguments: &[&str], answer: &str, code: i32) -> String {
+    let program = command(nodes, &[]).get_program().to_owned();
+    let program = program.to_str().expect("a path");
+    let line = format!(
+        "'{program}' '{}'; echo ended with $?",
+        arguments.join("' '")
+    );
+    let mut script = Command::new("script");
+    script
+        .args(["--quiet", "--command", &line, "/dev/null"])
+        .env("RKV_ENDPOINTS", nodes[0].to_string())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped());
+    let mut child = script.spawn().expect("it starts");
+    let mut stdin = child.stdin.take().expect("a pipe");
+    writeln!(stdin, "{answer}").expect("it reads");
+    let ended = tokio::task::spawn_blocking(|| child.wait_with_output());
+    let output = ended.await.expect("a thread").expect("it ends");
+    drop(stdin);
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(text.contains(&format!("ended with {code}")), "{text}");
+    text
+}
+
+async fn declined(nodes: &[SocketAddr], arguments: &[&str], question: &str) {
+    let text = typed(nodes, arguments, "n", 1).await;
+    assert!(
+        text.contains(question) && text.contains("nothing was changed"),
+        "{text}"
+    );
+}
+
+#[tokio::test]
+async fn a_person_is_asked_before_data_is_at_stake() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let (old, new) = (
+        component(&cluster, "rkv-faulty"),
+        component(&cluster, "rkv-faulty-next"),
+    );
+    let ship = |file, machine| ["fsm", "ship", "--unchecked", file, "--machine", machine];
+    typed(&nodes, &ship(&old, "jobs"), "y", 0).await;
+    said(&nodes, &["fsm", "call", "--machine", "jobs", "refuse"], 1).await;
+    let before = said(&nodes, &["machine", "ls"], 0).await;
+    let reset = ["fsm", "ship", "--unchecked", &old, "--reset"];
+    for (arguments, question) in [
+        (&ship(&new, "jbos")[..], "has main, jobs. Add jbos"),
+        (&ship(&new, "jobs"), "despite these differences?"),
+        (&reset, "with all its keys"),
+        (&["machine", "rm", "jobs"], "jobs and its state?"),
+        (&["node", "rm", "1"], "Remove node 1"),
+        (&["upgrade", "finish"], "Finish the upgrade?"),
+    ] {
+        declined(&nodes, arguments, question).await;
+    }
+    let modules = |list: &str| -> Vec<String> {
+        let lines = list.lines().filter_map(|line| line.rsplit_once('\t'));
+        lines.map(|(module, _memory)| module.to_owned()).collect()
+    };
+    let after = said(&nodes, &["machine", "ls"], 0).await;
+    assert_eq!(modules(&after), modules(&before));
+
+    // A script is told, and goes on.
+    let told = warned(&nodes, &ship(&new, "jobs"), 0).await;
+    assert!(told.contains("1 difference"), "{told}");
+    let text = typed(&nodes, &["machine", "rm", "jobs", "--yes"], "n", 0).await;
+    assert!(!text.contains("[y/N]"), "{text}");
+}
+
+#[tokio::test]
+async fn the_last_copy_of_a_state_is_dropped_only_by_force() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let ledger = component(&cluster, "rkv-example-ledger");
+    said(&nodes, &["put", "kept", "1"], 0).await;
+    let ship = ["fsm", "ship", "--unchecked", &ledger];
+    let reset = [&ship[..], &["--reset"]].concat();
+    let id = said(&nodes, &reset, 0).await;
+    said(&nodes, &["fsm", "call", OPEN], 0).await;
+    let activate = ["fsm", "activate", &id[..64]];
+    for drops in [&ship[..], &reset, &activate, &["fsm", "rollback"]] {
+        let told = warned(&nodes, drops, 1).await;
+        assert!(told.contains("last copy"), "{drops:?}: {told}");
+        assert!(told.contains("`rkv fsm rollback --previous`") && told.contains("--force"));
+    }
+    let swap = ["fsm", "rollback", "--previous"];
+    said(&nodes, &swap, 0).await;
+    assert_eq!(said(&nodes, &["get", "kept"], 0).await, "1");
+    said(&nodes, &swap, 0).await;
+    said(&nodes, &[&ship[..], &["--force"]].concat(), 0).await;
+    let accounts = said(&nodes, &["fsm", "query", r#"{"accounts":{}}"#], 0).await;
+    assert_eq!(accounts, r#"{"alice":0}"#);
+}
+
+#[tokio::test]
+async fn an_activation_takes_limits_and_a_short_id() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let ledger = component(&cluster, "rkv-example-ledger");
+    let id = said(&nodes, &["fsm", "upload", &ledger], 0).await;
+    let short = &id[..6];
+    said(&nodes, &["machine", "add", "bank", short, "--force"], 0).await;
+    let on_bank = async |arguments: &[&str]| {
+        let arguments = [&["fsm"], arguments, &["--machine", "bank"]].concat();
+        said(&nodes, &arguments, 0).await
+    };
+    on_bank(&["call", OPEN]).await;
+    on_bank(&["dry-run", short]).await;
+    let limits = ["--memory-mb", "48", "--fuel", "900000000"];
+    let activate = [&["activate", short, "--from-snapshot"][..], &limits].concat();
+    assert_eq!(
+        on_bank(&activate).await,
+        format!("{} is active\n", id.trim())
+    );
+    assert_eq!(
+        on_bank(&["query", r#"{"accounts":{}}"#]).await,
+        r#"{"alice":0}"#
+    );
+    let overview = said(&nodes, &["api", "GET", "/machines/bank"], 0).await;
+    assert!(overview.contains(":900000000"), "{overview}");
+    for shows in [&["status"][..], &["top", "--times", "1"]] {
+        let text = said(&nodes, shows, 0).await;
+        let line = text.lines().find(|line| line.starts_with("machine bank: "));
+        assert!(
+            line.is_some_and(|line| line.ends_with(" of 48 MiB")),
+            "{text}"
+        );
+    }
+    let told = warned(&nodes, &["fsm", "activate", short], 1).await;
+    assert!(!told.contains("state="), "{told}");
+}
+
+#[tokio::test]
+async fn a_refused_rollback_names_the_previous_state() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let ledger = component(&cluster, "rkv-example-ledger");
+    said(
+        &nodes,
+        &["fsm", "ship", "--unchecked", &ledger, "--reset"],
+        0,
+    )
+    .await;
+    let told = warned(&nodes, &["fsm", "rollback", "--force"], 1).await;
+    assert!(told.contains("`rkv fsm rollback --previous`"), "{told}");
+    assert!(
+        !told.contains("reset") && !told.contains("state="),
+        "{told}"
+    );
+}
+
+#[tokio::test]
+async fn a_new_cluster_has_no_upgrade_to_finish() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let status = said(&nodes, &["status"], 0).await;
+    assert!(!status.contains("upgrade"), "{status}");
+    let finished = said(&nodes, &["upgrade", "finish"], 0).await;
+    assert!(
+        finished.starts_with("the upgrade is finished"),
+        "{finished}"
+    );
+}
