@@ -9,13 +9,12 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::{Method, redirect};
 
 use crate::answer::Answer;
+use crate::credentials::Credentials;
 use crate::event_stream::EventStream;
 use crate::names::Names;
+use crate::transport::{REQUEST_TIMEOUT, Transport, Unreachable, read};
 use crate::views::{ClusterStats, Server, Stats};
 use crate::wait::{self, TIMEOUT, check};
-
-/// Timeout of a request. Longer than every timeout of the server, so that the server answers first.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Connect timeout for hosts with a name. Nothing answers at the old address of a removed
 /// container, and the system's own timeout is many seconds.
@@ -27,22 +26,11 @@ const LISTEN_TIMEOUT: Duration = Duration::from_secs(600);
 /// Redirects that are followed. More would mean that nodes redirect to each other.
 const MAX_REDIRECTS: usize = 5;
 
-/// A request without a response.
-#[derive(Debug, thiserror::Error)]
-#[error("{request}: no answer: {source}")]
-pub struct Unreachable {
-    /// Method and URL.
-    request: String,
-    /// Whether the connection failed, so that the node never saw the request. Otherwise the outcome
-    /// is unknown.
-    pub before_sending: bool,
-    source: reqwest::Error,
-}
-
 /// Sends requests to one node. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Client {
     http: reqwest::Client,
+    transport: Transport,
     base: String,
 }
 
@@ -86,6 +74,7 @@ impl Client {
             .expect("a client without TLS needs nothing that can be missing");
         Self {
             http,
+            transport: Transport::Plain,
             base: format!("http://{host_port}"),
         }
     }
@@ -94,7 +83,18 @@ impl Client {
     pub fn at(&self, address: SocketAddr) -> Self {
         Self {
             http: self.http.clone(),
-            base: format!("http://{address}"),
+            transport: self.transport.clone(),
+            base: format!("{}://{address}", self.transport.scheme()),
+        }
+    }
+
+    /// A client of the same node that uses TLS, as the user with these credentials.
+    #[must_use]
+    pub fn with_credentials(&self, credentials: &Credentials) -> Self {
+        Self {
+            http: self.http.clone(),
+            transport: Transport::tls(credentials),
+            base: self.base.replacen("http://", "https://", 1),
         }
     }
 
@@ -176,7 +176,7 @@ impl Client {
         for (name, value) in headers {
             sent = sent.header(*name, *value);
         }
-        answer(request, sent).await
+        self.transport.answer(request, sent).await
     }
 
     /// [`Self::try_send_with`] that expects a response.
@@ -291,10 +291,10 @@ impl Client {
         for (name, value) in headers {
             asked = asked.header(*name, *value);
         }
-        let response = match asked.send().await {
-            Ok(response) if response.status() == 200 => return Ok(Ok(EventStream::new(response))),
-            response => response,
-        };
+        let response = self.transport.open(&request, asked).await?;
+        if response.status() == 200 {
+            return Ok(Ok(EventStream::new(response)));
+        }
         Ok(Err(read(request, response).await?))
     }
 
@@ -453,32 +453,9 @@ impl Client {
         body: Bytes,
     ) -> Result<Answer, Unreachable> {
         let request = format!("{method} {url}");
-        answer(request, self.http.request(method, url).body(body)).await
+        let sent = self.http.request(method, url).body(body);
+        self.transport.answer(request, sent).await
     }
-}
-
-async fn answer(request: String, sent: reqwest::RequestBuilder) -> Result<Answer, Unreachable> {
-    read(request, sent.send().await).await
-}
-
-async fn read(
-    request: String,
-    response: Result<reqwest::Response, reqwest::Error>,
-) -> Result<Answer, Unreachable> {
-    let failed = |source: reqwest::Error| Unreachable {
-        request: request.clone(),
-        before_sending: source.is_connect(),
-        source,
-    };
-    let response = response.map_err(failed)?;
-    let (status, headers) = (response.status().as_u16(), response.headers().clone());
-    let body = response.bytes().await.map_err(failed)?;
-    Ok(Answer {
-        request,
-        status,
-        headers,
-        body,
-    })
 }
 
 fn found(answer: Answer) -> Option<Bytes> {

@@ -8,6 +8,7 @@ use reqwest::Method;
 use tempfile::TempDir;
 
 use crate::client::Client;
+use crate::credentials::Credentials;
 use crate::loopback::Loopback;
 use crate::node::{NodeProcess, NodeSpec};
 use crate::proxy::Links;
@@ -41,8 +42,10 @@ pub struct Cluster {
     last_id: u64,
     folder: TempDir,
     loopback: Loopback,
-    client: Client,
-    flags: Vec<String>,
+    pub(crate) client: Client,
+    /// The user of `client`, if the cluster was founded with `--secure`.
+    pub(crate) root: Option<Credentials>,
+    pub(crate) flags: Vec<String>,
     links: Option<Links>,
     failpoints: Option<String>,
     daemon: Option<PathBuf>,
@@ -88,6 +91,7 @@ impl Cluster {
             folder: folder.expect("a temporary folder"),
             loopback,
             client: Client::new(unused),
+            root: None,
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
             links: None,
             failpoints: None,
@@ -116,6 +120,9 @@ impl Cluster {
     pub async fn grow_to(&mut self, size: u64) {
         while (self.nodes.len() as u64) < size {
             let id = self.prepare();
+            if self.root.is_some() {
+                self.invite(id).await;
+            }
             self.node_mut(id).start();
             self.ready().await;
         }
@@ -155,49 +162,6 @@ impl Cluster {
         let log = self.folder.path().join(format!("node-{id}.log"));
         self.nodes.insert(id, NodeProcess::new(spec, log));
         id
-    }
-
-    /// Changes over to TLS between the nodes, one after the other. Clients go on without it.
-    pub async fn secure(&mut self) {
-        let flags = ["--secure", "--tls-clients", "optional"].map(str::to_owned);
-        self.flags.extend(flags.clone());
-        for id in self.ids() {
-            self.node(id).terminate();
-            self.node_mut(id).exit(TIMEOUT).await;
-            self.node_mut(id).spec_mut().flags.extend(flags.clone());
-            self.restart(id).await;
-        }
-    }
-
-    /// Gives a node that is not started yet an invitation, if the nodes know each other by certificates.
-    ///
-    /// # Panics
-    ///
-    /// If no other node answers.
-    pub async fn invite(&mut self, id: u64) {
-        #[derive(serde::Deserialize)]
-        struct Invited {
-            join: String,
-        }
-        if !self.flags.iter().any(|flag| flag == "--secure") {
-            return;
-        }
-        let others: Vec<u64> = self.running().into_iter().collect();
-        let mut tries = 0;
-        let mut invitation = String::new();
-        wait::until("a node is invited", TIMEOUT, async || {
-            let through = self.client(others[tries % others.len()]);
-            tries += 1;
-            let answer = through.try_send(Method::POST, "/invitations", "").await;
-            let answer = answer.map_err(|error| error.to_string())?;
-            check(answer.status == 200, || answer.to_string())?;
-            invitation = answer.json::<Invited>().join;
-            Ok(())
-        })
-        .await;
-        let spec = self.node_mut(id).spec_mut();
-        spec.join.clear();
-        spec.flags.extend(["--join".to_owned(), invitation]);
     }
 
     /// The folder with the files of all nodes.
@@ -320,8 +284,10 @@ impl Cluster {
             let mut leaders = Vec::new();
             for &id in &running {
                 let stats = self.client(id).try_send(Method::GET, "/stats", "").await;
-                let stats: crate::views::Stats =
-                    stats.map_err(|error| error.to_string())?.expect(200).json();
+                let stats = stats.map_err(|error| error.to_string())?;
+                // A node that starts may not know its users yet.
+                check(stats.status != 503, || stats.to_string())?;
+                let stats: crate::views::Stats = stats.expect(200).json();
                 let leads = stats.state == "Leader";
                 // Exactly the leader names itself as the leader.
                 check(leads == (stats.leader == Some(id)), || format!("{stats:?}"))?;

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::answer::Answer;
-use crate::client::{Client, Unreachable};
+use crate::client::Client;
 use crate::cluster::Cluster;
+use crate::transport::Unreachable;
 
 /// The outcome of a write as its client knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +62,12 @@ impl History {
     /// A history of these writes.
     pub fn new(writes: Vec<Write>) -> Self {
         Self { writes }
+    }
+
+    /// The writes of several histories, whose keys must differ.
+    pub fn concat(histories: &[Self]) -> Self {
+        let writes = histories.iter().flat_map(|history| &history.writes);
+        Self::new(writes.cloned().collect())
     }
 
     /// The number of writes with this outcome.

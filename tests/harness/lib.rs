@@ -7,6 +7,8 @@
 //! - [`Client`] sends a request and returns the [`Answer`]. Redirects are followed only on request,
 //!   so that tests see which node answered. [`Names`] resolves host names for it.
 //! - [`Ca`] issues certificates for nodes.
+//! - [`Credentials`] are a user of a cluster made by [`Cluster::found_secure`].
+//! - [`Incidents`] finds quarantines and repairs in the logs of a cluster.
 //! - [`EventStream`] reads `/fsm/events`.
 //! - [`Links`] are proxies between the nodes of a cluster made by [`Cluster::with_links`]. Each
 //!   direction can be cut or slowed down.
@@ -30,9 +32,11 @@ mod client;
 mod cluster;
 pub mod command_line;
 mod connection;
+mod credentials;
 mod event_stream;
 mod guest;
 mod history;
+mod incidents;
 mod loopback;
 mod memory_limit;
 mod names;
@@ -43,8 +47,10 @@ mod proxy;
 mod raft_socket;
 mod report;
 mod rolling;
+mod secure;
 mod small_disk;
 mod steady;
+mod transport;
 pub mod views;
 pub mod wait;
 mod workload;
@@ -53,12 +59,14 @@ pub use answer::Answer;
 pub use binary::rkvd;
 pub use capture::Capture;
 pub use certificates::{Ca, node_files};
-pub use client::{Client, Unreachable, key_path};
+pub use client::{Client, key_path};
 pub use cluster::Cluster;
 pub use connection::{Connection, Ended};
+pub use credentials::{Connector, Credentials};
 pub use event_stream::{EventData, EventStream, SentEvent, StreamEnd};
 pub use guest::guest;
 pub use history::{History, Outcome, Write};
+pub use incidents::{Incident, IncidentKind, Incidents};
 pub use loopback::Loopback;
 pub use memory_limit::MemoryLimit;
 pub use names::Names;
@@ -70,4 +78,5 @@ pub use raft_socket::{HandshakeReply, RaftHello, RaftLane, RaftSocket, frame};
 pub use rolling::{ClientReport, Clients};
 pub use small_disk::SmallDisk;
 pub use steady::SteadyCluster;
+pub use transport::Unreachable;
 pub use workload::Workload;

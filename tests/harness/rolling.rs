@@ -23,6 +23,8 @@ const PROGRESS: usize = 200;
 
 #[derive(Debug)]
 struct Shared {
+    /// The beginning of all keys.
+    name: String,
     nodes: Vec<Client>,
     stop: AtomicBool,
     acknowledged: AtomicUsize,
@@ -34,6 +36,10 @@ struct Shared {
 impl Shared {
     fn is_over(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
+    }
+
+    fn key(&self, writer: usize, number: usize) -> String {
+        format!("{}-{writer}-{number}", self.name)
     }
 
     fn writes(&self) -> usize {
@@ -63,8 +69,14 @@ pub struct ClientReport {
 impl Clients {
     /// Starts `each` writers and `each` readers. They panic if an error is not marked as retryable.
     pub fn start(cluster: &Cluster, each: usize) -> Self {
+        Self::start_named(cluster, "rolling", each)
+    }
+
+    /// [`Self::start`] with keys that begin with `name`.
+    pub fn start_named(cluster: &Cluster, name: &str, each: usize) -> Self {
         let nodes = cluster.ids().into_iter().map(|id| cluster.client(id));
         let shared = Arc::new(Shared {
+            name: name.to_owned(),
             nodes: nodes.collect(),
             stop: AtomicBool::new(false),
             acknowledged: AtomicUsize::new(0),
@@ -101,16 +113,7 @@ impl Clients {
     pub async fn replace_nodes(&self, cluster: &mut Cluster, change: impl Fn(&mut NodeSpec)) {
         for id in cluster.ids() {
             self.progress().await;
-            cluster.node_mut(id).terminate();
-            let exit = cluster.node_mut(id).exit(TIMEOUT).await;
-            assert_eq!(exit.status.code(), Some(0), "node {id}:\n{}", exit.log);
-            change(cluster.node_mut(id).spec_mut());
-            cluster.node_mut(id).start();
-            let node = cluster.client(id);
-            until("the node is ready", TIMEOUT, async || {
-                node.passes("/readyz?verbose").await
-            })
-            .await;
+            cluster.replace(id, &change).await;
         }
         self.progress().await;
     }
@@ -139,8 +142,24 @@ impl Clients {
     }
 }
 
-fn key(writer: usize, number: usize) -> String {
-    format!("rolling-{writer}-{number}")
+impl Cluster {
+    /// Stops a node with SIGTERM, starts it with changed settings, and waits for its `/readyz`.
+    ///
+    /// # Panics
+    ///
+    /// If it does not stop cleanly or does not become ready again.
+    pub async fn replace(&mut self, id: u64, change: impl FnOnce(&mut NodeSpec)) {
+        self.node_mut(id).terminate();
+        let exit = self.node_mut(id).exit(TIMEOUT).await;
+        assert_eq!(exit.status.code(), Some(0), "node {id}:\n{}", exit.log);
+        change(self.node_mut(id).spec_mut());
+        self.node_mut(id).start();
+        let node = self.client(id);
+        until("the node is ready", TIMEOUT, async || {
+            node.passes("/readyz?verbose").await
+        })
+        .await;
+    }
 }
 
 fn expect_retryable(answer: &Answer) {
@@ -155,7 +174,7 @@ async fn write(shared: Arc<Shared>, writer: usize) -> (Vec<Write>, Duration) {
     let (mut last, mut longest_gap) = (Instant::now(), Duration::ZERO);
     let mut turn = writer;
     while !shared.is_over() {
-        let key = key(writer, writes.len());
+        let key = shared.key(writer, writes.len());
         let value = format!("value of {key}");
         let outcome = loop {
             let node = &shared.nodes[turn % shared.nodes.len()];
@@ -202,7 +221,7 @@ async fn read(shared: Arc<Shared>, reader: usize) {
             sleep(PAUSE).await;
             continue;
         };
-        let key = key(writer, number);
+        let key = shared.key(writer, number);
         let answer = node.try_send(Method::GET, &key_path(&key), "").await;
         if let Ok(answer) = &answer
             && answer.status == 200

@@ -6,6 +6,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer};
 
+/// The name of the state machine that `/fsm` addresses.
+pub const MAIN: &str = "main";
+
 fn present<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
 where
     D: Deserializer<'de>,
@@ -111,6 +114,14 @@ pub struct Stats {
     /// Those beside the main one. Missing if there are none.
     #[serde(default)]
     pub machines: BTreeMap<String, FsmStats>,
+}
+
+impl Stats {
+    /// All state machines with their names, the main one first.
+    pub fn all_machines(&self) -> impl Iterator<Item = (&str, &FsmStats)> {
+        let others = self.machines.iter().map(|(name, it)| (name.as_str(), it));
+        [(MAIN, &self.fsm)].into_iter().chain(others)
+    }
 }
 
 /// The state machine in [`Stats`].

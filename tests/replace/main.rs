@@ -1,13 +1,20 @@
-//! Replaces the nodes of a cluster one by one with another build of the daemon, then goes back,
-//! while clients read and write. `hack/upgrade.sh` builds both.
+//! Replaces the nodes of a cluster one by one with another build of the daemon, goes back, goes forwards again and
+//! finishes the upgrade, while clients read and write. `hack/upgrade.sh` builds both.
 
-use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+mod counters;
+mod trial;
+
+use std::path::PathBuf;
 
 use clap::Parser;
-use rkv_tests::{Clients, Cluster, NodeSpec, Outcome};
+use reqwest::Method;
+use rkv_tests::Cluster;
+use rkv_tests::wait::{TIMEOUT, check, until};
+use serde::Deserialize;
 
-/// Replaces the nodes of a cluster one by one with another build of rkvd, and back
+use crate::trial::Trial;
+
+/// Replaces the nodes of a cluster one by one with another build of rkvd, and back. Then upgrades it for good
 #[derive(Debug, Parser)]
 #[command(name = "rkv-replace")]
 struct Flags {
@@ -22,49 +29,78 @@ struct Flags {
     /// Number of writers, and of readers
     #[arg(long, default_value_t = 16)]
     clients: usize,
+
+    /// Use TLS, users and three state machines. The older build must have them
+    #[arg(long)]
+    secure: bool,
 }
 
-fn with_daemon(daemon: &Path) -> impl Fn(&mut NodeSpec) {
-    let daemon = daemon.to_owned();
-    move |spec| spec.daemon = Some(daemon.clone())
-}
-
-/// Whether the older build can still run: the cluster must not use a newer log version.
-async fn can_go_back(cluster: &mut Cluster, before: u32) -> bool {
-    let leader = cluster.leader().await;
-    cluster.client(leader).stats().await.log_version == before
+/// `POST /upgrade`.
+#[derive(Debug, Deserialize)]
+struct Upgraded {
+    log_version: u32,
 }
 
 #[tokio::main]
-async fn main() -> ExitCode {
+async fn main() {
     let flags = Flags::parse();
-    let mut cluster = Cluster::electing(&["--checkpoint-interval-ms", "1000"]);
-    cluster.set_daemon(flags.from.clone());
-    cluster.grow_to(3).await;
-    let leader = cluster.leader().await;
-    let version = cluster.client(leader).stats().await.log_version;
+    let mut trial = Trial::start(&flags.from, flags.secure, flags.clients).await;
+    let ids = trial.cluster.ids();
+    let (first, others) = (ids[0], &ids[1..]);
+    let older = newest_log_version(&trial.cluster, first).await;
 
-    for (direction, daemon) in [("forward", &flags.to), ("back", &flags.from)] {
-        if direction == "back" && !can_go_back(&mut cluster, version).await {
-            println!("back    skipped: the cluster uses entries that the older build cannot apply");
-            continue;
-        }
-        let clients = Clients::start(&cluster, flags.clients);
-        clients
-            .replace_nodes(&mut cluster, with_daemon(daemon))
-            .await;
-        let report = clients.stop().await;
-        println!(
-            "{direction:<7} {} writes acknowledged, {} of unknown outcome, {} reads; the longest gap of a \
-             writer: {} ms",
-            report.history.count(Outcome::Acknowledged),
-            report.history.count(Outcome::Unknown),
-            report.reads,
-            report.longest_gap.as_millis()
-        );
-        report.history.verify_everywhere(&mut cluster).await;
-        cluster.assert_equal_digests().await;
+    trial.replace(&ids, &flags.to).await;
+    trial.end_phase("forward").await;
+    let newer = newest_log_version(&trial.cluster, first).await;
+    trial.replace(&ids, &flags.from).await;
+    trial.end_phase("back").await;
+
+    trial.replace(&[first], &flags.to).await;
+    if older < newer {
+        let too_early = async |cluster: &mut Cluster| finish_too_early(cluster, first).await;
+        trial.step(too_early).await;
     }
-    println!("No acknowledged write was lost, and every refused request could be repeated.");
-    ExitCode::SUCCESS
+    trial.replace(others, &flags.to).await;
+    trial.end_phase("again").await;
+
+    trial.log_version = newer;
+    trial.step(async |it| finish(it, newer).await).await;
+    trial.step(take_backups).await;
+    trial.replace(&ids, &flags.to).await;
+    trial.end_phase("finish").await;
+    println!(
+        "No acknowledged write was lost, no node was repaired, and every refused request could be repeated."
+    );
+}
+
+async fn newest_log_version(cluster: &Cluster, id: u64) -> u32 {
+    cluster.client(id).stats().await.newest_log_version
+}
+
+/// Checks that the upgrade cannot be finished while only the node `upgraded` has the newer build.
+async fn finish_too_early(cluster: &mut Cluster, upgraded: u64) {
+    let lead = format!("/leader?id={upgraded}");
+    until("the upgrade is refused", TIMEOUT, async || {
+        // An older leader does not know the route.
+        cluster.insist(Method::POST, &lead, &[200]).await;
+        let answer = cluster.client(upgraded).post("/upgrade", "").await;
+        assert_ne!(answer.status, 200, "with older members: {answer}");
+        check(answer.status == 409, || answer.to_string())
+    })
+    .await;
+}
+
+async fn finish(cluster: &mut Cluster, log_version: u32) {
+    let answer = cluster.insist(Method::POST, "/upgrade", &[200]).await;
+    assert_eq!(answer.json::<Upgraded>().log_version, log_version);
+}
+
+/// Makes each node write the state of all its machines under the new log version.
+async fn take_backups(cluster: &mut Cluster) {
+    for id in cluster.ids() {
+        until("the node sends a backup", TIMEOUT, async || {
+            cluster.client(id).passes("/backup").await
+        })
+        .await;
+    }
 }

@@ -13,6 +13,10 @@ use crate::ledger::Ledger;
 use crate::nemesis::{LIMITS, TROUBLED};
 use crate::run::Run;
 
+/// The paths of the ledger and of the queue.
+pub(crate) const BOOKS: &str = "/machines/books";
+pub(crate) const JOBS: &str = "/machines/jobs";
+
 /// Clients of the ledger.
 const TELLERS: u32 = 6;
 
@@ -29,8 +33,8 @@ impl Beside {
         add(cluster, "jobs", guests::queue(), "").await;
         add(cluster, TROUBLED, guests::faulty(), LIMITS).await;
         Self {
-            ledger: Ledger::open(cluster, "/machines/books", TELLERS).await,
-            jobs: Jobs::new("/machines/jobs"),
+            ledger: Ledger::open(cluster, BOOKS, TELLERS).await,
+            jobs: Jobs::new(JOBS),
         }
     }
 

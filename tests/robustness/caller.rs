@@ -1,5 +1,7 @@
 //! Sends requests to random nodes, and counts them.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +10,7 @@ use reqwest::Method;
 use rkv_tests::wait::TIMEOUT;
 use rkv_tests::{Answer, Client, EventStream, Outcome, Unreachable};
 use tokio::time::{Instant, sleep, timeout};
+use tonic::transport::Channel;
 
 use crate::checker::Timestamp;
 use crate::history::{History, Request};
@@ -25,6 +28,8 @@ pub(crate) struct Caller {
     pub(crate) run: Arc<Run>,
     pub(crate) history: Arc<History>,
     pub(crate) random: fastrand::Rng,
+    /// For gRPC, by node. Kept, because a TLS handshake costs more than a request.
+    pub(crate) channels: BTreeMap<SocketAddr, Channel>,
     http: Client,
 }
 
@@ -58,12 +63,20 @@ impl Reply {
 
 impl Caller {
     pub(crate) fn new(run: &Arc<Run>, history: &Arc<History>, seed: u64) -> Self {
-        let mut random = fastrand::Rng::with_seed(seed);
         Self {
-            http: Client::new(run.random_member(&mut random)),
             run: Arc::clone(run),
             history: Arc::clone(history),
-            random,
+            random: fastrand::Rng::with_seed(seed),
+            channels: BTreeMap::new(),
+            http: run.users.app.clone(),
+        }
+    }
+
+    /// Another client, whose requests by HTTP are those of root.
+    pub(crate) fn fork_root(&mut self) -> Self {
+        Self {
+            http: self.run.users.root.clone(),
+            ..self.fork()
         }
     }
 
@@ -73,6 +86,7 @@ impl Caller {
             run: Arc::clone(&self.run),
             history: Arc::clone(&self.history),
             random: self.random.fork(),
+            channels: BTreeMap::new(),
             http: self.http.clone(),
         }
     }

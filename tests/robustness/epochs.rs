@@ -47,12 +47,13 @@ struct Open {
 /// Starts a new epoch every [`EPOCH`], and checks each one when all clients have left it.
 pub(crate) async fn run_epochs(run: Arc<Run>, history: Arc<History>, seed: u64) {
     let mut caller = Caller::new(&run, &history, seed);
+    let mut root = caller.fork_root();
     let mut begun = Instant::now();
     let mut open = VecDeque::from([Open::new(&mut caller, FIRST_REVISION)]);
     while !run.has_failed() {
         sleep(CHECK_INTERVAL).await;
         if begun.elapsed() >= EPOCH && !run.is_over() {
-            let status = caller.insist("status", Method::GET, "/history", &[], "");
+            let status = root.insist("status", Method::GET, "/history", &[], "");
             let Some(status) = status.await else { return };
             let status = status.success().map(|answer| answer.json::<Status>());
             run.next_epoch();

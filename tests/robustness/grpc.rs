@@ -44,8 +44,12 @@ impl Caller {
         let run = std::sync::Arc::clone(&self.run);
         let _request = run.request_gate.read().await;
         let address = run.random_member(&mut self.random);
-        let endpoint = Endpoint::from_shared(format!("http://{address}"));
-        let channel = endpoint.expect("an address").connect_lazy();
+        let channel = self.channels.entry(address).or_insert_with(|| {
+            let endpoint = Endpoint::from_shared(format!("https://{address}"));
+            let endpoint = endpoint.expect("an address");
+            endpoint.connect_with_connector_lazy(run.users.app_connector.clone())
+        });
+        let channel = channel.clone();
         let invoked = run.now();
         let answer = timeout(REQUEST_TIMEOUT, request(channel)).await;
         let returned = run.now();

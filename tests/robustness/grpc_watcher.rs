@@ -29,9 +29,9 @@ pub(crate) async fn watch(mut caller: Caller, epoch: u64, watcher: u32, after: i
         };
         while let Ok(Ok(Some(response))) = timeout_at(until, stream.message()).await {
             if response.canceled {
-                // There are fewer changes than the store keeps. After a restore, the history begins anew: the
-                // watchers by HTTP read the state then.
-                if caller.run.restores() == 0 {
+                // There are fewer changes than the store keeps. After a restore or `from=snapshot`, the history begins
+                // anew: the watchers by HTTP read the state then.
+                if !caller.run.may_lose_history(epoch) {
                     let violation = format!("watcher {watcher} was cancelled: {response:?}");
                     caller.run.violation(violation);
                 }

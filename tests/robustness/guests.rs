@@ -22,3 +22,8 @@ pub(crate) fn queue() -> Bytes {
 pub(crate) fn faulty() -> Bytes {
     guest("rkv-faulty")
 }
+
+/// `fsm-guest/faulty-next`, whose state is compatible with [`faulty`] in both directions.
+pub(crate) fn faulty_next() -> Bytes {
+    guest("rkv-faulty-next")
+}

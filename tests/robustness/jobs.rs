@@ -85,14 +85,13 @@ impl Jobs {
     }
 
     async fn add_jobs(self, run: Arc<Run>, client: u32, mut random: fastrand::Rng) {
-        let http = Client::new(run.random_member(&mut random));
         for number in 0.. {
             if run.is_over() {
                 return;
             }
             {
                 let _request = run.request_gate.read().await;
-                let node = http.at(run.random_member(&mut random));
+                let node = run.users.app.at(run.random_member(&mut random));
                 let id = format!("job-{client}-{number}");
                 lock(&self.known).insert(id.clone(), Job::default());
                 let add = json!({"add": {"id": id, "payload": number, "tries": 1000}});
@@ -108,11 +107,10 @@ impl Jobs {
     }
 
     async fn work(self, run: Arc<Run>, mut random: fastrand::Rng) {
-        let http = Client::new(run.random_member(&mut random));
         while !run.is_over() {
             {
                 let _request = run.request_gate.read().await;
-                let node = http.at(run.random_member(&mut random));
+                let node = run.users.app.at(run.random_member(&mut random));
                 for job in self.take(&run, &node).await {
                     // Some workers forget their jobs.
                     if random.u8(..10) > 0 {

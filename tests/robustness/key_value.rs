@@ -17,6 +17,7 @@ use crate::guests;
 use crate::history::{Action, History, Operation};
 use crate::lease_holder::hold_leases;
 use crate::library;
+use crate::observer::observe_last;
 use crate::run::Run;
 use crate::scenario::{Options, Report, Setup, run_faults};
 use crate::traffic::{
@@ -34,9 +35,9 @@ pub(crate) async fn run(options: Options, failovers: usize) -> Report {
     let module = guests::quota();
     let mut setup = Setup::start(&options, &[]).await;
     let beside = Beside::add(&mut setup.cluster).await;
-    let (run, history) = (Arc::new(Run::new()), Arc::new(History::default()));
+    let history = Arc::new(History::default());
     let probe = |_| ("/keys/probe", Bytes::from_static(b"x"));
-    let nemesis = setup.nemesis(&run, &options, probe);
+    let (run, nemesis) = setup.finish(&options, probe).await;
     let mut nemesis = nemesis.with_module(module);
     let mut tasks = start_clients(&run, &history, &options);
     beside.start_clients(&run, options.seed, &mut tasks);
@@ -54,9 +55,11 @@ pub(crate) async fn run(options: Options, failovers: usize) -> Report {
         wait_for_leases(&cluster).await;
         cluster.assert_same_state().await;
         cluster.assert_equal_digests().await;
+        observe_last(&run, &mut cluster).await;
     }
     if run.violations().is_empty() {
         measured = Failovers::measure(&mut cluster, failovers).await;
+        observe_last(&run, &mut cluster).await;
     }
     cluster.kill_together(&cluster.ids());
     Report {

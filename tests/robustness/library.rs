@@ -74,9 +74,12 @@ impl User {
 
 fn connect(run: &Run) -> Client {
     let members = run.members();
-    let nodes = members.values().map(ToString::to_string);
-    let client = Client::new(nodes, Duration::from_secs(15));
-    client.expect("addresses")
+    let nodes = members.values().map(|node| format!("https://{node}"));
+    let user = &run.users.app_credentials;
+    let client = Client::new(nodes, Duration::from_secs(15)).expect("addresses");
+    let client = client.with_ca(user.ca.as_bytes()).expect("a CA");
+    let client = client.with_certificate(user.certificate.as_bytes(), user.key.as_bytes());
+    client.expect("a certificate")
 }
 
 /// Adds 1 again and again to a counter of its own. Each addition takes effect once, unless its outcome is unknown.
@@ -128,6 +131,7 @@ async fn follow(run: &Run, history: &History, restores: u64) {
     let mut watch = connect(run).watch(PREFIX);
     let (mut versions, mut is_complete) = (BTreeMap::new(), false);
     let mut may_begin_again = restores > 0;
+    let mut replays = run.replays();
     let report = async |what: String| {
         // Not while the cluster is replaced: the new one has another history.
         let _request = run.request_gate.read().await;
@@ -142,6 +146,9 @@ async fn follow(run: &Run, history: &History, restores: u64) {
                 // The first write after a restore ends the history before it.
                 if may_begin_again {
                     may_begin_again = false;
+                } else if replays < run.replays() {
+                    // So does each activation with `from=snapshot`.
+                    replays += 1;
                 } else {
                     report("a watch of the library has lost its position".to_owned()).await;
                 }

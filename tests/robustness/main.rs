@@ -18,10 +18,12 @@ mod library;
 mod mutations;
 mod nemesis;
 mod observer;
+mod repairs;
 mod report;
 mod run;
 mod scenario;
 mod traffic;
+mod users;
 mod validate;
 mod watcher;
 

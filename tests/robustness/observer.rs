@@ -1,13 +1,13 @@
 //! Checks the guarantees of Raft with the statistics that nodes report.
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::Method;
-use rkv_tests::Client;
 use rkv_tests::views::Stats;
+use rkv_tests::{Client, Cluster};
 use tokio::time::{sleep, timeout};
 
 use crate::run::Run;
@@ -22,23 +22,24 @@ const STATS_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) async fn stats(node: &Client) -> Option<Stats> {
     let answer = timeout(STATS_TIMEOUT, node.try_send(Method::GET, "/stats", "")).await;
     let answer = answer.ok()?.ok()?;
-    Some(answer.expect(200).json())
+    // A node that starts may not know its users yet.
+    (answer.status != 503).then(|| answer.expect(200).json())
 }
 
 /// Checks all members until the run is over.
 pub(crate) async fn observe(run: Arc<Run>) {
     let mut invariants = Invariants::default();
     let mut restores = run.restores();
-    let client = Client::new(run.random_member(&mut fastrand::Rng::new()));
     while !run.is_over() {
         let members = run.members();
         if restores != run.restores() {
             restores = run.restores();
             invariants = Invariants::default();
         }
+        let mut all_stats = Vec::new();
         for (id, address) in members {
             let start = run.starts(id);
-            let Some(stats) = stats(&client.at(address)).await else {
+            let Some(stats) = stats(&run.users.root.at(address)).await else {
                 continue;
             };
             // Ignore answers from before a restart.
@@ -49,25 +50,31 @@ pub(crate) async fn observe(run: Arc<Run>) {
                 run.violation(broken);
                 return;
             }
+            all_stats.push(stats);
         }
+        run.check_repairs(&all_stats);
         sleep(INTERVAL).await;
     }
 }
 
-/// In the reason of a node that takes the entry for one that ends its process.
-const KILLED_TWICE: &str = "crashed twice at log entry";
+/// Looks once more for repairs after the last checks, which a repair would have helped to pass.
+pub(crate) async fn observe_last(run: &Run, cluster: &mut Cluster) {
+    let mut all_stats = Vec::new();
+    for id in cluster.running() {
+        all_stats.extend(stats(&cluster.client(id)).await);
+    }
+    run.check_repairs(&all_stats);
+}
 
 /// Number of digests to keep. Nodes that lag behind further are compared at the end of the run.
-const MAX_DIGESTS: usize = 10_000;
+const MAX_DIGESTS: usize = 100_000;
 
-/// The last values of each node, the leader of each term, and the digest of each entry.
+/// The last values of each node, the leader of each term, and the digest of each machine at each entry.
 #[derive(Debug, Default)]
 struct Invariants {
     leaders: BTreeMap<u64, u64>,
     nodes: BTreeMap<u64, Seen>,
-    digests: BTreeMap<u64, String>,
-    /// Nodes that take the state of another one, because they were killed twice while they applied the same entry.
-    replaced: BTreeSet<u64>,
+    digests: BTreeMap<(u64, String), String>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -119,43 +126,36 @@ impl Invariants {
         Ok(())
     }
 
-    /// Nodes that have applied the same entries must have the same digest.
+    /// Nodes that have applied the same entries must have the same digest, for each state machine.
     fn check_state(&mut self, stats: &Stats) -> Result<(), String> {
-        let (id, fsm) = (stats.id, &stats.fsm);
-        let quarantine = fsm.quarantine.as_deref().unwrap_or_default();
-        if quarantine.contains(KILLED_TWICE) {
-            self.replaced.insert(id);
-            return Ok(());
-        }
-        let expected = u64::from(self.replaced.contains(&id));
-        if !quarantine.is_empty() || fsm.repairs > expected {
-            return Err(format!("node {id} has a wrong state: {fsm:?}"));
-        }
-        let Some(mark) = &fsm.digest else {
-            return Ok(());
-        };
-        let known = self.digests.entry(mark.index);
-        let known = known.or_insert_with(|| mark.digest.clone());
-        if *known != mark.digest {
-            return Err(format!(
-                "at entry {} node {id} has the digest {}, and another node {known}",
-                mark.index, mark.digest
-            ));
-        }
-        if self.digests.len() > MAX_DIGESTS {
-            self.digests.pop_first();
+        for (name, machine) in stats.all_machines() {
+            // Whether a quarantine has a cause is decided in `repairs`.
+            let (Some(mark), None) = (&machine.digest, &machine.quarantine) else {
+                continue;
+            };
+            let known = self.digests.entry((mark.index, name.to_owned()));
+            let known = known.or_insert_with(|| mark.digest.clone());
+            if *known != mark.digest {
+                return Err(format!(
+                    "at entry {} {name} has the digest {} on node {}, and {known} on another node",
+                    mark.index, mark.digest, stats.id
+                ));
+            }
+            if self.digests.len() > MAX_DIGESTS {
+                self.digests.pop_first();
+            }
         }
         Ok(())
     }
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use rkv_tests::views::{FsmStats, Mark};
 
     use super::*;
 
-    fn stats(id: u64, state: &str, term: u64, index: u64) -> Stats {
+    pub(crate) fn stats(id: u64, state: &str, term: u64, index: u64) -> Stats {
         Stats {
             version: String::new(),
             log_version: 1,
@@ -185,16 +185,20 @@ mod tests {
     }
 
     #[test]
-    fn only_a_node_that_was_killed_twice_may_take_another_state() {
+    fn each_machine_is_compared_with_itself() {
+        let marked = |id, name: &str, digest: &str| {
+            let mut stats = stats(id, "Follower", 1, 9);
+            let mut machine = stats.fsm.clone();
+            let digest = digest.to_owned();
+            machine.digest = Some(Mark { index: 5, digest });
+            stats.machines.insert(name.to_owned(), machine);
+            stats
+        };
         let mut invariants = Invariants::default();
-        let mut killed = stats(1, "Follower", 1, 1);
-        killed.fsm.quarantine = Some(format!("the process {KILLED_TWICE} 7"));
-        assert_eq!(invariants.check_state(&killed), Ok(()));
-        let mut repaired = stats(1, "Follower", 1, 1);
-        repaired.fsm.repairs = 1;
-        assert_eq!(invariants.check_state(&repaired), Ok(()));
-        repaired.id = 2;
-        assert!(invariants.check_state(&repaired).is_err());
+        assert_eq!(invariants.check(1, &marked(1, "jobs", "a")), Ok(()));
+        assert_eq!(invariants.check(1, &marked(2, "books", "b")), Ok(()));
+        let broken = invariants.check(1, &marked(3, "jobs", "b"));
+        assert!(broken.is_err_and(|broken| broken.contains("jobs")));
     }
 
     #[test]
@@ -211,9 +215,6 @@ mod tests {
         assert_eq!(invariants.check(1, &marked(3, 5, "a")), Ok(()));
         let broken = invariants.check(1, &marked(2, 5, "b"));
         assert!(broken.is_err_and(|broken| broken.contains("entry 5")));
-        let mut healed = stats(1, "Follower", 1, 9);
-        healed.fsm.repairs = 1;
-        assert!(invariants.check(1, &healed).is_err());
     }
 
     #[test]

@@ -6,7 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use rkv_tests::Incidents;
+use rkv_tests::views::Stats;
+
 use crate::checker::Timestamp;
+use crate::repairs::Repairs;
+use crate::users::Users;
 
 /// Locks a mutex and ignores poisoning: the data is consistent at any time.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -16,6 +21,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The state of a run.
 #[derive(Debug)]
 pub(crate) struct Run {
+    pub(crate) users: Users,
     began: Instant,
     stop: AtomicBool,
     /// Clients only use keys of the current epoch, which limits the size of one check.
@@ -24,8 +30,14 @@ pub(crate) struct Run {
     members: Mutex<BTreeMap<u64, SocketAddr>>,
     /// How often each node was started. Some values may decrease only after a restart.
     starts: Mutex<BTreeMap<u64, u64>>,
+    /// How often each node was killed, or has exited at a failpoint.
+    kills: Mutex<BTreeMap<u64, u64>>,
+    /// The logs of the nodes, and what they have told so far.
+    repairs: Mutex<(Incidents, Repairs)>,
     /// How often a cluster was created from a backup. Terms and members start again with it.
     restores: AtomicU64,
+    /// The epoch of each activation of the main machine with `from=snapshot`, which ends the history of the store.
+    replays: Mutex<Vec<u64>>,
     uptime: Mutex<Uptime>,
     /// Clients hold a read lock during a request. A write lock blocks all requests.
     pub(crate) request_gate: tokio::sync::RwLock<()>,
@@ -50,14 +62,18 @@ pub(crate) struct Violation {
 }
 
 impl Run {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(users: Users, incidents: Incidents) -> Self {
         Self {
+            users,
             began: Instant::now(),
             stop: AtomicBool::new(false),
             epoch: AtomicU64::new(0),
             members: Mutex::default(),
             starts: Mutex::default(),
+            kills: Mutex::default(),
+            repairs: Mutex::new((incidents, Repairs::default())),
             restores: AtomicU64::new(0),
+            replays: Mutex::default(),
             uptime: Mutex::default(),
             request_gate: tokio::sync::RwLock::default(),
             violations: Mutex::default(),
@@ -91,6 +107,22 @@ impl Run {
 
     pub(crate) fn note_restore(&self) {
         self.restores.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Call this before the request, because watchers can notice the activation before it is answered.
+    pub(crate) fn note_replay(&self) {
+        lock(&self.replays).push(self.epoch());
+    }
+
+    pub(crate) fn replays(&self) -> usize {
+        lock(&self.replays).len()
+    }
+
+    /// Whether a watcher of this epoch has a reason to lose its position.
+    pub(crate) fn may_lose_history(&self, epoch: u64) -> bool {
+        // An activation may take effect in the epoch after its request.
+        let is_recent = |replayed: &u64| replayed + 1 >= epoch;
+        self.restores() > 0 || lock(&self.replays).last().is_some_and(is_recent)
     }
 
     /// Records that a write was acknowledged now.
@@ -130,6 +162,23 @@ impl Run {
 
     pub(crate) fn starts(&self, id: u64) -> u64 {
         lock(&self.starts).get(&id).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn note_kill(&self, id: u64) {
+        *lock(&self.kills).entry(id).or_default() += 1;
+    }
+
+    /// Looks for quarantines and repairs without a cause: in the logs of all nodes, and in these statistics.
+    pub(crate) fn check_repairs(&self, all_stats: &[Stats]) {
+        let (incidents, repairs) = &mut *lock(&self.repairs);
+        let logged = incidents.take().into_iter().try_for_each(|incident| {
+            let kills = lock(&self.kills).get(&incident.node).copied();
+            repairs.check_log(&incident, kills.unwrap_or_default())
+        });
+        let reported = || all_stats.iter().try_for_each(|it| repairs.check_stats(it));
+        if let Err(found) = logged.and_then(|()| reported()) {
+            self.violation(found);
+        }
     }
 
     /// Records a violation and stops the run, so that the logs end near the cause.

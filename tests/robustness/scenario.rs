@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rkv_tests::{Cluster, Links, SmallDisk};
+use rkv_tests::{Cluster, Incidents, Links, SmallDisk};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::Instant;
 
@@ -12,6 +12,7 @@ use crate::history::Request;
 use crate::nemesis::{Fault, Nemesis, Probe, Tally, Window};
 use crate::observer::observe;
 use crate::run::{Run, Violation};
+use crate::users::Users;
 
 /// Number of nodes at the start.
 pub(crate) const NODES: u64 = 3;
@@ -91,15 +92,16 @@ pub(crate) async fn run_scenario(scenario: impl Future<Output = Report> + 'stati
     report.unwrap_or_else(|panic| Report::of_panic(panic.to_string()))
 }
 
-/// A new cluster with proxies.
+/// A new cluster with proxies, TLS and users.
 pub(crate) struct Setup {
     pub(crate) cluster: Cluster,
-    pub(crate) links: Links,
-    pub(crate) disk: Option<(u64, SmallDisk)>,
+    links: Links,
+    disk: Option<(u64, SmallDisk)>,
+    users: Users,
 }
 
 impl Setup {
-    /// Starts the nodes. The last one gets a small disk, if that is to be filled.
+    /// Starts all nodes but the last. That one gets a small disk, if that is to be filled.
     pub(crate) async fn start(options: &Options, flags: &[&str]) -> Self {
         let links = Links::default();
         let entries = MIN_SNAPSHOT_ENTRIES
@@ -110,19 +112,25 @@ impl Setup {
         cluster.set_failpoints(options.failpoints.clone());
         let mount = || SmallDisk::mount(&cluster.data_dir(NODES), DISK_MIB);
         let disk = options.has(Fault::FullDisk).then(mount);
-        cluster.grow_to(NODES).await;
+        cluster.found_secure().await;
+        cluster.grow_to(NODES - 1).await;
         Self {
+            users: Users::add(&mut cluster).await,
             cluster,
             links,
             disk: disk.map(|disk| (NODES, disk)),
         }
     }
 
-    pub(crate) fn nemesis(self, run: &Arc<Run>, options: &Options, probe: Probe) -> Nemesis {
+    /// Lets the last node join, which so has to replay what the scenario has set up. Then begins the run.
+    pub(crate) async fn finish(mut self, options: &Options, probe: Probe) -> (Arc<Run>, Nemesis) {
+        self.cluster.grow_to(NODES).await;
+        let incidents = Incidents::in_folder(self.cluster.folder());
+        let run = Arc::new(Run::new(self.users, incidents));
         let random = fastrand::Rng::with_seed(options.seed);
-        let nemesis = Nemesis::new(self.cluster, self.links, Arc::clone(run), random, probe);
+        let nemesis = Nemesis::new(self.cluster, self.links, Arc::clone(&run), random, probe);
         let nemesis = nemesis.with_failpoints(options.failpoints.clone());
-        nemesis.with_disk(self.disk)
+        (run, nemesis.with_disk(self.disk))
     }
 }
 

@@ -53,7 +53,7 @@ pub(crate) async fn watch(mut caller: Caller, epoch: u64, watcher: u32, after: i
             }
             Some(Err(gone)) if gone.status == 410 => {
                 // There are fewer changes than the store keeps.
-                if caller.run.restores() == 0 {
+                if !caller.run.may_lose_history(epoch) {
                     let violation = format!("watcher {watcher} has lost its position: {gone}");
                     caller.run.violation(violation);
                 }

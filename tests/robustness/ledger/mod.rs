@@ -19,6 +19,7 @@ use crate::caller::expect_temporary;
 use crate::failover::Failovers;
 use crate::guests;
 use crate::history::Request;
+use crate::observer::observe_last;
 use crate::run::Run;
 use crate::scenario::{Options, Report, Setup, run_faults};
 
@@ -66,13 +67,10 @@ pub(crate) async fn run(options: Options) -> Report {
     std::fs::write(module.path(), guests::ledger()).expect("room for the module");
     let path = module.path().display().to_string();
     let mut setup = Setup::start(&options, &["--fsm", &path]).await;
-    // This half of a run is with TLS between the nodes.
-    setup.cluster.secure().await;
     let ledger = Ledger::open(&mut setup.cluster, MAIN, options.clients).await;
 
-    let run = Arc::new(Run::new());
     let probe = |_| ("/fsm/apply", transfer(POOL, PROBE, 1));
-    let mut nemesis = setup.nemesis(&run, &options, probe);
+    let (run, mut nemesis) = setup.finish(&options, probe).await;
     let mut tasks = JoinSet::new();
     ledger.start_tellers(&run, options.seed, &mut tasks);
     let windows = run_faults(&mut nemesis, &run, &options, tasks).await;
@@ -82,6 +80,7 @@ pub(crate) async fn run(options: Options) -> Report {
         cluster.ready().await;
         cluster.assert_equal_digests().await;
         ledger.check(&run, &mut cluster).await;
+        observe_last(&run, &mut cluster).await;
     }
     cluster.kill_together(&cluster.ids());
     Report {

@@ -21,10 +21,9 @@ const MAX_PAUSE_MS: u64 = 40;
 pub(super) async fn teller(ledger: Ledger, run: Arc<Run>, number: u32, seed: u64) {
     let history = &ledger.history;
     let mut random = fastrand::Rng::with_seed(seed);
-    let client = Client::new(run.random_member(&mut random));
     while !run.is_over() {
         let request = run.request_gate.read().await;
-        let node = client.at(run.random_member(&mut random));
+        let node = run.users.app.at(run.random_member(&mut random));
         match random.u8(..10) {
             0..4 => {
                 let invoked = run.now();

@@ -22,13 +22,8 @@ const GENERAL_FAILPOINTS: [&str; 12] = [
 ];
 
 /// Failpoints that a node passes while the state machine is switched.
-pub(super) const SWITCH_FAILPOINTS: [&str; 5] = [
-    "activate-before",
-    "previous-before-publish",
-    "previous-after-publish",
-    "activate-with-state",
-    "activate-after",
-];
+pub(super) const SWITCH_FAILPOINTS: [&str; 3] =
+    ["activate-before", "activate-with-state", "activate-after"];
 
 /// How often a node passes the failpoint before it exits, at most.
 const MAX_SKIPPED: u32 = 30;
@@ -59,6 +54,7 @@ impl Nemesis {
     /// Kills a node that [`Self::arm`] has started, if it has not reached its failpoint.
     pub(super) fn kill_armed(&mut self, victim: u64) {
         self.cluster.node_mut(victim).kill9();
+        self.run.note_kill(victim);
         self.note_down(victim);
     }
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use reqwest::Method;
 use rkv_tests::views::Stats;
-use rkv_tests::wait::{TIMEOUT, try_until};
-use rkv_tests::{Client, Cluster, Links, Outcome, SmallDisk};
+use rkv_tests::wait::{TIMEOUT, check, try_until};
+use rkv_tests::{Answer, Client, Cluster, Links, Outcome, SmallDisk};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Fault;
@@ -47,6 +47,8 @@ pub(crate) struct Tally {
     pub(crate) partitions: usize,
     pub(crate) membership_changes: usize,
     pub(crate) activations: usize,
+    pub(crate) revocations: usize,
+    pub(crate) deleted_modules: usize,
     /// The longest time from the end of a fault to the first write.
     pub(crate) slowest_recovery: Duration,
 }
@@ -58,6 +60,8 @@ impl Tally {
         self.partitions += other.partitions;
         self.membership_changes += other.membership_changes;
         self.activations += other.activations;
+        self.revocations += other.revocations;
+        self.deleted_modules += other.deleted_modules;
         self.slowest_recovery = self.slowest_recovery.max(other.slowest_recovery);
     }
 }
@@ -66,12 +70,14 @@ impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} kills, {} partitions, {} membership changes, {} activations; the longest \
-             recovery took {:.1?}",
+            "{} kills, {} partitions, {} membership changes, {} activations, {} revocations, \
+             {} deleted modules; the longest recovery took {:.1?}",
             self.kills,
             self.partitions,
             self.membership_changes,
             self.activations,
+            self.revocations,
+            self.deleted_modules,
             self.slowest_recovery
         )
     }
@@ -178,6 +184,9 @@ impl Nemesis {
             Fault::Restore => self.restore().await,
             Fault::SwitchModule => self.switch_module().await,
             Fault::TroubleMachine => self.trouble_machine().await,
+            Fault::ChangeRights => self.change_rights(false).await,
+            Fault::RightsAndReplay => self.change_rights(true).await,
+            Fault::DeleteModules => self.delete_modules().await,
             Fault::FullDisk => self.full_disk().await,
             Fault::ClockAhead => self.clock_ahead().await,
         };
@@ -242,6 +251,28 @@ impl Nemesis {
         })
     }
 
+    /// Sends a request to random members, until one answers with one of `statuses`.
+    pub(super) async fn insist_on(
+        &mut self,
+        method: Method,
+        target: &str,
+        statuses: &[u16],
+    ) -> Option<Answer> {
+        self.expect(&format!("{method} {target}"), async |nemesis| {
+            let client = nemesis.random_client();
+            let answer = client.try_follow(method.clone(), target, "").await;
+            let answer = answer.map_err(|error| error.to_string())?;
+            check(statuses.contains(&answer.status), || answer.to_string())?;
+            Ok(answer)
+        })
+        .await
+    }
+
+    /// Whether the main machine is the key-value store, with others beside it. Only that has a module to switch to.
+    pub(super) fn has_store(&self) -> bool {
+        self.module.is_some()
+    }
+
     /// Waits for the duration of a fault.
     pub(super) async fn long_pause(&mut self) {
         let hold = self.random_long_pause();
@@ -295,7 +326,7 @@ impl Nemesis {
     pub(super) async fn all_stats(&self) -> Vec<Stats> {
         let mut all_stats = Vec::new();
         for address in self.run.members().into_values() {
-            all_stats.extend(stats(&Client::new(address)).await);
+            all_stats.extend(stats(&self.run.users.root.at(address)).await);
         }
         all_stats
     }
@@ -308,6 +339,7 @@ impl Nemesis {
         self.cluster.kill_together(ids);
         self.tally.kills += ids.len();
         self.down.extend(ids);
+        ids.iter().for_each(|&id| self.run.note_kill(id));
     }
 
     /// Records that a node was stopped on purpose and has to be started again.
@@ -341,9 +373,10 @@ impl Nemesis {
         self.run.set_members(members.collect());
     }
 
-    /// A client of a random member.
+    /// A client of a random member, as root.
     pub(super) fn random_client(&mut self) -> Client {
-        Client::new(self.run.random_member(&mut self.random))
+        let address = self.run.random_member(&mut self.random);
+        self.run.users.root.at(address)
     }
 
     /// Reports nodes that have exited by themselves.

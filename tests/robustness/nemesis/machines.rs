@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use reqwest::Method;
-use rkv_tests::wait::check;
 use rkv_tests::{Client, Outcome};
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::Nemesis;
@@ -39,21 +37,21 @@ impl Nemesis {
     /// Adds six machines to the keys, the ledger, the queue and [`TROUBLED`], makes trouble, and removes them. Expects that
     /// the store and the counters work meanwhile.
     pub(super) async fn trouble_machine(&mut self) -> bool {
-        let client = self.random_client();
-        let overview = format!("/machines/{TROUBLED}");
-        let answer = client.try_send(Method::GET, &overview, "").await;
-        let Some(answer) = answer.ok().filter(|answer| answer.status == 200) else {
+        if !self.has_store() {
             return false;
-        };
-        let overview: Value = answer.json();
-        let Some(module) = overview["active"]["module"].as_str() else {
+        }
+        let Some(module) = self.module_of(&format!("/machines/{TROUBLED}")).await else {
             return false;
         };
         let added = [&COUNTERS[..], &[SWITCHED, FULL]].concat();
         for name in &added {
             let target = format!("/machines/{name}?module={module}{LIMITS}");
-            self.insist_on(Method::PUT, &target, [200, 201]).await;
+            self.insist_on(Method::PUT, &target, &[200, 201]).await;
         }
+        // A node that the last fault has restarted refuses commands until its machines are loaded.
+        let client = self.random_client();
+        let is_ready = async |_: &mut Self| client.passes("/readyz").await;
+        self.expect("a node is ready", is_ready).await;
 
         let end = Instant::now() + SECOND + self.random_long_pause();
         let activate = format!("/machines/{SWITCHED}/activate?module={module}");
@@ -88,19 +86,9 @@ impl Nemesis {
 
         for name in added {
             let target = format!("/machines/{name}");
-            self.insist_on(Method::DELETE, &target, [200, 404]).await;
+            self.insist_on(Method::DELETE, &target, &[200, 404]).await;
         }
         true
-    }
-
-    async fn insist_on(&mut self, method: Method, target: &str, statuses: [u16; 2]) {
-        self.expect(&format!("{method} {target}"), async |nemesis| {
-            let client = nemesis.random_client();
-            let answer = client.try_follow(method.clone(), target, "").await;
-            let answer = answer.map_err(|error| error.to_string())?;
-            check(statuses.contains(&answer.status), || answer.to_string())
-        })
-        .await;
     }
 
     fn expect_most(&self, machine: &str, succeeded: impl ExactSizeIterator<Item = bool>) {

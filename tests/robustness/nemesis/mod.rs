@@ -11,8 +11,10 @@ mod machines;
 mod membership;
 mod modules;
 mod network;
+mod old_modules;
 mod processes;
 mod restore;
+mod rights;
 
 pub(crate) use inject::{Nemesis, Probe, Tally, Window};
 pub(crate) use machines::{LIMITS, TROUBLED};
@@ -63,13 +65,19 @@ pub(crate) enum Fault {
     SwitchModule,
     /// Of ten state machines, one traps, one fills its memory, and one is activated every second.
     TroubleMachine,
+    /// A right is granted and revoked again and again, so that commands are refused and proposed again.
+    ChangeRights,
+    /// The same, while the machines are activated with `from=snapshot`.
+    RightsAndReplay,
+    /// Modules that are no longer active are deleted, and then the log is replayed.
+    DeleteModules,
     FullDisk,
     /// The wall clock of a node is an hour ahead while it can lead.
     ClockAhead,
 }
 
 /// How often each fault occurs in a round. The order is random.
-const FAULTS_PER_ROUND: [(Fault, usize); 27] = [
+const FAULTS_PER_ROUND: [(Fault, usize); 30] = [
     (Fault::IsolateLeader, 2),
     (Fault::IsolateFollower, 1),
     (Fault::TwoGroups, 1),
@@ -95,6 +103,9 @@ const FAULTS_PER_ROUND: [(Fault, usize); 27] = [
     (Fault::Restore, 1),
     (Fault::SwitchModule, 2),
     (Fault::TroubleMachine, 2),
+    (Fault::ChangeRights, 1),
+    (Fault::RightsAndReplay, 2),
+    (Fault::DeleteModules, 2),
     (Fault::FullDisk, 1),
     (Fault::ClockAhead, 1),
 ];
@@ -138,6 +149,9 @@ impl Fault {
             Self::Restore => "restore from a backup",
             Self::SwitchModule => "module: activate, roll back",
             Self::TroubleMachine => "3 of 10 machines in trouble",
+            Self::ChangeRights => "rights change",
+            Self::RightsAndReplay => "rights change, from=snapshot",
+            Self::DeleteModules => "module: old ones deleted",
             Self::FullDisk => "disk full",
             Self::ClockAhead => "wall clock an hour ahead",
         }

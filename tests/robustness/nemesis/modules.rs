@@ -36,7 +36,7 @@ impl Nemesis {
 
     /// Returns `None` if a step fails, which is then recorded as a violation.
     async fn switch_and_back(&mut self, module: Bytes) -> Option<()> {
-        let before = self.active().await?;
+        let before = self.module_of("/fsm").await?;
         let uploaded = self.upload(module).await?;
         let there = format!("/fsm/activate?module={uploaded}");
         let client = self.random_client();
@@ -79,7 +79,7 @@ impl Nemesis {
         self.activate(&back, &before).await
     }
 
-    async fn upload(&mut self, module: Bytes) -> Option<String> {
+    pub(super) async fn upload(&mut self, module: Bytes) -> Option<String> {
         self.expect("a module is uploaded", async |nemesis| {
             let client = nemesis.random_client();
             let answer = post(&client, "/fsm/modules", module.clone()).await?;
@@ -92,7 +92,7 @@ impl Nemesis {
     /// Repeats an activation until that module is active.
     async fn activate(&mut self, path: &str, module: &str) -> Option<()> {
         self.expect(&format!("{path} succeeds"), async |nemesis| {
-            if active_at(&nemesis.random_client()).await? == module {
+            if active_at(&nemesis.random_client(), "/fsm").await? == module {
                 return Ok(());
             }
             // May be refused until all nodes are back.
@@ -104,20 +104,24 @@ impl Nemesis {
         Some(())
     }
 
-    async fn active(&mut self) -> Option<String> {
-        self.expect("a node returns the active module", async |nemesis| {
-            active_at(&nemesis.random_client()).await
+    /// The active module of the machine at `path`.
+    pub(super) async fn module_of(&mut self, path: &str) -> Option<String> {
+        self.expect(&format!("{path} has a module"), async |nemesis| {
+            active_at(&nemesis.random_client(), path).await
         })
         .await
     }
 }
 
-/// The active module. The linearizable read makes sure that the node is up to date.
-async fn active_at(client: &Client) -> Result<String, String> {
-    let read = ask(client.try_send(Method::GET, "/keys/-", "")).await?;
-    check([200, 404].contains(&read.status), || read.to_string())?;
-    let overview = ask(client.try_send(Method::GET, "/fsm", "")).await?;
-    Ok(overview.expect(200).json::<Overview>().active.module)
+/// The active module of the machine at `path`.
+async fn active_at(client: &Client, path: &str) -> Result<String, String> {
+    // A module may refuse an empty query, but gets it only once the node is up to date.
+    let query = format!("{path}/query");
+    let read = ask(client.try_send(Method::POST, &query, "")).await?;
+    check([200, 422].contains(&read.status), || read.to_string())?;
+    let overview = ask(client.try_send(Method::GET, path, "")).await?;
+    check(overview.status == 200, || overview.to_string())?;
+    Ok(overview.json::<Overview>().active.module)
 }
 
 async fn post(client: &Client, path: &str, body: Bytes) -> Result<Answer, String> {

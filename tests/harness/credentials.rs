@@ -1,0 +1,75 @@
+//! The certificates with which a user reaches a secure cluster.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::{fmt, fs, io};
+
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::connect::HttpConnector;
+use rustls::crypto::ring;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore};
+
+/// Opens connections with TLS.
+pub type Connector = HttpsConnector<HttpConnector>;
+
+/// A user of a cluster with `--secure`. Everything is in PEM format.
+#[derive(Clone)]
+pub struct Credentials {
+    /// The certificate of the cluster's CA for clients.
+    pub ca: String,
+    /// The certificate of the user.
+    pub certificate: String,
+    /// Its key.
+    pub key: String,
+}
+
+impl Credentials {
+    /// Those of root, from the data directory of the node that has founded the cluster.
+    pub(crate) fn of_root(data_dir: &Path) -> io::Result<Self> {
+        let read = |name| fs::read_to_string(data_dir.join("client").join(name));
+        // Written last, so the others are complete.
+        read("env")?;
+        Ok(Self {
+            ca: read("ca.crt")?,
+            certificate: read("root.crt")?,
+            key: read("root.key")?,
+        })
+    }
+
+    /// Connects as this user, and asks for a version of HTTP: `http/1.1` or `h2`.
+    ///
+    /// # Panics
+    ///
+    /// If a certificate or the key cannot be used.
+    pub fn connector(&self, protocol: &str) -> Connector {
+        let certificates = |pem: &str| {
+            let all = CertificateDer::pem_slice_iter(pem.as_bytes());
+            all.collect::<Result<Vec<_>, _>>().expect("certificates")
+        };
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates(&self.ca));
+        let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).expect("a key");
+        #[allow(deprecated, reason = "the workspace builds rustls with ring only")]
+        let provider = Arc::new(ring::default_provider());
+        let mut config = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .expect("ring has ciphers for all versions")
+            .with_root_certificates(roots)
+            .with_client_auth_cert(certificates(&self.certificate), key)
+            .expect("the key of the certificate");
+        config.alpn_protocols = vec![protocol.into()];
+        let mut tcp = HttpConnector::new();
+        tcp.set_nodelay(true);
+        tcp.enforce_http(false);
+        HttpsConnector::from((tcp, config))
+    }
+}
+
+// Without the key.
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credentials").finish_non_exhaustive()
+    }
+}
