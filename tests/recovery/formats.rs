@@ -2,7 +2,8 @@
 //!
 //! To add one, run the daemon of that commit with `--snapshot-entries 5`, write the keys below through it, take a backup
 //! into its data directory, stop it with SIGTERM, and pack the directory without `cache`. From format 2 on there is also a state
-//! machine `counter` (`fsm-guest/faulty`) that has counted to 3.
+//! machine `counter` (`fsm-guest/faulty`) that has counted to 3. In format 3 it got `break-restore` on the way, so that its
+//! part of the snapshots lags.
 
 use std::fs;
 use std::path::Path;

@@ -2,6 +2,7 @@
 
 mod backup;
 mod formats;
+mod machines;
 mod modules;
 mod positions;
 mod recover;

@@ -9,13 +9,11 @@ use crate::guests::{ModuleView, fsm, quota};
 
 /// Failpoints in the order in which a node reaches them, and how often it passes each before: at
 /// its start it replays the log, and with it the activation of the bundled module.
-const STEPS: [(&str, u32); 10] = [
+const STEPS: [(&str, u32); 8] = [
     ("module-chunk", 2),
     ("module-before-store", 1),
     ("module-after-store", 1),
     ("activate-before", 1),
-    ("previous-before-publish", 0),
-    ("previous-after-publish", 0),
     ("activate-with-state", 1),
     ("activate-after", 1),
     ("snapshot-before-publish", 0),

@@ -97,9 +97,9 @@ async fn a_large_machine_that_traps_all_the_time_prevents_no_snapshot() {
     assert_eq!(query(&client, "jobs", counts).await, before);
 }
 
-/// No machine of the node has a new snapshot meanwhile.
+/// Its snapshot does not fit beside its state.
 #[tokio::test]
-async fn a_machine_that_is_too_full_for_a_snapshot_is_named_and_can_get_more_memory() {
+async fn a_machine_that_is_more_than_half_full_is_saved_and_can_get_more_memory() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);
     client.add_machine("jobs", queue(), "&memory_mb=16").await;
@@ -110,25 +110,13 @@ async fn a_machine_that_is_too_full_for_a_snapshot_is_named_and_can_get_more_mem
     }
     let counts = r#"{"queues":{}}"#;
     let before = query(&client, "jobs", counts).await;
-    let index = ask_for_snapshot(&client).await;
-    let warns = async || {
-        client
-            .get("/readyz")
-            .await
-            .text()
-            .contains("[!]machine jobs: snapshot")
-    };
-    until("the node warns", TIMEOUT, async || {
-        check(warns().await, String::new)
-    })
-    .await;
+    wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
+    assert_eq!(client.get("/readyz").await.text(), "ok\n");
 
     let jobs: Fsm = client.get("/machines/jobs").await.expect(200).json();
     let module = jobs.active.module;
-    let more = format!("/machines/jobs/activate?module={module}&from=snapshot&memory_mb=128");
+    let more = format!("/machines/jobs/activate?module={module}&memory_mb=128");
     client.post_until_final(&more, "").await.expect(200);
-    wait_for_snapshot(&client, index).await;
-    assert!(!warns().await);
     assert_eq!(query(&client, "jobs", counts).await, before);
 }
 
@@ -179,9 +167,8 @@ async fn a_command_that_crashes_the_node_is_skipped_in_a_new_machine() {
     .await;
 }
 
-/// Commands were checked by the rights as the main machine knew them, and waited for it.
 #[tokio::test]
-async fn a_change_of_rights_makes_no_machine_wait_for_the_main_one() {
+async fn neither_rights_nor_other_machines_wait_for_the_main_one() {
     let (mut cluster, client) = start_one("good", &["--request-timeout-ms", "3000"]).await;
     let good: Fsm = client.get("/machines/good").await.expect(200).json();
     let module = good.active.module;
@@ -190,7 +177,7 @@ async fn a_change_of_rights_makes_no_machine_wait_for_the_main_one() {
     require_users(&client).await;
     let post = async |path, body| client.send_with(Method::POST, path, &ROOT, body).await;
     post("/fsm/apply", "spin").await.expect(504);
-    post("/roles/new", "").await.expect(504);
+    post("/roles/new", "").await.expect(200);
     assert_eq!(
         post("/machines/good/apply", "add").await.expect(200).text(),
         "1"

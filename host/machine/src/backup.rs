@@ -312,7 +312,9 @@ impl Backup {
             let (label, since) = (section.label, section.label.machine.unwrap_or(MAIN));
             match label.kind {
                 Kind::Provenance => {}
-                Kind::Head => label.write(&mut writer, &head_of(since).unwrap_or_default().to_wire())?,
+                Kind::Head => {
+                    label.write(&mut writer, &head_of(since).unwrap_or_default().to_wire())?
+                }
                 Kind::Tail => self.rewrite_tail(&mut writer, since, founding)?,
                 _ => {
                     for piece in section {

@@ -69,6 +69,8 @@ struct Dispatch {
     machines: BTreeMap<LogIndex, FsmHandle>,
     /// The states at the last checkpoint that asked for a snapshot, until that is begun.
     due: Option<Freezing>,
+    /// Without tasks: the machines that were removed, until they have done their last work.
+    removed: Vec<FsmHandle>,
     /// With the deliberate bug `activation-overtakes-upload`: modules that are stored too late.
     late: Vec<(Vec<u8>, LogIndex)>,
 }
@@ -101,6 +103,7 @@ impl Machines {
             router: shelf.router(ClusterState::default()),
             machines: BTreeMap::from([(MAIN, main.clone())]),
             due: None,
+            removed: Vec::new(),
             late: Vec::new(),
         };
         Ok(Self(Arc::new(Shared {
@@ -185,7 +188,8 @@ impl Machines {
         for (module, index) in std::mem::take(&mut dispatch.late) {
             self.0.shelf.stores.registry.store(&module, index)?;
         }
-        let is_about_rights = |(entry, _): &_| matches!(proposal_of(entry), Some(Proposal::Auth(_)));
+        let is_about_rights =
+            |(entry, _): &_| matches!(proposal_of(entry), Some(Proposal::Auth(_)));
         if entries.iter().any(is_about_rights) {
             // After a restart the node applies what it knows to be committed, and then serves. That must not be less.
             self.0.shelf.stores.log.flush_committed().await?;
@@ -227,7 +231,9 @@ impl Machines {
             self.store(dispatch, bytes, index)?;
         }
         if let Some(reply) = routed.reply.take() {
-            unsent.replies.extend(responder.take().map(|it| (it, reply)));
+            unsent
+                .replies
+                .extend(responder.take().map(|it| (it, reply)));
         }
         let asks_for_snapshot = routed.asks_for_snapshot();
         let mut push = |since, step, responder| {
@@ -279,7 +285,12 @@ impl Machines {
         Ok(())
     }
 
-    fn store(&self, dispatch: &mut Dispatch, bytes: Vec<u8>, index: LogIndex) -> Result<(), FsmError> {
+    fn store(
+        &self,
+        dispatch: &mut Dispatch,
+        bytes: Vec<u8>,
+        index: LogIndex,
+    ) -> Result<(), FsmError> {
         if failpoint::is_armed("activation-overtakes-upload") {
             dispatch.late.push((bytes, index));
             return Ok(());
@@ -305,7 +316,12 @@ impl Machines {
         dispatch: &mut Dispatch,
         batches: &mut BTreeMap<LogIndex, Batch>,
     ) -> Result<(), FsmError> {
-        let Shared { shelf, pace, neighbourhood, .. } = &*self.0;
+        let Shared {
+            shelf,
+            pace,
+            neighbourhood,
+            ..
+        } = &*self.0;
         let cluster = &dispatch.router.cluster;
         let present: BTreeSet<LogIndex> = cluster.machines.values().copied().collect();
         let is_removed = |since: &LogIndex, _: &mut FsmHandle| !present.contains(since);
@@ -313,6 +329,9 @@ impl Machines {
             let last = batches.remove(&since).unwrap_or_default();
             removed.0.queue.pass(last, cluster.applied);
             removed.0.queue.end();
+            if *pace == Pace::ByHand {
+                dispatch.removed.push(removed);
+            }
         }
         for (name, since) in cluster.machines.iter() {
             if !dispatch.machines.contains_key(since) {
@@ -321,7 +340,9 @@ impl Machines {
             }
         }
         let has_several = present.len() > 1;
-        neighbourhood.has_several.store(has_several, Ordering::Relaxed);
+        neighbourhood
+            .has_several
+            .store(has_several, Ordering::Relaxed);
         let upto = cluster.applied.map_or(0, |id| id.index);
         if let Err(error) = shelf.stores.folders.retain(&present, upto) {
             tracing::warn!(%error, "cannot delete what a removed state machine has left");
@@ -404,7 +425,8 @@ impl Machines {
 
     /// Does everything that waits for the machines.
     pub async fn settle(&self) {
-        for machine in self.all() {
+        let removed = std::mem::take(&mut self.0.dispatch.lock().await.removed);
+        for machine in removed.into_iter().chain(self.all()) {
             while machine.work().await {}
         }
     }

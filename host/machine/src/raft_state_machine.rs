@@ -55,7 +55,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let responder = responder.map(|it| Box::new(|reply| it.send(reply)) as Responder);
             batch.push((entry, responder));
             if batch.len() >= APPLY_BATCH_ENTRIES || bytes >= APPLY_BATCH_BYTES {
-                self.0.apply(std::mem::take(&mut batch)).await.map_err(stop)?;
+                self.0
+                    .apply(std::mem::take(&mut batch))
+                    .await
+                    .map_err(stop)?;
                 bytes = 0;
             }
         }

@@ -62,7 +62,7 @@ impl FsmStatus {
     /// The present figures of a state machine.
     pub fn of(fsm: &FsmHandle) -> Self {
         // Before the view, which then has all entries of this machine up to there.
-        let (completed, loading) = (fsm.applied().unwrap_or_default(), fsm.is_loading());
+        let (completed, loading) = (fsm.applied(), fsm.is_loading());
         let (view, counters) = (fsm.view(), &fsm.0.published.counters);
         let registry = fsm.registry();
         let active = view.active.as_deref();
@@ -77,14 +77,14 @@ impl FsmStatus {
             memory_bytes: view.usage.memory_bytes,
             memory_limit_bytes: active.map_or(0, |active| active.limits.memory_bytes),
             memory_available_bytes: registry.memory().each,
- loading,
+            loading,
             commands: count(&counters.commands),
             batches: count(&counters.batches),
             traps: count(&counters.traps),
             queries: count(&counters.queries),
-            digest: view.digest.map(|mark| Mark {
-                index: mark.index.max(completed),
-                ..mark
+            digest: completed.max(view.applied).map(|index| Mark {
+                index,
+                digest: view.digest,
             }),
             state_digest: view.newest_snapshot(),
             quarantine: quarantine.map(|quarantine| quarantine.reason.clone()),

@@ -65,7 +65,7 @@ pub struct View {
     /// When this node applied the last of them.
     pub last_command_at: Option<Instant>,
     /// The digest of all outcomes at the last entry applied.
-    pub digest: Option<Mark>,
+    pub digest: StateDigest,
     /// The digests of all outcomes at the last checkpoints, the latest last.
     pub checkpoints: Arc<Vec<Mark>>,
     /// The steady time of the last entry applied.
@@ -96,7 +96,8 @@ impl View {
         let usage = machine.usage();
         self.applied == machine.fsm.applied.map(|id| id.index)
             && self.loads == machine.loads
-            && (self.usage.rebuilds, self.usage.memory_bytes) == (usage.rebuilds, usage.memory_bytes)
+            && (self.usage.rebuilds, self.usage.memory_bytes)
+                == (usage.rebuilds, usage.memory_bytes)
             && self.halted.as_ref() == machine.halted()
     }
 
@@ -117,10 +118,7 @@ impl View {
             } else {
                 Some(Instant::now())
             },
-            digest: applied.map(|index| Mark {
-                index,
-                digest: fsm.digest,
-            }),
+            digest: fsm.digest,
             checkpoints: Arc::clone(&fsm.marks),
             steady_ms: fsm.time.steady_ms,
             held_ms: fsm.held_ms,

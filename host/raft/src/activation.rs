@@ -172,12 +172,18 @@ impl Activations {
 
     /// What to do about a refusal. Giving up the state is no answer to a limit.
     fn advice(&self, request: &ActivateRequest, failure: &Failure) -> &'static str {
-        let is_due_to = |kind: TrapKind| failure.code == 0 && failure.message.contains(&kind.to_string());
+        let is_due_to =
+            |kind: TrapKind| failure.code == 0 && failure.message.contains(&kind.to_string());
         let view = self.fsm.view();
-        let is_kept = view.previous.as_ref().is_some_and(|it| it.active.module == request.module);
+        let is_kept = view
+            .previous
+            .as_ref()
+            .is_some_and(|it| it.active.module == request.module);
         let is_upgrading = self.node.log_version() < versions::HAS_PARTS;
         match request.start {
-            _ if is_upgrading && (is_due_to(TrapKind::OutOfFuel) || is_due_to(TrapKind::OutOfMemory)) => {
+            _ if is_upgrading
+                && (is_due_to(TrapKind::OutOfFuel) || is_due_to(TrapKind::OutOfMemory)) =>
+            {
                 ". After `rkv upgrade finish`, a state gets more fuel and memory to be written and read"
             }
             _ if is_due_to(TrapKind::OutOfFuel) => ". A higher fuel= gives it more time",

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::catch_up::CatchUp;
 use super::node::RaftNode;
 use super::read_index::ReadError;
-use super::catch_up::CatchUp;
 use rkv_machine::{FsmError, Provenance, Purpose};
 use rkv_storage::SnapshotFile;
 use rkv_types::clock;
@@ -57,7 +57,12 @@ impl Backups {
             time_ms: clock::now_ms(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
-        let file = match self.node.machines.write_snapshot(Purpose::Copy(Some(provenance))).await {
+        let file = match self
+            .node
+            .machines
+            .write_snapshot(Purpose::Copy(Some(provenance)))
+            .await
+        {
             Ok(file) => file,
             Err(FsmError::Quarantined(reason)) => return Err(ReadError::Quarantined(reason).into()),
             Err(error) => return Err(BackupError::Node(error)),

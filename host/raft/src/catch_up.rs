@@ -20,7 +20,8 @@ pub(crate) struct CatchUp(mpsc::Sender<Client>);
 impl CatchUp {
     pub(super) fn start(node: &Arc<RaftNode>) -> Self {
         let (queue, waiting) = mpsc::channel(MAX_WAITING);
-        node.tasks.spawn("catch-up", serve(Arc::clone(node), waiting));
+        node.tasks
+            .spawn("catch-up", serve(Arc::clone(node), waiting));
         Self(queue)
     }
 
@@ -40,7 +41,9 @@ async fn serve(node: Arc<RaftNode>, mut waiting: mpsc::Receiver<Client>) {
         if batch.is_empty() {
             continue;
         }
-        let caught_up = read_index.reach(|index| node.machines.wait_dispatched(index)).await;
+        let caught_up = read_index
+            .reach(|index| node.machines.wait_dispatched(index))
+            .await;
         for client in batch.drain(..) {
             // The client may have gone.
             let _ = client.send(caught_up.clone());

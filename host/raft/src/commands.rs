@@ -167,7 +167,8 @@ impl Commands {
         }
         let term = self.node.term();
         if self.ready_term.load(Ordering::Relaxed) != term {
-            let known = tokio::time::timeout(command.timeout(), self.node.wait_for_own_term()).await;
+            let known =
+                tokio::time::timeout(command.timeout(), self.node.wait_for_own_term()).await;
             known.map_err(|_| ProposeError::NoQuorum)?;
             self.ready_term.store(term, Ordering::Relaxed);
         }

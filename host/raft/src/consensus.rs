@@ -48,7 +48,7 @@ impl Consensus {
     /// Assembles the parts. `snapshot_deadline` is how long the receiver of a snapshot may make no progress.
     pub fn new(parts: NodeParts, snapshot_deadline: Duration) -> Self {
         let node = Arc::new(RaftNode::new(parts));
-        node.tasks.spawn("join", Arc::clone(&node).follow_join());
+        node.tasks.spawn("start", Arc::clone(&node).follow_start());
         let catch_up = CatchUp::start(&node);
         let leadership = LeadershipTransfer { node: node.clone() };
         let status = Status {

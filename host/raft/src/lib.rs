@@ -30,7 +30,6 @@ mod hold_back;
 mod leadership;
 mod local;
 mod log_version;
-mod replay_base;
 mod machine;
 mod measures;
 mod members;
@@ -46,6 +45,7 @@ mod reads;
 mod relay;
 mod removal;
 mod repairs;
+mod replay_base;
 mod serve;
 mod start;
 mod status;
@@ -83,6 +83,6 @@ pub use status::Status;
 pub use view::ClusterView;
 
 pub use rkv_machine::{
-    ActiveModule, Cluster, DryRun, EmittedEvent, EventId, EventNews, EventReader, Events, EventsGone,
-    FsmHandle, KeyRange, MAX_KEYS, Message, Previous, RangeMap, Subscription,
+    ActiveModule, Cluster, DryRun, EmittedEvent, EventId, EventNews, EventReader, Events,
+    EventsGone, FsmHandle, KeyRange, MAX_KEYS, Message, Previous, RangeMap, Subscription,
 };

@@ -181,7 +181,9 @@ impl Modules {
     pub fn beginning_with(&self, digits: &str) -> Vec<ModuleId> {
         let cluster = self.node.cluster();
         let modules = cluster.modules.keys().copied();
-        modules.filter(|it| it.to_string().starts_with(digits)).collect()
+        modules
+            .filter(|it| it.to_string().starts_with(digits))
+            .collect()
     }
 
     /// An uploaded module.
@@ -216,9 +218,9 @@ impl Modules {
 pub(super) async fn carry_out(node: &RaftNode, proposal: Proposal) -> Result<u64, ModuleCallError> {
     match node.propose(proposal).await? {
         Reply::Refused(failure) => Err(ModuleCallError::Refused {
- failure,
- advice: "",
- }),
+            failure,
+            advice: "",
+        }),
         Reply::Rejected(reason) => Err(ModuleCallError::Conflict(reason)),
         Reply::Unapplied(reason) => Err(ProposeError::Unknown(reason).into()),
         Reply::Done => Ok(0),

@@ -25,7 +25,7 @@ use rkv_storage::{LogStore, SnapshotStore};
 use rkv_types::config::RequestLimits;
 use rkv_types::{LogIndex, NodeId, NodeInfo};
 use rkv_wire::versions::log_version_of;
-use rkv_wire::{Content, Reply, TypeConfig};
+use rkv_wire::{Content, LogId, Reply, TypeConfig};
 
 /// How long another node may take to report its status.
 const STATUS_DEADLINE: Duration = Duration::from_secs(1);
@@ -77,7 +77,7 @@ pub struct RaftNode {
     pub(super) quorum_deadline: Duration,
     /// Whether enough voters refused this node for it to have been removed: see [`crate::removal`].
     pub(super) is_refused: AtomicBool,
-    /// Whether it has the cluster's state of some moment after its start. A new member begins without.
+    has_caught_up: AtomicBool,
     has_joined: watch::Sender<bool>,
     proposer: Proposer,
     max_in_flight: usize,
@@ -103,6 +103,7 @@ impl RaftNode {
             request_timeout: parts.limits.request_timeout,
             quorum_deadline: parts.quorum_deadline,
             is_refused: AtomicBool::default(),
+            has_caught_up: AtomicBool::default(),
             has_joined: watch::Sender::new(parts.machines.dispatched().is_some()),
             machines: parts.machines,
             proposer,
@@ -160,7 +161,8 @@ impl RaftNode {
         let applied = async {
             self.wait_for_own_term().await;
             let last = self.raft.metrics().borrow_watched().last_log_index;
-            fsm.wait_applied(last.max(self.machines.dispatched()).unwrap_or_default()).await;
+            fsm.wait_applied(last.max(self.machines.dispatched()).unwrap_or_default())
+                .await;
         };
         let applied = tokio::time::timeout(self.request_timeout, applied).await;
         applied.map_err(|_| match self.leading_term().1 {
@@ -180,24 +182,32 @@ impl RaftNode {
         while !is_there(&metrics.borrow_watched()) && metrics.changed().await.is_ok() {}
     }
 
-    /// Notes when a node that has started without a log has caught up for the first time. Until then it could serve data
-    /// that the next entries protect.
-    pub(super) async fn follow_join(self: Arc<Self>) {
+    /// Notes when this process has applied, for the first time, all that a leader of the present term has committed.
+    pub(super) async fn follow_start(self: Arc<Self>) {
         let mut metrics = self.raft.metrics();
-        while !self.has_joined() {
-            let committed = metrics.borrow_watched().cluster_committed;
+        let committed = loop {
+            let committed = {
+                let metrics = metrics.borrow_watched();
+                let is_present = |id: &LogId| **id.committed_leader_id() == metrics.current_term;
+                metrics.cluster_committed.filter(is_present)
+            };
             match committed {
-                Some(committed) => {
-                    self.machines.wait_dispatched(committed.index).await;
-                    self.has_joined.send_replace(true);
-                }
+                Some(committed) => break committed,
                 None if metrics.changed().await.is_err() => return,
                 None => {}
             }
-        }
+        };
+        self.machines.wait_dispatched(committed.index).await;
+        self.has_caught_up.store(true, Ordering::Relaxed);
+        self.has_joined.send_replace(true);
     }
 
-    /// Whether it has the cluster's state of some moment after its start.
+    /// Whether this process has ever been up to date. Its log may have had more than it knew to be committed.
+    pub(super) fn has_caught_up(&self) -> bool {
+        self.has_caught_up.load(Ordering::Relaxed)
+    }
+
+    /// Whether it has ever been up to date. A new member could serve data before that which the next entries protect.
     pub(super) fn has_joined(&self) -> bool {
         *self.has_joined.borrow()
     }
@@ -250,7 +260,12 @@ impl RaftNode {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let error = metrics.running_state.as_ref().err();
-        let failure = || self.machines.expect_running().err().map(|error| error.to_string());
+        let failure = || {
+            self.machines
+                .expect_running()
+                .err()
+                .map(|error| error.to_string())
+        };
         error.map(ToString::to_string).or_else(failure)
     }
 

@@ -64,9 +64,7 @@ pub enum ProposeError {
     #[error("the active module does not speak {0}")]
     OtherProtocol(String),
     /// An earlier command with the same idempotency key was applied, and its response is not kept.
-    #[error(
-        "the command was applied before, at log index {index}, and its response is not kept"
-    )]
+    #[error("the command was applied before, at log index {index}, and its response is not kept")]
     AlreadyApplied {
         /// The entry of the earlier command.
         index: LogIndex,

@@ -35,11 +35,11 @@ use openraft::{LinearizerOption, ReadPolicy};
 use super::node::RaftNode;
 use super::peers::{CallError, ControlLane, ControlRequest, ControlResponse};
 use rkv_machine::QueryError;
-use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::oneshot::error::RecvError;
 use rkv_types::failpoint;
 use rkv_types::{LogIndex, NodeId};
 use rkv_wire::{TypeConfig, Vote};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::oneshot::error::RecvError;
 
 /// How long the voters may take to confirm their votes. After that openraft asks all of them.
 const VOTES_DEADLINE: Duration = Duration::from_millis(20);

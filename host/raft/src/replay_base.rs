@@ -46,10 +46,17 @@ impl Activations {
     fn common_snapshot(&self, voters: &[NodeStatus]) -> Option<LogIndex> {
         let snapshots = |node: &NodeStatus| {
             let fsm = node.machine(self.fsm.name());
-            fsm.iter().flat_map(|fsm| fsm.snapshots.iter().copied()).collect::<BTreeSet<_>>()
+            fsm.iter()
+                .flat_map(|fsm| fsm.snapshots.iter().copied())
+                .collect::<BTreeSet<_>>()
         };
-        let common = voters.iter().map(snapshots).reduce(|left, right| &left & &right);
-        common?.pop_last().filter(|index| *index >= self.state_begin())
+        let common = voters
+            .iter()
+            .map(snapshots)
+            .reduce(|left, right| &left & &right);
+        common?
+            .pop_last()
+            .filter(|index| *index >= self.state_begin())
     }
 
     /// The leader's own snapshot, by force. The nodes that lack it halt at the activation, and take the leader's state.
@@ -62,7 +69,9 @@ impl Activations {
         let own = own.filter(|own| *own >= since && self.node.log_version() >= versions::HAS_PARTS);
         let way_out = match own {
             Some(own) if request.force => return Ok(own),
-            Some(_) => "force=true starts from that of the leader, and the other nodes then take its state",
+            Some(_) => {
+                "force=true starts from that of the leader, and the other nodes then take its state"
+            }
             None => "state=reset&force=true starts with an empty state and loses all writes",
         };
         Err(ModuleCallError::Conflict(format!(
@@ -79,7 +88,10 @@ impl Activations {
     }
 
     /// The commands since `base` that had no effect. No further ones may be proposed until the activation is.
-    pub(super) async fn left_out_after(&self, base: LogIndex) -> Result<Vec<LogIndex>, ModuleCallError> {
+    pub(super) async fn left_out_after(
+        &self,
+        base: LogIndex,
+    ) -> Result<Vec<LogIndex>, ModuleCallError> {
         let term = self.node.term();
         // Follows every command in the log, also one whose client no longer waits.
         self.checkpoints.propose(false).await?;

@@ -71,7 +71,9 @@ impl Status {
     /// A warning, if the state machines may together use more memory than this node has.
     pub fn memory_warning(&self) -> Option<String> {
         let all = self.node.machines.all();
-        let limits = all.iter().filter_map(|fsm| Some(fsm.active()?.limits.memory_bytes));
+        let limits = all
+            .iter()
+            .filter_map(|fsm| Some(fsm.active()?.limits.memory_bytes));
         let (sum, total) = (limits.sum::<u64>(), self.main().registry().memory().total);
         (sum > total).then(|| {
             format!(
@@ -163,13 +165,20 @@ impl Status {
     }
 
     fn expect_modules(&self) -> Result<(), String> {
+        // First: the entries that it then has may have added a machine. Without a leader, another check fails.
+        let is_behind = !self.node.has_caught_up() && self.node.view().leader().is_some();
         if let Some(loading) = self.node.machines.all().iter().find(|fsm| fsm.is_loading()) {
-            return Err(format!("the state machine {} is loading its state", loading.name()));
+            return Err(format!(
+                "the state machine {} is loading its state",
+                loading.name()
+            ));
         }
         match self.main().active() {
-            Some(_) if self.node.has_joined() => Ok(()),
+            Some(_) if !is_behind => Ok(()),
             Some(_) => Err("this node has not caught up with its cluster yet".to_owned()),
-            None => Err("no module is active yet, which takes some seconds at the first start".to_owned()),
+            None => Err(
+                "no module is active yet, which takes some seconds at the first start".to_owned(),
+            ),
         }
     }
 

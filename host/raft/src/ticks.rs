@@ -87,7 +87,12 @@ mod tests {
 
     #[test]
     fn far_timers_need_few_ticks() {
-        for (left_ms, silence) in [(0, 500), (10_000, 500), (60_000, 3_000), (86_400_000, 60_000)] {
+        for (left_ms, silence) in [
+            (0, 500),
+            (10_000, 500),
+            (60_000, 3_000),
+            (86_400_000, 60_000),
+        ] {
             assert_eq!(silence_ms(7_000, 7_000 + left_ms), silence);
         }
     }

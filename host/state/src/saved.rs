@@ -63,7 +63,9 @@ impl Saved {
                 Ok(Piece::Chunk(chunk)) => spool.push(chunk),
                 Ok(Piece::Again) => spool = Spool::new(scratch.clone()),
                 Ok(Piece::End) => return Ok(Self::spooled(description, spool, None)),
-                Err(StateError::Unwritable(kind)) => return Ok(Self::unwritable(description, kind)),
+                Err(StateError::Unwritable(kind)) => {
+                    return Ok(Self::unwritable(description, kind));
+                }
                 Err(error) => return Err(error),
             }
         }

@@ -123,9 +123,19 @@ mod tests {
         assert_eq!(ledger.get(3, 9), Some(TrapKind::Crash));
 
         ledger.add(12, 20, TrapKind::Arithmetic, Some(10)).unwrap();
-        assert_eq!(ledger.after(0), [20]);
+        assert_eq!(ledger.first_traps().into_keys().collect::<Vec<_>>(), [20]);
         drop(ledger);
         let ledger = TrapLedger::open(Database::open(&path).unwrap()).unwrap();
-        assert_eq!((ledger.get(3, 10), ledger.after(5)), (None, vec![20]));
+        assert_eq!(
+            (
+                ledger.get(3, 10),
+                ledger
+                    .first_traps()
+                    .into_keys()
+                    .filter(|index| *index > 5)
+                    .collect::<Vec<_>>()
+            ),
+            (None, vec![20])
+        );
     }
 }

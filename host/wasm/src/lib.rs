@@ -25,6 +25,8 @@ pub use engine::{Engine, EngineError, INTERFACE, WASMTIME_VERSION};
 pub use instance::{Allowance, Instance, MAX_RESPONSE_BYTES, Restore, Snapshot};
 pub use messages::{Message, Messages};
 pub use module::{MAX_MODULE_BYTES, Module, ModuleError};
-pub use thread::{THREAD_STACK_BYTES, has_guest_stack, mark_guest_stack, on_guest_stack, with_guest_stack};
+pub use thread::{
+    THREAD_STACK_BYTES, has_guest_stack, mark_guest_stack, on_guest_stack, with_guest_stack,
+};
 pub use trap::Fault;
 pub use values::{ApplyEntry, Context, Event, Outcome};

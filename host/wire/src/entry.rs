@@ -231,7 +231,7 @@ mod tests {
         let name = "jobs".parse().expect("a name");
         let add = Proposal::AddMachine { machine: name };
         let name = "jobs".parse().expect("a name");
-        let once = add.clone().for_machine(Some(&name));
+        let once = add.clone().for_machine(&name);
         let read = read_back(once.clone().into());
         assert_eq!(proposal_of(&read), Some(&once));
         let twice = schema::Proposal {

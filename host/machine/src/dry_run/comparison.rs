@@ -232,7 +232,11 @@ mod tests {
         };
         let events = events.iter().map(event).collect();
         Handled {
-            context: FsmState::default().context(LogId::new_term_index(1, index), Time::default(), 0),
+            context: FsmState::default().context(
+                LogId::new_term_index(1, index),
+                Time::default(),
+                0,
+            ),
             reply,
             events,
             was_executed: true,

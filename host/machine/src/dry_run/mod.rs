@@ -67,7 +67,12 @@ impl FsmHandle {
         let place = self.0.place.clone();
         on_thread(move || {
             let setup = place.setup(candidate.module, &candidate.limits)?;
-            restore(&setup, None, rules_of(candidate.log_version), Instant::now())
+            restore(
+                &setup,
+                None,
+                rules_of(candidate.log_version),
+                Instant::now(),
+            )
         })
         .await
     }
@@ -83,7 +88,11 @@ impl FsmHandle {
             let setup = place.setup(candidate.module, &candidate.limits)?;
             let started = Instant::now();
             let saved = live.map(|(live, mut frozen)| {
-                Saved::of(&mut *frozen, live.module.description().clone(), live.scratch)
+                Saved::of(
+                    &mut *frozen,
+                    live.module.description().clone(),
+                    live.scratch,
+                )
             });
             let saved = saved.transpose()?;
             if let Some(kind) = saved.as_ref().and_then(Saved::trap) {

@@ -80,9 +80,6 @@ impl Rehearsal {
     /// Handles the next commands, at most `most`. `None` at the end.
     pub(super) fn step(&mut self, most: usize) -> Result<Option<Vec<Handled>>, Stop> {
         self.deadline.check()?;
-        if self.trapped > MAX_TRAPS {
-            return Err(Stop::TooManyTraps);
-        }
         let Start { script, fsm, .. } = &mut self.at;
         let Some(mut steps) = script.next()? else {
             return Ok(None);
@@ -94,7 +91,10 @@ impl Rehearsal {
                     let trap = || self.traps.get(&step.index()).copied().map(Reply::Trapped);
                     step.verdict.clone().or_else(trap)
                 };
-                let (started, run) = (Instant::now(), &steps[..most.min(REPLAY_RUN).min(steps.len())]);
+                let (started, run) = (
+                    Instant::now(),
+                    &steps[..most.min(REPLAY_RUN).min(steps.len())],
+                );
                 handled = fsm.admit(run, run[0].rules(), Some(&mut self.player), left_out)?;
                 self.took += started.elapsed();
             }
@@ -105,6 +105,9 @@ impl Rehearsal {
         script.give_back(steps);
         let has_trapped = |it: &&Handled| it.was_executed && matches!(it.reply, Reply::Trapped(_));
         self.trapped += handled.iter().filter(has_trapped).count();
+        if self.trapped > MAX_TRAPS {
+            return Err(Stop::TooManyTraps);
+        }
         handled.retain(|it| !matches!(it.reply, Reply::RightsChanged | Reply::TooManyKeys));
         Ok(Some(handled))
     }

@@ -18,11 +18,11 @@ pub(crate) use work::Neighbourhood;
 
 use crate::error::FsmError;
 use crate::events::Events;
+use crate::head::ActiveModule;
 use crate::machine::{Answers, Machine, Place, QueryError, left_out_after};
 use crate::queue::Queue;
 use crate::registry::Registry;
 use crate::view::{Divergence, Quarantine, View};
-use crate::head::ActiveModule;
 
 /// Calls a state machine. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -40,7 +40,10 @@ pub(crate) struct Inner {
 
 impl FsmHandle {
     /// A state machine without a module.
-    pub(crate) fn new(place: Place, neighbourhood: Arc<Neighbourhood>) -> Result<Self, StorageError> {
+    pub(crate) fn new(
+        place: Place,
+        neighbourhood: Arc<Neighbourhood>,
+    ) -> Result<Self, StorageError> {
         Ok(Self(Arc::new(Inner {
             machine: Mutex::new(Some(Box::new(Machine::new(place.clone())?))),
             place,
@@ -159,7 +162,10 @@ impl FsmHandle {
 
     /// Whether the state machine is usable: not closed, and not interrupted by a panic.
     pub fn is_alive(&self) -> bool {
-        self.0.machine.try_lock().map_or(true, |slot| slot.is_some())
+        self.0
+            .machine
+            .try_lock()
+            .map_or(true, |slot| slot.is_some())
     }
 
     /// Ends the state machine after the present call. Later calls fail.

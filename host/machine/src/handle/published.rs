@@ -32,12 +32,14 @@ impl Published {
                 // This node has not seen the events before the snapshot.
                 self.events.jump(applied.index);
             }
-            view.active.as_ref().map(|it| it.since) != machine.fsm.active.as_ref().map(|it| it.since)
+            view.active.as_ref().map(|it| it.since)
+                != machine.fsm.active.as_ref().map(|it| it.since)
         };
         if is_new_module {
             check_memory(machine);
         }
-        self.views.send_modify(|view| *view = Arc::new(view.next(machine)));
+        self.views
+            .send_modify(|view| *view = Arc::new(view.next(machine)));
         // After the view: it has the digests of this node.
         for digest in std::mem::take(&mut machine.leader_digests) {
             self.compare(digest);

@@ -86,7 +86,10 @@ impl FsmState {
             self.commands += 1;
             let context = planned.context;
             if let Some(key) = &planned.key {
-                let (bytes, at) = (&planned.command.bytes, (context.index, context.time.steady_ms));
+                let (bytes, at) = (
+                    &planned.command.bytes,
+                    (context.index, context.time.steady_ms),
+                );
                 self.replies.add(key, bytes, at, &reply, rules);
             }
             let has_trapped = was_executed && matches!(reply, Reply::Trapped(_));

@@ -101,7 +101,8 @@ impl Router {
             }
         };
         // Which machines have the reply to an entry of the cluster in their digests must not change.
-        let done = |result: Result<(), String>| result.map_or_else(Reply::Rejected, |()| Reply::Done);
+        let done =
+            |result: Result<(), String>| result.map_or_else(Reply::Rejected, |()| Reply::Done);
         let cluster = &mut self.cluster;
         let (to, reply) = match proposal {
             Proposal::Machine { machine, content } => match cluster.machines.get(&machine) {

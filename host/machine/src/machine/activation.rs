@@ -142,7 +142,8 @@ impl Machine {
             StateSource::Reset => Next::open(setup, None, rules)?,
             StateSource::Previous => {
                 let kept = self.fsm.previous.as_deref();
-                let (until, commands) = kept.map_or((step.index(), 0), |it| (it.until, it.commands));
+                let (until, commands) =
+                    kept.map_or((step.index(), 0), |it| (it.until, it.commands));
                 let saved = self.previous.clone().ok_or(FsmError::NoPrevious(until))?;
                 let mut next = Next::open(setup, Some(saved), rules)?;
                 next.dropped = self.fsm.commands - commands;

@@ -34,7 +34,12 @@ pub type Answers = Result<Vec<Result<Bytes, QueryError>>, QueryError>;
 
 impl Machine {
     /// Runs queries of one caller on the present state, at a time that is `ahead_ms` after its last command.
-    pub(crate) fn query(&mut self, caller: Option<&str>, queries: &[&[u8]], ahead_ms: u64) -> Answers {
+    pub(crate) fn query(
+        &mut self,
+        caller: Option<&str>,
+        queries: &[&[u8]],
+        ahead_ms: u64,
+    ) -> Answers {
         if let Some(quarantine) = self.halted() {
             return Err(QueryError::Quarantined(quarantine.reason.clone()));
         }

@@ -111,7 +111,10 @@ pub(crate) fn left_out_after(
     for_each_run(script, |run| {
         let handled = fsm.admit(run, run[0].rules(), Some(&mut Silent), left_out)?;
         for (step, Handled { reply, .. }) in run.iter().zip(&handled) {
-            let key = || step.command().map(|it| (it.caller.clone(), it.idempotency_key.clone()));
+            let key = || {
+                step.command()
+                    .map(|it| (it.caller.clone(), it.idempotency_key.clone()))
+            };
             let is_listed = match reply {
                 Reply::RightsChanged => !failpoint::is_armed("refused-commands-replayed"),
                 Reply::TooManyKeys => true,

@@ -75,7 +75,8 @@ impl Contents {
                 return Ok(Self { file, sections });
             };
             let decoded = Label::decode(&beginning);
-            let (label, rest) = decoded.ok_or_else(|| damaged(&file, "it has an unknown section"))?;
+            let (label, rest) =
+                decoded.ok_or_else(|| damaged(&file, "it has an unknown section"))?;
             let label_bytes = beginning.len() - rest.len();
             let bytes = (size - label_bytes) as u64;
             match sections.last_mut() {
@@ -106,7 +107,8 @@ impl Contents {
 
     /// A section of the machine that was added at `since`.
     pub(crate) fn section(&self, since: LogIndex, kind: Kind) -> Option<Section> {
-        let is_it = |it: &&Section| it.label.kind == kind && it.label.machine.unwrap_or(MAIN) == since;
+        let is_it =
+            |it: &&Section| it.label.kind == kind && it.label.machine.unwrap_or(MAIN) == since;
         self.sections.iter().find(is_it).cloned()
     }
 

@@ -70,7 +70,10 @@ impl Script {
     fn read(&mut self, next: LogIndex) -> Result<Vec<Step>, FsmError> {
         let stores = &self.shelf.stores;
         let entries = stores.log.read_blocking(next, self.end)?;
-        if entries.first().is_none_or(|first| first.log_id.index != next) {
+        if entries
+            .first()
+            .is_none_or(|first| first.log_id.index != next)
+        {
             return Err(FsmError::MissingEntry(next));
         }
         let mut steps = Vec::new();

@@ -114,7 +114,11 @@ impl Label {
     }
 
     /// Adds `bytes` to this section, in at least one chunk.
-    pub(crate) fn write(self, writer: &mut SnapshotWriter, bytes: &[u8]) -> Result<(), StorageError> {
+    pub(crate) fn write(
+        self,
+        writer: &mut SnapshotWriter,
+        bytes: &[u8],
+    ) -> Result<(), StorageError> {
         if bytes.is_empty() {
             return writer.write_chunk(&self.encode(bytes));
         }
@@ -140,7 +144,10 @@ mod tests {
             Kind::Behind,
             Kind::Tail,
         ];
-        for (kind, machine) in kinds.into_iter().flat_map(|kind| [(kind, None), (kind, Some(7))]) {
+        for (kind, machine) in kinds
+            .into_iter()
+            .flat_map(|kind| [(kind, None), (kind, Some(7))])
+        {
             let label = Label { machine, kind };
             let chunk = label.encode(b"xyz");
             assert!(chunk.len() <= Label::MAX_BYTES + 3);

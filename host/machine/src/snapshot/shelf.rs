@@ -119,7 +119,10 @@ impl Shelf {
         };
         let mut lowest = floor.index;
         for contents in self.unverified() {
-            for behind in contents.sections().filter(|it| it.label.kind == Kind::Behind) {
+            for behind in contents
+                .sections()
+                .filter(|it| it.label.kind == Kind::Behind)
+            {
                 lowest = lowest.min(contents.part_at(behind.label.machine?).ok()??.index);
             }
         }

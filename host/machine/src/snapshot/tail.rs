@@ -46,7 +46,10 @@ impl TailReader {
             }
         }
         if steps.is_empty() && !self.unread.is_empty() {
-            return Err(damaged(&self.file, "the steps of a state machine are cut off"));
+            return Err(damaged(
+                &self.file,
+                "the steps of a state machine are cut off",
+            ));
         }
         Ok(steps)
     }

@@ -113,7 +113,11 @@ impl PartWriter {
             }
             let from = output.writer()?.position();
             let (digest, proof) = (Sha256::new(), None);
-            let writing = self.writing.insert(Writing { from, digest, proof });
+            let writing = self.writing.insert(Writing {
+                from,
+                digest,
+                proof,
+            });
             write_beside_state(fresh, output, label)?;
             let is_proven = view.proven_since == Some(fresh.fsm.active_since());
             // Tests need what a build has written that did not read its snapshots.
@@ -233,7 +237,8 @@ impl PartWriter {
         let index: Option<LogIndex> = contents.covered().map(|id| id.index);
         let digest = StateDigest(writing.digest.finalize().into());
         if let Some(index) = index {
-            self.machine.change_view(|view| view.add_snapshot(Mark { index, digest }));
+            self.machine
+                .change_view(|view| view.add_snapshot(Mark { index, digest }));
         }
     }
 

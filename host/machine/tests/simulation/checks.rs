@@ -50,6 +50,7 @@ pub(crate) fn reply(index: LogIndex, reply: &Reply, record: &mut Record<'_>) -> 
         Reply::Activated { .. } => "Activated",
         Reply::Unapplied(_) => "Unapplied",
         Reply::AlreadyApplied { .. } => "AlreadyApplied",
+        Reply::TooManyKeys => "TooManyKeys",
         Reply::KeyReused => "KeyReused",
         Reply::RightsChanged => "RightsChanged",
     });

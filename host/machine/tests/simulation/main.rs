@@ -86,7 +86,7 @@ fn the_last_seeds() {
 #[test]
 fn a_seed_repeats_its_history() {
     let modules = Modules::new();
-    for seed in GATE.take(2) {
+    for seed in [GATE.end - 1, GATE.end] {
         let (first, second) = (passing(seed, &modules), passing(seed, &modules));
         for (first, second) in first.lines().iter().zip(second.lines()) {
             assert_eq!(first, second, "seed {seed}");
@@ -111,7 +111,7 @@ fn chosen_seeds() {
 }
 
 #[test]
-#[ignore = "burns the fuel of several large restores"]
+#[ignore = "needs much time"]
 fn a_state_of_600_000_rows_is_restored_and_activated() {
     let walked = simulate(0, &Modules::new(), World::walk_with_many_rows);
     walked.unwrap_or_else(|report| panic!("{report}"));
@@ -127,10 +127,11 @@ mod deliberate_bugs {
     /// Set in the process that arms the failpoint.
     const CHILD: &str = "RKV_SIMULATE_BUG";
 
-    /// Failpoints are global, so the test `test` runs once more in a process of its own.
-    fn is_found(test: &str, failpoint: &str) {
+    /// Failpoints are global, so the test `test` runs once more in a process of its own. The search begins at the seed
+    /// `first`, to save time.
+    fn is_found(test: &str, failpoint: &str, first: u64) {
         if env::var_os(CHILD).is_some() {
-            return find(failpoint);
+            return find(failpoint, first);
         }
         let child = Command::new(env::current_exe().unwrap())
             .args([
@@ -146,10 +147,10 @@ mod deliberate_bugs {
         assert!(child.status.success() && is_found, "{output}");
     }
 
-    fn find(failpoint: &str) {
+    fn find(failpoint: &str, first: u64) {
         let modules = Modules::new();
         fail::cfg(failpoint, "return").unwrap();
-        let mut seeds = GATE;
+        let mut seeds = (first..GATE.end).chain(GATE.start..first);
         let seed = seeds.find(|seed| simulate(*seed, &modules, World::walk).is_err());
         let seed = seed.unwrap_or_else(|| panic!("no seed of the gate finds {failpoint}"));
         // Otherwise any other fault would pass for this one.
@@ -160,12 +161,16 @@ mod deliberate_bugs {
 
     #[test]
     fn refused_commands_replayed() {
-        is_found("refused_commands_replayed", "refused-commands-replayed");
+        is_found("refused_commands_replayed", "refused-commands-replayed", 0);
     }
 
     #[test]
     fn activation_overtakes_upload() {
-        is_found("activation_overtakes_upload", "activation-overtakes-upload");
+        is_found(
+            "activation_overtakes_upload",
+            "activation-overtakes-upload",
+            0,
+        );
     }
 
     #[test]
@@ -173,6 +178,7 @@ mod deliberate_bugs {
         is_found(
             "replay_begins_before_machine",
             "replay-begins-before-machine",
+            14,
         );
     }
 }

@@ -2,29 +2,26 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
 
 use bytes::Bytes;
-use openraft::storage::RaftStateMachine;
 use rkv_machine::{
-    Backup, FsmHandle, FsmStatus, Machines, Provenance, Registry, Responder, SnapshotBuilder,
-    StateMachine, Stores,
+    Backup, FsmHandle, FsmStatus, Machines, NodeMemory, Pace, Provenance, Registry, Responder,
+    SnapshotJob, Stores,
 };
 use rkv_storage::{
-    CrashRecord, MachineFolders, ModuleStore, Restoration, SnapshotFile, SnapshotId, SnapshotStore,
+    MachineFolders, ModuleStore, Restoration, SnapshotFile, SnapshotId, SnapshotStore,
 };
 use rkv_types::config::MAX_MODULE_BYTES;
-use rkv_types::{LogIndex, MAIN_MACHINE, Mark, ModuleId, NodeInfo};
-use rkv_wasm::{Engine, THREAD_STACK_BYTES, mark_guest_stack};
+use rkv_types::{LogIndex, Mark, ModuleId, NodeInfo};
+use rkv_wasm::Engine;
 use rkv_wire::{Activation, Checkpoint, Entry, LogId, Reply};
-use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::sync::mpsc;
 
 use crate::Checked;
 use crate::store::{CLUSTER, Store, text};
-
-/// Turns a machine that hangs into a failure.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 /// What a node says about one of its machines.
 #[derive(Debug)]
@@ -73,7 +70,6 @@ impl Transfer {
 
 /// The result of a step of a [`Job`].
 pub(crate) enum Progress {
-    #[allow(dead_code, reason = "the first step writes everything so far")]
     Pending,
     Done(Transfer),
     Failed(String),
@@ -83,24 +79,34 @@ pub(crate) enum Progress {
 pub(crate) struct Job {
     purpose: Purpose,
     machines: Machines,
-    runtime: Handle,
+    writing: Checked<SnapshotJob>,
 }
 
 impl Job {
+    fn begin(machines: &Machines, purpose: Purpose) -> Checked<SnapshotJob> {
+        let purpose = match purpose {
+            Purpose::Kept => rkv_machine::Purpose::Keep,
+            Purpose::Backup => rkv_machine::Purpose::Copy(Some(Provenance {
+                cluster: CLUSTER,
+                node: 1,
+                time_ms: 0,
+                version: "simulated".to_owned(),
+            })),
+        };
+        block_on(machines.begin_snapshot(purpose)).map_err(text)
+    }
+
     pub(crate) fn step(&mut self) -> Progress {
-        let provenance = Provenance {
-            cluster: CLUSTER,
-            node: 1,
-            time_ms: 0,
-            version: "simulated".to_owned(),
-        };
-        let builder = SnapshotBuilder::new(self.machines.clone(), None);
-        let written = match self.purpose {
-            Purpose::Kept => self.runtime.block_on(builder.write_kept()),
-            Purpose::Backup => self.runtime.block_on(self.machines.backup(provenance)),
-        };
-        match written.map_err(text).and_then(|file| Transfer::of(&file)) {
-            Ok(transfer) => Progress::Done(transfer),
+        let writing = self.writing.as_mut().map_err(|reason| reason.clone());
+        match writing.and_then(|writing| writing.step().map_err(text)) {
+            Ok(rkv_machine::Progress::Pending) => Progress::Pending,
+            Ok(rkv_machine::Progress::Outdated) => {
+                self.writing = Self::begin(&self.machines, self.purpose);
+                Progress::Pending
+            }
+            Ok(rkv_machine::Progress::Done(file)) => {
+                Transfer::of(&file).map_or_else(Progress::Failed, Progress::Done)
+            }
             Err(reason) => Progress::Failed(reason),
         }
     }
@@ -108,7 +114,6 @@ impl Job {
 
 /// The applying side of one process. Dropping it is the end of the process.
 pub(crate) struct Node {
-    runtime: Runtime,
     machines: Machines,
     snapshots: SnapshotStore,
     pub(crate) store: Store,
@@ -117,29 +122,28 @@ pub(crate) struct Node {
 impl Node {
     /// Starts from the newest snapshot. Also returns the last entry that need not be handed over.
     pub(crate) fn open(store: Store, engine: &Engine) -> Checked<(Self, Option<LogIndex>)> {
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(2)
-            .thread_stack_size(THREAD_STACK_BYTES)
-            .on_thread_start(mark_guest_stack)
-            .enable_time()
-            .build()
-            .map_err(text)?;
         let (_, last) = store.bounds()?;
         let modules = ModuleStore::open(&store.dir).map_err(text)?;
         let snapshots = SnapshotStore::open(&store.dir).map_err(text)?;
         store.purge(None, snapshots.purge_floor())?;
         let engine = engine.with_own_messages();
         let stores = Stores {
-            registry: Registry::new(engine, modules, MAX_MODULE_BYTES, u64::MAX),
+            registry: Registry::new(
+                engine,
+                modules,
+                MAX_MODULE_BYTES,
+                NodeMemory {
+                    each: u64::MAX,
+                    total: u64::MAX,
+                },
+            ),
             snapshots: snapshots.clone(),
             log: store.log.clone(),
             database: store.database.clone(),
             folders: MachineFolders::new(&store.dir, last),
         };
-        let crashes = CrashRecord::open(&store.dir, last).map_err(text)?;
         let node = Self {
-            runtime,
-            machines: Machines::open(stores, crashes).map_err(text)?,
+            machines: Machines::open(stores, Pace::ByHand).map_err(text)?,
             snapshots,
             store,
         };
@@ -164,12 +168,15 @@ impl Node {
 
     /// Marks the first activation of `PUT /machines/NAME`.
     pub(crate) fn only_if_new(activation: Activation) -> Activation {
-        activation
+        Activation {
+            only_first: true,
+            ..activation
+        }
     }
 
     /// What a node does before its process ends in good order.
     pub(crate) fn shut_down(&mut self) {
-        self.runtime.block_on(self.machines.close());
+        block_on(self.machines.close());
     }
 
     /// Applies the cluster's part of entries that are in the log, and queues those of the machines.
@@ -178,42 +185,35 @@ impl Node {
         entries: &[Entry],
         on_reply: impl Fn(LogIndex, Reply) + Clone + Send + 'static,
     ) -> Checked {
-        let (waiting, mut answered) = mpsc::channel::<()>(1);
         let applicable = move |entry: &Entry| {
             let (index, on_reply) = (entry.log_id.index, on_reply.clone());
-            let waiting = waiting.clone();
-            let responder = Responder(Box::new(move |reply| {
-                on_reply(index, reply);
-                drop(waiting);
-            }));
+            let responder: Responder = Box::new(move |reply| on_reply(index, reply));
             (entry.clone(), Some(responder))
         };
         let applied = self
             .machines
             .apply(entries.iter().map(applicable).collect());
-        self.runtime.block_on(applied).map_err(text)?;
-        // The machines have tasks of their own, which must not run during later steps.
-        self.runtime.block_on(answered.recv());
-        self.settle()
+        block_on(applied).map_err(text)
     }
 
     /// One machine applies one batch. Returns whether it had one.
-    pub(crate) fn work(&mut self, _machine: &str) -> Checked<bool> {
-        Ok(false)
+    pub(crate) fn work(&mut self, machine: &str) -> Checked<bool> {
+        let has_worked = block_on(self.machine(machine)?.work());
+        self.machines.expect_running().map_err(text)?;
+        Ok(has_worked)
     }
 
     /// All machines apply all that they were handed.
     pub(crate) fn settle(&mut self) -> Checked {
-        let settle = async { tokio::time::timeout(PATIENCE, self.machines.settle()).await };
-        let settled = self.runtime.block_on(settle);
-        settled.map_err(|_| "a machine hangs".to_owned())
+        block_on(self.machines.settle());
+        self.machines.expect_running().map_err(text)
     }
 
     pub(crate) fn begin_snapshot(&mut self, purpose: Purpose) -> Job {
         Job {
             purpose,
             machines: self.machines.clone(),
-            runtime: self.runtime.handle().clone(),
+            writing: Job::begin(&self.machines, purpose),
         }
     }
 
@@ -231,9 +231,7 @@ impl Node {
 
     /// What it would send to a node that is behind.
     pub(crate) fn newest_snapshot(&self) -> Checked<Option<Transfer>> {
-        let mut raft = StateMachine::new(self.machines.clone(), self.store.log.clone());
-        let newest = self.runtime.block_on(raft.get_current_snapshot());
-        let file = newest.map_err(text)?.and_then(|newest| newest.snapshot);
+        let file = self.snapshots.newest_good().map_err(text)?;
         file.as_ref().map(Transfer::of).transpose()
     }
 
@@ -245,21 +243,21 @@ impl Node {
     }
 
     fn take_state(&self, file: SnapshotFile) -> Checked {
-        let installed = self.runtime.block_on(self.machines.install(file));
+        let installed = block_on(self.machines.install(file));
         installed.map_err(text)
     }
 
     pub(crate) fn query(&mut self, machine: &str, query: &'static [u8]) -> Checked<Bytes> {
         let machine = self.machine(machine)?;
-        let answers = machine.query(None, vec![Bytes::from_static(query)]);
-        let mut answers = self.runtime.block_on(answers).map_err(text)?;
+        let answers = machine.query(None, vec![Bytes::from_static(query)], 0);
+        let mut answers = block_on(answers).map_err(text)?;
         answers.remove(0).map_err(text)
     }
 
     /// The names of all machines.
     pub(crate) fn names(&self) -> Vec<String> {
         let all = self.machines.all();
-        all.iter().map(|fsm| name_of(fsm).to_owned()).collect()
+        all.iter().map(|fsm| fsm.name().to_string()).collect()
     }
 
     pub(crate) fn status(&self, machine: &str) -> Checked<Status> {
@@ -272,10 +270,10 @@ impl Node {
             divergence: divergence.map(|divergence| format!("{divergence:?}")),
             module: status.module,
             memory_bytes: status.memory_bytes,
-            wake_ms: machine.view().wake_ms,
+            wake_ms: machine.view().usage.wake_ms,
             kept: status.previous,
             snapshots: status.snapshots,
-            is_loading: false,
+            is_loading: status.loading,
         })
     }
 
@@ -297,18 +295,30 @@ impl Node {
         base: LogIndex,
     ) -> Checked<Vec<LogIndex>> {
         let machine = self.machine(machine)?;
-        self.runtime
-            .block_on(machine.traps_after(base))
-            .map_err(text)
+        block_on(machine.left_out_after(base)).map_err(text)
     }
 
     fn machine(&self, name: &str) -> Checked<FsmHandle> {
         let mut all = self.machines.all().into_iter();
-        let found = all.find(|fsm| name_of(fsm) == name);
+        let found = all.find(|fsm| fsm.name().as_str() == name);
         found.ok_or_else(|| format!("there is no machine {name}"))
     }
 }
 
-fn name_of(fsm: &FsmHandle) -> &str {
-    fsm.name().map_or(MAIN_MACHINE, |name| name.as_str())
+/// Waits for a future without a runtime. Only the writer of the log has a thread of its own.
+fn block_on<T>(future: impl Future<Output = T>) -> T {
+    struct Unpark(Thread);
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    let mut future = pin!(future);
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => thread::park(),
+        }
+    }
 }

@@ -336,6 +336,7 @@ impl World<'_> {
     fn activation(&mut self, module: ModuleId, state: StateSource, bytes: u64) -> Activation {
         let is_tight = is_light(bytes, TIGHT) && self.chance(65);
         Activation {
+            only_first: false,
             module,
             time_ms: self.steady_ms,
             limits: Limits {

@@ -27,6 +27,9 @@ struct Writing {
     from: LogIndex,
 }
 
+/// The replies of a node, with the indexes of their entries.
+type Replies = (Sender<(LogIndex, Reply)>, Receiver<(LogIndex, Reply)>);
+
 /// What a crash loses.
 struct Process {
     writing: Option<Writing>,
@@ -39,7 +42,7 @@ struct Process {
     checked: Option<LogIndex>,
     /// Entries that were handed over and have no reply yet.
     awaited: BTreeSet<LogIndex>,
-    replies: (Sender<(LogIndex, Reply)>, Receiver<(LogIndex, Reply)>),
+    replies: Replies,
 }
 
 pub(crate) struct Replica {

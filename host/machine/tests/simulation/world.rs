@@ -253,5 +253,5 @@ impl<'a> World<'a> {
 /// The entry by which one machine gets `proposal`.
 pub(crate) fn addressed(name: Name, proposal: Proposal) -> Proposal {
     let name = (name != MAIN_MACHINE).then(|| name.parse().unwrap());
-    proposal.for_machine(name.as_ref())
+    proposal.for_machine(&name.unwrap_or_else(rkv_types::MachineName::main))
 }

@@ -25,7 +25,9 @@ where
         let command: ClientCommand = decode_message(frame?)?;
         let proposed = async {
             let name = command.machine.as_deref().map(str::parse).transpose();
-            let machine = name.ok().and_then(|name| consensus.machine(&name.unwrap_or_else(MachineName::main)));
+            let machine = name
+                .ok()
+                .and_then(|name| consensus.machine(&name.unwrap_or_else(MachineName::main)));
             match machine {
                 Some(machine) => machine.commands.propose_here(&command).await,
                 None => Err(ProposeError::Rejected(

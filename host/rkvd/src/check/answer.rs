@@ -5,8 +5,8 @@ use std::fmt::Write;
 use sha2::{Digest, Sha256};
 
 use super::text::Shown;
-use rkv_types::{Failure, TrapKind};
 use rkv_state::{Failed, Outcome, Response};
+use rkv_types::{Failure, TrapKind};
 
 /// Number of events in the text.
 const SHOWN_EVENTS: usize = 3;

@@ -158,7 +158,8 @@ impl<'a> Replica<'a> {
             })
         });
         let state = Memory::open(self.setup.clone(), saved, Opening::Resumption);
-        let state = state.map_err(|error| finding("restoring a snapshot", self.applied, size, error))?;
+        let state =
+            state.map_err(|error| finding("restoring a snapshot", self.applied, size, error))?;
         (self.burnt, self.generation) = (self.fuel_burnt(), self.generation() + 1);
         self.state = state;
         Ok(())
@@ -201,7 +202,9 @@ impl<'a> Replica<'a> {
         chunk_bytes: usize,
     ) -> Result<Vec<u8>, Finding> {
         let max_bytes = u32::try_from(chunk_bytes).unwrap_or(u32::MAX);
-        self.call("reading a snapshot", |it| it.read_snapshot(snapshot, max_bytes))
+        self.call("reading a snapshot", |it| {
+            it.read_snapshot(snapshot, max_bytes)
+        })
     }
 
     /// Reads the rest of an open snapshot.
@@ -279,7 +282,8 @@ impl<'a> Replica<'a> {
 
     fn check_fuel(&self) -> Result<(), Finding> {
         let limit = self
-            .setup.limits
+            .setup
+            .limits
             .fuel_per_entry
             .saturating_mul(MAX_FUEL_OF_ENTRIES);
         if self.fuel_burnt() > limit {
@@ -302,7 +306,9 @@ impl<'a> Replica<'a> {
 /// What an error means after `applied` entries, with a snapshot of `size` bytes.
 fn finding(doing: &'static str, applied: usize, size: usize, error: StateError) -> Finding {
     let fault = match error {
-        StateError::Unreadable(Refusal::Failure(failure)) => return Finding::Restore { size, failure },
+        StateError::Unreadable(Refusal::Failure(failure)) => {
+            return Finding::Restore { size, failure };
+        }
         StateError::Unreadable(Refusal::Fault(fault)) | StateError::Node(fault) => fault,
         StateError::Unwritable(kind) => Fault::Trap(kind),
         error => Fault::Node(error.to_string()),

@@ -15,8 +15,8 @@ use rkv_net::tasks::Tasks;
 use rkv_net::tls::TlsError;
 use rkv_raft::{self, Consensus, Local, Network, NodeParts};
 use rkv_storage::{
-    DataDir, Database, LogFile, LogLimits, LogStore, MachineFolders, ModuleStore,
-    Origin, SnapshotStore, StorageError,
+    DataDir, Database, LogFile, LogLimits, LogStore, MachineFolders, ModuleStore, Origin,
+    SnapshotStore, StorageError,
 };
 use rkv_types::config::{Config, MAX_MODULE_BYTES};
 use rkv_wasm::Engine;

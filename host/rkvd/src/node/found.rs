@@ -112,7 +112,10 @@ async fn try_activate(
     }
     // Tests need clusters as older builds have founded them.
     if !failpoint::is_armed("founded-by-old-rules") {
-        let raised = consensus.node.raise_log_version(versions::FOUNDING_LOG).await;
+        let raised = consensus
+            .node
+            .raise_log_version(versions::FOUNDING_LOG)
+            .await;
         raised.map_err(ModuleCallError::from)?;
     }
     if let Some(founder) = founder {

@@ -113,7 +113,9 @@ pub(super) async fn take_snapshots(consensus: Arc<Consensus>, policy: SnapshotPo
         // With a snapshot after the activation of a module, a restart need not repeat the
         // activation.
         let machines = consensus.node.machines.all();
-        let switched = machines.iter().any(|fsm| fsm.view().last_switch() > covered);
+        let switched = machines
+            .iter()
+            .any(|fsm| fsm.view().last_switch() > covered);
         if consensus.node.view().is_leader() && (switched || growth.is_due(&policy)) {
             tried = applied;
             if let Err(error) = consensus.main.checkpoints.propose(true).await {

@@ -7,8 +7,8 @@ use super::error::RecoveryError;
 use crate::memory;
 use rkv_machine::{Backup, Machines, Pace, Purpose, Registry, Stores};
 use rkv_storage::{
-    DataDir, Database, LogFile, LogLimits, LogStore, MachineFolders, ModuleStore,
-    SnapshotStore, StorageError,
+    DataDir, Database, LogFile, LogLimits, LogStore, MachineFolders, ModuleStore, SnapshotStore,
+    StorageError,
 };
 use rkv_types::config::MAX_MODULE_BYTES;
 use rkv_types::failpoint;
@@ -82,7 +82,9 @@ impl Replica {
 
     /// Fails if the main state machine has lost its state. The snapshot has all that the others need to get theirs back.
     fn check(&self) -> Result<(), RecoveryError> {
-        self.machines.expect_running().map_err(RecoveryError::state)?;
+        self.machines
+            .expect_running()
+            .map_err(RecoveryError::state)?;
         match self.machines.main().quarantine() {
             Some(quarantine) => Err(RecoveryError::state(quarantine.reason)),
             None => Ok(()),
@@ -114,7 +116,12 @@ impl Replica {
         Ok((cluster, covered))
     }
 
-    async fn write_snapshot(&mut self, copy: &Backup, founding: Entry, vote: &Vote) -> std::io::Result<()> {
+    async fn write_snapshot(
+        &mut self,
+        copy: &Backup,
+        founding: Entry,
+        vote: &Vote,
+    ) -> std::io::Result<()> {
         let EntryPayload::Membership(alone) = founding.payload else {
             return Err(StorageError::Refused("the first entry has no members".to_owned()).into());
         };

@@ -148,8 +148,12 @@ impl Access {
             Some(Credentials::Token(token)) => {
                 let digest = digest(&token);
                 let now_ms = clock::now_ms();
-                let find = |auth: Arc<Auth>| Caller::of_token(&auth, &digest, now_ms).ok_or(Refused::Unknown);
-                confirmed(&self.consensus, find).await.unwrap_or(Caller::Unknown)
+                let find = |auth: Arc<Auth>| {
+                    Caller::of_token(&auth, &digest, now_ms).ok_or(Refused::Unknown)
+                };
+                confirmed(&self.consensus, find)
+                    .await
+                    .unwrap_or(Caller::Unknown)
             }
             Some(Credentials::Password { user, password }) => {
                 let mut proof = self.check_password(auth, &user, &password).await;

@@ -121,7 +121,9 @@ impl Service {
                 warnings.extend(view.warnings());
                 continue;
             };
-            let quarantine = view.quarantine().map(|it| format!("quarantine: {}", it.reason));
+            let quarantine = view
+                .quarantine()
+                .map(|it| format!("quarantine: {}", it.reason));
             let own = view.warnings().into_iter().chain(quarantine);
             warnings.extend(own.map(|warning| format!("machine {name}: {warning}")));
         }

@@ -108,7 +108,9 @@ fn read(error: ReadError) -> Status {
         }
         ReadError::Overloaded => Status::resource_exhausted(TOO_MANY_REQUESTS),
         ReadError::Stopped(_) | ReadError::Removed(_) => Status::unavailable(SERVER_STOPPED),
-        ReadError::Quarantined(_) | ReadError::NoModule | ReadError::Loading => Status::unavailable(UNHEALTHY),
+        ReadError::Quarantined(_) | ReadError::NoModule | ReadError::Loading => {
+            Status::unavailable(UNHEALTHY)
+        }
         ReadError::Refused(_) => Status::failed_precondition(text),
         ReadError::Trapped(_) => Status::internal(text),
     }
@@ -123,10 +125,14 @@ fn write(error: ProposeError) -> Status {
         }
         // The write may have been done.
         ProposeError::Unknown(_) => Status::unavailable(TIMED_OUT),
-        ProposeError::Overloaded { .. } | ProposeError::TooManyKeys => Status::resource_exhausted(TOO_MANY_REQUESTS),
+        ProposeError::Overloaded { .. } | ProposeError::TooManyKeys => {
+            Status::resource_exhausted(TOO_MANY_REQUESTS)
+        }
         ProposeError::Full { .. } => Status::resource_exhausted(NO_SPACE),
         ProposeError::Stopped(_) => Status::unavailable(SERVER_STOPPED),
-        ProposeError::Quarantined(_) | ProposeError::NoModule | ProposeError::Loading => Status::unavailable(UNHEALTHY),
+        ProposeError::Quarantined(_) | ProposeError::NoModule | ProposeError::Loading => {
+            Status::unavailable(UNHEALTHY)
+        }
         ProposeError::OtherProtocol(_) => Status::unimplemented(text),
         // The rule of a module of the user's own.
         ProposeError::Refused(_) | ProposeError::Rejected(_) => Status::failed_precondition(text),

@@ -26,7 +26,9 @@ pub(super) async fn roll_back(
     parameters: Parameters,
 ) -> Result<Json<Switched>, Problem> {
     let (start, force) = (rollback_start(&parameters)?, parameters.force()?);
-    let expect = parameters.text("expect")?.map(|text| find_module(&api, &text));
+    let expect = parameters
+        .text("expect")?
+        .map(|text| find_module(&api, &text));
     let expect = expect.transpose()?;
     let work = async move { machine.activations.roll_back(start, expect, force).await };
     Ok(Json(api.admin.finish("rollback", work).await?))
@@ -43,8 +45,8 @@ pub(super) fn rollback_start(parameters: &Parameters) -> Result<StartWith, Probl
 }
 
 pub(super) fn activate_request(
- parameters: &Parameters,
- module_id: impl Fn(&str) -> Result<ModuleId, Problem>,
+    parameters: &Parameters,
+    module_id: impl Fn(&str) -> Result<ModuleId, Problem>,
 ) -> Result<ActivateRequest, Problem> {
     let module = parameters.text("module")?;
     let module =

@@ -17,8 +17,8 @@ use super::modules::find_module;
 use super::parameters::Parameters;
 use super::problem::Problem;
 
-/// How long the list of state machines waits for them to catch up.
-const LIST_PATIENCE: Duration = Duration::from_millis(500);
+/// How long a description of state machines waits for them to catch up.
+pub(super) const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The state machine that the path of a request names, or else the main one.
 pub(super) struct Target(pub(super) Arc<MachineHandle>);
@@ -123,7 +123,7 @@ pub(super) async fn list(api: Api) -> Result<Json<Vec<Listed>>, Problem> {
     let all = api.consensus.machines();
     // So that the list has an activation that was just acknowledged. A slow machine must not hide the others.
     let index = api.consensus.node.machines.dispatched().unwrap_or_default();
-    let _ = tokio::time::timeout(LIST_PATIENCE, api.consensus.node.machines.wait_applied(index)).await;
+    let _ = tokio::time::timeout(PATIENCE, api.consensus.node.machines.wait_applied(index)).await;
     Ok(Json(
         all.iter().map(|machine| (&**machine).into()).collect(),
     ))

@@ -11,10 +11,12 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
 use super::Api;
-use super::machines::{Id, Target};
+use super::machines::{Id, PATIENCE, Target};
 use super::parameters::Parameters;
 use super::problem::Problem;
-use rkv_raft::{ActiveModule, ClusterStatus, DryRun, Message, ModuleCallError, ModuleInfo, Previous};
+use rkv_raft::{
+    ActiveModule, ClusterStatus, DryRun, Message, ModuleCallError, ModuleInfo, Previous,
+};
 use rkv_types::{Description, Limits, LogIndex, MachineName, ModuleId, NodeId};
 
 const WASM: &str = "application/wasm";
@@ -101,6 +103,8 @@ impl NodeView {
 
 pub(super) async fn overview(api: Api, Target(machine): Target) -> Result<Json<Overview>, Problem> {
     machine.wait_loaded().await?;
+    // So that it has an activation that was just acknowledged. It must also answer without a leader.
+    let _ = tokio::time::timeout(PATIENCE, machine.reads.catch_up()).await;
     let nodes = api.admin.cluster().await?;
     let fsm = &machine.fsm;
     let view = fsm.view();
@@ -192,7 +196,9 @@ pub(super) async fn dry_run(
         ))
     })?;
     machine.wait_loaded().await?;
-    let tried = api.admin.dry_run(&machine, find_module(&api, &id)?, commands);
+    let tried = api
+        .admin
+        .dry_run(&machine, find_module(&api, &id)?, commands);
     Ok(Json(tried.await?))
 }
 

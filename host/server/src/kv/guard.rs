@@ -126,11 +126,13 @@ impl Service {
             return Ok(auth.checked_revision());
         }
         let rights = to_read(key, range_end);
-        let checked = self.expect_keys(auth, &rights).map_err(|refused| match refused {
-            // A watch ends with one reason, whether its right, its token or its user is gone.
-            Refused::Unknown => Refused::Denied,
-            refused => refused,
-        });
+        let checked = self
+            .expect_keys(auth, &rights)
+            .map_err(|refused| match refused {
+                // A watch ends with one reason, whether its right, its token or its user is gone.
+                Refused::Unknown => Refused::Denied,
+                refused => refused,
+            });
         self.audited(&rights, checked)
     }
 

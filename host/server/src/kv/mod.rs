@@ -254,7 +254,8 @@ impl Service {
         }
         let ready = async {
             machine.wait_loaded().await?;
-            fsm.wait_for(|view| view.active.is_some() || view.is_halted()).await;
+            fsm.wait_for(|view| view.active.is_some() || view.is_halted())
+                .await;
             match fsm.quarantine().filter(|_| fsm.active().is_none()) {
                 Some(quarantine) => Err(ReadError::Quarantined(quarantine.reason)),
                 None => Ok(()),

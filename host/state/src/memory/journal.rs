@@ -90,8 +90,16 @@ impl Journal {
 }
 
 fn read_command(block: &mut Bytes) -> Command {
-    let [index, term, wall_ms, steady_ms, state_since, seed, caller, size] =
-        std::array::from_fn(|_| block.get_u64_le());
+    let [
+        index,
+        term,
+        wall_ms,
+        steady_ms,
+        state_since,
+        seed,
+        caller,
+        size,
+    ] = std::array::from_fn(|_| block.get_u64_le());
     let mut take = |size: u64| block.split_to(size as usize);
     let caller = caller.checked_sub(1).map(&mut take);
     Command {
@@ -128,7 +136,11 @@ mod tests {
             caller: [None, Some(""), Some("ännchen")][index as usize % 3].map(str::to_owned),
             bytes: vec![index as u8; index as usize % 5 * 20_000].into(),
         };
-        let run = |number: u64| (0..=number % 4).map(|at| command(4 * number + at)).collect();
+        let run = |number: u64| {
+            (0..=number % 4)
+                .map(|at| command(4 * number + at))
+                .collect()
+        };
         let runs: Vec<Vec<Command>> = (0..80).map(run).collect();
         let mut journal = Journal::new(Some(folder.path().into()));
         runs.iter().for_each(|run| journal.add(run));

@@ -222,7 +222,12 @@ impl Memory {
         self.replace(&mut instance, new);
         let state_bytes = saved.as_ref().map_or(instance.memory_bytes(), Saved::bytes);
         let heap_bytes = instance.memory_bytes();
-        instance.allow(room::last_attempt(&setup.limits, rules, heap_bytes, state_bytes));
+        instance.allow(room::last_attempt(
+            &setup.limits,
+            rules,
+            heap_bytes,
+            state_bytes,
+        ));
         // No snapshot of this new instance is open, so nothing else calls it meanwhile.
         drop(instance);
         let applied = self.attempt(run)?;

@@ -62,8 +62,8 @@ impl SnapshotStore {
         for path in folder.list()? {
             match path.extension().and_then(OsStr::to_str) {
                 Some(TEMP_EXTENSION | RECEIVED_EXTENSION | PREVIOUS_EXTENSION) => {
- remove(&*folder.files, &path)?;
-}
+                    remove(&*folder.files, &path)?;
+                }
                 Some(SNAPSHOT_EXTENSION) => match SnapshotFile::open(&path) {
                     Ok(snapshot) => kept.push(snapshot),
                     Err(error @ StorageError::Damaged { .. }) => {

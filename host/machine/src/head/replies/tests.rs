@@ -1,73 +1,85 @@
-    use super::*;
+use super::*;
 
-    fn response(text: &str) -> Reply {
-        Reply::Response(Bytes::copy_from_slice(text.as_bytes()))
-    }
+fn response(text: &str) -> Reply {
+    Reply::Response(Bytes::copy_from_slice(text.as_bytes()))
+}
 
-    #[test]
-    fn a_repeated_command_has_the_same_reply_for_ten_minutes() {
-        let mut replies = KnownReplies::default();
-        assert_eq!(replies.find("k", b"set", 0), None);
-        replies.add("k", b"set", (7, 1_000), &response("done"), Rules::Tight);
-        let find = |command, steady_ms| replies.find("k", command, steady_ms);
-        assert_eq!(find(b"set", 1_000 + KEPT_MS - 1), Some(response("done")));
-        assert_eq!(find(b"other", 1_000), Some(Reply::KeyReused));
-        assert_eq!(find(b"set", 1_000 + KEPT_MS), None);
-    }
+#[test]
+fn a_repeated_command_has_the_same_reply_for_ten_minutes() {
+    let mut replies = KnownReplies::default();
+    assert_eq!(replies.find("k", b"set", 0), None);
+    replies.add("k", b"set", (7, 1_000), &response("done"), Rules::Tight);
+    let find = |command, steady_ms| replies.find("k", command, steady_ms);
+    assert_eq!(find(b"set", 1_000 + KEPT_MS - 1), Some(response("done")));
+    assert_eq!(find(b"other", 1_000), Some(Reply::KeyReused));
+    assert_eq!(find(b"set", 1_000 + KEPT_MS), None);
+}
 
-    #[test]
-    fn old_replies_are_dropped_by_age_and_by_size() {
-        let mut replies = KnownReplies::default();
-        replies.add("old", b"", (1, 0), &response(""), Rules::Tight);
-        replies.add("new", b"", (2, KEPT_MS), &response(""), Rules::Tight);
-        assert_eq!(replies.by_key.len(), 1);
-        let large = response(&"x".repeat(MAX_RESPONSE_BYTES));
-        for index in 3..3_000 {
-            replies.add(&index.to_string(), b"", (index, KEPT_MS), &large, Rules::Tight);
-        }
-        assert!(replies.bytes <= MAX_BYTES && replies.by_key.len() > 400);
-        assert_eq!(replies.by_key.len(), replies.by_index.len());
-        assert_eq!(replies.find("new", b"", KEPT_MS), None);
-        replies.truncate(0);
-        assert_eq!(replies, KnownReplies::default());
+#[test]
+fn old_replies_are_dropped_by_age_and_by_size() {
+    let mut replies = KnownReplies::default();
+    replies.add("old", b"", (1, 0), &response(""), Rules::Tight);
+    replies.add("new", b"", (2, KEPT_MS), &response(""), Rules::Tight);
+    assert_eq!(replies.by_key.len(), 1);
+    let large = response(&"x".repeat(MAX_RESPONSE_BYTES));
+    for index in 3..3_000 {
+        replies.add(
+            &index.to_string(),
+            b"",
+            (index, KEPT_MS),
+            &large,
+            Rules::Tight,
+        );
     }
+    assert!(replies.bytes <= MAX_BYTES && replies.by_key.len() > 400);
+    assert_eq!(replies.by_key.len(), replies.by_index.len());
+    assert_eq!(replies.find("new", b"", KEPT_MS), None);
+    replies.truncate(0);
+    assert_eq!(replies, KnownReplies::default());
+}
 
-    #[test]
-    fn the_response_to_a_command_can_be_too_large_to_be_kept() {
-        let mut replies = KnownReplies::default();
-        let large = response(&"x".repeat(MAX_RESPONSE_BYTES + 1));
-        replies.add("k", b"", (7, 0), &large, Rules::Tight);
-        let known = replies.find("k", b"", 0);
-        assert_eq!(known, Some(Reply::AlreadyApplied { index: 7 }));
-    }
+#[test]
+fn the_response_to_a_command_can_be_too_large_to_be_kept() {
+    let mut replies = KnownReplies::default();
+    let large = response(&"x".repeat(MAX_RESPONSE_BYTES + 1));
+    replies.add("k", b"", (7, 0), &large, Rules::Tight);
+    let known = replies.find("k", b"", 0);
+    assert_eq!(known, Some(Reply::AlreadyApplied { index: 7 }));
+}
 
-    #[test]
-    fn replies_are_read_back() {
-        let mut replies = KnownReplies::default();
-        let failure = Failure {
-            code: 3,
-            message: "no".to_owned(),
-        };
-        let others = [
-            Reply::Refused(failure),
-            Reply::Trapped(TrapKind::OutOfFuel),
-            response(&"x".repeat(MAX_RESPONSE_BYTES + 1)),
-        ];
-        let many = (0..2_500).map(|number| response(&number.to_string()));
-        for (reply, index) in others.into_iter().chain(many).zip(1..) {
-            replies.add(&format!("key {index}"), b"c", (index, index), &reply, Rules::Tight);
-        }
-        let messages = replies.to_messages();
-        assert_eq!(messages.len(), 3);
-        assert_eq!(KnownReplies::read(messages, &[]), Ok(replies));
+#[test]
+fn replies_are_read_back() {
+    let mut replies = KnownReplies::default();
+    let failure = Failure {
+        code: 3,
+        message: "no".to_owned(),
+    };
+    let others = [
+        Reply::Refused(failure),
+        Reply::Trapped(TrapKind::OutOfFuel),
+        response(&"x".repeat(MAX_RESPONSE_BYTES + 1)),
+    ];
+    let many = (0..2_500).map(|number| response(&number.to_string()));
+    for (reply, index) in others.into_iter().chain(many).zip(1..) {
+        replies.add(
+            &format!("key {index}"),
+            b"c",
+            (index, index),
+            &reply,
+            Rules::Tight,
+        );
     }
+    let messages = replies.to_messages();
+    assert_eq!(messages.len(), 3);
+    assert_eq!(KnownReplies::read(messages, &[]), Ok(replies));
+}
 
-    #[test]
-    fn a_command_that_no_module_got_can_be_repeated() {
-        let mut replies = KnownReplies::default();
-        replies.add("k", b"", (1, 0), &Reply::NoModule, Rules::Tight);
-        assert_eq!(replies, KnownReplies::default());
-    }
+#[test]
+fn a_command_that_no_module_got_can_be_repeated() {
+    let mut replies = KnownReplies::default();
+    replies.add("k", b"", (1, 0), &Reply::NoModule, Rules::Tight);
+    assert_eq!(replies, KnownReplies::default());
+}
 
 fn large() -> Reply {
     response(&"x".repeat(15_000))
@@ -76,7 +88,10 @@ fn large() -> Reply {
 #[test]
 fn a_key_outlasts_its_response() {
     let mut replies = KnownReplies::default();
-    let refused = Reply::Refused(Failure { code: 3, message: "no".to_owned() });
+    let refused = Reply::Refused(Failure {
+        code: 3,
+        message: "no".to_owned(),
+    });
     let trapped = Reply::Trapped(TrapKind::OutOfFuel);
     replies.add("applied", b"add", (1, 0), &response("1"), Rules::Roomy);
     replies.add("refused", b"add", (2, 0), &refused, Rules::Roomy);
@@ -87,8 +102,14 @@ fn a_key_outlasts_its_response() {
     let read = KnownReplies::read(replies.to_messages(), &replies.bare_keys()).unwrap();
     assert_eq!(read, replies);
     let find = |key, command| read.find(key, command, KEPT_MS - 1);
-    assert_eq!(find("applied", b"add"), Some(Reply::AlreadyApplied { index: 1 }));
-    assert!(matches!(find("refused", b"add"), Some(Reply::Refused(Failure { code: 3, .. }))));
+    assert_eq!(
+        find("applied", b"add"),
+        Some(Reply::AlreadyApplied { index: 1 })
+    );
+    assert!(matches!(
+        find("refused", b"add"),
+        Some(Reply::Refused(Failure { code: 3, .. }))
+    ));
     assert_eq!(find("trapped", b"add"), Some(trapped));
     assert_eq!(find("applied", b"other"), Some(Reply::KeyReused));
     assert_eq!(read.find("applied", b"add", KEPT_MS), None);
@@ -103,12 +124,24 @@ fn keys_are_guaranteed_for_a_minute_and_only_then_new_ones_are_refused() {
     let mut index = 0;
     // 25,000 a second.
     while !replies.is_full(index / 25) {
-        replies.add(&index.to_string(), b"", (index, index / 25), &response(""), Rules::Roomy);
+        replies.add(
+            &index.to_string(),
+            b"",
+            (index, index / 25),
+            &response(""),
+            Rules::Roomy,
+        );
         index += 1;
     }
     assert!(index >= 20_000 * GUARANTEED_MS / 1_000);
     assert!(replies.find("0", b"", GUARANTEED_MS - 1).is_some());
     assert!(!replies.is_full(GUARANTEED_MS));
-    replies.add("late", b"", (index, 3 * GUARANTEED_MS), &response(""), Rules::Roomy);
+    replies.add(
+        "late",
+        b"",
+        (index, 3 * GUARANTEED_MS),
+        &response(""),
+        Rules::Roomy,
+    );
     assert_eq!(replies.by_key.len() + replies.bare.len(), ROOM);
 }

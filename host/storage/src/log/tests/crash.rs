@@ -239,7 +239,7 @@ impl Trial {
             Ok(traps) => traps,
             Err(error) => return self.excused(&error),
         };
-        let found = traps.after(0);
+        let found = traps.first_traps().into_keys().collect::<Vec<_>>();
         let (least, most) = &self.traps;
         if !least.iter().all(|trap| found.contains(trap))
             || !found.iter().all(|trap| most.contains(trap))
@@ -251,7 +251,7 @@ impl Trial {
             if self.rng.u8(..8) == 0 {
                 self.serial += 1;
                 self.traps.1.push(self.serial);
-                match traps.add(1, self.serial, TrapKind::Table, None) {
+                match traps.add(0, self.serial, TrapKind::Table, None) {
                     Ok(()) => self.traps.0.push(self.serial),
                     Err(error) => self.excused(&error)?,
                 }

@@ -439,7 +439,11 @@ fn a_writer_can_go_back_to_an_earlier_chunk() {
 #[test]
 fn the_file_of_a_previous_state_is_deleted_at_the_start() {
     let mut fixture = Fixture::new();
-    fs::write(fixture.store.path().join("00000000000000000005.previous"), "state").unwrap();
+    fs::write(
+        fixture.store.path().join("00000000000000000005.previous"),
+        "state",
+    )
+    .unwrap();
     assert_eq!(fixture.names("previous").len(), 1);
     fixture.reopen();
     assert!(fixture.names("previous").is_empty());
