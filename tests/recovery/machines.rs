@@ -316,3 +316,35 @@ async fn an_upgraded_cluster_keeps_its_rules_until_the_upgrade_is_finished() {
         before
     );
 }
+
+#[tokio::test]
+async fn a_machine_that_broke_before_its_first_snapshot_is_mended_without_a_loss() {
+    let mut cluster = Cluster::start_with(2, OFTEN).await;
+    let client = cluster.client(1);
+    client.add_machine("x", guest("rkv-faulty"), "").await;
+    for (command, status) in [
+        ("break-restore", 200),
+        ("add", 200),
+        ("panic", 422),
+        ("add", 200),
+    ] {
+        client
+            .post("/machines/x/apply", command)
+            .await
+            .expect(status);
+    }
+    until_snapshot(&client).await;
+    let next = upload(&client, "rkv-faulty-next").await;
+    let activate = format!("/machines/x/activate?module={next}&from=snapshot");
+    client.post_until_final(&activate, "").await.expect(200);
+    cluster.assert_equal_digests().await;
+    let copy = restored(&client).await;
+    for node in [cluster.client(2), copy.client(1)] {
+        assert_eq!(
+            node.post_until_final("/machines/x/query", "get")
+                .await
+                .text(),
+            "2"
+        );
+    }
+}

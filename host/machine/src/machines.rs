@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use rkv_auth::Auth;
 use rkv_storage::{SnapshotFile, StorageError};
 use rkv_types::{LogIndex, MachineName, ModuleId, NodeId, failpoint};
-use rkv_wire::{Entry, LogId, Proposal, Reply, StoredMembership, proposal_of};
+use rkv_wire::{Entry, LogId, Proposal, Reply, StoredMembership, proposal_of, versions};
 use tokio::sync::{Mutex, oneshot, watch};
 use tokio::task::block_in_place;
 
@@ -270,7 +270,11 @@ impl Machines {
             _ => None,
         };
         let machines = Arc::clone(&dispatch.router.cluster.machines);
+        let log_version = dispatch.router.cluster.log_version;
         let asks_for_snapshot = self.route(dispatch, unsent, applicable, is_needed)?;
+        if log_version != dispatch.router.cluster.log_version {
+            self.note_version(&dispatch.router.cluster)?;
+        }
         if let Some(module) = removed {
             self.0.shelf.stores.registry.forget(module);
         }
@@ -301,6 +305,13 @@ impl Machines {
         failpoint::crash_at("module-after-store");
         self.prepare(module);
         Ok(())
+    }
+
+    fn note_version(&self, cluster: &ClusterState) -> Result<(), StorageError> {
+        match cluster.log_version >= versions::HAS_PARTS {
+            true => self.0.shelf.stores.database.shut_out_older_builds(),
+            false => Ok(()),
+        }
     }
 
     /// Compiles a module ahead of its activation.
@@ -381,6 +392,7 @@ impl Machines {
             let contents = shelf.contents(shelf.stores.snapshots.keep(file)?)?;
             contents.store_modules(&shelf.stores.registry)?;
             dispatch.router.cluster = contents.cluster()?;
+            self.note_version(&dispatch.router.cluster)?;
             dispatch.due = None;
             self.follow_machines(dispatch, &mut BTreeMap::new())?;
             for machine in dispatch.machines.values() {

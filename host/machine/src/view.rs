@@ -70,6 +70,8 @@ pub struct View {
     pub checkpoints: Arc<Vec<Mark>>,
     /// The steady time of the last entry applied.
     pub steady_ms: u64,
+    /// The wall clock of that entry, in ms since 1970.
+    pub wall_ms: u64,
     /// The steady time at which the module's clock stands still, because it traps on what is due after it.
     pub held_ms: Option<u64>,
     /// A warning, if the module could not write its last snapshot or read that back.
@@ -121,6 +123,7 @@ impl View {
             digest: fsm.digest,
             checkpoints: Arc::clone(&fsm.marks),
             steady_ms: fsm.time.steady_ms,
+            wall_ms: fsm.time.wall_ms,
             held_ms: fsm.held_ms,
             snapshot_fault: self.snapshot_fault.clone(),
             proven_since: self.proven_since,
@@ -194,8 +197,8 @@ impl View {
         });
         let full = self.active.as_ref().filter(|_| self.is_full()).map(|active| {
             format!(
-                "memory: the module uses {} of {} MiB, so commands are refused: delete data, or activate it again with \
-                 a higher memory_mb",
+                "memory: the module uses {} of {} MiB, so commands are refused, except deletes of keys: activate it \
+                 again with a higher memory_mb",
                 self.usage.memory_bytes >> 20,
                 active.limits.memory_bytes >> 20
             )

@@ -35,6 +35,9 @@ impl Activations {
             let is_late = Instant::now() >= deadline;
             match common {
                 Some(common) if is_settled || is_late => return Ok(common),
+                None if is_late && self.can_replay_all(&voters).await => {
+                    return Ok(self.state_begin());
+                }
                 None if is_late => return self.own_snapshot(request, own),
                 _ => tokio::time::sleep(READY_POLL_INTERVAL).await,
             }
@@ -57,6 +60,18 @@ impl Activations {
         common?
             .pop_last()
             .filter(|index| *index >= self.state_begin())
+    }
+
+    /// Whether the state began empty, and no voter has saved it since. Then all have every command.
+    async fn can_replay_all(&self, voters: &[NodeStatus]) -> bool {
+        let since = self.state_begin();
+        let has_none = |node: &NodeStatus| {
+            let fsm = node.machine(self.fsm.name());
+            fsm.is_some_and(|fsm| fsm.snapshots.iter().all(|index| *index < since))
+        };
+        self.node.log_version() >= versions::HAS_PARTS
+            && voters.iter().all(has_none)
+            && self.fsm.left_out_after(since).await.is_ok()
     }
 
     /// The leader's own snapshot, by force. The nodes that lack it halt at the activation, and take the leader's state.

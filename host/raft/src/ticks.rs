@@ -7,6 +7,7 @@ use super::commands::Commands;
 use super::propose_error::ProposeError;
 use super::steady_clock::MAX_STEP;
 use rkv_machine::View;
+use rkv_types::clock;
 use rkv_wire::Proposal;
 
 /// The pause between two looks at the clock, and between two ticks of a module that always wants to run.
@@ -36,10 +37,11 @@ fn silence_ms(steady_ms: u64, wake_ms: u64) -> u64 {
 /// How far the clocks of a query are ahead of the last command. Without that, the time that a long lease has left would
 /// change only at ticks. It ends long before the next timer.
 pub(super) fn ahead_ms(view: &View) -> u64 {
-    let (Some(wake_ms), Some(at)) = (wake_ms(view), view.last_command_at) else {
+    let Some(wake_ms) = wake_ms(view) else {
         return 0;
     };
-    let elapsed_ms = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
+    // The wall clock, as this node may have applied that command much later than the others.
+    let elapsed_ms = clock::now_ms().saturating_sub(view.wall_ms);
     let elapsed_ms = elapsed_ms.min(silence_ms(view.steady_ms, wake_ms));
     elapsed_ms.saturating_sub(MIN_SILENCE_MS)
 }

@@ -14,7 +14,8 @@ use super::files::{Files, OsFiles, sync_parent};
 use super::identity::random_bytes;
 use super::new_database::NewDatabase;
 use super::schema::{
-    AUTHORITIES, IDENTITY, META, NEW_PASSWORD, SCHEMA, SCHEMA_VERSION, decode_value, encode_value,
+    AUTHORITIES, IDENTITY, META, NEW_PASSWORD, SCHEMA, SCHEMA_OF_FORMAT_3, SCHEMA_VERSION,
+    decode_value, encode_value,
 };
 use super::{Identity, Origin, StorageError};
 use rkv_auth::{Authorities, NewUser};
@@ -94,12 +95,12 @@ impl Database {
                 )?),
             };
             match version {
-                Some(SCHEMA_VERSION) => {}
+                Some(SCHEMA_VERSION | SCHEMA_OF_FORMAT_3) => {}
                 Some(found) if found > SCHEMA_VERSION => {
                     return Err(StorageError::NewerFormat {
                         what: "the database node.redb".into(),
                         found,
-                        known: SCHEMA_VERSION,
+                        known: SCHEMA_OF_FORMAT_3,
                     });
                 }
                 Some(found) => {
@@ -118,6 +119,18 @@ impl Database {
             .commit()
             .map_err(StorageError::database("commit the schema"))?;
         Ok(database)
+    }
+
+    /// Makes builds from before log version 6 refuse this data directory. They would find no module in it, and a founder
+    /// would activate an empty store.
+    pub fn shut_out_older_builds(&self) -> Result<(), StorageError> {
+        let transaction = self.begin_write()?;
+        open_meta(&transaction)?
+            .insert(SCHEMA, SCHEMA_OF_FORMAT_3.to_le_bytes().as_slice())
+            .map_err(StorageError::database("write the schema"))?;
+        transaction
+            .commit()
+            .map_err(StorageError::database("commit the schema"))
     }
 
     /// The identity of the node. `None` if the database is new.
@@ -382,10 +395,22 @@ mod tests {
     }
 
     #[test]
+    fn a_database_that_older_builds_refuse_opens() {
+        let (temp, database) = database();
+        database.shut_out_older_builds().unwrap();
+        drop(database);
+        let database = Database::open(temp.path().join("node.redb")).unwrap();
+        let transaction = database.begin_write().unwrap();
+        let meta = open_meta(&transaction).unwrap();
+        // They know up to 4.
+        assert_eq!(meta.get(SCHEMA).unwrap().unwrap().value(), [5, 0, 0, 0]);
+    }
+
+    #[test]
     fn a_database_of_a_newer_release_is_refused() {
         let (temp, database) = database();
         let transaction = database.begin_write().unwrap();
-        let version = (SCHEMA_VERSION + 1).to_le_bytes();
+        let version = (SCHEMA_OF_FORMAT_3 + 1).to_le_bytes();
         open_meta(&transaction)
             .unwrap()
             .insert(SCHEMA, version.as_slice())
@@ -397,8 +422,8 @@ mod tests {
             matches!(
                 error,
                 StorageError::NewerFormat {
-                    found: 5,
-                    known: 4,
+                    found: 6,
+                    known: 5,
                     ..
                 }
             ),

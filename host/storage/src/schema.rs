@@ -27,6 +27,9 @@ pub(super) const NEW_PASSWORD: &str = "new_password";
 /// [`rkv_wire`]. No release used an earlier one.
 pub(super) const SCHEMA_VERSION: u32 = 4;
 
+/// The same tables, in a data directory that builds of format 1 and 2 must not open.
+pub(super) const SCHEMA_OF_FORMAT_3: u32 = 5;
+
 const VALUE_FORMAT: u8 = 2;
 
 pub(super) fn encode_value(value: &impl Wire) -> Vec<u8> {

@@ -192,7 +192,11 @@ impl FsmHandle {
     pub async fn left_out_after(&self, base: LogIndex) -> Result<Vec<LogIndex>, FsmError> {
         let list = self.call(|machine| {
             let end = machine.fsm.applied.map_or(0, |id| id.index + 1);
-            left_out_after(&machine.place, (base, end), &machine.traps.first_traps())
+            left_out_after(
+                (&machine.place, &machine.fsm),
+                (base, end),
+                &machine.traps.first_traps(),
+            )
         });
         list.await
     }

@@ -8,24 +8,57 @@ use std::collections::{BTreeMap, HashSet};
 
 use rkv_state::{Command, Outcome, Rules, Setup, StateError};
 use rkv_types::{LogIndex, TrapKind, failpoint};
-use rkv_wire::{Activation, Reply};
+use rkv_wire::{Activation, Proposal, Reply, StateSource};
 
 use super::activation::{Next, NoSwitch};
 use super::{Machine, Place};
 use crate::error::FsmError;
-use crate::head::{Executor, Handled};
+use crate::head::{Executor, FsmState, Handled};
 use crate::log::Step;
 use crate::snapshot::{Part, Script};
 
 /// Commands in one call of a replay. Few enough for the fuel of one entry to suffice.
 pub(crate) const REPLAY_RUN: usize = 256;
 
-/// The state of a machine in the snapshot at `base`, and its steps from there to before `end`.
-fn open(place: &Place, base: LogIndex, end: LogIndex) -> Result<(Part, Script), FsmError> {
-    let contents = place.shelf.with_part_at(place.since, base)?;
-    let contents = contents.ok_or(FsmError::NoSnapshot(base))?;
+/// The state of a machine after the entry `base`, and its steps from there to before `end`. `live` is its present head.
+fn open(
+    place: &Place,
+    live: &FsmState,
+    (base, end): (LogIndex, LogIndex),
+) -> Result<(Part, Script), FsmError> {
+    let Some(contents) = place.shelf.with_part_at(place.since, base)? else {
+        return open_at_reset(place, live, (base, end));
+    };
     let script = Script::open(&place.shelf, place.since, Some(&contents), end)?;
     Ok((contents.part(place.since)?, script))
+}
+
+/// For a module that has broken before its first snapshot: `base` is the activation that gave it an empty state.
+fn open_at_reset(
+    place: &Place,
+    live: &FsmState,
+    (base, end): (LogIndex, LogIndex),
+) -> Result<(Part, Script), FsmError> {
+    let newest = place.shelf.newest()?;
+    let mut script = Script::open(&place.shelf, place.since, newest.as_ref(), end)?;
+    while let Some(mut steps) = script.next()?.filter(|_| base == live.state_since) {
+        let Some(at) = steps.iter().position(|step| step.index() >= base) else {
+            continue;
+        };
+        let later = steps.split_off(at + 1);
+        let Some(Proposal::Activate(activation)) = &steps[at].proposal else {
+            break;
+        };
+        if steps[at].index() != base || activation.state != StateSource::Reset {
+            break;
+        }
+        script.give_back(later);
+        let mut part = Part::default();
+        part.fsm.set_back_at = live.set_back_at;
+        part.fsm.note_time_of(activation);
+        return Ok((part, script));
+    }
+    Err(FsmError::NoSnapshot(base))
 }
 
 /// Calls `handle` with the next commands until none are left. It returns how many it has handled.
@@ -54,7 +87,7 @@ impl Machine {
         step: &Step,
         setup: Setup,
     ) -> Result<Next, NoSwitch> {
-        let (part, script) = open(&self.place, base, step.index())?;
+        let (part, script) = open(&self.place, &self.fsm, (base, step.index()))?;
         let (mut fsm, rules) = (part.fsm, step.rules());
         let mut next = Next::open(setup, part.state, rules)?;
         // The clock of the module that trapped was held, not that of the new one.
@@ -96,11 +129,11 @@ impl Executor for Silent {
 
 /// The commands after the snapshot at `base` and before `end` that had no effect, and that a replay would apply.
 pub(crate) fn left_out_after(
-    place: &Place,
+    (place, live): (&Place, &FsmState),
     (base, end): (LogIndex, LogIndex),
     traps: &BTreeMap<LogIndex, TrapKind>,
 ) -> Result<Vec<LogIndex>, FsmError> {
-    let (Part { mut fsm, .. }, script) = open(place, base, end)?;
+    let (Part { mut fsm, .. }, script) = open(place, live, (base, end))?;
     let left_out = |step: &Step| {
         let trap = || traps.get(&step.index()).copied().map(Reply::Trapped);
         step.verdict.clone().or_else(trap)

@@ -42,6 +42,8 @@ struct Process {
     checked: Option<LogIndex>,
     /// Entries that were handed over and have no reply yet.
     awaited: BTreeSet<LogIndex>,
+    /// Those that a snapshot has covered meanwhile. A machine that was removed before still answers them.
+    overtaken: BTreeSet<LogIndex>,
     replies: Replies,
 }
 
@@ -230,7 +232,7 @@ impl Replica {
                 process.node.purge()?;
                 // What was still queued is given up.
                 process.check_replies(record)?;
-                process.awaited.clear();
+                process.overtaken.append(&mut process.awaited);
                 (process.logged, process.handed) = (index + 1, index + 1);
                 Ok(())
             },
@@ -334,6 +336,7 @@ impl Process {
             handed: next(applied),
             checked: None,
             awaited: BTreeSet::new(),
+            overtaken: BTreeSet::new(),
             replies: channel(),
         })
     }
@@ -343,7 +346,7 @@ impl Process {
         // The first one that is wrong is nearest to the cause.
         replies.sort_by_key(|(index, _)| *index);
         for (index, reply) in replies {
-            if !self.awaited.remove(&index) {
+            if !self.awaited.remove(&index) && !self.overtaken.remove(&index) {
                 return Err(format!("#{index} has a second reply"));
             }
             checks::reply(index, &reply, record)?;

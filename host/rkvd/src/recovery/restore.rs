@@ -10,13 +10,13 @@ use super::first_index::first_index_after;
 use super::report::line;
 use crate::progress::Progress;
 use rkv_machine::{Backup, BackupError};
-use rkv_storage::{Restoration, SnapshotFile};
+use rkv_storage::{DataDir, Database, Restoration, SnapshotFile};
 use rkv_types::clock::now_ms;
 use rkv_types::config;
 use rkv_types::failpoint;
 use rkv_types::{NodeId, NodeInfo};
 use rkv_wasm::Engine;
-use rkv_wire::LogId;
+use rkv_wire::{LogId, versions};
 
 /// Options of `rkvd restore`.
 #[derive(Debug, Clone, clap::Args)]
@@ -66,6 +66,10 @@ pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome
         |bytes| progress.advance(bytes),
     )?;
     restoration.finish(&snapshot)?;
+    if backup.cluster().log_version >= versions::HAS_PARTS {
+        let data_dir = DataDir::open(&options.data_dir)?;
+        Database::open(data_dir.database())?.shut_out_older_builds()?;
+    }
     drop(progress);
 
     let (id, dir) = (options.id, options.data_dir.display());
