@@ -26,7 +26,7 @@ const GUARANTEED_MS: u64 = 60 * 1_000;
 /// The number of keys above which those older than [`GUARANTEED_MS`] go.
 const ROOM: usize = 250_000;
 
-/// The number of keys above which new ones are refused: more than 20,000 a second for [`GUARANTEED_MS`].
+/// The number of keys above which new ones are refused: more than 20,000 a second for `GUARANTEED_MS`.
 pub const MAX_KEYS: usize = 1_250_000;
 
 /// Memory of all whole replies. The oldest are dropped above it.
