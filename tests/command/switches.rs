@@ -73,7 +73,7 @@ async fn a_person_is_asked_before_data_is_at_stake() {
     let after = said(&nodes, &["machine", "ls"], 0).await;
     assert_eq!(modules(&after), modules(&before));
 
-    // A script is told, and goes on.
+    // Without a terminal, `rkv` warns of the difference and does not ask for confirmation.
     let told = warned(&nodes, &ship(&new, "jobs"), 0).await;
     assert!(told.contains("1 difference"), "{told}");
     let text = typed(&nodes, &["machine", "rm", "jobs", "--yes"], "n", 0).await;

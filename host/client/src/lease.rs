@@ -196,7 +196,7 @@ impl Client {
             otherwise: vec![Step::get(name)],
         };
         let done = match self.txn(&txn).await {
-            // The lease of the key tells who has won.
+            // The transaction ran, but its answer is lost. It took the lock if the key is attached to our lease.
             Err(error) if error.is_applied() => {
                 let owner = self.get(name).await?;
                 let token = owner.as_ref().map_or(0, |owner| owner.revision);
