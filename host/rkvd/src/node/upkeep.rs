@@ -130,7 +130,10 @@ pub(super) async fn take_snapshots(consensus: Arc<Consensus>, policy: SnapshotPo
             if consensus.node.raft.trigger().snapshot().await.is_err() {
                 return;
             }
-            tried = applied;
+            // One that was asked for is of its checkpoint, which may be much earlier.
+            if !is_asked {
+                tried = applied;
+            }
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
