@@ -10,6 +10,8 @@ use serde_json::{Value, json};
 use crate::tools::restore;
 
 const OFTEN: &[&str] = &["--snapshot-entries", "100"];
+/// No checkpoints for digests, and no repairs.
+const UNCHECKED: &[&str] = &["--checkpoint-interval-ms", "3600000"];
 
 async fn upload(client: &Client, package: &str) -> String {
     let uploaded = client
@@ -347,4 +349,52 @@ async fn a_machine_that_broke_before_its_first_snapshot_is_mended_without_a_loss
             "2"
         );
     }
+}
+
+#[tokio::test]
+async fn a_refused_activation_from_a_snapshot_leaves_no_hold() {
+    let cluster = Cluster::start_with(2, UNCHECKED).await;
+    let client = cluster.client(1);
+    client.add_machine("x", guest("rkv-faulty"), "").await;
+    client.post("/machines/x/apply", "add").await.expect(200);
+    let module = upload(&client, "rkv-example-ledger").await;
+    let activate = format!("/machines/x/activate?module={module}&from=snapshot");
+    client.post_until_final(&activate, "").await.problem(422);
+    let after_hold = client.stats().await.applied_index;
+    until("snapshots go on without writes", TIMEOUT, async || {
+        let now = cluster.client(2).stats().await.snapshot_index;
+        check(now >= after_hold, || format!("{now:?}"))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_leader_without_a_state_resets_that_of_the_others_only_by_force() {
+    let mut cluster = Cluster::empty(UNCHECKED);
+    cluster.set_failpoints(Some("apply-fails=1*return->off".to_owned()));
+    cluster.grow_to(1).await;
+    cluster.set_failpoints(None);
+    cluster.grow_to(2).await;
+    let client = cluster.client(1);
+    client.add_machine("x", guest("rkv-faulty"), "").await;
+    client.post("/machines/x/apply", "add").await.problem(504);
+    let module = upload(&client, "rkv-faulty").await;
+    let reset = format!("/machines/x/activate?module={module}&state=reset");
+    let refused = client.post(&reset, "").await.problem(409);
+    assert!(
+        refused.detail.contains("Node 2 has the state"),
+        "{refused:?}"
+    );
+    let count = cluster
+        .client(2)
+        .post_until_final("/machines/x/query", "get")
+        .await;
+    assert_eq!(count.expect(200).text(), "1");
+
+    client
+        .post(&format!("{reset}&force=true"), "")
+        .await
+        .expect(200);
+    let count = client.post("/machines/x/apply", "add").await;
+    assert_eq!(count.expect(200).text(), "1");
 }

@@ -95,6 +95,9 @@ pub enum FsmError {
     /// The snapshot that an activation starts from is missing or damaged.
     #[error("the snapshot at log index {0} is needed, but missing or damaged on this node")]
     NoSnapshot(LogIndex),
+    /// No snapshot may be added at present.
+    #[error("snapshots are held for an activation that starts from one")]
+    Held,
     /// This node's state must not be used, or does not exist.
     #[error("{0}")]
     Quarantined(String),
@@ -128,6 +131,7 @@ impl FsmError {
             | Self::Unsaved(_)
             | Self::NoPrevious(_)
             | Self::NoSnapshot(_)
+            | Self::Held
             | Self::Quarantined(_)
             | Self::Snapshot(_) => false,
         }

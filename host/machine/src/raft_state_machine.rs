@@ -107,7 +107,9 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
             // An error would stop the node. openraft ignores a snapshot without an index, as it has newer ones,
             // and does not purge the log.
             Err(error) => {
-                tracing::error!(%error, "cannot take a snapshot: the log is not purged");
+                if !matches!(error, FsmError::Held) {
+                    tracing::error!(%error, "cannot take a snapshot: the log is not purged");
+                }
                 Ok(Snapshot {
                     meta: SnapshotMeta::default(),
                     snapshot: None,

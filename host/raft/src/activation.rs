@@ -111,14 +111,17 @@ impl Activations {
         }
         let fingerprint = fsm.registry().fingerprint();
         let voters = self.voters_ready_for(&request, fingerprint).await?;
+        self.expect_no_state_lost(&request, &voters)?;
         let limits = self.limits_for(&request).await?;
         self.expect_readable(&request, &limits).await?;
+        let mut turn = None;
         let state = match request.start {
             StartWith::State => StateSource::Migrate,
             StartWith::Nothing | StartWith::First => StateSource::Reset,
             StartWith::Previous => StateSource::Previous,
             StartWith::Snapshot => {
-                StateSource::Snapshot(self.base(&request, fingerprint, voters).await?)
+                let turn = turn.insert(self.checkpoints.snapshot_turn().await);
+                StateSource::Snapshot(self.base(&request, fingerprint, turn).await?)
             }
         };
         let (skip, paused) = match state {
@@ -142,18 +145,28 @@ impl Activations {
             only_first: is_first && self.node.log_version() >= versions::HAS_PARTS,
         };
         let can_give_up = matches!(state, StateSource::Reset | StateSource::Previous);
-        let activated = if !activation.keep_previous {
+        let mut is_kept = activation.keep_previous;
+        let activated = if !is_kept {
             self.activate_without_keeping(activation).await
         } else {
             match self.propose(activation.clone()).await {
                 Err(ModuleCallError::Refused { failure, .. }) if request.force && can_give_up => {
                     tracing::warn!(reason = failure.message, "activating a module by force");
+                    is_kept = false;
                     self.activate_without_keeping(activation).await
                 }
                 done => done,
             }
         };
-        drop(paused);
+        drop((paused, turn));
+        // Without a new snapshot, each start would replay the log after the old one, which may be what cost the
+        // nodes their state. If this fails, the next snapshot is taken as usual.
+        if activated.is_ok()
+            && !is_kept
+            && let Err(error) = self.checkpoints.propose(true).await
+        {
+            tracing::debug!(%error, "no snapshot after the activation");
+        }
         let dropped_commands = activated.map_err(|error| match error {
             ModuleCallError::Refused { failure, .. } => {
                 let advice = self.advice(&request, &failure);
@@ -168,6 +181,30 @@ impl Activations {
             dropped_commands,
             warnings: self.status.memory_warning().into_iter().collect(),
         })
+    }
+
+    /// A reset by a leader without a state keeps none for a rollback. That needs force while another node has the state.
+    fn expect_no_state_lost(
+        &self,
+        request: &ActivateRequest,
+        voters: &[NodeStatus],
+    ) -> Result<(), ModuleCallError> {
+        let is_reset = request.start == StartWith::Nothing && !request.force;
+        let Some(quarantine) = self.fsm.quarantine().filter(|_| is_reset) else {
+            return Ok(());
+        };
+        let has_state = |voter: &&NodeStatus| {
+            let fsm = voter.machine(self.fsm.name());
+            fsm.is_some_and(|fsm| fsm.quarantine.is_none() && fsm.module.is_some())
+        };
+        match voters.iter().find(has_state) {
+            None => Ok(()),
+            Some(sound) => Err(ModuleCallError::Conflict(format!(
+                "the leader's state is quarantined ({}), so it cannot be kept for a rollback. Node {} has the \
+                 state: wait for the repair or let that node lead. force=true gives the state up for good",
+                quarantine.reason, sound.id
+            ))),
+        }
     }
 
     /// What to do about a refusal. Giving up the state is no answer to a limit.
@@ -259,13 +296,7 @@ impl Activations {
                 )));
             }
         }
-        let dropped = self.propose(activation).await?;
-        // Without a new snapshot, each start would replay the log after the old one, which may be what cost the
-        // nodes their state. If this fails, the next snapshot is taken as usual.
-        if let Err(error) = self.checkpoints.propose(true).await {
-            tracing::debug!(%error, "no snapshot after the activation");
-        }
-        Ok(dropped)
+        self.propose(activation).await
     }
 
     /// The limits of the module. Its memory is limited to what every member can provide, unless forced. A machine beside

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use tokio::sync::MutexGuard;
+
 use super::node::RaftNode;
 use super::propose_error::ProposeError;
 use rkv_machine::FsmHandle;
-use rkv_types::failpoint;
+use rkv_types::{LogIndex, failpoint};
 use rkv_wire::versions;
 use rkv_wire::{Checkpoint, Proposal};
 
@@ -16,16 +18,55 @@ pub struct Checkpoints {
     pub(super) fsm: FsmHandle,
 }
 
+/// The sole right on this node to ask for snapshots, which also ends a hold.
+pub(super) struct SnapshotTurn<'a> {
+    checkpoints: &'a Checkpoints,
+    _turn: MutexGuard<'a, ()>,
+}
+
+impl SnapshotTurn<'_> {
+    /// Has every node take a snapshot at the same entry.
+    pub(super) async fn ask(&self) -> Result<(), ProposeError> {
+        self.checkpoints.append(true).await
+    }
+
+    /// Has every node keep the snapshots that it has at the returned entry.
+    pub(super) async fn hold(&self) -> Result<LogIndex, ProposeError> {
+        let node = &self.checkpoints.node;
+        let hold = Proposal::Checkpoint(Checkpoint {
+            hold: true,
+            ..Checkpoint::default()
+        });
+        let (index, _) = node.propose_within(hold, node.request_timeout).await?;
+        Ok(index)
+    }
+}
+
 impl Checkpoints {
     /// Proposes a checkpoint with the digests of this node, which the others compare with their own. With
     /// `snapshot`, every node takes a snapshot at the entry.
     pub async fn propose(&self, snapshot: bool) -> Result<(), ProposeError> {
+        match snapshot {
+            true => self.snapshot_turn().await.ask().await,
+            false => self.append(false).await,
+        }
+    }
+
+    pub(super) async fn snapshot_turn(&self) -> SnapshotTurn<'_> {
+        SnapshotTurn {
+            checkpoints: self,
+            _turn: self.node.snapshot_turn.lock().await,
+        }
+    }
+
+    async fn append(&self, snapshot: bool) -> Result<(), ProposeError> {
         let is_for_all = snapshot && !self.fsm.name().is_main();
         let is_correct = self.fsm.quarantine().is_none() && !is_for_all;
         let checkpoint = Checkpoint {
             outcomes: self.fsm.view().newest_checkpoint().filter(|_| is_correct),
             state: self.fsm.view().newest_snapshot().filter(|_| is_correct),
             snapshot,
+            hold: false,
         };
         let proposal = Proposal::Checkpoint(checkpoint);
         // A snapshot is of all state machines.

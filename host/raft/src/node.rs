@@ -86,6 +86,8 @@ pub struct RaftNode {
     /// Held while the members, the leader or the log version are changed: openraft takes one change at
     /// a time.
     changes: tokio::sync::Mutex<()>,
+    /// See [`crate::checkpoints::SnapshotTurn`].
+    pub(super) snapshot_turn: tokio::sync::Mutex<()>,
 }
 
 impl RaftNode {
@@ -111,6 +113,7 @@ impl RaftNode {
             in_flight: Semaphore::new(limit),
             last_leader_contact: Mutex::new(Instant::now()),
             changes: tokio::sync::Mutex::default(),
+            snapshot_turn: tokio::sync::Mutex::default(),
         }
     }
 

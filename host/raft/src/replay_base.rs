@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use rkv_types::LogIndex;
+use rkv_types::{LogIndex, NodeId};
 use rkv_wire::versions;
 
 use super::activation::{ActivateRequest, Activations, READY_POLL_INTERVAL, READY_TIMEOUT};
+use super::checkpoints::SnapshotTurn;
 use super::modules::ModuleCallError;
 use super::node_status::NodeStatus;
 use super::propose_error::ProposeError;
@@ -15,33 +16,60 @@ use super::propose_error::ProposeError;
 const MAX_SKIPPED: usize = 200_000;
 
 impl Activations {
-    /// The snapshot to start from: the newest that every voter has. If there is none, they are asked to take one, as the
-    /// module may have failed to write one at the last checkpoint.
+    /// The snapshot to start from: the newest that every voter has. They keep it for as long as `turn` lives. If there is
+    /// none, they are asked to take one, as the module may have failed to write one at the last checkpoint.
     pub(super) async fn base(
         &self,
         request: &ActivateRequest,
         fingerprint: [u8; 32],
-        mut voters: Vec<NodeStatus>,
+        turn: &SnapshotTurn<'_>,
     ) -> Result<LogIndex, ModuleCallError> {
+        let ask_voters = || self.voters_ready_for(request, fingerprint);
+        let mut voters = ask_voters().await?;
         if self.common_snapshot(&voters).is_none() {
-            self.checkpoints.propose(true).await?;
+            turn.ask().await?;
         }
         let deadline = Instant::now() + READY_TIMEOUT;
+        while !self.is_settled(&voters) && Instant::now() < deadline {
+            tokio::time::sleep(READY_POLL_INTERVAL).await;
+            voters = ask_voters().await?;
+        }
+        // A hold ends the snapshots that are being written, and the next request may need them.
+        self.choose(request, &voters).await?;
+
+        let held_at = Some(turn.hold().await?);
+        let deadline = Instant::now() + self.node.request_timeout;
         loop {
-            let (common, own) = (self.common_snapshot(&voters), self.fsm.snapshots().pop());
-            // A node that joins gets the leader's newest snapshot, and would lack an older one.
-            let due = *self.node.machines.snapshots_due().borrow();
-            let is_settled = common == own && due <= self.node.snapshots.indexes().pop();
-            let is_late = Instant::now() >= deadline;
-            match common {
-                Some(common) if is_settled || is_late => return Ok(common),
-                None if is_late && self.can_replay_all(&voters).await => {
-                    return Ok(self.state_begin());
-                }
-                None if is_late => return self.own_snapshot(request, own),
-                _ => tokio::time::sleep(READY_POLL_INTERVAL).await,
+            let voters = ask_voters().await?.into_iter();
+            let behind = voters.filter(|voter| voter.applied_index < held_at);
+            let behind: Vec<NodeId> = behind.map(|voter| voter.id).collect();
+            if behind.is_empty() {
+                // Asked again: a status is not of one instant.
+                return self.choose(request, &ask_voters().await?).await;
             }
-            voters = self.voters_ready_for(request, fingerprint).await?;
+            if Instant::now() >= deadline {
+                return Err(ModuleCallError::NotReady(behind));
+            }
+            tokio::time::sleep(READY_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Whether all voters have the leader's newest snapshot. A node that joins gets that one, and would lack an older one.
+    fn is_settled(&self, voters: &[NodeStatus]) -> bool {
+        let (common, own) = (self.common_snapshot(voters), self.fsm.snapshots().pop());
+        let due = *self.node.machines.snapshots_due().borrow();
+        common.is_some() && common == own && due <= self.node.snapshots.indexes().pop()
+    }
+
+    async fn choose(
+        &self,
+        request: &ActivateRequest,
+        voters: &[NodeStatus],
+    ) -> Result<LogIndex, ModuleCallError> {
+        match self.common_snapshot(voters) {
+            Some(common) => Ok(common),
+            None if self.can_replay_all(voters).await => Ok(self.state_begin()),
+            None => self.own_snapshot(request),
         }
     }
 
@@ -75,12 +103,8 @@ impl Activations {
     }
 
     /// The leader's own snapshot, by force. The nodes that lack it halt at the activation, and take the leader's state.
-    fn own_snapshot(
-        &self,
-        request: &ActivateRequest,
-        own: Option<LogIndex>,
-    ) -> Result<LogIndex, ModuleCallError> {
-        let since = self.state_begin();
+    fn own_snapshot(&self, request: &ActivateRequest) -> Result<LogIndex, ModuleCallError> {
+        let (since, own) = (self.state_begin(), self.fsm.snapshots().pop());
         let own = own.filter(|own| *own >= since && self.node.log_version() >= versions::HAS_PARTS);
         let way_out = match own {
             Some(own) if request.force => return Ok(own),

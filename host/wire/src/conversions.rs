@@ -185,6 +185,7 @@ impl From<&Checkpoint> for schema::Checkpoint {
             outcomes: checkpoint.outcomes.as_ref().map(Into::into),
             state: checkpoint.state.as_ref().map(Into::into),
             snapshot: checkpoint.snapshot,
+            hold: checkpoint.hold,
         }
     }
 }
@@ -198,6 +199,7 @@ impl TryFrom<schema::Checkpoint> for Checkpoint {
             outcomes: mark(checkpoint.outcomes)?,
             state: mark(checkpoint.state)?,
             snapshot: checkpoint.snapshot,
+            hold: checkpoint.hold,
         })
     }
 }

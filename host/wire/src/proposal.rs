@@ -176,6 +176,8 @@ pub struct Checkpoint {
     pub state: Option<Mark>,
     /// Whether every node takes a snapshot at this entry.
     pub snapshot: bool,
+    /// Whether nodes keep the snapshots that they have, and add none, until a checkpoint asks for one.
+    pub hold: bool,
 }
 
 /// The activation of a module.

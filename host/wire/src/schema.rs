@@ -35,6 +35,15 @@ pub struct Trap {
     pub code: u32,
 }
 
+/// Why a module or the cluster has refused something.
+#[derive(Clone, PartialEq, Message)]
+pub struct FailureMessage {
+    #[prost(uint32, tag = "1")]
+    pub code: u32,
+    #[prost(string, tag = "2")]
+    pub message: String,
+}
+
 /// A blank entry has neither a membership nor a proposal.
 #[derive(Clone, PartialEq, Message)]
 pub struct Entry {
@@ -254,4 +263,6 @@ pub struct Checkpoint {
     pub state: Option<Mark>,
     #[prost(bool, tag = "3")]
     pub snapshot: bool,
+    #[prost(bool, tag = "4")]
+    pub hold: bool,
 }

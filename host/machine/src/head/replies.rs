@@ -14,7 +14,7 @@ use super::bare_keys::BareKeys;
 use rkv_state::Rules;
 use rkv_types::{Failure, LogIndex, TrapKind, failpoint};
 use rkv_wire::Reply;
-use rkv_wire::schema::Trap;
+use rkv_wire::schema::{FailureMessage, Trap};
 use rkv_wire::{WireError, array, take};
 
 /// How long a key is kept while there is room, in steady time.
@@ -252,14 +252,6 @@ enum Kind {
     Refused(FailureMessage),
     #[prost(message, tag = "7")]
     Trapped(Trap),
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct FailureMessage {
-    #[prost(uint32, tag = "1")]
-    code: u32,
-    #[prost(string, tag = "2")]
-    message: String,
 }
 
 impl Kind {

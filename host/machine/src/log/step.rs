@@ -75,19 +75,11 @@ enum Verdict {
     #[prost(string, tag = "7")]
     Rejected(String),
     #[prost(message, tag = "8")]
-    Refused(FailureMessage),
+    Refused(schema::FailureMessage),
     #[prost(message, tag = "9")]
     RightsChanged(schema::Nothing),
     #[prost(message, tag = "10")]
     Trapped(schema::Trap),
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct FailureMessage {
-    #[prost(uint32, tag = "1")]
-    code: u32,
-    #[prost(string, tag = "2")]
-    message: String,
 }
 
 impl_wire! { Step as StepMessage; }
@@ -97,7 +89,7 @@ impl From<&Step> for StepMessage {
         let verdict = step.verdict.clone().map(|reply| match reply {
             Reply::Rejected(reason) => Verdict::Rejected(reason),
             Reply::Refused(Failure { code, message }) => {
-                Verdict::Refused(FailureMessage { code, message })
+                Verdict::Refused(schema::FailureMessage { code, message })
             }
             Reply::RightsChanged => Verdict::RightsChanged(schema::Nothing {}),
             Reply::Trapped(kind) => Verdict::Trapped((&kind).into()),
@@ -123,7 +115,7 @@ impl TryFrom<StepMessage> for Step {
             Ok::<_, WireError>(match verdict {
                 Verdict::Done(_) => Reply::Done,
                 Verdict::Rejected(reason) => Reply::Rejected(reason),
-                Verdict::Refused(FailureMessage { code, message }) => {
+                Verdict::Refused(schema::FailureMessage { code, message }) => {
                     Reply::Refused(Failure { code, message })
                 }
                 Verdict::RightsChanged(_) => Reply::RightsChanged,

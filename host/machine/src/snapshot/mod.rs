@@ -4,12 +4,14 @@
 //! is its last good one, with the steps since then as a tail.
 
 mod contents;
+mod hold;
 mod script;
 mod section;
 mod shelf;
 mod tail;
 
 pub(crate) use contents::{Contents, Part};
+pub(crate) use hold::Hold;
 pub(crate) use script::Script;
 pub(crate) use section::{Kind, Label};
 pub(crate) use shelf::Shelf;

@@ -48,7 +48,7 @@ pub enum Progress {
     Pending,
     /// It is complete.
     Done(SnapshotFile),
-    /// States were replaced by those of another snapshot in the meantime, so it has to begin again.
+    /// States were replaced by those of another snapshot in the meantime, or snapshots were held. It has to begin again.
     Outdated,
 }
 
@@ -99,9 +99,9 @@ impl Machines {
     /// Freezes all states after the same entry. The machines get there first.
     ///
     /// # Errors
-    /// If a machine has stopped, or this build cannot tell what the log means.
+    /// If a machine has stopped, snapshots are held, or this build cannot tell what the log means.
     pub async fn begin_snapshot(&self, purpose: Purpose) -> Result<SnapshotJob, FsmError> {
-        let freezing = self.freeze(matches!(purpose, Purpose::Keep)).await;
+        let freezing = self.freeze(matches!(purpose, Purpose::Keep)).await?;
         let needed = freezing.cluster.log_version;
         if needed > versions::newest_log() {
             return Err(FsmError::OldBuild { needed });
@@ -243,12 +243,19 @@ impl SnapshotJob {
         if self.written.iter().any(PartWriter::is_outdated) {
             return Ok(Progress::Outdated);
         }
+        let is_kept = matches!(self.purpose, Purpose::Keep);
+        let covered = self.output.cluster.applied.filter(|_| is_kept);
+        let admitted = covered.map(|id| self.machines.hold().admit(id.index));
+        if matches!(admitted, Some(None)) {
+            return Ok(Progress::Outdated);
+        }
         let file = match self.output.writer.take().ok_or(FsmError::Ended)?.finish() {
             // A repair has replaced a state after its last chunk was read.
             Err(StorageError::Superseded) => return Ok(Progress::Outdated),
             finished => finished?,
         };
-        let (Purpose::Keep, Some(covered)) = (&self.purpose, self.output.cluster.applied) else {
+        drop(admitted);
+        let Some(covered) = covered else {
             return Ok(Progress::Done(file));
         };
         let shelf = self.machines.shelf();

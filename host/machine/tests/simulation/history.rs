@@ -14,10 +14,12 @@ pub(crate) const KINDS: &[&str] = &[
     "repetition", "flood", "full", "pause",
     // Administration.
     "upload", "remove module", "add machine", "add machine again", "remove machine", "migrate", "reset", "forced reset",
-    "roll back", "previous", "from snapshot", "foreign engine", "drop previous", "rights", "checkpoint", "raise",
+    "roll back", "previous", "from snapshot", "foreign engine", "drop previous", "rights", "checkpoint", "hold",
+    "raise",
     // Fates.
     "new leader", "hand over", "work", "settle", "trapping query", "shutdown", "kill", "power failure", "start",
-    "begin snapshot", "begin backup", "snapshot", "restore", "install", "join by log", "join by snapshot",
+    "begin snapshot", "begin backup", "snapshot", "snapshot held", "restore", "install",
+    "join by log", "join by snapshot",
     // What was compared.
     "equal digests", "Done", "Response", "Refused", "Trapped", "NoModule", "Rejected", "Activated", "Unapplied",
     "AlreadyApplied", "KeyReused", "RightsChanged",

@@ -174,6 +174,11 @@ mod deliberate_bugs {
     }
 
     #[test]
+    fn snapshots_not_held() {
+        is_found("snapshots_not_held", "snapshots-not-held", 0);
+    }
+
+    #[test]
     fn replay_begins_before_machine() {
         is_found(
             "replay_begins_before_machine",

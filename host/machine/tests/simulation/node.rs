@@ -9,8 +9,8 @@ use std::thread::{self, Thread};
 
 use bytes::Bytes;
 use rkv_machine::{
-    Backup, FsmHandle, FsmStatus, Machines, NodeMemory, Pace, Provenance, Registry, Responder,
-    SnapshotJob, Stores,
+    Backup, FsmError, FsmHandle, FsmStatus, Machines, NodeMemory, Pace, Provenance, Registry,
+    Responder, SnapshotJob, Stores,
 };
 use rkv_storage::{
     MachineFolders, ModuleStore, Restoration, SnapshotFile, SnapshotId, SnapshotStore,
@@ -72,6 +72,8 @@ impl Transfer {
 pub(crate) enum Progress {
     Pending,
     Done(Transfer),
+    /// The node may add no snapshot at present.
+    Held,
     Failed(String),
 }
 
@@ -107,6 +109,7 @@ impl Job {
             Ok(rkv_machine::Progress::Done(file)) => {
                 Transfer::of(&file).map_or_else(Progress::Failed, Progress::Done)
             }
+            Err(reason) if reason == FsmError::Held.to_string() => Progress::Held,
             Err(reason) => Progress::Failed(reason),
         }
     }
@@ -284,7 +287,7 @@ impl Node {
         Ok(Checkpoint {
             outcomes: view.newest_checkpoint().filter(|_| is_correct),
             state: view.newest_snapshot().filter(|_| is_correct),
-            snapshot: false,
+            ..Checkpoint::default()
         })
     }
 

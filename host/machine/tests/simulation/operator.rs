@@ -289,8 +289,7 @@ impl World<'_> {
 
     fn replay_from_snapshot(&mut self, name: Name) -> Checked {
         let module = self.some_module()?;
-        let mut base = self.common_snapshot(name)?;
-        if base.is_none() {
+        if self.common_snapshot(name)?.is_none() {
             self.checkpoint_with_snapshot()?;
             self.catch_up_all()?;
             for replica in &mut self.replicas {
@@ -301,9 +300,16 @@ impl World<'_> {
                 self.change_rights();
             }
             (0..self.rng.u32(..16)).for_each(|_| self.send_some(name));
-            base = self.common_snapshot(name)?;
         }
-        let Some(base) = base else { return Ok(()) };
+        let hold = Proposal::Checkpoint(Checkpoint {
+            hold: true,
+            ..Checkpoint::default()
+        });
+        self.propose("hold", "of snapshots", hold, Expected::DONE);
+        let Some(base) = self.common_snapshot(name)? else {
+            return self.checkpoint_with_snapshot();
+        };
+        self.try_to_replace_snapshots()?;
         let bytes = self.model.machine(name).rows.peak_bytes;
         let activation = Activation {
             keep_previous: false,
@@ -312,17 +318,29 @@ impl World<'_> {
         };
         self.last_replay = Some(self.record.end());
         self.activate("from snapshot", name, activation);
-        self.checkpoint_with_snapshot()?;
-        // Nothing keeps a node from replacing the base before it has applied the activation. It would then be repaired.
-        self.catch_up_all()
+        self.checkpoint_with_snapshot()
     }
 
-    /// The newest snapshot of the machine's present state that all replicas have, once none is writing another.
+    /// One replica writes all the snapshots that it may, while the log grows and perhaps after a power failure.
+    fn try_to_replace_snapshots(&mut self) -> Checked {
+        let place = self.rng.usize(..self.replicas.len());
+        if self.chance(25) {
+            self.replicas[place].lose_power(self.rng.u64(..), &mut self.record)?;
+        }
+        for _ in 0..self.rng.u32(..3) {
+            self.append(None, Expected::DONE);
+            let replica = &mut self.replicas[place];
+            replica.catch_up(&mut self.rng, &mut self.record)?;
+            replica.write_now(Purpose::Kept, &mut self.record)?;
+        }
+        Ok(())
+    }
+
+    /// The newest snapshot of the machine's present state that all replicas have.
     fn common_snapshot(&mut self, name: Name) -> Checked<Option<LogIndex>> {
         self.catch_up_all()?;
         let mut common: Option<BTreeSet<LogIndex>> = None;
         for replica in &mut self.replicas {
-            replica.finish_job(&mut self.record)?;
             let own: BTreeSet<_> = replica.node().status(name)?.snapshots.into_iter().collect();
             common = Some(common.map_or_else(|| own.clone(), |common| &common & &own));
         }

@@ -154,6 +154,7 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         }),
         state: None,
         snapshot: true,
+        hold: false,
     });
     let request = AppendEntriesRequest {
         vote,

@@ -138,6 +138,7 @@ mod tests {
             outcomes: mark,
             state: mark,
             snapshot: true,
+            hold: true,
         };
         let id = |back| LogId::new_term_index(u64::MAX, u64::MAX - back);
         let entry =

@@ -116,7 +116,9 @@ pub(super) async fn take_snapshots(consensus: Arc<Consensus>, policy: SnapshotPo
         let switched = machines
             .iter()
             .any(|fsm| fsm.view().last_switch() > covered);
-        if consensus.node.view().is_leader() && (switched || growth.is_due(&policy)) {
+        // An activation that has failed leaves them held. The checkpoint waits for one that is under way.
+        let is_held = consensus.node.machines.holds_snapshots();
+        if consensus.node.view().is_leader() && (switched || is_held || growth.is_due(&policy)) {
             tried = applied;
             if let Err(error) = consensus.main.checkpoints.propose(true).await {
                 tracing::debug!(%error, "cannot propose a checkpoint");

@@ -7,7 +7,7 @@ use crate::client_command::ClientCommand;
 use crate::peers::forward::ForwardedOutcome;
 use crate::propose_error::ProposeError;
 use rkv_types::{Failure, NodeInfo, TrapKind};
-use rkv_wire::schema::{Nothing, Trap};
+use rkv_wire::schema::{FailureMessage, Nothing, Trap};
 use rkv_wire::{Wire, WireError, impl_wire, put, take};
 
 impl_wire! {
@@ -74,14 +74,6 @@ enum Outcome {
     RightsChanged(Nothing),
     #[prost(message, tag = "18")]
     TooManyKeys(Nothing),
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct FailureMessage {
-    #[prost(uint32, tag = "1")]
-    code: u32,
-    #[prost(string, tag = "2")]
-    message: String,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -1,0 +1,264 @@
+//! The cluster's state and the state machines of a node, as the rest of the node sees them.
+
+mod dispatch;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use rkv_auth::Auth;
+use rkv_storage::StorageError;
+use rkv_types::{LogIndex, MachineName, ModuleId, NodeId};
+use rkv_wire::{LogId, StoredMembership};
+use tokio::sync::{Mutex, oneshot, watch};
+
+pub(crate) use dispatch::command_of;
+
+use crate::error::FsmError;
+use crate::handle::{FsmHandle, Neighbourhood};
+use crate::log::{ClusterState, MAIN, Router};
+use crate::machine::{FrozenMachine, Place};
+use crate::snapshot::{Hold, Shelf, Stores};
+
+/// Who does the work of the state machines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pace {
+    /// Each has a task. Needs a tokio runtime with several threads.
+    Tasks,
+    /// The caller, with [`FsmHandle::work`] or [`Machines::settle`].
+    ByHand,
+}
+
+/// The published state of the cluster. A state machine may be behind it, and is never ahead.
+#[derive(Debug, Default)]
+pub struct Cluster {
+    /// The uploaded modules with their sizes in bytes.
+    pub modules: Arc<BTreeMap<ModuleId, u64>>,
+    /// Ids of removed nodes.
+    pub retired: Arc<BTreeSet<NodeId>>,
+    /// Users, roles and tokens.
+    pub auth: Arc<Auth>,
+    /// The log version in use.
+    pub log_version: u32,
+    /// The state machines.
+    pub machines: BTreeMap<MachineName, FsmHandle>,
+}
+
+/// The cluster's state and the state machines of a node. Clones share them.
+#[derive(Debug, Clone)]
+pub struct Machines(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    shelf: Shelf,
+    pace: Pace,
+    main: FsmHandle,
+    neighbourhood: Arc<Neighbourhood>,
+    /// Locked while entries are passed on, so that all machines can be frozen after the same one.
+    dispatch: Mutex<Dispatch>,
+    cluster: watch::Sender<Arc<Cluster>>,
+    applied: watch::Sender<Option<LogIndex>>,
+    /// The last checkpoint that asked for a snapshot.
+    snapshots_due: watch::Sender<Option<LogIndex>>,
+    hold: Hold,
+}
+
+#[derive(Debug)]
+struct Dispatch {
+    router: Router,
+    /// By the entries that added them.
+    machines: BTreeMap<LogIndex, FsmHandle>,
+    /// The states at the last checkpoint that asked for a snapshot, until that is begun.
+    due: Option<Freezing>,
+    /// Without tasks: the machines that were removed, until they have done their last work.
+    removed: Vec<FsmHandle>,
+    /// With the deliberate bug `activation-overtakes-upload`: modules that are stored too late.
+    late: Vec<(Vec<u8>, LogIndex)>,
+}
+
+/// The cluster after one entry, and its machines as soon as they have got there. The main one is the first.
+#[derive(Debug)]
+pub(crate) struct Freezing {
+    pub(crate) cluster: ClusterState,
+    pub(crate) machines: Vec<(FsmHandle, oneshot::Receiver<FrozenMachine>)>,
+}
+
+impl Machines {
+    /// A cluster with a main state machine and no module, until a snapshot is installed or entries are applied.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn open(stores: Stores, pace: Pace) -> Result<Self, StorageError> {
+        let (shelf, neighbourhood) = (Shelf::new(stores), Arc::default());
+        let main = start(&shelf, pace, &neighbourhood, (MachineName::main(), MAIN))?;
+        let dispatch = Dispatch {
+            router: shelf.router(ClusterState::default()),
+            machines: BTreeMap::from([(MAIN, main.clone())]),
+            due: None,
+            removed: Vec::new(),
+            late: Vec::new(),
+        };
+        Ok(Self(Arc::new(Shared {
+            shelf,
+            pace,
+            main,
+            neighbourhood,
+            cluster: watch::Sender::new(dispatch.published()),
+            dispatch: Mutex::new(dispatch),
+            applied: watch::Sender::default(),
+            snapshots_due: watch::Sender::default(),
+            hold: Hold::default(),
+        })))
+    }
+
+    /// The state machine that every cluster has.
+    pub fn main(&self) -> &FsmHandle {
+        &self.0.main
+    }
+
+    /// All state machines at present, the main one first.
+    pub fn all(&self) -> Vec<FsmHandle> {
+        let mut all: Vec<FsmHandle> = self.cluster().machines.values().cloned().collect();
+        all.sort_by_key(|machine| !machine.name().is_main());
+        all
+    }
+
+    /// The state of the cluster at present.
+    pub fn cluster(&self) -> Arc<Cluster> {
+        Arc::clone(&self.0.cluster.borrow())
+    }
+
+    /// The state of the cluster, whenever it may have changed.
+    pub fn clusters(&self) -> watch::Receiver<Arc<Cluster>> {
+        self.0.cluster.subscribe()
+    }
+
+    /// The last entry that [`Self::cluster`] reflects.
+    pub fn dispatched(&self) -> Option<LogIndex> {
+        *self.0.applied.borrow()
+    }
+
+    /// Waits until [`Self::cluster`] reflects the entry at `index`.
+    pub async fn wait_dispatched(&self, index: LogIndex) {
+        let mut applied = self.0.applied.subscribe();
+        // Fails only without a sender, which this value keeps.
+        let _ = applied.wait_for(|applied| *applied >= Some(index)).await;
+    }
+
+    /// Changes when a checkpoint asks for a snapshot.
+    pub fn snapshots_due(&self) -> watch::Receiver<Option<LogIndex>> {
+        self.0.snapshots_due.subscribe()
+    }
+
+    /// Whether this node adds no snapshot until a checkpoint asks for one.
+    pub fn holds_snapshots(&self) -> bool {
+        self.0.hold.is_held()
+    }
+
+    pub(crate) fn hold(&self) -> &Hold {
+        &self.0.hold
+    }
+
+    /// Waits until a state machine cannot go on, so that the node must stop. Returns why.
+    pub async fn failed(&self) -> String {
+        let mut failure = self.0.neighbourhood.failure.subscribe();
+        let failure = failure.wait_for(Option::is_some).await;
+        failure.ok().and_then(|it| it.clone()).unwrap_or_default()
+    }
+
+    /// Fails if a state machine cannot go on.
+    pub fn expect_running(&self) -> Result<(), FsmError> {
+        let failure = self.0.neighbourhood.failure.borrow().clone();
+        failure.map_or(Ok(()), |reason| Err(FsmError::Stopped(reason)))
+    }
+
+    pub(crate) fn shelf(&self) -> &Shelf {
+        &self.0.shelf
+    }
+
+    pub(crate) async fn last_entry(&self) -> (Option<LogId>, StoredMembership) {
+        let cluster = &self.0.dispatch.lock().await.router.cluster;
+        (cluster.applied, cluster.membership.clone())
+    }
+
+    /// Freezes everything after the last checkpoint that asked for a snapshot, if this one `is_kept` and that was not
+    /// written yet. Or else after the present entry.
+    pub(crate) async fn freeze(&self, is_kept: bool) -> Result<Freezing, FsmError> {
+        let mut dispatch = self.0.dispatch.lock().await;
+        if is_kept && self.holds_snapshots() {
+            return Err(FsmError::Held);
+        }
+        let newest = self.0.shelf.stores.snapshots.indexes().pop();
+        let due = dispatch.due.take_if(|_| is_kept);
+        let due = due.filter(|due| due.cluster.applied.map(|id| id.index) > newest);
+        Ok(due.unwrap_or_else(|| dispatch.freeze()))
+    }
+
+    /// Notes that an earlier process has applied everything so far. A machine serves once it has got there again.
+    pub fn mark_loading(&self) {
+        for machine in self.all() {
+            machine.0.queue.mark_loading();
+        }
+    }
+
+    /// Ends all machines once their present calls have ended.
+    pub async fn close(&self) {
+        for machine in self.all() {
+            machine.close().await;
+        }
+    }
+
+    /// Does everything that waits for the machines.
+    pub async fn settle(&self) {
+        let removed = std::mem::take(&mut self.0.dispatch.lock().await.removed);
+        for machine in removed.into_iter().chain(self.all()) {
+            while machine.work().await {}
+        }
+    }
+
+    /// Waits until each machine has applied its entries up to `index`.
+    pub async fn wait_applied(&self, index: LogIndex) {
+        // After that, no machine is listed that was removed before the entry and would never reach it.
+        self.wait_dispatched(index).await;
+        for machine in self.all() {
+            machine.wait_applied(index).await;
+        }
+    }
+}
+
+impl Dispatch {
+    fn published(&self) -> Arc<Cluster> {
+        let cluster = &self.router.cluster;
+        let by_name = |machine: &FsmHandle| (machine.name().clone(), machine.clone());
+        Arc::new(Cluster {
+            modules: Arc::clone(&cluster.modules),
+            retired: Arc::clone(&cluster.retired),
+            auth: Arc::clone(&cluster.auth),
+            log_version: cluster.log_version,
+            machines: self.machines.values().map(by_name).collect(),
+        })
+    }
+
+    fn freeze(&self) -> Freezing {
+        let freeze = |machine: &FsmHandle| (machine.clone(), machine.0.queue.freeze());
+        Freezing {
+            cluster: self.router.cluster.clone(),
+            machines: self.machines.values().map(freeze).collect(),
+        }
+    }
+}
+
+/// Starts the machine of this name that was added at this entry.
+fn start(
+    shelf: &Shelf,
+    pace: Pace,
+    neighbourhood: &Arc<Neighbourhood>,
+    (name, since): (MachineName, LogIndex),
+) -> Result<FsmHandle, StorageError> {
+    let shelf = shelf.for_machine();
+    let machine = FsmHandle::new(Place { name, since, shelf }, Arc::clone(neighbourhood))?;
+    if pace == Pace::Tasks {
+        #[allow(clippy::disallowed_methods, reason = "it ends with the machine")]
+        tokio::spawn(machine.clone().serve());
+    }
+    Ok(machine)
+}
