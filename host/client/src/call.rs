@@ -8,8 +8,9 @@ use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::error::{ALREADY_APPLIED, Problem, RESPONSE_GONE};
-use crate::transport::{Answer, Call, Node, Silence};
+use crate::answer::{Answer, Limit};
+use crate::failure::{Attempts, Failed};
+use crate::transport::{Call, Node};
 use crate::{Client, Error};
 
 /// The pause after all known nodes have failed. Doubles up to the maximum.
@@ -20,6 +21,9 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// not use up all of it.
 const MIN_ATTEMPT: Duration = Duration::from_secs(1);
 
+/// With less time left, a request is not repeated: the attempt would only make its outcome unknown.
+const MIN_LEFT: Duration = Duration::from_millis(100);
+
 /// Redirects in a row. One leads to the leader; a few more if it changes meanwhile.
 const MAX_REDIRECTS: usize = 5;
 
@@ -29,7 +33,9 @@ const MEMBERS_TIMEOUT: Duration = Duration::from_secs(1);
 /// What may be done with a request whose outcome is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeat {
-    /// Send it again: it changes nothing, or takes effect once.
+    /// Send it again: it changes nothing, so it has no outcome.
+    Read,
+    /// Send it again: it takes effect once.
     Safe,
     /// Tell the caller.
     Unsafe,
@@ -42,16 +48,6 @@ pub struct Api {
     pub status: u16,
     /// The body.
     pub body: Bytes,
-}
-
-/// How an attempt failed.
-enum Failed {
-    /// The node refused the request for good.
-    Refused(Problem),
-    /// It had no effect.
-    NotDone(String),
-    /// It may have had an effect.
-    Unclear(String),
 }
 
 impl Client {
@@ -70,7 +66,7 @@ impl Client {
         let method = method.parse::<Method>().ok().filter(|_| is_path);
         let method = method.ok_or_else(|| Error::Request(target.to_owned()))?;
         let repeat = match method {
-            Method::GET | Method::HEAD => Repeat::Safe,
+            Method::GET | Method::HEAD => Repeat::Read,
             _ => Repeat::Unsafe,
         };
         let call = Call {
@@ -80,7 +76,7 @@ impl Client {
         let answer = self.call(call, repeat).await?;
         Ok(Api {
             status: answer.status.as_u16(),
-            body: answer.bytes().await?,
+            body: answer.body,
         })
     }
 
@@ -89,35 +85,28 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn get_json<T: DeserializeOwned>(&self, target: &str) -> Result<T, Error> {
-        self.call(Call::get(target), Repeat::Safe)
-            .await?
-            .json()
-            .await
+        self.call(Call::get(target), Repeat::Read).await?.json()
     }
 
     /// Sends a request until a node has carried it out or refused it.
     pub(crate) async fn call(&self, call: Call, repeat: Repeat) -> Result<Answer, Error> {
         let nodes = &self.shared.nodes;
-        let deadline = Instant::now() + self.timeout;
+        let deadline = Instant::now() + self.timeout + call.extra;
         let (mut pause, mut failures, mut redirects) = (FIRST_PAUSE, 0, 0);
-        let mut reported: Option<Error> = None;
-        // Whether no node of this round has a certificate that this client accepts.
+        let mut attempts = Attempts::default();
+        // Whether each node of this round has failed for a certificate.
         let mut is_hopeless = true;
         loop {
+            let brief = Limit::of(self.left(deadline) / 4);
+            if let Err(error) = self.expect_one_cluster(brief).await {
+                return Err(attempts.ended_by(error));
+            }
             let node = nodes.current().ok_or(Error::NoNodes)?;
-            let left = deadline.saturating_duration_since(Instant::now());
-            let limit = match repeat {
-                _ if self.is_single_round => self.timeout,
-                Repeat::Safe => (left / 4).max(MIN_ATTEMPT).min(left),
-                Repeat::Unsafe => left,
-            };
+            let limit = self.limit(&call, repeat, deadline);
             let sent = self.send(&node, &call, limit).await;
             is_hopeless &= matches!(&sent, Err(silence) if silence.is_untrusted);
             let failed = match sent {
-                Ok(answer) if is_done(answer.status) => {
-                    self.find_members(&node).await;
-                    return Ok(answer);
-                }
+                Err(silence) => Failed::from(silence),
                 Ok(answer) if answer.status == StatusCode::TEMPORARY_REDIRECT => {
                     redirects += 1;
                     match answer.redirect().filter(|_| redirects <= MAX_REDIRECTS) {
@@ -128,55 +117,41 @@ impl Client {
                         None => Failed::NotDone("the redirects lead to no leader".to_owned()),
                     }
                 }
-                Ok(answer) => failure(answer).await,
-                Err(Silence {
-                    was_not_sent: true,
-                    reason,
-                    ..
-                }) => Failed::NotDone(reason),
-                Err(Silence { reason, .. }) => Failed::Unclear(reason),
+                Ok(answer) => match self.judge(&answer, limit).await {
+                    Ok(()) => {
+                        self.find_members(&node, limit).await;
+                        return Ok(answer);
+                    }
+                    Err(failed) => failed,
+                },
             };
             redirects = 0;
-            let node_name = node.to_string();
-            let error = match failed {
-                Failed::Refused(problem) if problem.code == ALREADY_APPLIED => {
-                    return Err(Error::Unknown {
-                        node: node_name,
-                        reason: RESPONSE_GONE.to_owned(),
-                    });
+            let is_unclear = matches!(failed, Failed::Unclear(_));
+            match failed {
+                Failed::Refused(mut problem) => {
+                    self.identity.explain(&call, &mut problem);
+                    return Err(attempts.refused(&call, &node, problem));
                 }
-                Failed::Refused(problem) => {
-                    return Err(Error::Refused {
-                        node: node_name,
-                        problem: Box::new(problem),
-                    });
+                Failed::Unclear(reason) if repeat != Repeat::Read => {
+                    attempts.unclear(&node, reason);
                 }
-                Failed::NotDone(reason) => Error::Unavailable {
-                    node: node_name,
-                    reason,
-                },
-                Failed::Unclear(reason) => Error::Unknown {
-                    node: node_name,
-                    reason,
-                },
-            };
-            let is_unknown = matches!(error, Error::Unknown { .. });
-            if is_unknown && repeat == Repeat::Unsafe {
-                return Err(error);
-            }
-            // What an earlier attempt may have done stays unknown. Otherwise the first reason is the best one.
-            match &reported {
-                Some(Error::Unknown { .. }) => {}
-                Some(_) if !is_unknown => {}
-                _ => reported = Some(error),
+                Failed::NotDone(reason) | Failed::Unclear(reason) => {
+                    attempts.not_done(&node, reason);
+                }
             }
             nodes.skip(&node);
             failures += 1;
-            if failures % nodes.len().max(1) == 0 {
-                let is_last = self.is_single_round || is_hopeless;
-                if is_last || Instant::now() + pause >= deadline {
-                    return Err(reported.unwrap_or(Error::NoNodes));
-                }
+            let ends_round = failures % nodes.len().max(1) == 0;
+            let rest = if ends_round { pause } else { Duration::ZERO };
+            let needed = rest + MIN_LEFT.min(self.timeout / 10);
+            let is_late = !self.is_single_round && Instant::now() + needed > deadline;
+            if is_late
+                || (is_unclear && repeat == Repeat::Unsafe)
+                || (ends_round && (self.is_single_round || is_hopeless))
+            {
+                return Err(attempts.given_up());
+            }
+            if ends_round {
                 tokio::time::sleep(pause).await;
                 pause = (pause * 2).min(MAX_PAUSE);
                 is_hopeless = true;
@@ -184,49 +159,54 @@ impl Client {
         }
     }
 
+    /// The time that an attempt can have at most.
+    fn left(&self, deadline: Instant) -> Duration {
+        match self.is_single_round {
+            true => self.timeout,
+            false => (deadline.saturating_duration_since(Instant::now())).min(self.timeout),
+        }
+    }
+
+    fn limit(&self, call: &Call, repeat: Repeat, deadline: Instant) -> Limit {
+        let left = self.left(deadline);
+        let share = match self.is_single_round || repeat == Repeat::Unsafe {
+            true => left,
+            false => (left / 4).max(MIN_ATTEMPT).min(left),
+        };
+        Limit {
+            silence: call.hold + share,
+            end: Instant::now() + call.hold + left,
+        }
+    }
+
+    /// Fails unless the answer says that this cluster has carried out the request.
+    async fn judge(&self, answer: &Answer, limit: Limit) -> Result<(), Failed> {
+        let is_done = answer.status.is_success() || answer.status == StatusCode::NOT_MODIFIED;
+        let judged = match is_done {
+            true => Ok(()),
+            false => Err(Failed::from(answer)),
+        };
+        if matches!(judged, Ok(()) | Err(Failed::Refused(_))) {
+            let checked = self.expect_same_cluster(answer, limit).await;
+            checked.map_err(Failed::Unclear)?;
+        }
+        judged
+    }
+
     /// Asks a node that works for the members, once after another one has failed.
-    async fn find_members(&self, node: &Node) {
+    async fn find_members(&self, node: &Node, limit: Limit) {
         #[derive(Deserialize)]
         struct Member {
             http_addr: String,
         }
-        if !self.shared.nodes.must_refresh() {
+        if !self.finds_members || !self.shared.nodes.must_refresh() {
             return;
         }
         let call = Call::get("/servers");
-        let asked = self.send(node, &call, MEMBERS_TIMEOUT);
-        let Ok(answer) = asked.await else { return };
-        let read = tokio::time::timeout(MEMBERS_TIMEOUT, answer.json::<Vec<Member>>());
-        if let Ok(Ok(members)) = read.await {
+        let asked = self.send(node, &call, limit.at_most(MEMBERS_TIMEOUT)).await;
+        if let Ok(Ok(members)) = asked.map(|answer| answer.json::<Vec<Member>>()) {
             let addresses = members.iter().filter_map(|it| node.peer(&it.http_addr));
             self.shared.nodes.set_members(addresses.collect());
         }
-    }
-}
-
-fn is_done(status: StatusCode) -> bool {
-    status.is_success() || status == StatusCode::NOT_MODIFIED
-}
-
-async fn failure(answer: Answer) -> Failed {
-    let status = answer.status;
-    match answer.problem().await {
-        Some(problem) if problem.outcome.as_deref() == Some("unknown") => {
-            Failed::Unclear(problem.detail)
-        }
-        // Other nodes are still members.
-        Some(problem) if problem.retryable || problem.code == "removed" => {
-            Failed::NotDone(problem.detail)
-        }
-        Some(problem) => Failed::Refused(problem),
-        // A proxy in between has answered, and does not know what the node did. A mistake of the client's stays one.
-        None if status.is_client_error() && status != StatusCode::REQUEST_TIMEOUT => {
-            Failed::Refused(Problem {
-                status: status.as_u16(),
-                detail: format!("the answer was {status}"),
-                ..Problem::default()
-            })
-        }
-        None => Failed::Unclear(format!("the answer was {status}")),
     }
 }

@@ -1,13 +1,15 @@
 //! Members, health, backups and upgrades.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use http_body_util::BodyExt;
 use serde::{Deserialize, Serialize};
 
+use crate::answer::{Answer, Limit};
 use crate::call::Repeat;
 use crate::keys::encoded;
-use crate::transport::{Answer, Call};
+use crate::transport::Call;
 use crate::{Client, Error};
 
 /// A node of the cluster.
@@ -38,24 +40,19 @@ pub enum HealthCheck {
 
 /// A backup that is being read.
 #[derive(Debug)]
-pub struct Backup(Answer);
+pub struct Backup {
+    answer: Answer,
+    timeout: Duration,
+}
 
 impl Backup {
     /// The next piece. `None` at the end.
     ///
     /// # Errors
-    /// If the backup is incomplete.
+    /// If the backup is incomplete, or the piece takes longer than the time limit of the client.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        while let Some(frame) = self.0.body.frame().await {
-            let frame = frame.map_err(|error| Error::Answer {
-                node: self.0.node.to_string(),
-                reason: format!("the backup breaks off: {error}"),
-            })?;
-            if let Ok(piece) = frame.into_data() {
-                return Ok(Some(piece));
-            }
-        }
-        Ok(None)
+        let piece = self.answer.piece(self.timeout).await;
+        piece.map_err(|reason| self.answer.broken("the backup", &reason))
     }
 }
 
@@ -89,7 +86,7 @@ impl Client {
             join: String,
         }
         let call = Call::new(Method::POST, "/invitations");
-        let invited: Invited = self.call(call, Repeat::Safe).await?.json().await?;
+        let invited: Invited = self.call(call, Repeat::Safe).await?.json()?;
         Ok(invited.join)
     }
 
@@ -99,8 +96,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn authority(&self) -> Result<Bytes, Error> {
-        let answer = self.call(Call::get("/ca.crt"), Repeat::Safe).await?;
-        answer.bytes().await
+        Ok(self.call(Call::get("/ca.crt"), Repeat::Read).await?.body)
     }
 
     /// Uses an invitation up. Returns what the invited node needs, for rkvd.
@@ -112,7 +108,7 @@ impl Client {
         let answer = self
             .call(Call::post("/join", secret), Repeat::Unsafe)
             .await?;
-        answer.bytes().await
+        Ok(answer.body)
     }
 
     /// Removes a node from the cluster. Its id cannot be used again.
@@ -145,7 +141,7 @@ impl Client {
             log_version: u32,
         }
         let call = Call::new(Method::POST, "/upgrade");
-        let finished: Finished = self.call(call, Repeat::Safe).await?.json().await?;
+        let finished: Finished = self.call(call, Repeat::Safe).await?.json()?;
         Ok(finished.log_version)
     }
 
@@ -154,8 +150,9 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn backup(&self) -> Result<Backup, Error> {
-        let answer = self.call(Call::get("/backup"), Repeat::Safe).await?;
-        Ok(Backup(answer))
+        let answer = self.call(Call::stream("/backup"), Repeat::Read).await?;
+        let timeout = self.timeout;
+        Ok(Backup { answer, timeout })
     }
 
     /// Asks each given node whether it is healthy, without a second attempt.
@@ -169,16 +166,18 @@ impl Client {
         };
         let call = Call::get(path);
         for node in self.shared.nodes.given() {
-            let asked = self.shared.transport.send(&node, &call, self.timeout);
+            let asked = self
+                .shared
+                .transport
+                .send(&node, &call, Limit::of(self.timeout));
             let answer = asked.await.map_err(|silence| Error::Unavailable {
                 node: node.to_string(),
                 reason: silence.reason,
             })?;
             if answer.status != StatusCode::OK {
-                let body = answer.bytes().await?;
                 return Err(Error::Unhealthy {
                     node: node.to_string(),
-                    reason: failed_checks(&String::from_utf8_lossy(&body)),
+                    reason: failed_checks(&String::from_utf8_lossy(&answer.body)),
                 });
             }
         }

@@ -29,7 +29,7 @@ pub enum Error {
     /// The client has no addresses.
     #[error("no address of a node is known")]
     NoNodes,
-    /// The cluster refused the request and would refuse it again.
+    /// The cluster refused the request and would refuse it again. No earlier attempt of it has had an effect.
     #[error("{node} refused the request: {}", .problem.detail)]
     Refused {
         /// Address of the node.
@@ -45,7 +45,7 @@ pub enum Error {
         /// Why it is not.
         reason: String,
     },
-    /// The request may have taken effect, now or later. It has for certain if [`is_applied`](Self::is_applied).
+    /// The write may have taken effect, now or later. It has for certain if [`is_applied`](Self::is_applied).
     #[error("{node} {}: {reason}", what_is_known(.reason))]
     Unknown {
         /// Address of the node.

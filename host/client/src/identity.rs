@@ -2,52 +2,109 @@
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 
 use crate::Client;
-use crate::transport::{Answer, Call, Node, Silence};
+use crate::answer::{Answer, Limit};
+use crate::error::Problem;
+use crate::keys::encoded;
+use crate::transport::{Call, Node, Silence};
+
+const LOGIN: &str = "/login";
+
+/// How long a login may take. It is a write, so it waits in vain without a majority.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long requests have the password after a login has failed. The node computes a hash for each of them.
+const WITHOUT_LOGIN: Duration = Duration::from_secs(10);
 
 /// What a client shows to the nodes.
 #[derive(Default)]
 pub(crate) struct Identity {
-    /// Given by the user, or from the last login.
-    token: Mutex<Option<String>>,
+    shown: Mutex<Option<Shown>>,
     /// A user with a password.
     login: Option<(String, String)>,
 }
 
+/// The header `Authorization`.
+#[derive(Clone)]
+struct Shown {
+    header: HeaderValue,
+    /// For a password: when to try a login again.
+    until: Option<Instant>,
+}
+
+impl Shown {
+    fn new(text: String, until: Option<Instant>) -> Self {
+        let mut header = HeaderValue::try_from(text).expect("encoded as printable ASCII");
+        header.set_sensitive(true);
+        Self { header, until }
+    }
+
+    /// A token from a file often has a line end. One that no header can carry is encoded, so that the node refuses it:
+    /// without the header, the request would be that of the user in the certificate.
+    fn token(token: &str) -> Self {
+        let token = token.trim();
+        match token.bytes().all(|byte| byte.is_ascii_graphic()) {
+            true => Self::new(format!("Bearer {token}"), None),
+            false => Self::new(format!("Bearer {}", encoded(token)), None),
+        }
+    }
+
+    fn password(user: &str, password: &str) -> Self {
+        let both = BASE64_STANDARD.encode(format!("{user}:{password}"));
+        Self::new(
+            format!("Basic {both}"),
+            Some(Instant::now() + WITHOUT_LOGIN),
+        )
+    }
+}
+
 impl Identity {
-    pub(crate) fn with_token(token: String) -> Self {
+    pub(crate) fn with_token(token: &str) -> Self {
         Self {
-            token: Mutex::new(Some(token)),
+            shown: Mutex::new(Some(Shown::token(token))),
             login: None,
         }
     }
 
     pub(crate) fn with_password(user: String, password: String) -> Self {
         Self {
-            token: Mutex::default(),
+            shown: Mutex::default(),
             login: Some((user, password)),
         }
     }
 
-    fn token(&self) -> MutexGuard<'_, Option<String>> {
-        self.token.lock().unwrap_or_else(PoisonError::into_inner)
+    fn shown(&self) -> MutexGuard<'_, Option<Shown>> {
+        self.shown.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn must_log_in(&self) -> bool {
-        self.login.is_some() && self.token().is_none()
+    fn current(&self) -> Option<Shown> {
+        let shown = self.shown().clone();
+        shown.filter(|shown| shown.until.is_none_or(|until| Instant::now() < until))
     }
 
-    fn header(&self) -> Option<HeaderValue> {
-        let token = self.token();
-        let token = token.as_ref()?;
-        let mut value = HeaderValue::from_str(&format!("Bearer {token}")).ok()?;
-        value.set_sensitive(true);
-        Some(value)
+    /// A node has one text for a wrong token and a wrong password. The client knows which it has sent.
+    pub(crate) fn explain(&self, call: &Call, problem: &mut Problem) {
+        // A login of the caller's own has other credentials.
+        if problem.code != "invalid_credentials" || call.target == LOGIN {
+            return;
+        }
+        let Some((user, password)) = &self.login else {
+            problem.detail = "the token is wrong, has expired, or was revoked".to_owned();
+            return;
+        };
+        let hint = match password.ends_with(['\n', '\r']) {
+            true => ". It ends with a line break, which counts as a part of it",
+            false => "",
+        };
+        problem.detail = format!(
+            "the login as {user:?} failed: there is no such user, or the password is wrong{hint}"
+        );
     }
 }
 
@@ -57,58 +114,57 @@ impl Client {
         &self,
         node: &Node,
         call: &Call,
-        timeout: Duration,
+        limit: Limit,
     ) -> Result<Answer, Silence> {
-        let is_certified = self.shared.transport.trust().own.is_some();
-        if is_certified && self.identity.must_log_in() {
-            // Without a token, the node would take the user in the certificate.
-            self.log_in(node, timeout).await;
-        }
-        let answer = self.send_once(node, call, timeout).await?;
-        if answer.status != StatusCode::UNAUTHORIZED || !self.log_in(node, timeout).await {
-            return Ok(answer);
-        }
-        self.send_once(node, call, timeout).await
-    }
-
-    async fn send_once(
-        &self,
-        node: &Node,
-        call: &Call,
-        timeout: Duration,
-    ) -> Result<Answer, Silence> {
-        match self.identity.header() {
-            None => self.shared.transport.send(node, call, timeout).await,
-            Some(header) => {
-                let mut call = call.clone();
-                call.headers.insert(http::header::AUTHORIZATION, header);
-                self.shared.transport.send(node, &call, timeout).await
-            }
-        }
-    }
-
-    /// Gets a new token. Returns whether there is one.
-    async fn log_in(&self, node: &Node, timeout: Duration) -> bool {
         #[derive(Deserialize)]
         struct Login {
             token: String,
         }
+        let transport = &self.shared.transport;
+        let send_with = async |shown: Option<Shown>| {
+            let mut call = call.clone();
+            let header = shown.map(|shown| (http::header::AUTHORIZATION, shown.header));
+            call.headers.extend(header);
+            transport.send(node, &call, limit).await
+        };
+        let shown = self.identity.current();
         let Some((user, password)) = &self.identity.login else {
-            return false;
+            return send_with(shown).await;
+        };
+        // Without credentials, the node would take the user in the certificate.
+        if shown.is_some() || transport.trust().own.is_none() {
+            let is_password = shown.as_ref().is_some_and(|shown| shown.until.is_some());
+            let answer = send_with(shown).await?;
+            if answer.status != StatusCode::UNAUTHORIZED || is_password {
+                return Ok(answer);
+            }
+        }
+
+        // In the header, a colon ends the name.
+        let fits_header = !user.contains(':');
+        let brief = match fits_header {
+            true => limit.at_most(LOGIN_TIMEOUT.min(limit.next() / 2)),
+            false => limit,
         };
         let login = serde_json::json!({ "user": user, "password": password });
-        let call = Call::post("/login", login.to_string());
-        let Ok(answer) = self.shared.transport.send(node, &call, timeout).await else {
-            return false;
+        let login = Call::post(LOGIN, login.to_string());
+        let login = transport.send(node, &login, brief).await;
+        let token = login.as_ref().ok().map(Answer::json::<Login>);
+        let shown = match (token, login) {
+            (Some(Ok(Login { token })), _) => Shown::token(&token),
+            (_, Ok(answer)) if answer.status == StatusCode::UNAUTHORIZED => return Ok(answer),
+            // Each node checks a password by itself, also without a majority.
+            _ if fits_header => Shown::password(user, password),
+            (_, login) => {
+                let reason = login.map_or_else(
+                    |silence| silence.reason,
+                    |answer| answer.problem().unwrap_or_default().detail,
+                );
+                return Err(Silence::not_sent(format!("the login failed: {reason}")));
+            }
         };
-        if answer.status != StatusCode::OK {
-            return false;
-        }
-        let Ok(login) = answer.json::<Login>().await else {
-            return false;
-        };
-        *self.identity.token() = Some(login.token);
-        true
+        *self.identity.shown() = Some(shown.clone());
+        send_with(Some(shown)).await
     }
 }
 

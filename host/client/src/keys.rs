@@ -1,16 +1,19 @@
 //! Keys: reading, writing under conditions, lists and transactions.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use http::{Method, header};
-use http_body_util::BodyExt;
+use http::header;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
+use crate::answer::Answer;
 use crate::call::Repeat;
 use crate::json::{KeyValue, RawKey, RawValue};
-use crate::transport::{Answer, Call};
+use crate::transport::Call;
 use crate::{Client, Error};
+
+/// How long a node is asked to wait for a change at a time. Meanwhile the client cannot tell whether it hangs.
+pub(crate) const HOLD: Duration = Duration::from_secs(5);
 
 /// Left as they are in a path, which is easier to read.
 const PATH: &AsciiSet = &NON_ALPHANUMERIC
@@ -217,17 +220,22 @@ impl Client {
             items: Vec<KeyValue>,
         }
         let key = key.as_ref();
-        let Ok(text) = std::str::from_utf8(key) else {
-            // A transaction has room for any bytes. It costs a log entry.
-            let mut done = self.one(Step::get(key)).await?;
-            return Ok(done.results.pop().and_then(|mut result| result.items.pop()));
+        if let Ok(text) = std::str::from_utf8(key) {
+            // The first key with this prefix is the key itself, if it exists. `/keys/{key}` has only its last revision.
+            let target = format!("/keys?values=true&limit=1&prefix={}", encoded(text));
+            match self.get_json::<Page>(&target).await {
+                Err(error) if error.code() == Some("permission_denied") => {}
+                page => return Ok(page?.items.into_iter().find(|item| item.key == key)),
+            }
+        }
+        // A transaction has room for any bytes, and needs the right for this key only. It costs a log entry.
+        let txn = Txn {
+            then: vec![Step::get(key)],
+            ..Txn::default()
         };
-        // The first key with this prefix is the key itself, if it exists.
-        let target = format!("/keys?values=true&limit=1&prefix={}", encoded(text));
-        let answer = self.call(Call::get(target), Repeat::Safe).await?;
-        let mut items = answer.json::<Page>().await?.items;
-        items.retain(|item| item.key == key);
-        Ok(items.pop())
+        let answer = self.call(Call::post("/txn", to_json(&txn)), Repeat::Read);
+        let mut done: Done = answer.await?.json()?;
+        Ok(done.results.pop().and_then(|mut result| result.items.pop()))
     }
 
     /// Sets a key, and returns its new revision.
@@ -275,7 +283,7 @@ impl Client {
     /// See [`Error`].
     pub async fn txn(&self, txn: &Txn) -> Result<Done, Error> {
         let call = Call::post("/txn", to_json(txn)).once();
-        self.call(call, Repeat::Safe).await?.json().await
+        self.call(call, Repeat::Safe).await?.json()
     }
 
     /// All keys with a prefix, in order and of one revision.
@@ -297,9 +305,10 @@ impl Client {
     /// See [`Error`].
     pub async fn listing(&self, prefix: &str) -> Result<Listing, Error> {
         let target = format!("/keys?values=true&prefix={}", encoded(prefix));
-        let call = Call::get(target).header(header::ACCEPT.as_str(), "application/x-ndjson");
+        let call = Call::stream(target).header(header::ACCEPT.as_str(), "application/x-ndjson");
         Ok(Listing {
-            answer: self.call(call, Repeat::Safe).await?,
+            answer: self.call(call, Repeat::Read).await?,
+            timeout: self.timeout,
             received: Vec::new(),
             revision: None,
         })
@@ -311,15 +320,29 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn wait(&self, key: &str, known: i64, wait: Duration) -> Result<bool, Error> {
-        let wait_ms = wait.as_millis();
-        let target = format!("/keys/{}?after={known}&wait={wait_ms}ms", encoded(key));
-        let patient = self.with_timeout(self.timeout + wait * 5);
-        let call = Call::new(Method::GET, target);
-        match patient.call(call, Repeat::Safe).await {
-            Ok(answer) => Ok(answer.status.is_success()),
-            // Deleted, or still missing.
-            Err(error) if error.code() == Some("no_such_key") => Ok(known != 0),
-            Err(error) => Err(error),
+        let began = Instant::now();
+        loop {
+            let left = wait.saturating_sub(began.elapsed());
+            let hold = left.min(HOLD);
+            let mut target = format!("/keys/{}?after={known}", encoded(key));
+            // A node limits the number of requests with this parameter.
+            if !hold.is_zero() {
+                target += &format!("&wait={}ms", hold.as_nanos().div_ceil(1_000_000));
+            }
+            let call = Call {
+                hold,
+                extra: left,
+                ..Call::get(target)
+            };
+            let differs = match self.call(call, Repeat::Read).await {
+                Ok(answer) => answer.status.is_success(),
+                // Deleted, or still missing.
+                Err(error) if error.code() == Some("no_such_key") => known != 0,
+                Err(error) => return Err(error),
+            };
+            if differs || left <= HOLD {
+                return Ok(differs);
+            }
         }
     }
 }
@@ -328,6 +351,7 @@ impl Client {
 #[derive(Debug)]
 pub struct Listing {
     answer: Answer,
+    timeout: Duration,
     received: Vec<u8>,
     revision: Option<i64>,
 }
@@ -341,32 +365,21 @@ impl Listing {
     /// The next key. `None` after the last one.
     ///
     /// # Errors
-    /// If the answer ends before that.
+    /// If the answer ends before that, or pauses for longer than the time limit of the client.
     pub async fn next(&mut self) -> Result<Option<KeyValue>, Error> {
-        let node = self.answer.node.to_string();
-        let unclear = |reason: String| Error::Answer {
-            node: node.clone(),
-            reason,
-        };
         while self.revision.is_none() {
             if let Some(end) = self.received.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.received.drain(..=end).collect();
                 if line.starts_with(b"{\"complete\"") {
-                    let end: End = serde_json::from_slice(&line)
-                        .map_err(|error| unclear(error.to_string()))?;
-                    self.revision = Some(end.revision);
+                    self.revision = Some(self.answer.parse::<End>(&line)?.revision);
                     break;
                 }
-                let item = serde_json::from_slice(&line);
-                return item.map(Some).map_err(|error| unclear(error.to_string()));
+                return self.answer.parse(&line).map(Some);
             }
-            match self.answer.body.frame().await {
-                Some(Ok(frame)) => {
-                    self.received.extend(frame.data_ref().into_iter().flatten());
-                }
-                Some(Err(error)) => return Err(unclear(error.to_string())),
-                None => return Err(unclear("the list breaks off".to_owned())),
-            }
+            let piece = self.answer.piece(self.timeout).await;
+            let piece = piece.and_then(|piece| piece.ok_or("its last line is missing".to_owned()));
+            let piece = piece.map_err(|reason| self.answer.broken("the list", &reason))?;
+            self.received.extend_from_slice(&piece);
         }
         Ok(None)
     }

@@ -13,20 +13,15 @@ use tokio::task::AbortHandle;
 
 use crate::call::Repeat;
 use crate::json::from_text;
-use crate::keys::{Condition, Step, Txn};
+pub use crate::lock::Lock;
+use crate::renewal::Renewal;
 use crate::transport::Call;
 use crate::{Client, Error};
-
-/// How long a client that waits for a lock waits at a time.
-const WAIT: Duration = Duration::from_secs(60);
-
-/// The pause after a failed renewal.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// A lease that was created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub struct Granted {
-    /// Its id, for [`Step::put_with`].
+    /// Its id, for [`Step::put_with`](crate::keys::Step::put_with).
     #[serde(deserialize_with = "from_text")]
     pub id: i64,
     /// How long it lasts after each renewal. The store rounds up to whole seconds.
@@ -38,25 +33,65 @@ fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Er
     u64::deserialize(deserializer).map(Duration::from_secs)
 }
 
+/// How long a lease or a lock belongs to this client for certain.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Tenure {
+    /// Work that needs it has to stop at this time, unless there is a renewal. The cluster can end the lease a tenth of its
+    /// TTL later, and at least 200 ms. `Instant` does not count the time for which a machine is suspended.
+    pub until: Instant,
+    /// Why the last renewal has failed, if it has.
+    pub trouble: Option<String>,
+}
+
 /// A lease that is renewed until this is dropped. Its keys are deleted when it ends.
 #[derive(Debug)]
 pub struct Lease {
     client: Client,
     id: i64,
-    lost: watch::Receiver<bool>,
+    tenure: watch::Receiver<Tenure>,
     renewal: AbortHandle,
 }
 
 impl Lease {
-    /// Its id, for [`Step::put_with`].
+    pub(crate) fn start(renewal: Renewal) -> Self {
+        let (client, id) = (renewal.client.clone(), renewal.lease.id);
+        let (sender, tenure) = watch::channel(renewal.tenure());
+        #[allow(
+            clippy::disallowed_methods,
+            reason = "the lease owns it, and aborts it when dropped"
+        )]
+        let renewal = tokio::spawn(renewal.run(sender)).abort_handle();
+        Self {
+            client,
+            id,
+            tenure,
+            renewal,
+        }
+    }
+
+    /// Its id, for [`Step::put_with`](crate::keys::Step::put_with).
     pub fn id(&self) -> i64 {
         self.id
     }
 
-    /// Waits until the lease may have ended: it could not be renewed in time.
+    /// How long it lasts for certain.
+    pub fn tenure(&self) -> Tenure {
+        self.tenure.borrow().clone()
+    }
+
+    /// Waits until the [`tenure`](Self::tenure) changes. After the loss it no longer does.
+    pub async fn changed(&mut self) -> Tenure {
+        if self.tenure.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+        self.tenure()
+    }
+
+    /// Waits until its [`tenure`](Self::tenure) is over: it has ended, or could not be renewed in time and is about to.
     pub async fn lost(&self) {
         // An error means that the renewal has ended, which it does only for that reason.
-        let _ = self.lost.clone().wait_for(|lost| *lost).await;
+        let _ = self.tenure.clone().wait_for(|_| false).await;
     }
 
     /// Ends the lease now, and deletes its keys.
@@ -78,54 +113,26 @@ impl Drop for Lease {
     }
 }
 
-/// A key that only one client has at a time.
-#[derive(Debug)]
-pub struct Lock {
-    lease: Lease,
-    token: i64,
-}
-
-impl Lock {
-    /// Grows with each owner. Send it to what the lock protects, which refuses lower ones: the owner of a lost lock may not
-    /// know of that yet.
-    pub fn token(&self) -> i64 {
-        self.token
-    }
-
-    /// Waits until the lock may belong to somebody else.
-    pub async fn lost(&self) {
-        self.lease.lost().await;
-    }
-
-    /// Gives the lock to the next one.
-    ///
-    /// # Errors
-    /// See [`Error`]. The lock is then free after its TTL.
-    pub async fn release(self) -> Result<(), Error> {
-        self.lease.end().await
-    }
-}
-
 impl Client {
     /// Creates a lease, and renews it until the result is dropped.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
-        let asked = Instant::now();
-        let Granted { id, ttl } = self.grant_lease(ttl).await?;
-        let (lose, lost) = watch::channel(false);
-        let renewal = renew(self.clone(), id, ttl, asked, lose);
-        #[allow(
-            clippy::disallowed_methods,
-            reason = "the lease owns it, and aborts it when dropped"
-        )]
-        let renewal = tokio::spawn(renewal).abort_handle();
-        Ok(Lease {
+        let mut renewal = self.begin_lease(ttl).await?;
+        // If it has ended already, the first renewal tells that.
+        renewal.catch_up().await?;
+        Ok(Lease::start(renewal))
+    }
+
+    /// Creates a lease that nobody renews yet.
+    pub(crate) async fn begin_lease(&self, ttl: Duration) -> Result<Renewal, Error> {
+        let renewed = Instant::now();
+        Ok(Renewal {
             client: self.clone(),
-            id,
-            lost,
-            renewal,
+            lease: self.grant_lease(ttl).await?,
+            renewed,
+            key: None,
         })
     }
 
@@ -140,7 +147,7 @@ impl Client {
             Err(error) if error.is_applied() => self.call(call.once(), Repeat::Safe).await,
             answer => answer,
         };
-        answer?.json().await
+        answer?.json()
     }
 
     /// Gives a lease its whole time again.
@@ -157,100 +164,10 @@ impl Client {
     /// # Errors
     /// See [`Error`]. The code is `no_such_lease` if it has ended.
     pub async fn end_lease(&self, id: i64) -> Result<(), Error> {
-        let call = Call::new(Method::DELETE, format!("/leases/{id}"));
-        self.call(call, Repeat::Safe).await.map(drop)
-    }
-
-    /// Acquires a lock, and waits while another client holds it. Other clients can read `value`, so let it name the owner.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn lock(&self, name: &str, value: &str, ttl: Duration) -> Result<Lock, Error> {
-        loop {
-            match self.try_lock(name, value, ttl).await? {
-                Ok(lock) => return Ok(lock),
-                Err(owner) => {
-                    self.wait(name, owner, WAIT).await?;
-                }
-            }
-        }
-    }
-
-    /// Takes a lock if it is free. Otherwise returns the revision of its present owner.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn try_lock(
-        &self,
-        name: &str,
-        value: &str,
-        ttl: Duration,
-    ) -> Result<Result<Lock, i64>, Error> {
-        if let Some(owner) = self.get(name).await? {
-            return Ok(Err(owner.revision));
-        }
-        let lease = self.lease(ttl).await?;
-        let txn = Txn {
-            conditions: vec![Condition::exists(name, false)],
-            then: vec![Step::put_with(name, value, lease.id())],
-            otherwise: vec![Step::get(name)],
-        };
-        let done = match self.txn(&txn).await {
-            // The transaction ran, but its answer is lost. It took the lock if the key is attached to our lease.
-            Err(error) if error.is_applied() => {
-                let owner = self.get(name).await?;
-                let token = owner.as_ref().map_or(0, |owner| owner.revision);
-                if owner.is_some_and(|owner| owner.lease == lease.id()) {
-                    return Ok(Ok(Lock { lease, token }));
-                }
-                lease.end().await?;
-                return Ok(Err(token));
-            }
-            done => done?,
-        };
-        if done.succeeded {
-            let token = done.revision;
-            return Ok(Ok(Lock { lease, token }));
-        }
-        lease.end().await?;
-        let owner = done
-            .results
-            .into_iter()
-            .flat_map(|result| result.items)
-            .next();
-        Ok(Err(owner.map_or(0, |owner| owner.revision)))
-    }
-}
-
-/// Renews a lease until it is lost. Time is counted from before each request, so the client knows of the loss first.
-async fn renew(
-    client: Client,
-    id: i64,
-    ttl: Duration,
-    mut renewed: Instant,
-    lose: watch::Sender<bool>,
-) {
-    loop {
-        let end = renewed + ttl;
-        tokio::time::sleep(ttl / 3).await;
-        loop {
-            let asked = Instant::now();
-            let left = end.saturating_duration_since(asked);
-            if left.is_zero() {
-                lose.send_replace(true);
-                return;
-            }
-            match client.with_timeout(left).renew_lease(id).await {
-                Ok(()) => {
-                    renewed = asked;
-                    break;
-                }
-                Err(error) if error.code() == Some("no_such_lease") => {
-                    lose.send_replace(true);
-                    return;
-                }
-                Err(_) => tokio::time::sleep(RETRY_PAUSE.min(left)).await,
-            }
+        let call = Call::new(Method::DELETE, format!("/leases/{id}")).once();
+        match self.call(call, Repeat::Safe).await {
+            Err(error) if !error.is_applied() => Err(error),
+            _ => Ok(()),
         }
     }
 }

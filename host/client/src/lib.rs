@@ -7,6 +7,7 @@
 //! A [`Client`] finds the leader and further members by itself, and goes on with another node if one fails. A write has an
 //! idempotency key, so it is repeated without the risk that it takes effect twice. If the outcome cannot be learned in
 //! time, the error is [`Error::Unknown`]. If the write took effect and only its response is lost, [`Error::is_applied`] says so.
+//! A client for several nodes refuses to work if they belong to two clusters.
 //!
 //! - [`keys`]: read, write, compare and set, lists, transactions
 //! - [`watch`]: changes of keys, and events of a state machine, without a gap
@@ -17,16 +18,21 @@
 //! - [`worker`]: work on its events that goes on where it has stopped
 //! - [`cluster`]: members, health, backups, upgrades
 
+mod answer;
 mod call;
 pub mod cluster;
 mod error;
+mod failure;
 mod identity;
 mod json;
 pub mod keys;
 pub mod lease;
+mod lock;
 pub mod machine;
 pub mod machines;
 mod nodes;
+mod one_cluster;
+mod renewal;
 mod sse;
 pub mod switch;
 mod transport;
@@ -56,6 +62,8 @@ pub struct Client {
     identity: Arc<Identity>,
     timeout: Duration,
     is_single_round: bool,
+    /// Whether a request may take the time to ask for the members.
+    finds_members: bool,
     /// The state machine for commands, queries and events. `None` for the main one.
     machine: Option<Arc<str>>,
 }
@@ -64,6 +72,7 @@ pub struct Client {
 struct Shared {
     transport: Transport,
     nodes: Nodes,
+    cluster: one_cluster::Known,
 }
 
 impl Shared {
@@ -71,6 +80,7 @@ impl Shared {
         Arc::new(Self {
             transport: Transport::new(trust),
             nodes: Nodes::new(nodes),
+            cluster: one_cluster::Known::default(),
         })
     }
 }
@@ -110,6 +120,7 @@ impl Client {
             identity: Arc::default(),
             timeout,
             is_single_round: false,
+            finds_members: true,
             machine: None,
         })
     }
@@ -165,11 +176,11 @@ impl Client {
         }
     }
 
-    /// The same client with a token.
+    /// The same client with a token. White space around it is dropped.
     #[must_use]
     pub fn with_token(&self, token: impl Into<String>) -> Self {
         Self {
-            identity: Arc::new(Identity::with_token(token.into())),
+            identity: Arc::new(Identity::with_token(&token.into())),
             ..self.clone()
         }
     }

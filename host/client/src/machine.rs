@@ -162,7 +162,7 @@ impl Client {
     pub async fn apply_bytes(&self, command: impl Into<Bytes>) -> Result<Bytes, Error> {
         let call = Call::post(self.route("apply"), command).once();
         let call = call.header("prefer", "forward");
-        self.call(call, Repeat::Safe).await?.bytes().await
+        Ok(self.call(call, Repeat::Safe).await?.body)
     }
 
     /// Sends a command as JSON.
@@ -180,7 +180,7 @@ impl Client {
     /// See [`Error`].
     pub async fn query_bytes(&self, query: impl Into<Bytes>) -> Result<Bytes, Error> {
         let call = Call::post(self.route("query"), query);
-        self.call(call, Repeat::Safe).await?.bytes().await
+        Ok(self.call(call, Repeat::Read).await?.body)
     }
 
     /// Sends a query as JSON.
@@ -198,7 +198,7 @@ impl Client {
     /// See [`Error`].
     pub async fn upload(&self, module: impl Into<Bytes>) -> Result<Module, Error> {
         let call = Call::post("/fsm/modules", module);
-        self.call(call, Repeat::Safe).await?.json().await
+        self.call(call, Repeat::Safe).await?.json()
     }
 
     /// The modules of the cluster.
@@ -245,7 +245,7 @@ impl Client {
             target += &format!("?commands={commands}");
         }
         let call = Call::new(Method::POST, target);
-        let answer = self.call(call, Repeat::Safe).await?.bytes().await?;
+        let answer = self.call(call, Repeat::Read).await?.body;
         let all: Value = parse(&answer)?;
         Ok(Trial {
             dry_run: parse(&answer)?,

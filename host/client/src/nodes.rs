@@ -46,6 +46,10 @@ impl Nodes {
         state.known[..state.given].to_vec()
     }
 
+    pub(crate) fn has_several_given(&self) -> bool {
+        self.state().given > 1
+    }
+
     /// The node to ask.
     pub(crate) fn current(&self) -> Option<Node> {
         let state = self.state();

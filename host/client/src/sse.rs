@@ -1,8 +1,16 @@
 //! Server-sent events: what a node streams.
 
-use http_body_util::BodyExt;
+use std::time::Duration;
 
-use crate::transport::Answer;
+use tokio::time::Instant;
+
+use crate::answer::Answer;
+
+/// A node sends something after this time without news.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
+
+/// How late that may be at most.
+const MAX_DELAY: Duration = Duration::from_secs(5);
 
 /// An event, or an id without data, from which a client may continue.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -15,19 +23,25 @@ pub(crate) struct Event {
 /// The events of an answer.
 #[derive(Debug)]
 pub(crate) struct Events {
-    answer: Answer,
+    pub(crate) answer: Answer,
     received: Vec<u8>,
+    /// How long the node may be silent.
+    silence: Duration,
+    /// The end of the present wait. It outlasts a caller that gives up and calls again.
+    deadline: Option<Instant>,
 }
 
 impl Events {
-    pub(crate) fn new(answer: Answer) -> Self {
+    pub(crate) fn new(answer: Answer, timeout: Duration) -> Self {
         Self {
             answer,
             received: Vec::new(),
+            silence: KEEP_ALIVE + timeout.min(MAX_DELAY),
+            deadline: None,
         }
     }
 
-    /// The next event. `None` if the stream has ended, whatever the reason: the caller continues on another node.
+    /// The next event. `None` if the stream has ended or is silent for too long: the caller continues on another node.
     pub(crate) async fn next(&mut self) -> Option<Event> {
         loop {
             if let Some(length) = block_length(&self.received) {
@@ -38,8 +52,11 @@ impl Events {
                 }
                 continue;
             }
-            let frame = self.answer.body.frame().await?.ok()?;
-            self.received.extend(frame.data_ref().into_iter().flatten());
+            let now = Instant::now();
+            let deadline = *self.deadline.get_or_insert(now + self.silence);
+            let piece = self.answer.piece(deadline.saturating_duration_since(now));
+            self.received.extend_from_slice(&piece.await.ok()??);
+            self.deadline = None;
         }
     }
 }

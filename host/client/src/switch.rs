@@ -240,7 +240,7 @@ impl Client {
 
     async fn switch(&self, method: Method, target: String) -> Result<Activated, Error> {
         let call = Call::new(method, target);
-        self.call(call, Repeat::Unsafe).await?.json().await
+        self.call(call, Repeat::Unsafe).await?.json()
     }
 }
 

@@ -1,6 +1,10 @@
+mod clusters;
+mod logins;
 mod repeats;
+mod waits;
 
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -13,26 +17,25 @@ use super::*;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Where a client asks for the id of the cluster.
+const CLUSTER_ID: &str = "/v3/auth/status";
+
 /// Serves HTTP with a function from the number of the request, from 0, and the request.
 async fn node(answer: impl Fn(usize, Request) -> Response + Send + Sync + 'static) -> String {
+    let count = AtomicUsize::new(0);
+    serve(move |request| match request.uri().path() {
+        // Clients ask for these by themselves.
+        "/servers" | CLUSTER_ID => StatusCode::NOT_FOUND.into_response(),
+        _ => answer(count.fetch_add(1, Ordering::SeqCst), request),
+    })
+    .await
+}
+
+async fn serve(answer: impl Fn(Request) -> Response + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap().to_string();
-    let (answer, count) = (Arc::new(answer), Arc::new(Mutex::new(0)));
-    let router = Router::new().fallback(move |request: Request| {
-        let (answer, count) = (Arc::clone(&answer), Arc::clone(&count));
-        async move {
-            // Clients ask for the members by themselves.
-            if request.uri().path() == "/servers" {
-                return StatusCode::NOT_FOUND.into_response();
-            }
-            let number = {
-                let mut count = count.lock().unwrap();
-                *count += 1;
-                *count - 1
-            };
-            answer(number, request)
-        }
-    });
+    let answer = Arc::new(answer);
+    let router = Router::new().fallback(move |request| std::future::ready(answer(request)));
     #[allow(
         clippy::disallowed_methods,
         reason = "the task ends with the test's runtime"
@@ -146,7 +149,7 @@ async fn a_request_that_must_not_be_repeated_has_an_unknown_outcome() {
     // Without an answer, too: the read of the body fails, not the request.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = silent.local_addr().unwrap().to_string();
-    let brief = client(&[&addr]).with_timeout(Duration::from_millis(50));
+    let brief = client(&[&addr]).with_timeout(Duration::from_millis(500));
     let activated = brief.activate("m", machine::Start::State).await;
     let error = activated.unwrap_err().to_string();
     assert!(error.contains("nothing within"), "{error}");

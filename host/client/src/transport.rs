@@ -2,21 +2,23 @@
 
 use std::sync::OnceLock;
 use std::time::Duration;
-use std::{fmt, io};
+use std::{fmt, io, iter};
 
 use bytes::Bytes;
 use http::uri::Authority;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
+use http_body_util::Full;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client as HttpClient;
-use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::{HttpConnector, HttpInfo, capture_connection};
+use hyper_util::client::legacy::{Client as HttpClient, Error as HttpError};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use rustls::AlertDescription;
 
 use crate::Error;
-use crate::error::Problem;
+use crate::answer::{Answer, Limit, nothing_within};
 use crate::trust::Trust;
+
+const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// How long a connection may take to be made.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -78,6 +80,12 @@ pub(crate) struct Call {
     pub(crate) target: String,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
+    /// Whether the caller reads the answer piece by piece.
+    pub(crate) is_stream: bool,
+    /// How long the node is asked to hold the answer back.
+    pub(crate) hold: Duration,
+    /// How much longer than other requests it is tried.
+    pub(crate) extra: Duration,
 }
 
 impl Call {
@@ -87,11 +95,21 @@ impl Call {
             target: target.into(),
             headers: HeaderMap::new(),
             body: Bytes::new(),
+            is_stream: false,
+            hold: Duration::ZERO,
+            extra: Duration::ZERO,
         }
     }
 
     pub(crate) fn get(target: impl Into<String>) -> Self {
         Self::new(Method::GET, target)
+    }
+
+    pub(crate) fn stream(target: impl Into<String>) -> Self {
+        Self {
+            is_stream: true,
+            ..Self::get(target)
+        }
     }
 
     pub(crate) fn post(target: impl Into<String>, body: impl Into<Bytes>) -> Self {
@@ -103,7 +121,11 @@ impl Call {
 
     /// With an idempotency key: it takes effect once, however often it is sent.
     pub(crate) fn once(self) -> Self {
-        self.header("idempotency-key", &format!("{:032x}", fastrand::u128(..)))
+        self.header(IDEMPOTENCY_KEY, &format!("{:032x}", fastrand::u128(..)))
+    }
+
+    pub(crate) fn is_once(&self) -> bool {
+        self.headers.contains_key(IDEMPOTENCY_KEY)
     }
 
     pub(crate) fn header(mut self, name: &'static str, value: &str) -> Self {
@@ -115,64 +137,42 @@ impl Call {
     }
 }
 
-/// The beginning of an answer.
-#[derive(Debug)]
-pub(crate) struct Answer {
-    pub(crate) node: Node,
-    pub(crate) status: StatusCode,
-    pub(crate) headers: HeaderMap,
-    pub(crate) body: Incoming,
-}
-
-impl Answer {
-    /// The rest of the answer.
-    pub(crate) async fn bytes(self) -> Result<Bytes, Error> {
-        let node = self.node;
-        let body = self.body.collect().await;
-        let broken = |error| Error::Unknown {
-            node: node.to_string(),
-            reason: format!("the answer broke off: {error}"),
-        };
-        Ok(body.map_err(broken)?.to_bytes())
-    }
-
-    pub(crate) async fn json<T: serde::de::DeserializeOwned>(self) -> Result<T, Error> {
-        let node = self.node.clone();
-        let bytes = self.bytes().await?;
-        serde_json::from_slice(&bytes).map_err(|error| Error::Answer {
-            node: node.to_string(),
-            reason: error.to_string(),
-        })
-    }
-
-    /// The node that the answer redirects to.
-    pub(crate) fn redirect(&self) -> Option<Node> {
-        let location = self.headers.get(header::LOCATION)?.to_str().ok()?;
-        let uri: Uri = location.parse().ok()?;
-        self.node.peer(uri.authority()?.as_str())
-    }
-
-    /// What the node says of a request that it did not carry out. `None` if something in between answered.
-    pub(crate) async fn problem(self) -> Option<Problem> {
-        let content_type = self.headers.get(header::CONTENT_TYPE)?;
-        if !content_type
-            .as_bytes()
-            .starts_with(b"application/problem+json")
-        {
-            return None;
-        }
-        serde_json::from_slice(&self.bytes().await.ok()?).ok()
-    }
-}
-
 /// Why there was no answer.
 #[derive(Debug)]
 pub(crate) struct Silence {
     /// Whether the node cannot have seen the request.
     pub(crate) was_not_sent: bool,
-    /// Whether the client does not accept the certificate of the node.
+    /// Whether one side does not accept the certificate of the other.
     pub(crate) is_untrusted: bool,
     pub(crate) reason: String,
+}
+
+impl Silence {
+    pub(crate) fn not_sent(reason: String) -> Self {
+        Self::new(true, reason)
+    }
+
+    fn new(was_not_sent: bool, reason: String) -> Self {
+        Self {
+            was_not_sent,
+            is_untrusted: false,
+            reason,
+        }
+    }
+
+    fn of(error: &HttpError, was_connected: bool) -> Self {
+        if let Some(reason) = causes(error).find_map(|cause| distrust(cause.downcast_ref()?)) {
+            return Self {
+                is_untrusted: true,
+                ..Self::not_sent(reason)
+            };
+        }
+        // hyper cancels only a request that it has not begun to write.
+        let mut of_hyper = causes(error).filter_map(|cause| cause.downcast_ref::<hyper::Error>());
+        let was_not_sent = !was_connected || of_hyper.any(hyper::Error::is_canceled);
+        let innermost = causes(error).last().unwrap_or(error);
+        Self::new(was_not_sent, innermost.to_string())
+    }
 }
 
 /// Connections to nodes. The first request creates what it needs: to read the certificates of the system takes longer
@@ -199,12 +199,12 @@ impl Transport {
         self.http.get_or_init(|| connect(&self.trust))
     }
 
-    /// Sends a request, and waits for the head of its answer for at most `timeout`.
+    /// Sends a request, and reads its answer. Of a stream it reads only the head.
     pub(crate) async fn send(
         &self,
         node: &Node,
         call: &Call,
-        timeout: Duration,
+        limit: Limit,
     ) -> Result<Answer, Silence> {
         let mut request = Request::builder()
             .method(call.method.clone())
@@ -213,32 +213,32 @@ impl Transport {
             *headers = call.headers.clone();
         }
         let request = request.body(Full::new(call.body.clone()));
-        let request = request.map_err(|error| Silence {
-            was_not_sent: true,
-            is_untrusted: false,
-            reason: error.to_string(),
-        })?;
-        match tokio::time::timeout(timeout, self.http().request(request)).await {
-            Ok(Ok(response)) => {
-                let (head, body) = response.into_parts();
-                Ok(Answer {
-                    node: node.clone(),
-                    status: head.status,
-                    headers: head.headers,
-                    body,
-                })
-            }
-            Ok(Err(error)) => Err(Silence {
-                was_not_sent: error.is_connect(),
-                is_untrusted: is_untrusted(&error),
-                reason: root_cause(&error),
-            }),
-            Err(_) => Err(Silence {
-                was_not_sent: false,
-                is_untrusted: false,
-                reason: format!("nothing within {timeout:?}"),
-            }),
+        let mut request = request.map_err(|error| Silence::not_sent(error.to_string()))?;
+        let connection = capture_connection(&mut request);
+        let (http, time) = (self.http(), limit.next());
+        if time.is_zero() {
+            return Err(Silence::not_sent("the time is up".to_owned()));
         }
+        let response = tokio::time::timeout(time, http.request(request)).await;
+        let was_connected = connection.connection_metadata().is_some();
+        let (head, rest) = match response {
+            Ok(Ok(response)) => response.into_parts(),
+            Ok(Err(error)) => return Err(Silence::of(&error, was_connected)),
+            Err(_) => return Err(Silence::new(!was_connected, nothing_within(time))),
+        };
+        let mut answer = Answer {
+            node: node.clone(),
+            connection: head.extensions.get().map(HttpInfo::local_addr),
+            status: head.status,
+            headers: head.headers,
+            body: Bytes::new(),
+            rest,
+        };
+        if !(call.is_stream && answer.status.is_success()) {
+            let broken = |reason| Silence::new(false, format!("the answer breaks off: {reason}"));
+            answer.complete(limit).await.map_err(broken)?;
+        }
+        Ok(answer)
     }
 }
 
@@ -259,23 +259,40 @@ fn connect(trust: &Trust) -> HttpClient<HttpsConnector<HttpConnector>, Full<Byte
     builder.build(connector)
 }
 
-fn is_untrusted(error: &(dyn std::error::Error + 'static)) -> bool {
-    if let Some(rustls::Error::InvalidCertificate(_)) = error.downcast_ref() {
-        return true;
-    }
-    // An `io::Error` is not the source of what it wraps.
-    let wrapped = error.downcast_ref().and_then(io::Error::get_ref);
-    match wrapped {
-        Some(wrapped) => is_untrusted(wrapped),
-        None => error.source().is_some_and(is_untrusted),
-    }
+type Cause = dyn std::error::Error + 'static;
+
+/// An error and its causes, the innermost last.
+fn causes(error: &Cause) -> impl Iterator<Item = &Cause> {
+    iter::successors(Some(error), |&error| {
+        // An `io::Error` is not the source of what it wraps.
+        match error.downcast_ref().and_then(io::Error::get_ref) {
+            Some(wrapped) => Some(wrapped as &Cause),
+            None => error.source(),
+        }
+    })
 }
 
-/// The innermost error, which tells what happened.
-fn root_cause(error: &dyn std::error::Error) -> String {
-    let mut cause = error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    cause.to_string()
+/// Which certificate has ended the handshake, if one has.
+///
+/// With TLS 1.3 the client hears of its own only after it has sent the request. The node has not read that.
+fn distrust(error: &rustls::Error) -> Option<String> {
+    let what = match error {
+        rustls::Error::InvalidCertificate(_) => return Some(error.to_string()),
+        rustls::Error::AlertReceived(alert) => match alert {
+            AlertDescription::CertificateExpired => "has expired, or is not valid yet",
+            AlertDescription::CertificateRevoked => "was revoked",
+            AlertDescription::CertificateRequired => "is missing",
+            // The second is for a CA that has the name of a known one, and another key.
+            AlertDescription::UnknownCA | AlertDescription::DecryptError => {
+                "is from a CA that the node does not trust"
+            }
+            AlertDescription::AccessDenied
+            | AlertDescription::BadCertificate
+            | AlertDescription::CertificateUnknown
+            | AlertDescription::UnsupportedCertificate => "is not accepted",
+            _ => return None,
+        },
+        _ => return None,
+    };
+    Some(format!("the certificate of this client {what} ({error})"))
 }

@@ -1,6 +1,7 @@
 //! Changes of keys, and events of a state machine. Both continue on another node without a gap if theirs fails.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -11,6 +12,9 @@ use crate::keys::encoded;
 use crate::sse::{self, Events};
 use crate::transport::Call;
 use crate::{Client, Error};
+
+/// The pause after a stream has ended. Nodes without a leader end each new one at once.
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// A change of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,8 +88,8 @@ impl Stream {
             };
             match events.next().await {
                 // The node says why it cannot go on. Another one can.
-                Some(event) if event.kind == "failed" => self.open = None,
-                None => self.open = None,
+                Some(event) if event.kind == "failed" => self.leave().await,
+                None => self.leave().await,
                 Some(event) => {
                     if let Some(id) = &event.id {
                         self.position = Some(id.clone());
@@ -98,12 +102,27 @@ impl Stream {
         }
     }
 
+    /// Gives up the node. It may accept the next request, and still have no news.
+    async fn leave(&mut self) {
+        if let Some(events) = self.open.take() {
+            self.client.shared.nodes.skip(&events.answer.node);
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+
+    /// The data of the last event. What is not understood is not skipped in silence: that would be a gap.
+    fn parse<T: DeserializeOwned>(&self, event: &sse::Event) -> Result<T, Error> {
+        let events = self.open.as_ref().expect("the stream that had the event");
+        events.answer.parse(event.data.as_bytes())
+    }
+
     /// Connects to a node. Returns whether the stream begins anew there.
     async fn reopen(&mut self) -> Result<bool, Error> {
-        let after = self.position.iter().map(|id| format!("&after={id}"));
-        let call = Call::get(self.target.clone() + &after.collect::<String>());
-        match self.client.call(call, Repeat::Safe).await {
-            Ok(answer) => self.open = Some(Events::new(answer)),
+        let after = self.position.iter();
+        let after = after.map(|id| format!("&after={}", encoded(id)));
+        let call = Call::stream(self.target.clone() + &after.collect::<String>());
+        match self.client.call(call, Repeat::Read).await {
+            Ok(answer) => self.open = Some(Events::new(answer, self.client.timeout)),
             // The node no longer has what follows the position.
             Err(error) if matches!(error.code(), Some("compacted" | "events_gone")) => {
                 self.position = None;
@@ -135,11 +154,14 @@ impl Watch {
             let news = match self.stream.next().await? {
                 Item::Anew => Some(News::Begin),
                 Item::Event(event) => match &event.kind[..] {
-                    "put" => parse(&event).map(News::Present),
+                    "put" => Some(News::Present(self.stream.parse(&event)?)),
                     "synced" => Some(News::Complete),
-                    "change" => parse(&event).map(|Changes { changes }| {
-                        News::Changed(changes.into_iter().map(Change::from).collect())
-                    }),
+                    "change" => {
+                        let Changes { changes } = self.stream.parse(&event)?;
+                        Some(News::Changed(
+                            changes.into_iter().map(Change::from).collect(),
+                        ))
+                    }
                     _ => None,
                 },
             };
@@ -254,12 +276,12 @@ impl Listener {
                     continue;
                 }
                 Item::Event(event) if event.kind == "missed" => return Ok(Heard::Gap),
-                Item::Event(event) => event,
+                Item::Event(event) if matches!(&event.kind[..], "" | "message") => event,
+                // A kind that newer nodes may send.
+                Item::Event(_) => continue,
             };
             self.has_begun = true;
-            let Some(message) = parse::<Message>(&event) else {
-                continue;
-            };
+            let message: Message = self.stream.parse(&event)?;
             return Ok(Heard::Event(Event {
                 id: event.id.unwrap_or_default(),
                 key: message.key.into(),
@@ -267,10 +289,6 @@ impl Listener {
             }));
         }
     }
-}
-
-fn parse<T: DeserializeOwned>(event: &sse::Event) -> Option<T> {
-    serde_json::from_str(&event.data).ok()
 }
 
 impl Client {

@@ -113,3 +113,32 @@ async fn a_lock_is_held_although_the_responses_are_gone() {
     let lock = client.try_lock("l", "me", Duration::from_secs(600)).await;
     assert_eq!(lock.unwrap().unwrap().token(), 8);
 }
+
+#[tokio::test]
+async fn a_later_refusal_says_nothing_about_a_lost_answer() {
+    for (status, code) in [(403, "permission_denied"), (507, "full"), (501, "not_kv")] {
+        let node = node(move |number, _| match number {
+            0 => lost(),
+            _ => problem(status, &format!("\"code\":\"{code}\"")),
+        });
+        let error = client(&[&node.await]).put("a", "1").await.unwrap_err();
+        assert!(matches!(error, Error::Unknown { .. }), "{error}");
+        assert!(!error.is_applied() && error.to_string().contains("refused"));
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_of_the_state_machine_holds_for_all_attempts_with_one_key() {
+    let node = node(|number, _| match number % 2 {
+        0 => lost(),
+        _ => problem(422, "\"code\":\"refused\""),
+    });
+    let client = client(&[&node.await]);
+    assert_eq!(
+        client.add("n", 1).await.unwrap_err().code(),
+        Some("refused")
+    );
+    assert_eq!(client.get("n").await.unwrap_err().code(), Some("refused"));
+    let without_key = client.remove_node(2, "a:1").await;
+    assert!(matches!(without_key, Err(Error::Unknown { .. })));
+}

@@ -1,0 +1,142 @@
+//! What a node sends back, and how long it may take.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::{HeaderMap, StatusCode, Uri, header};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use serde::de::DeserializeOwned;
+
+use crate::Error;
+use crate::error::Problem;
+use crate::transport::Node;
+
+/// The time for an attempt.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limit {
+    /// How long the node may send nothing.
+    pub(crate) silence: Duration,
+    /// When the answer has to be complete.
+    pub(crate) end: Instant,
+}
+
+impl Limit {
+    pub(crate) fn of(time: Duration) -> Self {
+        Self {
+            silence: time,
+            end: Instant::now() + time,
+        }
+    }
+
+    /// For a part of the attempt.
+    pub(crate) fn at_most(self, time: Duration) -> Self {
+        Self::of(self.next().min(time))
+    }
+
+    /// How long the next thing that the node sends may take.
+    pub(crate) fn next(self) -> Duration {
+        let left = self.end.saturating_duration_since(Instant::now());
+        self.silence.min(left)
+    }
+}
+
+/// The reason for a silence that has lasted this long.
+pub(crate) fn nothing_within(time: Duration) -> String {
+    let step_ms = if time.as_secs() == 0 { 10 } else { 100 };
+    let ms = (time.as_millis() + step_ms / 2) / step_ms * step_ms;
+    let rounded = u64::try_from(ms).map_or(time, Duration::from_millis);
+    format!("nothing within {rounded:?}")
+}
+
+/// An answer: all of it, or the beginning of a stream.
+#[derive(Debug)]
+pub(crate) struct Answer {
+    pub(crate) node: Node,
+    /// This end of the connection that it came on.
+    pub(crate) connection: Option<SocketAddr>,
+    pub(crate) status: StatusCode,
+    pub(crate) headers: HeaderMap,
+    /// Empty for a stream.
+    pub(crate) body: Bytes,
+    pub(crate) rest: Incoming,
+}
+
+impl Answer {
+    /// The next piece of a stream. `None` at its end.
+    ///
+    /// # Errors
+    /// Why it has broken off.
+    pub(crate) async fn piece(&mut self, within: Duration) -> Result<Option<Bytes>, String> {
+        match tokio::time::timeout(within, self.rest.frame()).await {
+            Ok(Some(Ok(frame))) => Ok(Some(frame.into_data().unwrap_or_default())),
+            Ok(Some(Err(error))) => Err(error.to_string()),
+            Ok(None) => Ok(None),
+            Err(_) => Err("the rest has not come in time".to_owned()),
+        }
+    }
+
+    /// Reads the body.
+    ///
+    /// # Errors
+    /// As [`piece`](Self::piece).
+    pub(crate) async fn complete(&mut self, limit: Limit) -> Result<(), String> {
+        let mut body = Vec::new();
+        while let Some(piece) = self.piece(limit.next()).await? {
+            body.extend_from_slice(&piece);
+            if limit.next().is_zero() {
+                return Err("it is not complete in time".to_owned());
+            }
+        }
+        self.body = body.into();
+        Ok(())
+    }
+
+    /// The error for a stream that has ended too early.
+    pub(crate) fn broken(&self, what: &str, reason: &str) -> Error {
+        Error::Unavailable {
+            node: self.node.to_string(),
+            reason: format!("{what} breaks off: {reason}"),
+        }
+    }
+
+    /// Reads the body, or a part of the stream, as JSON.
+    pub(crate) fn parse<T: DeserializeOwned>(&self, json: &[u8]) -> Result<T, Error> {
+        serde_json::from_slice(json).map_err(|error| Error::Answer {
+            node: self.node.to_string(),
+            reason: error.to_string(),
+        })
+    }
+
+    pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
+        self.parse(&self.body)
+    }
+
+    /// The node that the answer redirects to.
+    pub(crate) fn redirect(&self) -> Option<Node> {
+        let location = self.headers.get(header::LOCATION)?.to_str().ok()?;
+        let uri: Uri = location.parse().ok()?;
+        self.node.peer(uri.authority()?.as_str())
+    }
+
+    /// What the node says of a request that it did not carry out. `None` if something in between answered.
+    pub(crate) fn problem(&self) -> Option<Problem> {
+        let content_type = self.headers.get(header::CONTENT_TYPE)?.as_bytes();
+        let is_problem = content_type.starts_with(b"application/problem+json");
+        self.json().ok().filter(|_| is_problem)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_rounded_for_people() {
+        for (micros, text) in [(14_999_999, "15s"), (3_749_000, "3.7s"), (499_900, "500ms")] {
+            let said = nothing_within(Duration::from_micros(micros));
+            assert_eq!(said, format!("nothing within {text}"));
+        }
+    }
+}

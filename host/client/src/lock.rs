@@ -1,0 +1,197 @@
+//! Locks: a key on a lease, which is created only if it is missing.
+
+use std::time::{Duration, Instant};
+
+use serde::Deserialize;
+use tokio::time::sleep;
+
+use crate::keys::{Condition, HOLD, Step, Txn};
+use crate::lease::{Lease, Tenure};
+use crate::{Client, Error, KeyValue};
+
+/// The pause between two looks at a lease or at a cluster that has failed.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// A client that waits for a lock outlasts an outage of so many times its time limit: five minutes by default.
+const OUTAGE_TIMEOUTS: u32 = 20;
+
+/// A key that only one client has at a time.
+#[derive(Debug)]
+pub struct Lock {
+    lease: Lease,
+    token: i64,
+}
+
+impl Lock {
+    /// Grows with each owner. Send it to what the lock protects, which refuses lower ones: the owner of a lost lock may not
+    /// know of that yet.
+    pub fn token(&self) -> i64 {
+        self.token
+    }
+
+    /// How long it belongs to this client for certain.
+    pub fn tenure(&self) -> Tenure {
+        self.lease.tenure()
+    }
+
+    /// Waits until the [`tenure`](Self::tenure) changes. After the loss it no longer does.
+    pub async fn changed(&mut self) -> Tenure {
+        self.lease.changed().await
+    }
+
+    /// Waits until its [`tenure`](Self::tenure) is over: it could not be renewed in time and is about to be free, or its key
+    /// was deleted or overwritten.
+    pub async fn lost(&self) {
+        self.lease.lost().await;
+    }
+
+    /// Gives the lock to the next one.
+    ///
+    /// # Errors
+    /// See [`Error`]. The lock is then free after its TTL.
+    pub async fn release(self) -> Result<(), Error> {
+        self.lease.end().await
+    }
+}
+
+/// The lock, or the key of its owner. `None` if that has gone meanwhile.
+type Taken = Result<Lock, Option<KeyValue>>;
+
+impl Client {
+    /// Acquires a lock, and waits while another client holds it. Other clients can read `value`, so let it name the owner.
+    ///
+    /// # Errors
+    /// See [`Error`]. Once it waits, it gives up only after an outage of twenty times the time limit of the client.
+    pub async fn lock(&self, name: &str, value: &str, ttl: Duration) -> Result<Lock, Error> {
+        let patience = self.timeout.saturating_mul(OUTAGE_TIMEOUTS);
+        let (mut owner, mut answered) = (None, None);
+        loop {
+            let error = match self.contend(name, value, ttl, &mut owner).await {
+                Ok(Some(lock)) => return Ok(lock),
+                Ok(None) => {
+                    answered = Some(Instant::now());
+                    continue;
+                }
+                Err(error) => error,
+            };
+            let since = match error {
+                Error::Unavailable { .. } | Error::Unknown { .. } => answered,
+                // The new lease has ended before it had the key.
+                _ if error.code() == Some("no_such_lease") => {
+                    Some(*answered.get_or_insert_with(Instant::now))
+                }
+                _ => None,
+            };
+            if self.is_single_round || since.is_none_or(|since| since.elapsed() >= patience) {
+                return Err(error);
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Takes a lock if it is free. Otherwise returns the revision of its present owner.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn try_lock(
+        &self,
+        name: &str,
+        value: &str,
+        ttl: Duration,
+    ) -> Result<Result<Lock, i64>, Error> {
+        let taken = match self.get(name).await? {
+            None => self.take(name, value, ttl).await?,
+            owner => Err(owner),
+        };
+        Ok(taken.map_err(|owner| owner.map_or(0, |owner| owner.revision)))
+    }
+
+    /// Waits some seconds for the last known `owner` to go, and takes the lock if it is free.
+    async fn contend(
+        &self,
+        name: &str,
+        value: &str,
+        ttl: Duration,
+        owner: &mut Option<KeyValue>,
+    ) -> Result<Option<Lock>, Error> {
+        if let Some(known) = owner
+            && !self.wait(name, known.revision, HOLD).await?
+        {
+            return Ok(None);
+        }
+        let present = self.get(name).await?;
+        if let Some(known) = owner
+            && present.as_ref().is_none_or(|it| it.lease != known.lease)
+        {
+            self.outlast(known.lease).await?;
+        }
+        *owner = present;
+        if owner.is_none() {
+            match self.take(name, value, ttl).await? {
+                Ok(lock) => return Ok(Some(lock)),
+                Err(other) => *owner = other,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Waits until the owner of a key that is gone has stopped its work. If somebody else has deleted the key, the owner
+    /// ends its lease then, or its tenure is over after a TTL.
+    async fn outlast(&self, lease: i64) -> Result<(), Error> {
+        #[derive(Deserialize)]
+        struct Details {
+            granted_ttl: u64,
+        }
+        if lease == 0 {
+            return Ok(());
+        }
+        let began = Instant::now();
+        loop {
+            let details = self.get_json::<Details>(&format!("/leases/{lease}")).await;
+            match details {
+                Ok(it) if began.elapsed().as_secs() < it.granted_ttl => sleep(PAUSE).await,
+                // The second: it has other keys, so it is not the lease of a lock.
+                Err(error)
+                    if !matches!(error.code(), Some("no_such_lease" | "permission_denied")) =>
+                {
+                    return Err(error);
+                }
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    async fn take(&self, name: &str, value: &str, ttl: Duration) -> Result<Taken, Error> {
+        let mut renewal = self.begin_lease(ttl).await?;
+        let lease = renewal.lease.id;
+        let txn = Txn {
+            conditions: vec![Condition::exists(name, false)],
+            then: vec![Step::put_with(name, value, lease)],
+            otherwise: vec![Step::get(name)],
+        };
+        let token = match self.txn(&txn).await {
+            Ok(done) if done.succeeded => Ok(done.revision),
+            Ok(done) => Err(done.results.into_iter().flat_map(|it| it.items).next()),
+            // The transaction ran, but its answer is lost. It took the lock if the key is attached to our lease.
+            Err(error) if error.is_applied() => match self.get(name).await? {
+                Some(owner) if owner.lease == lease => Ok(owner.revision),
+                owner => Err(owner),
+            },
+            Err(error) => return Err(error),
+        };
+        let owner = match token {
+            Ok(token) => {
+                renewal.key = Some((name.to_owned(), token));
+                if renewal.catch_up().await?.is_none() {
+                    let lease = Lease::start(renewal);
+                    return Ok(Ok(Lock { lease, token }));
+                }
+                None
+            }
+            Err(owner) => owner,
+        };
+        // It has no key, and ends by itself if this fails.
+        let _ = self.end_lease(lease).await;
+        Ok(Err(owner))
+    }
+}

@@ -1,0 +1,163 @@
+//! Notices that the given nodes belong to two clusters, as when one of them has lost its data and founded a new one.
+//!
+//! Before its first request, a client asks all of them for the id of their cluster. Later it asks a node again for each
+//! new connection, since another process may answer there.
+
+use std::collections::HashSet;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+use tokio::task::JoinSet;
+use tokio::time::timeout_at;
+
+use crate::answer::{Answer, Limit};
+use crate::transport::{Call, Node};
+use crate::{Client, Error};
+
+/// How long a node may take to tell its cluster. During an election it waits for up to 2 s.
+const PATIENCE: Duration = Duration::from_millis(2_500);
+
+/// How long the others are awaited once most nodes have told it. A node that hangs delays each new client by this.
+const STRAGGLERS: Duration = Duration::from_millis(100);
+
+/// Connections that are remembered. Closed ones stay until there are more.
+const MAX_CONNECTIONS: usize = 4_096;
+
+/// What a client knows of the cluster of its nodes.
+#[derive(Debug, Default)]
+pub(crate) struct Known(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// Whether the given nodes were asked, without a contradiction.
+    is_settled: bool,
+    cluster: Option<u64>,
+    /// Those that need no further question.
+    connections: HashSet<SocketAddr>,
+}
+
+impl Known {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// What a node has told.
+struct Told {
+    node: Node,
+    was_reached: bool,
+    cluster: Option<u64>,
+    connection: Option<SocketAddr>,
+}
+
+impl Client {
+    /// Fails if the given nodes belong to several clusters, and it is not known which one is meant.
+    pub(crate) async fn expect_one_cluster(&self, limit: Limit) -> Result<(), Error> {
+        if !self.shared.nodes.has_several_given() || self.shared.cluster.state().is_settled {
+            return Ok(());
+        }
+        self.choose_cluster(limit).await
+    }
+
+    /// Fails with a reason if an answer has come from another cluster.
+    pub(crate) async fn expect_same_cluster(
+        &self,
+        answer: &Answer,
+        limit: Limit,
+    ) -> Result<(), String> {
+        let known = &self.shared.cluster;
+        let is_new = |connection: &SocketAddr| {
+            self.shared.nodes.has_several_given() && !known.state().connections.contains(connection)
+        };
+        let Some(connection) = answer.connection.filter(is_new) else {
+            return Ok(());
+        };
+        let told = self.ask_cluster(answer.node.clone(), limit).await.cluster;
+        let is_other = || told.is_some() && told != known.state().cluster;
+        if is_other() {
+            // All nodes have a new id after a restore or a recovery.
+            let chosen = self.choose_cluster(limit).await;
+            if chosen.is_err() || is_other() {
+                return Err("it belongs to another cluster than the other nodes".to_owned());
+            }
+        }
+        let mut state = known.state();
+        if state.connections.len() >= MAX_CONNECTIONS {
+            state.connections.clear();
+        }
+        state.connections.insert(connection);
+        Ok(())
+    }
+
+    /// Asks the given nodes. The client stays with its cluster while half of those that answer belong to it.
+    async fn choose_cluster(&self, limit: Limit) -> Result<(), Error> {
+        let all = self.ask_given(limit).await;
+        let ids = all.iter().filter_map(|it| Some((&it.node, it.cluster?)));
+        let ids: Vec<(&Node, u64)> = ids.collect();
+        let mut state = self.shared.cluster.state();
+        let staying = ids.iter().filter(|(_, id)| Some(*id) == state.cluster);
+        if let Some(&(node, first)) = ids.first()
+            && staying.count() * 2 < ids.len()
+        {
+            *state = State::default();
+            if let Some((other, second)) = ids.iter().find(|(_, id)| *id != first) {
+                return Err(Error::Unavailable {
+                    node: node.to_string(),
+                    reason: format!(
+                        "the nodes belong to two clusters: it has the cluster id {first:016x}, and {other} has \
+                         {second:016x}. Has one of them lost its data? Name the nodes of one cluster only"
+                    ),
+                });
+            }
+            state.cluster = Some(first);
+        }
+        state.is_settled |= all.iter().any(|it| it.was_reached);
+        let cluster = state.cluster;
+        let ours = all
+            .iter()
+            .filter(|it| it.cluster.is_none_or(|id| Some(id) == cluster));
+        state
+            .connections
+            .extend(ours.filter_map(|it| it.connection));
+        Ok(())
+    }
+
+    async fn ask_given(&self, limit: Limit) -> Vec<Told> {
+        let given = self.shared.nodes.given();
+        let majority = given.len() / 2 + 1;
+        let mut asked = JoinSet::new();
+        for node in given {
+            let client = self.clone();
+            asked.spawn(async move { client.ask_cluster(node, limit).await });
+        }
+        let (mut all, mut end) = (Vec::<Told>::new(), limit.end + STRAGGLERS);
+        while let Ok(Some(Ok(told))) = timeout_at(end.into(), asked.join_next()).await {
+            all.push(told);
+            if all.iter().filter(|it| it.cluster.is_some()).count() >= majority {
+                end = end.min(Instant::now() + STRAGGLERS);
+            }
+        }
+        all
+    }
+
+    async fn ask_cluster(&self, node: Node, limit: Limit) -> Told {
+        // Every answer of etcd's API has the id, and this one needs no user.
+        let call = Call::post("/v3/auth/status", "{}");
+        let transport = &self.shared.transport;
+        let answer = transport.send(&node, &call, limit.at_most(PATIENCE)).await;
+        let id = |answer: &Answer| {
+            let status: Value = answer.json().ok()?;
+            let id = status["header"]["cluster_id"].as_str()?.parse().ok();
+            // A node that has not joined yet has none.
+            id.filter(|id| *id != 0)
+        };
+        Told {
+            node,
+            was_reached: !matches!(&answer, Err(silence) if silence.was_not_sent),
+            cluster: answer.as_ref().ok().and_then(id),
+            connection: answer.ok().and_then(|answer| answer.connection),
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Nodes of two clusters.
+
+use std::sync::atomic::AtomicU64;
+
+use super::*;
+
+/// A node whose cluster can change. It answers a write with the id as the revision, and closes each connection.
+async fn member(id: u64) -> (String, Arc<AtomicU64>) {
+    let cluster = Arc::new(AtomicU64::new(id));
+    let id = Arc::clone(&cluster);
+    let node = serve(move |_| {
+        let id = id.load(Ordering::SeqCst);
+        let body = serde_json::json!({
+            "header": { "cluster_id": id.to_string() }, "succeeded": true, "revision": id, "results": [],
+        });
+        ([(header::CONNECTION, "close")], body.to_string()).into_response()
+    });
+    (node.await, cluster)
+}
+
+#[tokio::test]
+async fn nodes_of_two_clusters_are_refused() {
+    let ((a, cluster), (b, _)) = (member(1).await, member(2).await);
+    let client = client(&[&a, &nobody().await, &b]);
+    let error = client.put("a", "1").await.unwrap_err();
+    assert!(matches!(error, Error::Unavailable { .. }), "{error}");
+    let text = error.to_string();
+    assert!(text.contains("two clusters") && text.contains(&a) && text.contains(&b));
+    cluster.store(2, Ordering::SeqCst);
+    assert_eq!(client.put("a", "1").await, Ok(2));
+}
+
+#[tokio::test]
+async fn a_client_stays_with_its_cluster_until_all_nodes_have_left_it() {
+    let ((a, first), (b, second)) = (member(1).await, member(1).await);
+    let client = client(&[&a, &b]);
+    assert_eq!(client.put("a", "1").await, Ok(1));
+    first.store(2, Ordering::SeqCst);
+    assert_eq!(client.put("a", "1").await, Ok(1));
+    // As after a restore.
+    second.store(2, Ordering::SeqCst);
+    assert_eq!(client.put("a", "1").await, Ok(2));
+}
+
+#[tokio::test]
+async fn a_node_that_has_not_joined_contradicts_nobody() {
+    let ((a, _), (b, _)) = (member(1).await, member(0).await);
+    assert_eq!(client(&[&a, &b]).put("a", "1").await, Ok(1));
+}
