@@ -1,115 +1,153 @@
 //! Running a program while holding a lock.
+//!
+//! This process keeps the lock, and a [`guard`] between it and the program keeps the time. Each of the two ends the program
+//! if the other is killed or stopped.
 
-use std::io::{self, IsTerminal};
-use std::os::unix::process::CommandExt;
-use std::process::Command;
-use std::time::Duration;
+pub(crate) mod guard;
+mod link;
+mod signals;
+mod tree;
 
-use anyhow::Context;
+use std::io::{self, Write};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
 use rkv_client::Client;
-use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process_group};
-use tokio::process::Child;
-use tokio::signal::unix::{SignalKind, signal};
+use rkv_client::lease::Lock;
+use rustix::process::Signal;
+use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::Outcome;
 use crate::args::Hold;
+use crate::output::shown;
+use link::{Link, Moment, Order, Report, Start};
+use signals::Signals;
+use tree::Tree;
 
-/// How long the program has to end after it was asked to.
+/// How long the program has to end after it was asked to, without `--grace`.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// The pause between two looks at the processes that the program has started.
-const INTERVAL: Duration = Duration::from_millis(20);
+/// How long `rkv` still waits for the cluster or for a process, once the lock is lost.
+const PARTING: Duration = Duration::from_secs(1);
 
 /// The code of `timeout` and others for a program that was ended.
 const ENDED: u8 = 124;
 
+/// Shells add the number of a signal to this.
+const SIGNALLED: i32 = 128;
+
 pub(crate) async fn run(client: &Client, hold: Hold) -> anyhow::Result<Outcome> {
-    let value = hold.value.unwrap_or_else(own_name);
+    if hold.grace.is_some_and(|grace| grace > hold.ttl / 2) {
+        say("--grace can be half of --ttl at most: the rest is needed to renew the lock");
+        return Ok(Outcome::Misused);
+    }
+    let tree = Tree::adopt()?;
+    let value = hold.value.clone().unwrap_or_else(own_name);
     // The wait for the lock has no end, but each request has.
-    let lock = client.lock(&hold.name, &value, hold.ttl).await?;
-    let (name, arguments) = hold.program.split_first().context("there is no program")?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let token = lock.token().to_string();
-    let program = Program::start(name, arguments, &token);
-    let mut program = program.with_context(|| format!("cannot run {name}"))?;
-    let code = tokio::select! {
-        status = program.child.wait() => {
-            u8::try_from(status?.code().unwrap_or(ENDED.into())).unwrap_or(1)
-        }
-        () = lock.lost() => {
-            eprintln!("rkv: the lock may belong to another one now: ending {name}");
-            program.end().await?;
-            return Ok(Outcome::Ended(ENDED));
-        }
-        _ = terminate.recv() => {
-            program.end().await?;
-            ENDED
-        }
-        _ = interrupt.recv() => {
-            program.end().await?;
-            ENDED
+    let mut lock = client.lock(&hold.name, &value, hold.ttl).await?;
+    let code = supervise(&mut lock, &hold, &tree).await;
+    if !clear(&tree, &lock).await {
+        return Ok(Outcome::Ended(ENDED));
+    }
+    let left = lock
+        .tenure()
+        .until
+        .saturating_duration_since(Instant::now());
+    match timeout(left.max(PARTING), lock.release()).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => say(&format!("the lock is free after its time: {error}")),
+        Err(_) => say("the lock is free after its time: the cluster does not answer"),
+    }
+    Ok(Outcome::Ended(code?))
+}
+
+/// Runs the program until it has ended or has to, and returns the exit code.
+async fn supervise(lock: &mut Lock, hold: &Hold, tree: &Tree) -> anyhow::Result<u8> {
+    let name = hold.program.first().context("there is no program")?;
+    let mut signals = Signals::listen()?;
+    let mut until = lock.tenure().until;
+    let grace = hold.grace.unwrap_or(GRACE);
+    let start = Start {
+        program: hold.program.clone(),
+        token: lock.token(),
+        until: Moment::of(until),
+        grace,
+        notice: hold.grace.unwrap_or(GRACE.min(hold.ttl / 4)),
+    };
+    let guard = Link::to_new_guard(&start).await;
+    let mut guard = guard.with_context(|| format!("cannot start a guard for {name}"))?;
+    // The signal, and when the time to clean up is over.
+    let mut asked: Option<(Signal, Instant)> = None;
+    let report = loop {
+        let end = asked.map_or(until, |(_, end)| end.min(until));
+        tokio::select! {
+            // Ctrl-C reaches the program, too, whose end must not decide the exit code.
+            biased;
+            signal = signals.next(), if asked.is_none() => {
+                asked = Some((signal, Instant::now() + grace));
+                guard.offer(&Order::End);
+            }
+            tenure = lock.changed() => {
+                until = tenure.until;
+                guard.offer(&Order::Until(Moment::of(until)));
+            }
+            report = guard.receive() => break report,
+            () = sleep_until(end.into()) => {
+                tree.kill();
+                // The guard may have finished in time while this process was stopped.
+                let report = timeout(PARTING, guard.receive()).await.ok().flatten();
+                break report.or(Some(Report::Lapsed));
+            }
         }
     };
-    if let Err(error) = lock.release().await {
-        eprintln!("rkv: the lock is free after its time: {error}");
+    // Before anything is printed, which can block.
+    tree.kill();
+    match (asked, report) {
+        (_, Some(Report::Failed(reason))) => bail!("cannot run {name}: {reason}"),
+        (Some((Signal::INT | Signal::TERM, _)), _) | (None, Some(Report::Ended)) => Ok(ENDED),
+        (Some((signal, _)), _) => Ok(code(SIGNALLED + signal.as_raw())),
+        (None, Some(Report::Exited(number))) => Ok(code(number)),
+        (None, Some(Report::Killed(signal))) => Ok(code(SIGNALLED + signal)),
+        (None, Some(Report::Lapsed)) => {
+            let trouble = lock.tenure().trouble;
+            let trouble = trouble.as_deref().unwrap_or("it was not renewed in time");
+            say(&format!("{name} was ended, as the lock is lost: {trouble}"));
+            Ok(ENDED)
+        }
+        (None, None) => {
+            say(&format!("{name} was ended, as its guard was killed"));
+            Ok(ENDED)
+        }
     }
-    Ok(Outcome::Ended(code))
+}
+
+/// Waits until no process of the program is left. Fails if one outlasts the lock: it belongs to another user, or hangs in
+/// the kernel.
+async fn clear(tree: &Tree, lock: &Lock) -> bool {
+    let began = Instant::now();
+    while let Some(process) = tree.kill() {
+        if Instant::now() > lock.tenure().until.max(began) + PARTING {
+            say(&format!(
+                "the lock is lost, and process {process} cannot be ended"
+            ));
+            return false;
+        }
+        sleep(tree::INTERVAL).await;
+    }
+    true
+}
+
+fn code(number: i32) -> u8 {
+    u8::try_from(number).unwrap_or(1)
+}
+
+/// The terminal may be gone.
+fn say(text: &str) {
+    let _ = writeln!(io::stderr(), "rkv: {}", shown(text.as_bytes()));
 }
 
 /// This machine and process, for the value of the lock.
 fn own_name() -> String {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     format!("{}:{}", host.trim(), std::process::id())
-}
-
-/// The program that needs the lock.
-struct Program {
-    child: Child,
-    /// Whether it has a process group of its own, so that what it has started ends with it. It could not read from a
-    /// terminal then.
-    has_group: bool,
-}
-
-impl Program {
-    fn start(name: &str, arguments: &[String], token: &str) -> io::Result<Self> {
-        let mut command = Command::new(name);
-        command.args(arguments).env("RKV_FENCING_TOKEN", token);
-        let has_group = !io::stdin().is_terminal();
-        if has_group {
-            command.process_group(0);
-        }
-        let mut command = tokio::process::Command::from(command);
-        let child = command.kill_on_drop(true).spawn()?;
-        Ok(Self { child, has_group })
-    }
-
-    /// Asks the program to end, and kills it if it does not.
-    async fn end(&mut self) -> io::Result<()> {
-        let id = self.child.id().and_then(|id| i32::try_from(id).ok());
-        let Some(id) = id.and_then(Pid::from_raw) else {
-            return Ok(());
-        };
-        let send = |signal| match self.has_group {
-            true => kill_process_group(id, signal),
-            false => kill_process(id, signal),
-        };
-        // Fails only if it has ended just now.
-        let _ = send(Signal::TERM);
-        let (child, has_group) = (&mut self.child, self.has_group);
-        let ended = async {
-            child.wait().await?;
-            while has_group && test_kill_process_group(id).is_ok() {
-                tokio::time::sleep(INTERVAL).await;
-            }
-            Ok(())
-        };
-        match tokio::time::timeout(GRACE, ended).await {
-            Ok(ended) => ended,
-            Err(_) => {
-                let _ = send(Signal::KILL);
-                self.child.wait().await.map(drop)
-            }
-        }
-    }
 }

@@ -9,6 +9,7 @@ use super::duration;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Put {
+    /// The key
     pub(crate) key: String,
     /// The value. `-`, or nothing, is standard input
     pub(crate) value: Option<String>,
@@ -36,6 +37,10 @@ pub(crate) struct Hold {
     /// How long the lock stays taken if this machine fails
     #[arg(long, value_parser = duration, value_name = "TIME", default_value = "10s")]
     pub(crate) ttl: Duration,
+    /// The program's time to clean up, between SIGTERM and SIGKILL. At most half of --ttl [default: 2s, but at most a
+    /// quarter of --ttl when the lock cannot be renewed]
+    #[arg(long, value_parser = duration, value_name = "TIME")]
+    pub(crate) grace: Option<Duration>,
     /// What others find as the value of the key [default: this machine and process]
     #[arg(long)]
     pub(crate) value: Option<String>,
@@ -50,15 +55,25 @@ pub(crate) enum Lease {
     Ls,
     /// Create a lease, and print its id. It ends unless it is renewed in time
     New {
+        /// How long it lasts after each renewal, such as 30s
         #[arg(value_parser = duration, value_name = "TIME")]
         ttl: Duration,
     },
     /// Print the seconds that are left, and the keys
-    Show { id: i64 },
+    Show {
+        /// The id that `rkv lease new` has printed
+        id: i64,
+    },
     /// Give a lease its whole time again
-    Renew { id: i64 },
+    Renew {
+        /// The id that `rkv lease new` has printed
+        id: i64,
+    },
     /// End a lease now
-    End { id: i64 },
+    End {
+        /// The id that `rkv lease new` has printed
+        id: i64,
+    },
 }
 
 #[derive(Debug, clap::Args)]

@@ -1,0 +1,43 @@
+//! The signals after which a lock is released in order. Any other ends `rkv`, and then the guard ends the program.
+
+use std::future::poll_fn;
+use std::task::Poll;
+use std::{fs, io};
+
+use rustix::process::Signal;
+use tokio::signal::unix::{self, SignalKind};
+
+const ALWAYS: [Signal; 2] = [Signal::INT, Signal::TERM];
+
+/// These stay ignored if they are, as under `nohup`.
+const UNLESS_IGNORED: [Signal; 5] = [
+    Signal::HUP,
+    Signal::QUIT,
+    Signal::USR1,
+    Signal::USR2,
+    Signal::ALARM,
+];
+
+pub(super) struct Signals(Vec<(Signal, unix::Signal)>);
+
+impl Signals {
+    pub(super) fn listen() -> io::Result<Self> {
+        let status = fs::read_to_string("/proc/self/status")?;
+        let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+        let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+        let is_heeded = |signal: &Signal| mask.unwrap_or(0) & (1 << (signal.as_raw() - 1)) == 0;
+        let signals = UNLESS_IGNORED.into_iter().filter(is_heeded).chain(ALWAYS);
+        let listen = |it: Signal| Ok((it, unix::signal(SignalKind::from_raw(it.as_raw()))?));
+        signals.map(listen).collect::<io::Result<_>>().map(Self)
+    }
+
+    pub(super) async fn next(&mut self) -> Signal {
+        poll_fn(|context| {
+            let mut all = self.0.iter_mut();
+            let came =
+                all.find_map(|(it, stream)| stream.poll_recv(context).is_ready().then_some(*it));
+            came.map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+}

@@ -1,0 +1,104 @@
+//! All processes that this one has started, and those that they have. A process group would not do: a process can leave
+//! it, and on a terminal the program shares one with its caller.
+
+use std::collections::HashMap;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid,
+};
+
+/// The pause between two looks at processes that were killed.
+pub(super) const INTERVAL: Duration = Duration::from_millis(10);
+
+pub(super) struct Tree {
+    /// Children from before, which are not part of it: a shell starts those of `2> >(logger)` in the same process.
+    others: Vec<Pid>,
+}
+
+impl Tree {
+    /// From now on, a process whose parent ends becomes a child of this one.
+    pub(super) fn adopt() -> anyhow::Result<Self> {
+        let own = getpid();
+        // That of another namespace has other numbers.
+        let is_ours = |link| link == Path::new(&own.to_string());
+        ensure!(
+            fs::read_link("/proc/self").is_ok_and(is_ours),
+            "/proc is not mounted, so the processes of a program cannot be found"
+        );
+        set_child_subreaper(Some(own)).context("cannot adopt the processes of a program")?;
+        let others = children().remove(&own).unwrap_or_default();
+        Ok(Self { others })
+    }
+
+    /// Sends a signal to all, and returns them. Parents get it first, or a shell would go on with its next command.
+    pub(super) fn signal(&self, signal: Signal) -> Vec<Pid> {
+        let mut children = children();
+        let mut all = children.remove(&getpid()).unwrap_or_default();
+        all.retain(|child| !self.others.contains(child));
+        let mut next = 0;
+        while let Some(&process) = all.get(next) {
+            // It has ended just now, or belongs to another user. Then it is found again.
+            let _ = kill_process(process, signal);
+            all.extend(children.remove(&process).unwrap_or_default());
+            next += 1;
+        }
+        all
+    }
+
+    /// Kills all, and collects those that have ended. Returns one of them: repeat it until there is none, since they may
+    /// have started others meanwhile.
+    pub(super) fn kill(&self) -> Option<Pid> {
+        let all = self.signal(Signal::KILL);
+        for &process in &all {
+            // Fails for the child of another process.
+            let _ = waitpid(Some(process), WaitOptions::NOHANG);
+        }
+        all.last().copied()
+    }
+}
+
+/// The children of each process.
+fn children() -> HashMap<Pid, Vec<Pid>> {
+    let mut children = HashMap::<Pid, Vec<Pid>>::new();
+    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
+        if let Some(process) = entry.file_name().to_str().and_then(pid)
+            && let Ok(stat) = fs::read(entry.path().join("stat"))
+            && let Some(parent) = parent(&stat)
+        {
+            children.entry(parent).or_default().push(process);
+        }
+    }
+    children
+}
+
+fn pid(text: &str) -> Option<Pid> {
+    Pid::from_raw(text.parse().ok().filter(|number| *number > 0)?)
+}
+
+/// Reads `PID (NAME) STATE PARENT ...`. The name can have any bytes.
+fn parent(stat: &[u8]) -> Option<Pid> {
+    let rest = stat.rsplit(|byte| *byte == b')').next()?;
+    pid(str::from_utf8(rest).ok()?.split_whitespace().nth(1)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_name_hides_the_parent() {
+        // Every name of five of these.
+        let bytes = b"() S1-\n\xff";
+        for number in 0..bytes.len().pow(5) {
+            let byte = |place| bytes[number / bytes.len().pow(place) % bytes.len()];
+            let name: Vec<u8> = (0..5).map(byte).collect();
+            let stat = [b"7 (", &name[..], b") S 42 7 7 0"].concat();
+            assert_eq!(parent(&stat), Pid::from_raw(42), "{name:?}");
+        }
+        assert_eq!(parent(b"1 (init) S 0 1"), None);
+    }
+}
