@@ -67,6 +67,22 @@ impl Ca {
     pub fn certify(&self, name: &str, serial: u64) -> [String; 2] {
         let mut params = CertificateParams::default();
         params.serial_number = Some(SerialNumber::from(serial));
+        self.sign_user(name, params)
+    }
+
+    /// As [`Ca::certify`], for a certificate that has expired long ago.
+    ///
+    /// # Panics
+    ///
+    /// If there are no random numbers.
+    #[must_use]
+    pub fn certify_expired(&self, name: &str) -> [String; 2] {
+        let mut params = CertificateParams::default();
+        params.not_after = date_time_ymd(2000, 1, 1);
+        self.sign_user(name, params)
+    }
+
+    fn sign_user(&self, name: &str, mut params: CertificateParams) -> [String; 2] {
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, name);
         let key = KeyPair::generate().expect("a key");

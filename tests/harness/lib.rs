@@ -12,6 +12,7 @@
 //! - [`EventStream`] reads `/fsm/events`.
 //! - [`Links`] are proxies between the nodes of a cluster made by [`Cluster::with_links`]. Each
 //!   direction can be cut or slowed down.
+//! - A [`Cable`] lies between one client and the nodes. It can be cut, or lose answers.
 //! - [`Connection`] sends raw HTTP, for requests that a well-behaved client never sends.
 //! - [`RaftSocket`] sends raw bytes to the raft port.
 //! - [`Workload`] writes in the background and records the outcome of each write.
@@ -26,6 +27,7 @@
 mod agreement;
 mod answer;
 mod binary;
+mod cable;
 mod capture;
 mod certificates;
 mod client;
@@ -57,6 +59,7 @@ mod workload;
 
 pub use answer::Answer;
 pub use binary::rkvd;
+pub use cable::Cable;
 pub use capture::Capture;
 pub use certificates::{Ca, node_files};
 pub use client::{Client, key_path};

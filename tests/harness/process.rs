@@ -3,7 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::io::retry_on_intr;
@@ -41,11 +41,30 @@ impl Process {
     /// # Errors
     ///
     /// If the file cannot be opened or the program not be started.
-    pub fn spawn(mut command: Command, log: &Path) -> io::Result<Self> {
+    pub fn spawn(command: Command, log: &Path) -> io::Result<Self> {
+        Self::start(command, Stdio::null(), log)
+    }
+
+    /// As [`Self::spawn`], with a pipe to its standard input.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::spawn`].
+    pub fn spawn_with_input(command: Command, log: &Path) -> io::Result<(Self, ChildStdin)> {
+        let mut process = Self::start(command, Stdio::piped(), log)?;
+        let input = process
+            .child
+            .stdin
+            .take()
+            .ok_or(io::ErrorKind::BrokenPipe)?;
+        Ok((process, input))
+    }
+
+    fn start(mut command: Command, input: Stdio, log: &Path) -> io::Result<Self> {
         let output = OpenOptions::new().create(true).append(true).open(log)?;
         let log_start = usize::try_from(output.metadata()?.len()).unwrap_or(usize::MAX);
         let child = command
-            .stdin(Stdio::null())
+            .stdin(input)
             .stdout(output.try_clone()?)
             .stderr(output)
             .spawn()?;
@@ -101,7 +120,12 @@ impl Process {
         self.signal(Signal::CONT);
     }
 
-    fn signal(&self, signal: Signal) {
+    /// Sends a signal without waiting.
+    ///
+    /// # Panics
+    ///
+    /// If the process has already ended.
+    pub fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.child), signal)
             .unwrap_or_else(|error| panic!("{signal:?} to process {}: {error}", self.child.id()));
     }
