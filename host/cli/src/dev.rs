@@ -13,7 +13,7 @@ use rkv_client::switch::Options;
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStderr, Command};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::component::Component;
 use crate::daemon::daemon;
@@ -37,16 +37,30 @@ pub(crate) async fn run(output: Output, source: &Path) -> anyhow::Result<Outcome
     let mut node = None;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut hangup = hangup()?;
     let result = tokio::select! {
         result = develop(output, source, folder.path(), &mut node) => result,
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
+        Some(()) = async { hangup.as_mut()?.recv().await } => Ok(()),
     };
     if let Some(mut node) = node {
         // Fails only if it has ended.
         let _ = node.kill().await;
     }
     result.map(|()| Outcome::Done)
+}
+
+/// The end of the terminal. `None` under `nohup`.
+fn hangup() -> anyhow::Result<Option<Signal>> {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = ignored.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    // SIGHUP is the lowest bit.
+    match ignored.is_some_and(|mask| mask & 1 == 1) {
+        true => Ok(None),
+        false => Ok(Some(signal(SignalKind::hangup())?)),
+    }
 }
 
 async fn develop(
