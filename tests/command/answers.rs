@@ -37,13 +37,7 @@ async fn against(answers: &Value, arguments: &[&str], code: i32) -> (String, Str
         output = run(&nodes, arguments, b"") => output,
         never = serve => never,
     };
-    assert_eq!(
-        output.status.code(),
-        Some(code),
-        "{arguments:?}: {output:?}"
-    );
-    let text = |bytes| String::from_utf8(bytes).expect("text");
-    (text(output.stdout), text(output.stderr))
+    texts(output, code)
 }
 
 #[tokio::test]

@@ -2,15 +2,18 @@
 
 mod answers;
 mod documents;
+mod secrets;
 mod switches;
 mod tools;
+mod unix;
+mod users;
 
-use std::fs;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
+use std::{env, fs};
 
 use rkv_tests::command_line::{addresses, command, run, said};
 use rkv_tests::wait::{TIMEOUT, check, until};
@@ -27,6 +30,38 @@ async fn warned(nodes: &[SocketAddr], arguments: &[&str], code: i32) -> String {
         "{arguments:?}: {output:?}"
     );
     String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+/// The flags for root, in the folder `client` of a secure node.
+const ROOT_FILES: [&str; 6] = [
+    "--cacert", "ca.crt", "--cert", "root.crt", "--key", "root.key",
+];
+
+/// Standard output and error. Fails unless the program has ended with this code.
+fn texts(output: Output, code: i32) -> (String, String) {
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    let text = |bytes| String::from_utf8(bytes).expect("text");
+    (text(output.stdout), text(output.stderr))
+}
+
+/// A script that finds `rkv` and `rkvd`, and ends at the first failure. `rkv` keeps its own files in the folder.
+fn shell(nodes: &[SocketAddr], script: &str, folder: &Path) -> Command {
+    let programs = rkvd().parent().expect("a folder").display().to_string();
+    let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    let mut shell = Command::new("bash");
+    shell
+        .args(["-e", "-o", "pipefail", "-c", script])
+        .current_dir(folder)
+        .env(
+            "PATH",
+            format!("{programs}:{}", env::var("PATH").expect("a path")),
+        )
+        .env("RKV_ENDPOINTS", nodes.join(","))
+        .env("XDG_CONFIG_HOME", folder)
+        .env("XDG_STATE_HOME", folder)
+        // Whole lines, however early they are typed.
+        .env("TERM", "dumb");
+    shell
 }
 
 #[tokio::test]

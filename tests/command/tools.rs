@@ -1,7 +1,6 @@
 //! Contexts, leases, the shell, and what runs until it is ended.
 
 use std::collections::BTreeMap;
-use std::env;
 
 use reqwest::Method;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

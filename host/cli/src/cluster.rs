@@ -1,25 +1,19 @@
 //! Nodes, upgrades, backups and requests of the user's own.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::net::IpAddr;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::path::Path;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use rkv_client::cluster::Member;
 use rkv_client::{Client, Error};
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
-use crate::Outcome;
-use crate::args::{Args, Node};
+use crate::args::Node;
 use crate::output::{Output, ask_on_terminal};
+use crate::secret::{SecretFile, is_stdout};
 use crate::stats::{Cluster, Usage, warning_line};
-
-/// Between two looks for a file.
-const FILE_PAUSE: Duration = Duration::from_millis(200);
+use crate::{Misuse, Outcome};
 
 const OPEN: &str = "whoever reaches a node can read and change everything. To close it: `rkv user add root --role root`, \
                     then `rkv auth on`";
@@ -123,10 +117,10 @@ pub(crate) async fn node(client: &Client, output: Output, node: Node) -> anyhow:
         Node::Add { id, addr } => client.add_node(id, &addr).await?,
         Node::Invite { files } if !files.is_empty() => {
             for path in files {
-                if !path.exists() {
-                    let invitation = client.invite_node().await?;
-                    write_secret(&path, &invitation)
-                        .with_context(|| format!("cannot write {}", path.display()))?;
+                if is_stdout(&path) {
+                    writeln!(io::stdout(), "{}", client.invite_node().await?)?;
+                } else if !path.exists() {
+                    SecretFile::with(&path, client.invite_node().await?)?.publish()?;
                 }
             }
         }
@@ -148,29 +142,6 @@ pub(crate) async fn node(client: &Client, output: Output, node: Node) -> anyhow:
         }
     }
     Ok(Outcome::Done)
-}
-
-/// Waits until the files with the certificates and the key are there. The first node of a cluster writes them while scripts
-/// may ask for invitations already.
-pub(crate) async fn await_credentials(args: &Args) {
-    let files = [&args.cacert, &args.tls_cert, &args.tls_key];
-    let is_missing = |path: &PathBuf| fs::metadata(path).map_or(true, |file| file.len() == 0);
-    let began = Instant::now();
-    while files.into_iter().flatten().any(is_missing) && began.elapsed() < args.timeout {
-        sleep(FILE_PAUSE).await;
-    }
-}
-
-/// Writes a file that only this user can read.
-pub(crate) fn write_secret(path: &Path, text: &str) -> io::Result<()> {
-    let mut options = File::options();
-    let mut file = options
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()
 }
 
 pub(crate) async fn leader(
@@ -198,23 +169,22 @@ pub(crate) async fn backup(
     output: Output,
     path: &Path,
 ) -> anyhow::Result<Outcome> {
+    if is_stdout(path) && io::stdout().is_terminal() {
+        bail!(Misuse(
+            "a backup is not for a terminal: name a file, or use a pipe"
+        ));
+    }
+    let mut file = SecretFile::create(path)?;
     let mut backup = client.backup().await?;
-    let cannot = || format!("cannot write {}", path.display());
-    // Under another name until it is complete.
-    let part = path.with_added_extension("part");
-    let mut file = File::create(&part).with_context(cannot)?;
     let mut bytes = 0;
     while let Some(piece) = backup.next().await? {
-        file.write_all(&piece).with_context(cannot)?;
+        file.write(&piece)?;
         bytes += piece.len();
     }
-    file.sync_all().with_context(cannot)?;
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "the file is synced, and a lost name loses a copy only"
-    )]
-    std::fs::rename(&part, path).with_context(cannot)?;
-    output.print(&json!({ "bytes": bytes }), |_| format!("{bytes} bytes"))?;
+    file.publish()?;
+    if !is_stdout(path) {
+        output.print(&json!({ "bytes": bytes }), |_| format!("{bytes} bytes"))?;
+    }
     Ok(Outcome::Done)
 }
 

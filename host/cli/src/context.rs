@@ -3,27 +3,29 @@
 use std::collections::BTreeMap;
 use std::env;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{self, PathBuf};
 
 use anyhow::{Context as _, bail};
-use rkv_client::Client;
 use rkv_client::machines::MAIN;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::Outcome;
-use crate::args::{Args, Context, On};
+use crate::args::{Connect, Context, On};
+use crate::connection::{Connection, Settings};
 use crate::output::{Output, shown};
+use crate::secret::SecretFile;
 
-const LOOPBACK: &str = "127.0.0.1:10002";
-
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Contexts {
+pub(crate) struct Contexts {
     /// The name of the chosen one.
     chosen: Option<String>,
     /// The nodes of each.
     clusters: BTreeMap<String, String>,
+    /// Of those that have any. Older versions can read the file as long as none has.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    settings: BTreeMap<String, Settings>,
 }
 
 /// Where the user keeps files of a kind: a variable of the XDG base directories, or its default below the home.
@@ -40,7 +42,7 @@ fn file() -> anyhow::Result<PathBuf> {
 }
 
 impl Contexts {
-    fn read() -> anyhow::Result<Self> {
+    pub(crate) fn read() -> anyhow::Result<Self> {
         // A service may have no home, and so no contexts.
         let Ok(path) = file() else {
             return Ok(Self::default());
@@ -60,16 +62,45 @@ impl Contexts {
         let cannot = || format!("cannot write {}", path.display());
         let folder = path.parent().with_context(cannot)?;
         fs::create_dir_all(folder).with_context(cannot)?;
-        // Under another name until it is complete.
-        let part = tempfile::NamedTempFile::new_in(folder).with_context(cannot)?;
-        serde_json::to_writer_pretty(&part, self)?;
-        part.persist(&path).with_context(cannot)?;
-        Ok(())
+        SecretFile::with(&path, serde_json::to_vec_pretty(self)?)?.publish()
     }
 
-    fn nodes(&self, name: &str) -> anyhow::Result<&String> {
-        let found = self.clusters.get(name);
-        found.with_context(|| format!("there is no context {}", shown(name.as_bytes())))
+    pub(crate) fn connection(&self, name: &str) -> anyhow::Result<Connection> {
+        let nodes = self.clusters.get(name).cloned();
+        Ok(Connection {
+            nodes: nodes
+                .with_context(|| format!("there is no context {}", shown(name.as_bytes())))?,
+            settings: self.settings.get(name).cloned().unwrap_or_default(),
+        })
+    }
+
+    pub(crate) fn chosen(&self) -> anyhow::Result<Option<Connection>> {
+        self.chosen
+            .as_ref()
+            .map(|name| self.connection(name))
+            .transpose()
+    }
+
+    /// What the flags do not say stays as it was.
+    fn add(&mut self, name: String, nodes: String, flags: &Connect) -> anyhow::Result<()> {
+        let mut given = Settings::of_flags(flags);
+        for file in [&mut given.cacert, &mut given.cert, &mut given.key]
+            .into_iter()
+            .flatten()
+        {
+            *file = path::absolute(&*file)?;
+        }
+        let settings = given.or(self.settings.remove(&name).unwrap_or_default());
+        let connection = Connection { nodes, settings };
+        connection.anonymous()?;
+        if matches!(connection.settings.user(), Some((_, Some(_)))) {
+            eprintln!("rkv: the password is kept in {}", file()?.display());
+        }
+        if connection.settings != Settings::default() {
+            self.settings.insert(name.clone(), connection.settings);
+        }
+        self.clusters.insert(name, connection.nodes);
+        Ok(())
     }
 }
 
@@ -84,31 +115,24 @@ pub(crate) fn machine(on: On) -> String {
     name.unwrap_or_else(|| MAIN.to_owned())
 }
 
-/// The nodes that a command is for. Flags go first, then the environment, then the chosen context.
-pub(crate) fn endpoints(args: &Args) -> anyhow::Result<String> {
-    if let Some(nodes) = &args.endpoints {
-        return Ok(nodes.clone());
-    }
-    if let Some(name) = &args.context {
-        return Contexts::read()?.nodes(name).cloned();
-    }
-    if let Some(nodes) = variable("RKV_ENDPOINTS") {
-        return Ok(nodes);
-    }
-    let contexts = Contexts::read()?;
-    match &contexts.chosen {
-        Some(name) => contexts.nodes(name).cloned(),
-        None => Ok(LOOPBACK.to_owned()),
-    }
-}
-
-pub(crate) fn run(output: Output, context: Context) -> anyhow::Result<Outcome> {
+pub(crate) fn run(output: Output, context: Context, flags: &Connect) -> anyhow::Result<Outcome> {
     let mut contexts = Contexts::read()?;
     match context {
         Context::Ls => {
             for (name, nodes) in &contexts.clusters {
                 let is_chosen = contexts.chosen.as_ref() == Some(name);
-                let json = json!({ "name": name, "nodes": nodes, "chosen": is_chosen });
+                let settings = contexts.connection(name)?.settings;
+                let mut json = json!({ "name": name, "nodes": nodes, "chosen": is_chosen });
+                for (field, value) in [
+                    ("cacert", json!(settings.cacert)),
+                    ("cert", json!(settings.cert)),
+                    ("key", json!(settings.key)),
+                    ("user", json!(settings.user().map(|(name, _)| name))),
+                ] {
+                    if !value.is_null() {
+                        json[field] = value;
+                    }
+                }
                 let star = if is_chosen { "*" } else { "" };
                 output.print(&json, |_| {
                     format!(
@@ -120,18 +144,16 @@ pub(crate) fn run(output: Output, context: Context) -> anyhow::Result<Outcome> {
             }
             return Ok(Outcome::Done);
         }
-        Context::Add { name, nodes } => {
-            Client::connect(&nodes)?;
-            contexts.clusters.insert(name, nodes);
-        }
+        Context::Add { name, nodes } => contexts.add(name, nodes, flags)?,
         Context::Use { name } => {
-            contexts.nodes(&name)?;
+            contexts.connection(&name)?;
             contexts.chosen = Some(name);
         }
         Context::Rm { name } => {
             if contexts.clusters.remove(&name).is_none() {
                 bail!("there is no context {}", shown(name.as_bytes()));
             }
+            contexts.settings.remove(&name);
             contexts.chosen = contexts.chosen.filter(|chosen| *chosen != name);
         }
     }

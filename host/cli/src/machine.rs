@@ -1,6 +1,7 @@
 //! The state machine.
 
 use std::io::{self, Write};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use rkv_client::Client;
@@ -12,7 +13,7 @@ use crate::component::Component;
 use crate::dry_run::summary;
 use crate::keys::read;
 use crate::modules::{complete, describe};
-use crate::output::{Output, shown};
+use crate::output::{Output, shown, while_read};
 use crate::switch::Target;
 use crate::{Outcome, author, context, daemon, dev, ship};
 
@@ -76,25 +77,35 @@ pub(crate) async fn run(client: &Client, output: Output, fsm: Fsm) -> anyhow::Re
         Fsm::Ship(arguments) => ship::run(client, output, arguments).await?,
         Fsm::Log { follow, on } => {
             let client = client.machine(&context::machine(on));
-            log(&client, output, follow).await?;
+            while_read(log(&client, output, follow)).await?;
         }
-        Fsm::Call { command, on } => {
+        Fsm::Call { command, file, on } => {
+            let command = message(command, file)?;
             let client = client.machine(&context::machine(on));
             if let Some(response) = output.response(client.apply_bytes(command).await)? {
                 print(&response)?;
             }
         }
-        Fsm::Query { query, on } => {
+        Fsm::Query { query, file, on } => {
+            let query = message(query, file)?;
             let client = client.machine(&context::machine(on));
             print(&client.query_bytes(query).await?)?;
         }
         Fsm::Dev { source } => return dev::run(output, &source).await,
         Fsm::Events { prefix, after, on } => {
             let client = client.machine(&context::machine(on));
-            events(&client, output, &prefix, after.as_deref()).await?;
+            while_read(events(&client, output, &prefix, after.as_deref())).await?;
         }
     }
     Ok(Outcome::Done)
+}
+
+/// A command or a query. As an argument, `-` is one like any other: a module may know it.
+fn message(argument: Option<String>, file: Option<PathBuf>) -> anyhow::Result<Vec<u8>> {
+    match file {
+        Some(file) => read(&file),
+        None => Ok(argument.unwrap_or_default().into_bytes()),
+    }
 }
 
 /// Prints what the module has logged.

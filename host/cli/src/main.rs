@@ -1,10 +1,19 @@
 //! `rkv`: works with the keys, the members and the state machine of a cluster.
 
+/// Replaces that of the standard library, which panics when nobody reads any more, as after `2>&1 | head`.
+macro_rules! eprintln {
+    ($($text:tt)*) => {{
+        use std::io::Write as _;
+        let _ = writeln!(std::io::stderr(), $($text)*);
+    }};
+}
+
 mod args;
 mod author;
 mod bench;
 mod cluster;
 mod component;
+mod connection;
 mod context;
 mod daemon;
 mod dev;
@@ -16,7 +25,10 @@ mod machine;
 mod machines;
 mod modules;
 mod output;
+mod password;
+mod roles;
 mod sdk;
+mod secret;
 mod shell;
 mod ship;
 mod stats;
@@ -26,17 +38,18 @@ mod transfer;
 mod users;
 mod wording;
 
-use std::fs;
-use std::io::{self, IsTerminal};
-use std::path::Path;
+use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
+use std::{env, fmt};
 
-use anyhow::Context as _;
-use clap::{CommandFactory, Parser};
-use rkv_client::{Client, Error};
+use rkv_client::Error;
 
 use args::{Args, Command, Node, Upgrade};
-use output::Output;
+use connection::Connection;
+use output::{Output, while_read};
+
+/// What shells report for a program that SIGPIPE has ended.
+const UNREAD: u8 = 141;
 
 /// What a command has come to, beside success.
 #[derive(Debug)]
@@ -53,8 +66,18 @@ pub(crate) enum Outcome {
     Misused,
 }
 
+/// Wrong usage that the parser of the command line cannot see.
+#[derive(Debug)]
+pub(crate) struct Misuse(pub(crate) &'static str);
+
+impl fmt::Display for Misuse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+}
+
 pub(crate) fn main() -> ExitCode {
-    let args = Args::parse();
+    let args = Args::of(env::args_os()).unwrap_or_else(|error| error.exit());
     let output = Output {
         json: args.is_json(),
     };
@@ -68,12 +91,15 @@ pub(crate) fn main() -> ExitCode {
         Ok(runtime) => runtime.block_on(run(args, output)),
         Err(error) => Err(error.into()),
     };
+    // What does not end with a line break is still in the buffer.
+    let result = result.and_then(|outcome| Ok(io::stdout().flush().map(|()| outcome)?));
     match result {
         Ok(Outcome::Done) => ExitCode::SUCCESS,
         Ok(Outcome::Missing) => ExitCode::from(3),
         Ok(Outcome::NotMet) => ExitCode::from(4),
         Ok(Outcome::Ended(code)) => ExitCode::from(code),
         Ok(Outcome::Misused) => ExitCode::from(2),
+        Err(error) if output::is_unread(&error) => ExitCode::from(UNREAD),
         Err(error) => {
             output.error(&error);
             ExitCode::from(match error.downcast_ref::<Error>() {
@@ -81,51 +107,41 @@ pub(crate) fn main() -> ExitCode {
                 Some(Error::Address(_) | Error::NoNodes | Error::Request(_)) => 2,
                 Some(error) if error.code() == Some("no_such_key") => 3,
                 Some(error) if error.code() == Some("precondition_failed") => 4,
+                _ if error.is::<Misuse>() => 2,
                 _ => 1,
             })
         }
     }
 }
 
-/// A client for the nodes that a command is for.
-fn connect(args: &Args) -> anyhow::Result<Client> {
-    let client = Client::connect(&context::endpoints(args)?)?.with_timeout(args.timeout);
-    let read =
-        |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
-    let client = match &args.cacert {
-        Some(path) => client.with_ca(&read(path)?)?,
-        None => client,
-    };
-    match (&args.tls_cert, &args.tls_key) {
-        (Some(cert), Some(key)) => Ok(client.with_certificate(&read(cert)?, &read(key)?)?),
-        _ => Ok(client),
-    }
-}
-
 async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
-    if let Some(Command::Node(Node::Invite { files })) = &args.command
-        && !files.is_empty()
-    {
-        cluster::await_credentials(&args).await;
-    }
-    let client = connect(&args);
     let command = match args.command {
-        Some(Command::Context(context)) => return context::run(output, context),
+        Some(Command::Context(context)) => return context::run(output, context, &args.connect),
         Some(Command::Completion { shell }) => {
-            clap_complete::generate(shell, &mut Args::command(), "rkv", &mut io::stdout());
+            // It panics if it cannot write.
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Args::definition(), "rkv", &mut script);
+            io::stdout().write_all(&script)?;
             return Ok(Outcome::Done);
         }
         Some(Command::Man { folder }) => {
-            clap_mangen::generate_to(Args::command(), folder)?;
+            clap_mangen::generate_to(Args::definition(), folder)?;
             return Ok(Outcome::Done);
+        }
+        Some(Command::Login { user }) => {
+            return users::log_in(&Connection::of(&args.connect)?, output, user).await;
         }
         Some(command) => command,
         None => {
-            eprintln!("{}", Args::command().render_help());
+            eprintln!("{}", Args::definition().render_help());
             return Ok(Outcome::Misused);
         }
     };
-    let client = users::identify(client?, args.identity.as_deref())?;
+    let connection = Connection::of(&args.connect)?;
+    if matches!(&command, Command::Node(Node::Invite { files }) if !files.is_empty()) {
+        connection.await_files().await;
+    }
+    let client = connection.client()?;
     match command {
         Command::Get { key } => keys::get(&client, output, &key).await,
         Command::Put(put) => keys::put(&client, output, put).await,
@@ -134,7 +150,7 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         }
         Command::Ls { prefix, values } => keys::list(&client, output, &prefix, values).await,
         Command::Incr { key, by } => keys::add(&client, output, &key, by).await,
-        Command::Watch { prefix } => keys::watch(&client, output, &prefix).await,
+        Command::Watch { prefix } => while_read(keys::watch(&client, output, &prefix)).await,
         Command::Txn { file } => keys::txn(&client, output, &file).await,
         Command::Lock(hold) | Command::Elect(hold) => held::run(&client, hold).await,
         Command::Lease(lease) => lease::run(&client, output, lease).await,
@@ -144,7 +160,7 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
             from: Some(node), ..
         } => transfer::copy(&client, output, &node).await,
         Command::Status => cluster::status(&client, output).await,
-        Command::Top { every, times } => top::run(&client, output, every, times).await,
+        Command::Top { every, times } => while_read(top::run(&client, output, every, times)).await,
         Command::Bench(bench) => bench::run(&client, output, bench).await,
         Command::Node(node) => cluster::node(&client, output, node).await,
         Command::Leader { id } => cluster::leader(&client, output, id).await,
@@ -155,12 +171,14 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Fsm(fsm) => machine::run(&client, output, fsm).await,
         Command::Machine(machine) => machines::run(&client, output, machine).await,
         Command::Auth { switch } => users::auth(&client, output, switch).await,
-        Command::Login { user } => users::log_in(&client, output, user).await,
         Command::User(user) => users::user(&client, output, user).await,
-        Command::Role(role) => users::role(&client, output, role).await,
+        Command::Role(role) => roles::run(&client, output, role).await,
         Command::Token(token) => users::token(&client, output, token).await,
         Command::Api { method, path, body } => cluster::api(&client, &method, &path, body).await,
-        // They need no client.
-        Command::Context(_) | Command::Completion { .. } | Command::Man { .. } => Ok(Outcome::Done),
+        // They are done above.
+        Command::Context(_)
+        | Command::Completion { .. }
+        | Command::Man { .. }
+        | Command::Login { .. } => Ok(Outcome::Done),
     }
 }

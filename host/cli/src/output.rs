@@ -1,10 +1,13 @@
 //! What people and programs see.
 
 use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
 
 use anyhow::bail;
 use serde::Serialize;
 use serde_json::json;
+use tokio::io::Interest;
+use tokio::net::unix::pipe;
 
 /// How results are printed.
 #[derive(Debug, Clone, Copy)]
@@ -53,6 +56,29 @@ impl Output {
             true => eprintln!("{}", json!({ "error": text, "code": code })),
             false => eprintln!("rkv: {}", shown(text.as_bytes())),
         }
+    }
+}
+
+/// Whether a command has failed because nobody reads its output any more.
+pub(crate) fn is_unread(error: &anyhow::Error) -> bool {
+    let error = error.downcast_ref::<io::Error>();
+    error.is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+}
+
+/// Ends work that prints now and then as soon as nobody reads it: `rkv watch | head -1` must not wait for another change.
+pub(crate) async fn while_read<T>(
+    work: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<T> {
+    let unread = async {
+        let stdout = io::stdout().as_fd().try_clone_to_owned()?;
+        // The checked one would make it non-blocking, also for other programs. This fails for a file.
+        let stdout = pipe::Sender::from_owned_fd_unchecked(stdout)?;
+        stdout.ready(Interest::ERROR).await
+    };
+    tokio::select! {
+        biased;
+        done = work => done,
+        Ok(_) = unread => Err(io::Error::from(io::ErrorKind::BrokenPipe).into()),
     }
 }
 

@@ -4,7 +4,6 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::bail;
-use clap::{CommandFactory, Parser};
 use rkv_client::{Client, Error};
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
@@ -15,9 +14,10 @@ use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Editor, Helper};
 use tokio::runtime::Runtime;
 
-use crate::args::Args;
+use crate::args::{Args, Command, Connect};
+use crate::connection::Connection;
 use crate::output::Output;
-use crate::{Outcome, connect, context, users};
+use crate::{Outcome, context, password};
 
 /// How long the completion of a key may take.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -38,11 +38,15 @@ enum Known {
 }
 
 pub(crate) fn run(runtime: &Runtime, args: &Args) -> anyhow::Result<()> {
-    let nodes = context::endpoints(args)?;
-    let client = connect(args)?.with_timeout(PATIENCE).single_round();
-    let client = users::identify(client, args.identity.as_deref())?;
+    let mut flags = args.connect.clone();
+    // Asked once, not for each line.
+    if let Some(name) = flags.identity.as_mut().filter(|user| !user.contains(':')) {
+        *name = format!("{name}:{}", password::present(name)?);
+    }
+    let connection = Connection::of(&flags)?;
+    let client = connection.client()?.with_timeout(PATIENCE).single_round();
+    let nodes = connection.nodes;
     let config = Config::builder()
-        .auto_add_history(true)
         .history_ignore_space(true)
         .completion_type(CompletionType::List)
         .build();
@@ -59,7 +63,8 @@ pub(crate) fn run(runtime: &Runtime, args: &Args) -> anyhow::Result<()> {
         match editor.readline("rkv> ") {
             Ok(line) if ["exit", "quit"].contains(&line.trim()) => break,
             Ok(line) => {
-                if let Err(error) = execute(runtime, args, &line) {
+                editor.add_history_entry(&line)?;
+                if let Err(error) = execute(runtime, &flags, &line) {
                     Output { json: false }.error(&error);
                 }
             }
@@ -74,20 +79,20 @@ pub(crate) fn run(runtime: &Runtime, args: &Args) -> anyhow::Result<()> {
 }
 
 /// Runs a line. Ctrl-C ends the command, not the shell.
-fn execute(runtime: &Runtime, shell: &Args, line: &str) -> anyhow::Result<()> {
+fn execute(runtime: &Runtime, shell: &Connect, line: &str) -> anyhow::Result<()> {
     let Some(words) = shlex::split(line) else {
         bail!("a quote is not closed");
     };
     if words.is_empty() {
         return Ok(());
     }
-    let mut args = match Args::try_parse_from(std::iter::once("rkv".to_owned()).chain(words)) {
+    let mut args = match Args::of(std::iter::once("rkv".to_owned()).chain(words)) {
         Ok(args) => args,
         Err(error) => return Ok(error.print()?),
     };
-    if args.endpoints.is_none() && args.context.is_none() {
-        args.endpoints.clone_from(&shell.endpoints);
-        args.context.clone_from(&shell.context);
+    // A context would keep them.
+    if !matches!(args.command, Some(Command::Context(_))) {
+        args.connect = inherit(args.connect, shell.clone());
     }
     let output = Output {
         json: args.is_json(),
@@ -100,6 +105,21 @@ fn execute(runtime: &Runtime, shell: &Args, line: &str) -> anyhow::Result<()> {
     });
     // Each command has said what it has come to.
     done.map(drop)
+}
+
+/// The flags of a line with those of the shell, unless the line is for another cluster.
+fn inherit(line: Connect, shell: Connect) -> Connect {
+    if line.endpoints.is_some() || line.context.is_some() {
+        return line;
+    }
+    Connect {
+        cacert: line.cacert.or(shell.cacert),
+        tls_cert: line.tls_cert.or(shell.tls_cert),
+        tls_key: line.tls_key.or(shell.tls_key),
+        identity: line.identity.or(shell.identity),
+        timeout: line.timeout.or(shell.timeout),
+        ..shell
+    }
 }
 
 /// Completes commands, flags, keys and the names of state machines.
@@ -144,7 +164,7 @@ fn known(before: &str) -> Option<Known> {
 
 /// The commands and flags that can be at this place.
 fn names(before: &str, word: &str) -> Vec<String> {
-    let mut command = Args::command();
+    let mut command = Args::definition();
     command.build();
     let mut place = &command;
     for part in before.split_whitespace() {

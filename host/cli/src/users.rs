@@ -1,81 +1,24 @@
-//! Users, roles and tokens.
+//! Users and their tokens.
 
-use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
 use rkv_client::Client;
 use rkv_client::keys::encoded;
-use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde::{Deserialize, Serialize};
 
-use crate::Outcome;
-use crate::args::{Grant, Role, Switch, Token, User};
-use crate::cluster::write_secret;
-use crate::context::variable;
-use crate::output::{Output, shown};
+use crate::args::{NewUser, Switch, Token, User};
+use crate::connection::Connection;
+use crate::output::{Output, ask_on_terminal, shown};
+use crate::secret::SecretFile;
+use crate::{Misuse, Outcome, password, roles};
 
-/// The client as the user of a flag or of the environment.
-pub(crate) fn identify(client: Client, user: Option<&str>) -> anyhow::Result<Client> {
-    let user = match (user, variable("RKV_TOKEN")) {
-        (None, Some(token)) => return Ok(client.with_token(token)),
-        (None, None) => variable("RKV_USER"),
-        (Some(user), _) => Some(user.to_owned()),
-    };
-    let Some(user) = user else {
-        return Ok(client);
-    };
-    let (user, password) = match user.split_once(':') {
-        Some((user, password)) => (user.to_owned(), password.to_owned()),
-        None => {
-            let password = password("RKV_PASSWORD", "password", &user)?;
-            (user, password)
-        }
-    };
-    Ok(client.with_password(user, password))
-}
-
-/// Reads a line that a terminal does not show.
-fn ask(what: &str) -> anyhow::Result<String> {
-    let stdin = io::stdin();
-    let is_terminal = stdin.is_terminal();
-    let before = match is_terminal {
-        true => Some(tcgetattr(&stdin)?),
-        false => None,
-    };
-    if let Some(before) = &before {
-        write!(io::stderr(), "{what}: ")?;
-        let mut silent = before.clone();
-        silent.local_modes -= LocalModes::ECHO;
-        tcsetattr(&stdin, OptionalActions::Now, &silent)?;
-    }
-    let mut line = String::new();
-    let read = stdin.read_line(&mut line);
-    if let Some(before) = &before {
-        tcsetattr(&stdin, OptionalActions::Now, before)?;
-        writeln!(io::stderr())?;
-    }
-    read?;
-    match line.trim_end_matches(['\r', '\n']) {
-        "" => bail!("there is no {what}"),
-        line => Ok(line.to_owned()),
-    }
-}
-
-/// The password of a user, from the environment or from standard input.
-fn password(name: &str, what: &str, user: &str) -> anyhow::Result<String> {
-    match variable(name) {
-        Some(password) => Ok(password),
-        None => ask(&format!("{what} of {}", shown(user.as_bytes()))),
-    }
-}
-
-/// The password that a user gets.
-fn new_password(user: &str) -> anyhow::Result<String> {
-    password("RKV_NEW_PASSWORD", "new password", user)
-}
-
-async fn send(client: &Client, method: &str, path: &str, body: &str) -> anyhow::Result<()> {
+pub(crate) async fn send(
+    client: &Client,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> anyhow::Result<()> {
     client.api(method, path, body.to_owned()).await?;
     Ok(())
 }
@@ -114,13 +57,18 @@ struct NewToken {
 }
 
 pub(crate) async fn log_in(
-    client: &Client,
+    connection: &Connection,
     output: Output,
     user: Option<String>,
 ) -> anyhow::Result<Outcome> {
-    let user = user.or_else(|| variable("RKV_USER"));
+    let client = connection.anonymous()?;
+    let given = connection.settings.user();
+    let user = user.as_deref().or(given.map(|(name, _)| name));
     let user = user.context("whose token? rkv login USER")?;
-    let password = password("RKV_PASSWORD", "password", &user)?;
+    let password = match given {
+        Some((name, Some(password))) if name == user => password.to_owned(),
+        _ => password::present(user)?,
+    };
     let login = serde_json::json!({ "user": user, "password": password });
     let answer = client.api("POST", "/login", login.to_string()).await?;
     let token: NewToken = serde_json::from_slice(&answer.body)?;
@@ -135,9 +83,15 @@ struct UserView {
     has_password: bool,
 }
 
+fn path(name: &str) -> String {
+    format!("/users/{}", encoded(name))
+}
+
+fn role_of(name: &str, role: &str) -> String {
+    format!("{}/roles/{}", path(name), encoded(role))
+}
+
 pub(crate) async fn user(client: &Client, output: Output, user: User) -> anyhow::Result<Outcome> {
-    let path = |name: &str| format!("/users/{}", encoded(name));
-    let role_of = |name: &str, role: &str| format!("{}/roles/{}", path(name), encoded(role));
     match user {
         User::Ls => {
             let users: Vec<UserView> = client.get_json("/users").await?;
@@ -152,35 +106,10 @@ pub(crate) async fn user(client: &Client, output: Output, user: User) -> anyhow:
                 })?;
             }
         }
-        User::Add {
-            name,
-            role,
-            no_password,
-        } => {
-            let password = match no_password {
-                true => String::new(),
-                false => new_password(&name)?,
-            };
-            send(client, "POST", &path(&name), &password).await?;
-            for role in role {
-                send(client, "PUT", &role_of(&name, &role), "").await?;
-            }
-        }
-        User::Certify { name } => {
-            if name.contains('/') || name.starts_with('.') {
-                bail!("{} is no name for a file", shown(name.as_bytes()));
-            }
-            let target = format!("{}/certificate", path(&name));
-            let answer = client.api("POST", &target, Vec::new()).await?;
-            let certified: Certified = serde_json::from_slice(&answer.body)?;
-            for (extension, text) in [("crt", certified.certificate), ("key", certified.key)] {
-                let file = PathBuf::from(format!("{name}.{extension}"));
-                write_secret(&file, &text)
-                    .with_context(|| format!("cannot write {}", file.display()))?;
-            }
-        }
+        User::Add(user) => add(client, user).await?,
+        User::Certify { name, yes } => certify(client, &name, yes).await?,
         User::Passwd { name } => {
-            let password = new_password(&name)?;
+            let password = password::new(&name)?;
             send(client, "PUT", &path(&name), &password).await?;
         }
         User::Rm { name } => send(client, "DELETE", &path(&name), "").await?,
@@ -190,96 +119,56 @@ pub(crate) async fn user(client: &Client, output: Output, user: User) -> anyhow:
     Ok(Outcome::Done)
 }
 
-#[derive(Deserialize)]
-struct Certified {
-    certificate: String,
-    key: String,
-}
-
-#[derive(Serialize, Deserialize)]
-struct RoleView {
-    name: String,
-    keys: Vec<Range>,
-    rights: Vec<String>,
-    /// The state machines that it may call. Older nodes do not have them.
-    #[serde(default)]
-    machines: Vec<String>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Range {
-    access: String,
-    key: String,
-    range_end: String,
-}
-
-impl Range {
-    /// The range as `rkv role grant` takes it, if it is a key or a prefix.
-    fn text(&self) -> String {
-        let (key, end) = (self.key.as_bytes(), self.range_end.as_bytes());
-        let is_prefix = match end {
-            [] => return format!("{} {}", self.access, shown(key)),
-            [0] if key == [0] => return format!("{} *", self.access),
-            end => key
-                .split_last()
-                .is_some_and(|(last, rest)| end == [rest, &[last.wrapping_add(1)]].concat()),
-        };
-        match is_prefix {
-            true => format!("{} {}*", self.access, shown(key)),
-            false => format!("{} {}..{}", self.access, shown(key), shown(end)),
+async fn add(client: &Client, user: NewUser) -> anyhow::Result<()> {
+    roles::expect(client, &user.role).await?;
+    let (name, password) = match user.name.split_once(':').filter(|_| !user.whole_name) {
+        // The names in certificates often have one, such as `system:node`.
+        Some(_) if user.no_password => {
+            eprintln!("rkv: the `:` is part of the name, and the user has no password");
+            (user.name.as_str(), String::new())
         }
+        None if user.no_password => (user.name.as_str(), String::new()),
+        None => (user.name.as_str(), password::new(&user.name)?),
+        Some(_) if password::is_new_supplied()? => bail!(Misuse(
+            "there are two passwords: after the `:`, and in RKV_NEW_PASSWORD or on standard input. \
+             With --whole-name, the `:` is part of the name"
+        )),
+        Some((_, "")) => bail!(Misuse("there is no password after the `:`")),
+        Some((name, password)) => (name, password.to_owned()),
+    };
+    send(client, "POST", &path(name), &password).await?;
+    for role in &user.role {
+        let granted = send(client, "PUT", &role_of(name, role), "").await;
+        granted
+            .with_context(|| format!("{name} was added, but granting the role {role} failed"))?;
     }
+    Ok(())
 }
 
-impl Grant {
-    fn path(&self) -> anyhow::Result<String> {
-        let (role, right) = (encoded(&self.role), self.right.as_str());
-        if self.machine.is_some() && right != "call" {
-            bail!("only `call` is for one state machine");
-        }
-        if !["read", "write", "readwrite"].contains(&right) {
-            if self.keys.is_some() {
-                bail!("`{right}` is not for keys. `call --machine NAME` is for one state machine");
-            }
-            let machine = self.machine.iter();
-            let machine = machine.map(|name| format!("?machine={}", encoded(name)));
-            let right = encoded(right);
-            return Ok(format!(
-                "/roles/{role}/rights/{right}{}",
-                machine.collect::<String>()
-            ));
-        }
-        let keys = self.keys.as_ref().context("which keys?")?;
-        let range = match keys.strip_suffix('*') {
-            Some(prefix) => format!("prefix={}", encoded(prefix)),
-            None => format!("key={}", encoded(keys)),
-        };
-        Ok(format!("/roles/{role}/keys?access={}&{range}", self.right))
+async fn certify(client: &Client, name: &str, yes: bool) -> anyhow::Result<()> {
+    #[derive(Deserialize)]
+    struct Certified {
+        certificate: String,
+        key: String,
     }
-}
-
-pub(crate) async fn role(client: &Client, output: Output, role: Role) -> anyhow::Result<Outcome> {
-    let path = |name: &str| format!("/roles/{}", encoded(name));
-    match role {
-        Role::Ls => {
-            let roles: Vec<RoleView> = client.get_json("/roles").await?;
-            for role in roles {
-                output.print(&role, |role| {
-                    let keys = role.keys.iter().map(Range::text);
-                    let calls = role.machines.iter();
-                    let calls = calls.map(|name| format!("call --machine {name}"));
-                    let rights = role.rights.iter().cloned();
-                    let may: Vec<String> = keys.chain(rights).chain(calls).collect();
-                    format!("{}\t{}", shown(role.name.as_bytes()), may.join(", "))
-                })?;
-            }
-        }
-        Role::Add { name } => send(client, "POST", &path(&name), "").await?,
-        Role::Rm { name } => send(client, "DELETE", &path(&name), "").await?,
-        Role::Grant(grant) => send(client, "PUT", &grant.path()?, "").await?,
-        Role::Revoke(grant) => send(client, "DELETE", &grant.path()?, "").await?,
+    let shown_name = shown(name.as_bytes());
+    if name.contains('/') || name.starts_with('.') {
+        bail!("{shown_name} is no name for a file");
     }
-    Ok(Outcome::Done)
+    let [certificate, key] = ["crt", "key"].map(|end| PathBuf::from(format!("{name}.{end}")));
+    if certificate.exists() || key.exists() {
+        ask_on_terminal(
+            &format!("Replace {shown_name}.crt and {shown_name}.key?"),
+            yes,
+        )?;
+    }
+    let target = format!("{}/certificate", path(name));
+    let answer = client.api("POST", &target, Vec::new()).await?;
+    let certified: Certified = serde_json::from_slice(&answer.body)?;
+    // Both are written before one replaces its predecessor: they only work as a pair.
+    let certificate = SecretFile::with(&certificate, certified.certificate)?;
+    SecretFile::with(&key, certified.key)?.publish()?;
+    certificate.publish()
 }
 
 #[derive(Serialize, Deserialize)]
@@ -319,22 +208,4 @@ pub(crate) async fn token(
         Token::Rm { user, name } => send(client, "DELETE", &of(&user, &name), "").await?,
     }
     Ok(Outcome::Done)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_range_is_shown_as_it_was_granted() {
-        let range = |key: &str, range_end: &str| Range {
-            access: "read".to_owned(),
-            key: key.to_owned(),
-            range_end: range_end.to_owned(),
-        };
-        assert_eq!(range("a", "").text(), "read a");
-        assert_eq!(range("a/", "a0").text(), "read a/*");
-        assert_eq!(range("\0", "\0").text(), "read *");
-        assert_eq!(range("a", "c").text(), "read a..c");
-    }
 }

@@ -11,6 +11,7 @@ use rkv_client::machines::Limits;
 pub(crate) enum Fsm {
     /// Make a folder with a small state machine that builds
     New {
+        /// The new folder. Its name is that of the package
         folder: PathBuf,
         /// The address or the path of rkv's SDK [default: a copy in the new folder]
         #[arg(long, value_name = "SDK")]
@@ -18,6 +19,7 @@ pub(crate) enum Fsm {
     },
     /// Build the state machine in a folder, and print the path of the component
     Build {
+        /// The folder with Cargo.toml
         #[arg(default_value = ".")]
         folder: PathBuf,
     },
@@ -25,7 +27,7 @@ pub(crate) enum Fsm {
     ///
     /// Runs `rkvd fsm check`, which explains its options. Exits with 1 if there is a problem.
     Check {
-        /// The component or core module, or the folder to build it from
+        /// The component or core module, or the folder to build it from. `-` is standard input
         #[arg(default_value = ".")]
         source: PathBuf,
         /// Options of `rkvd fsm check`, such as --entries FILE
@@ -43,7 +45,10 @@ pub(crate) enum Fsm {
     /// List the modules of the cluster
     Ls,
     /// Give a module to all nodes, and print its id
-    Upload { file: PathBuf },
+    Upload {
+        /// The component or core module, or the folder to build it from. `-` is standard input
+        file: PathBuf,
+    },
     /// Try whether a module can take over the present state
     DryRun {
         /// The id of a module, or at least its first 6 digits
@@ -89,18 +94,29 @@ pub(crate) enum Fsm {
     },
     /// Send a command, and print the answer
     Call {
-        command: String,
+        /// The command, in the encoding of the module
+        #[arg(required_unless_present = "file")]
+        command: Option<String>,
+        /// Take the command from a file. `-` is standard input
+        #[arg(short, long, conflicts_with = "command")]
+        file: Option<PathBuf>,
         #[command(flatten)]
         on: On,
     },
     /// Send a query, and print the answer
     Query {
-        query: String,
+        /// The query, in the encoding of the module
+        #[arg(required_unless_present = "file")]
+        query: Option<String>,
+        /// Take the query from a file. `-` is standard input
+        #[arg(short, long, conflicts_with = "query")]
+        file: Option<PathBuf>,
         #[command(flatten)]
         on: On,
     },
     /// Print events as they come
     Events {
+        /// Only events whose key begins with this
         #[arg(default_value = "")]
         prefix: String,
         /// Begin after this event
@@ -121,7 +137,7 @@ pub(crate) struct On {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Ship {
-    /// The component or core module, or the folder to build it from
+    /// The component or core module, or the folder to build it from. `-` is standard input
     pub(crate) file: PathBuf,
     /// Do not run `rkvd fsm check` before
     #[arg(long)]
@@ -192,6 +208,7 @@ pub(crate) enum Machine {
     Ls,
     /// Add a state machine with an empty state. Does nothing if it is there with this module
     Add {
+        /// The name of the new state machine
         name: String,
         /// The component or core module, the folder to build it from, or the id of a module that was uploaded
         module: PathBuf,
@@ -200,6 +217,7 @@ pub(crate) enum Machine {
     },
     /// Remove a state machine and its state. Its module stays
     Rm {
+        /// The name of the state machine
         name: String,
         /// Do not ask on a terminal
         #[arg(short, long)]

@@ -4,22 +4,59 @@ mod fsm;
 mod keys;
 mod users;
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
 pub(crate) use fsm::{Fsm, Machine, On, Replace, Room, Ship};
 pub(crate) use keys::{Bench, Hold, Lease, Put};
-pub(crate) use users::{Grant, Role, Switch, Token, User};
+pub(crate) use users::{Grant, NewUser, Role, Switch, Token, User};
 
 /// Works with the keys, the members and the state machine of an rkv cluster.
 ///
-/// Exit codes: 0 done, 1 error, 2 wrong usage, 3 no such key, 4 the condition did not hold, 5 the outcome is unknown.
+/// Exit codes: 0 done, 1 error, 2 wrong usage, 3 no such key, 4 the condition did not hold, 5 the outcome is unknown,
+/// 141 the output is no longer read.
 #[derive(Debug, Parser)]
 #[command(name = "rkv", version)]
 pub(crate) struct Args {
+    /// How results and errors are printed
+    #[arg(short, long, global = true, value_enum, default_value_t = Format::Text, display_order = 100)]
+    output: Format,
+
+    /// Nothing on a terminal is a shell
+    #[command(subcommand)]
+    pub(crate) command: Option<Command>,
+
+    // The last, since its heading is also that of what follows.
+    #[command(flatten)]
+    pub(crate) connect: Connect,
+}
+
+impl Args {
+    /// All commands and flags, with their help.
+    pub(crate) fn definition() -> clap::Command {
+        Self::command()
+    }
+
+    /// Reads a command line, which begins with the name of the program.
+    pub(crate) fn of(
+        words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+    ) -> Result<Self, clap::Error> {
+        Self::from_arg_matches(&Self::definition().try_get_matches_from(words)?)
+    }
+
+    pub(crate) fn is_json(&self) -> bool {
+        matches!(self.output, Format::Json)
+    }
+}
+
+// `Connection` reads the environment: clap would take an empty variable for a value, and put it before a context.
+#[derive(Debug, Clone, clap::Args)]
+#[command(next_help_heading = "Connection")]
+pub(crate) struct Connect {
     /// Nodes of the cluster, HOST:PORT or https://HOST:PORT, several with commas [default: RKV_ENDPOINTS, else the
     /// chosen context, else 127.0.0.1:10002]
     #[arg(short, long, global = true, value_name = "NODES")]
@@ -29,52 +66,27 @@ pub(crate) struct Args {
     #[arg(long, global = true, value_name = "NAME", conflicts_with = "endpoints")]
     pub(crate) context: Option<String>,
 
-    /// File with the CA certificates of nodes with TLS [default: those of the system]
-    #[arg(long, global = true, value_name = "FILE", env = "RKV_CACERT")]
+    /// File with the CA certificates of nodes with TLS [default: RKV_CACERT, else those of the system]
+    #[arg(long, global = true, value_name = "FILE")]
     pub(crate) cacert: Option<PathBuf>,
 
-    /// File with a certificate whose common name is a user, in PEM format
-    #[arg(
-        long = "cert",
-        global = true,
-        value_name = "FILE",
-        env = "RKV_CERT",
-        requires = "tls_key"
-    )]
+    /// File with a certificate whose common name is a user, in PEM format [default: RKV_CERT]
+    #[arg(long = "cert", global = true, value_name = "FILE")]
     pub(crate) tls_cert: Option<PathBuf>,
 
-    /// File with the private key of --cert
+    /// File with the private key of --cert [default: RKV_KEY]
     // Not `key`, as some commands have one.
-    #[arg(
-        long = "key",
-        global = true,
-        value_name = "FILE",
-        env = "RKV_KEY",
-        requires = "tls_cert"
-    )]
+    #[arg(long = "key", global = true, value_name = "FILE")]
     pub(crate) tls_key: Option<PathBuf>,
 
-    /// Log in as this user, NAME or NAME:PASSWORD [default: RKV_USER]. RKV_PASSWORD can have the password, too
+    /// Log in as this user, NAME or NAME:PASSWORD [default: RKV_TOKEN, else RKV_USER]. RKV_PASSWORD can have the
+    /// password, too
     #[arg(short, long = "user", global = true, value_name = "USER")]
     pub(crate) identity: Option<String>,
 
-    /// How results and errors are printed
-    #[arg(short, long, global = true, value_enum, default_value_t = Format::Text)]
-    output: Format,
-
-    /// How long a request is tried, such as 500ms, 15s or 2m
-    #[arg(long, global = true, value_name = "TIME", default_value = "15s", value_parser = duration)]
-    pub(crate) timeout: Duration,
-
-    /// Nothing on a terminal is a shell
-    #[command(subcommand)]
-    pub(crate) command: Option<Command>,
-}
-
-impl Args {
-    pub(crate) fn is_json(&self) -> bool {
-        matches!(self.output, Format::Json)
-    }
+    /// How long a request is tried, such as 500ms, 15s or 2m [default: 15s]
+    #[arg(long, global = true, value_name = "TIME", value_parser = duration)]
+    pub(crate) timeout: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -86,11 +98,15 @@ enum Format {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Print the value of a key, byte for byte
-    Get { key: String },
+    Get {
+        /// The key. Exits with 3 if there is none
+        key: String,
+    },
     /// Set a key
     Put(Put),
     /// Delete keys
     Del {
+        /// The keys. Exits with 3 if one is named and does not exist
         #[arg(required_unless_present = "prefix")]
         keys: Vec<String>,
         /// Delete all keys that begin with this
@@ -111,19 +127,23 @@ pub(crate) enum Command {
     },
     /// Add to the number that a key has, and print the sum
     Incr {
+        /// The key. One that does not exist counts as 0
         key: String,
+        /// What is added
         #[arg(default_value_t = 1, allow_negative_numbers = true)]
         by: i64,
     },
     /// Print the keys that begin with PREFIX, and then each change
     Watch {
+        /// Only keys that begin with this
         #[arg(default_value = "")]
         prefix: String,
     },
     /// Do several things at once if conditions hold
     ///
-    /// FILE has the JSON of `POST /txn`: {"if": [...], "then": [...], "else": [...]}. `-` is standard input.
+    /// Exits with 4 if they do not.
     Txn {
+        /// A file with the JSON of `POST /txn`: {"if": [...], "then": [...], "else": [...]}. `-` is standard input
         #[arg(default_value = "-")]
         file: PathBuf,
     },
@@ -140,15 +160,22 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Lease(Lease),
     /// Print all keys and values as lines of JSON
+    ///
+    /// A key with a lease has the seconds that are left in `ttl`.
     Export {
+        /// Only keys that begin with this
         #[arg(default_value = "")]
         prefix: String,
     },
-    /// Write the keys that `rkv export` has printed, or those of another cluster
+    /// Write the keys of an export of rkv, etcd or Consul, or those of another cluster
+    ///
+    /// Reads and checks all keys before it writes the first. A key with a lease gets the time that was left, and is
+    /// skipped if that is unknown.
     Import {
+        /// What `rkv export`, `etcdctl get -w json` or `consul kv export` has printed. `-` is standard input
         #[arg(default_value = "-")]
         file: PathBuf,
-        /// Copy from this node, HOST:PORT, of any version of rkv. Nobody should write there meanwhile
+        /// Copy from this node, HOST:PORT, of any version of rkv. It gets --cacert and --cert, but no password or token
         #[arg(long, value_name = "NODE", conflicts_with = "file")]
         from: Option<String>,
     },
@@ -156,6 +183,7 @@ pub(crate) enum Command {
     Status,
     /// Show what each node does, again and again
     Top {
+        /// The pause between two views
         #[arg(long, value_parser = duration, value_name = "TIME", default_value = "1s")]
         every: Duration,
         /// End after showing it so many times
@@ -168,9 +196,17 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Node(Node),
     /// Print the leader, or let another node lead
-    Leader { id: Option<u64> },
+    Leader {
+        /// The node that shall lead
+        id: Option<u64>,
+    },
     /// Write a backup of the whole cluster for `rkvd restore`
-    Backup { file: PathBuf },
+    ///
+    /// Only you may read the file: it has all data, and the keys of the CAs.
+    Backup {
+        /// The file, which is replaced once the backup is complete. `-` is standard output
+        file: PathBuf,
+    },
     /// Finish an upgrade of the nodes
     #[command(subcommand)]
     Upgrade(Upgrade),
@@ -182,11 +218,15 @@ pub(crate) enum Command {
     Machine(Machine),
     /// Turn authentication on or off, or show whether it is on
     Auth {
+        /// Whether requests need a user
         #[arg(value_enum)]
         switch: Option<Switch>,
     },
     /// Print a token for a user and its password, for RKV_TOKEN. It is valid for five minutes
-    Login { user: Option<String> },
+    Login {
+        /// The name of the user [default: that of --user]
+        user: Option<String>,
+    },
     /// List, add and change users
     #[command(subcommand)]
     User(User),
@@ -198,7 +238,9 @@ pub(crate) enum Command {
     Token(Token),
     /// Send any request of the HTTP API
     Api {
+        /// GET, PUT, POST, PATCH or DELETE
         method: String,
+        /// The path with its query, percent-encoded
         path: String,
         /// The body; `-` is standard input
         #[arg(short, long)]
@@ -208,10 +250,16 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Context(Context),
     /// Print the completion script of a shell
-    Completion { shell: Shell },
+    Completion {
+        /// The shell that will read it
+        shell: Shell,
+    },
     /// Write the manual pages into a folder, for packages
     #[command(hide = true)]
-    Man { folder: PathBuf },
+    Man {
+        /// A folder that exists
+        folder: PathBuf,
+    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -219,15 +267,24 @@ pub(crate) enum Context {
     /// List the names and their nodes. The chosen one has a star
     Ls,
     /// Name a cluster, or change its nodes
+    ///
+    /// Also keeps --cacert, --cert, --key, --user and --timeout if they are given as flags.
     Add {
+        /// The name, for --context and `rkv context use`
         name: String,
         /// HOST:PORT, several with commas
         nodes: String,
     },
     /// Choose the cluster for later commands
-    Use { name: String },
+    Use {
+        /// The name of the context
+        name: String,
+    },
     /// Forget a name
-    Rm { name: String },
+    Rm {
+        /// The name of the context
+        name: String,
+    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -236,6 +293,7 @@ pub(crate) enum Node {
     Ls,
     /// Add a node that runs already
     Add {
+        /// The id that it was started with
         id: u64,
         /// Its address for other nodes
         addr: String,
@@ -248,6 +306,7 @@ pub(crate) enum Node {
     },
     /// Remove a node. Its id cannot be used again
     Rm {
+        /// Its id, as in `rkv node ls`
         id: u64,
         /// Do not ask on a terminal
         #[arg(short, long)]
@@ -287,13 +346,11 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]
     fn the_definition_of_the_command_line_is_valid() {
-        Args::command().debug_assert();
+        Args::definition().debug_assert();
     }
 
     #[test]

@@ -17,25 +17,56 @@ pub(crate) enum User {
     /// List the users and their roles
     Ls,
     /// Add a user. The password is read from standard input, or from RKV_NEW_PASSWORD
-    Add {
-        name: String,
-        /// Roles for the user
-        #[arg(long, value_name = "ROLE")]
-        role: Vec<String>,
-        /// The user logs in with a certificate or a token only
-        #[arg(long)]
-        no_password: bool,
-    },
+    Add(NewUser),
     /// Set the password of a user, which ends its tokens
-    Passwd { name: String },
+    ///
+    /// The password is read from standard input, or from RKV_NEW_PASSWORD.
+    Passwd {
+        /// The name of the user
+        name: String,
+    },
     /// Make a certificate for a user, in NAME.crt and NAME.key
-    Certify { name: String },
+    Certify {
+        /// The name of the user
+        name: String,
+        /// Do not ask on a terminal before older files are replaced
+        #[arg(short, long)]
+        yes: bool,
+    },
     /// Delete a user, and end its tokens
-    Rm { name: String },
+    Rm {
+        /// The name of the user
+        name: String,
+    },
     /// Give a role to a user
-    Grant { name: String, role: String },
+    Grant {
+        /// The name of the user
+        name: String,
+        /// The name of the role
+        role: String,
+    },
     /// Take a role from a user
-    Revoke { name: String, role: String },
+    Revoke {
+        /// The name of the user
+        name: String,
+        /// The name of the role
+        role: String,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct NewUser {
+    /// NAME, or NAME:PASSWORD
+    pub(crate) name: String,
+    /// A role for the user. It can be repeated
+    #[arg(long, value_name = "ROLE")]
+    pub(crate) role: Vec<String>,
+    /// The user logs in with a certificate or a token only
+    #[arg(long)]
+    pub(crate) no_password: bool,
+    /// A `:` is part of the name. Such a user gets in with `rkv login`, but not with --user
+    #[arg(long)]
+    pub(crate) whole_name: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -43,10 +74,18 @@ pub(crate) enum Role {
     /// List the roles and what they may do
     Ls,
     /// Add a role
-    Add { name: String },
+    Add {
+        /// The name of the role
+        name: String,
+    },
     /// Delete a role
-    Rm { name: String },
+    Rm {
+        /// The name of the role
+        name: String,
+    },
     /// Let a role read or write keys, or do something else
+    ///
+    /// `read` and `write` for the same keys add up. One of them in place of `readwrite` takes the other away.
     Grant(Grant),
     /// Take a permission from a role
     Revoke(Grant),
@@ -54,6 +93,7 @@ pub(crate) enum Role {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Grant {
+    /// The name of the role
     pub(crate) role: String,
     /// `read`, `write` or `readwrite` for keys; `call`, `members` or `modules`
     pub(crate) right: String,
@@ -71,6 +111,7 @@ pub(crate) enum Token {
     Ls,
     /// Make a token for a program, and print it
     Add {
+        /// The user whose rights it has
         user: String,
         /// What it is for
         name: String,
@@ -79,5 +120,10 @@ pub(crate) enum Token {
         ttl: Option<Duration>,
     },
     /// End a token
-    Rm { user: String, name: String },
+    Rm {
+        /// The user that it belongs to
+        user: String,
+        /// The name that it was given
+        name: String,
+    },
 }

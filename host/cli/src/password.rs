@@ -1,0 +1,77 @@
+//! Passwords from the environment, a terminal or a pipe.
+
+use std::io::{self, BufRead, IsTerminal, Write};
+
+use anyhow::{Context, bail};
+use rustix::process::{Signal, kill_current_process_group};
+use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
+
+use crate::context::variable;
+use crate::output::shown;
+
+const NEW: &str = "RKV_NEW_PASSWORD";
+
+/// The password with which a user logs in.
+pub(crate) fn present(user: &str) -> anyhow::Result<String> {
+    read("RKV_PASSWORD", "password", user)
+}
+
+/// The password that a user gets.
+pub(crate) fn new(user: &str) -> anyhow::Result<String> {
+    read(NEW, "new password", user)
+}
+
+/// Whether a script supplies a new password.
+pub(crate) fn is_new_supplied() -> io::Result<bool> {
+    let stdin = io::stdin();
+    Ok(variable(NEW).is_some() || (!stdin.is_terminal() && !piped()?.is_empty()))
+}
+
+fn read(name: &str, what: &str, user: &str) -> anyhow::Result<String> {
+    if let Some(password) = variable(name) {
+        return Ok(password);
+    }
+    let what = format!("{what} of {}", shown(user.as_bytes()));
+    let line = match io::stdin().is_terminal() {
+        true => typed(&what)?,
+        false => piped()?,
+    };
+    if line.is_empty() {
+        bail!("there is no {what}");
+    }
+    Ok(line)
+}
+
+fn piped() -> io::Result<String> {
+    let mut line = String::new();
+    io::stdin().read_line(&mut line)?;
+    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+}
+
+/// Reads a line that the terminal does not show.
+fn typed(what: &str) -> anyhow::Result<String> {
+    /// No key has this code.
+    const DISABLED: u8 = 0;
+    let mut stdin = io::stdin().lock();
+    let before = tcgetattr(&stdin)?;
+    let interrupt = before.special_codes[SpecialCodeIndex::VINTR];
+    let mut silent = before.clone();
+    silent.local_modes -= LocalModes::ECHO;
+    silent.local_modes |= LocalModes::ICANON;
+    // Ctrl-C ends the line instead of the program, which must turn the echo on again first.
+    silent.special_codes[SpecialCodeIndex::VINTR] = DISABLED;
+    silent.special_codes[SpecialCodeIndex::VEOL] = interrupt;
+    tcsetattr(&stdin, OptionalActions::Now, &silent)?;
+    // One read of a terminal is one line.
+    let line = write!(io::stderr(), "{what}: ").and_then(|()| Ok(stdin.fill_buf()?.to_vec()));
+    tcsetattr(&stdin, OptionalActions::Now, &before)?;
+    eprintln!();
+    let line = line?;
+    stdin.consume(line.len());
+    if line.last() == Some(&interrupt) {
+        kill_current_process_group(Signal::INT)?;
+        bail!("interrupted");
+    }
+    let line = String::from_utf8(line).context("a password is UTF-8")?;
+    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+}

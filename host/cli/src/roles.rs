@@ -1,0 +1,208 @@
+//! Roles, and what they may do.
+
+use anyhow::{Context as _, bail};
+use rkv_client::Client;
+use rkv_client::keys::encoded;
+use serde::{Deserialize, Serialize};
+
+use crate::Outcome;
+use crate::args::{Grant, Role};
+use crate::output::{Output, shown};
+use crate::users::send;
+
+/// The role that exists without being added.
+const ROOT: &str = "root";
+
+const BOTH: &str = "readwrite";
+
+#[derive(Serialize, Deserialize)]
+struct RoleView {
+    name: String,
+    keys: Vec<Range>,
+    rights: Vec<String>,
+    /// The state machines that it may call. Older nodes do not have them.
+    #[serde(default)]
+    machines: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Range {
+    access: String,
+    key: String,
+    range_end: String,
+}
+
+impl Range {
+    /// Whether these are the keys of an argument of `rkv role grant`.
+    fn is(&self, keys: &str) -> bool {
+        let (key, end) = match keys.strip_suffix('*') {
+            None => (keys, Vec::new()),
+            Some(prefix) => match prefix.as_bytes().split_last() {
+                None => ("\0", vec![0]),
+                // No byte of UTF-8 is 255.
+                Some((last, rest)) => (prefix, [rest, &[last + 1]].concat()),
+            },
+        };
+        self.key == key && self.range_end == String::from_utf8_lossy(&end)
+    }
+
+    /// The range as `rkv role grant` takes it, if it is a key or a prefix.
+    fn text(&self) -> String {
+        let (key, end) = (self.key.as_bytes(), self.range_end.as_bytes());
+        let is_prefix = match end {
+            [] => return format!("{} {}", self.access, shown(key)),
+            [0] if key == [0] => return format!("{} *", self.access),
+            end => key
+                .split_last()
+                .is_some_and(|(last, rest)| end == [rest, &[last.wrapping_add(1)]].concat()),
+        };
+        match is_prefix {
+            true => format!("{} {}*", self.access, shown(key)),
+            false => format!("{} {}..{}", self.access, shown(key), shown(end)),
+        }
+    }
+}
+
+impl Grant {
+    /// The other half of `readwrite`, if this is one.
+    fn other_half(&self) -> Option<&'static str> {
+        match self.right.as_str() {
+            "read" => Some("write"),
+            "write" => Some("read"),
+            _ => None,
+        }
+    }
+
+    /// The access that the role has for exactly these keys.
+    async fn present(&self, client: &Client) -> anyhow::Result<Option<String>> {
+        let keys = self.keys.as_deref().unwrap_or_default();
+        let roles = list(client).await?.into_iter();
+        let mut ranges = roles
+            .filter(|role| role.name == self.role)
+            .flat_map(|role| role.keys);
+        Ok(ranges
+            .find(|range| range.is(keys))
+            .map(|range| range.access))
+    }
+
+    /// Gives the role another access than the one that was named, or than it had, and says so.
+    async fn change(&self, client: &Client, before: &str, now: &str) -> anyhow::Result<()> {
+        send(client, "PUT", &self.path(now)?, "").await?;
+        let keys = self.keys.as_deref().unwrap_or_default();
+        let text = format!(
+            "{} now has {now} for {keys}, in place of {before}",
+            self.role
+        );
+        eprintln!("rkv: {}", shown(text.as_bytes()));
+        Ok(())
+    }
+
+    /// The cluster keeps one access for a range, so a new one replaces the old.
+    async fn give(&self, client: &Client) -> anyhow::Result<()> {
+        if let Some(other) = self.other_half() {
+            match self.present(client).await?.as_deref() {
+                Some(BOTH) => return self.change(client, BOTH, &self.right).await,
+                Some(had) if had == other => return self.change(client, had, BOTH).await,
+                _ => {}
+            }
+        }
+        send(client, "PUT", &self.path(&self.right)?, "").await
+    }
+
+    /// The cluster removes a range whatever access is named.
+    async fn take(&self, client: &Client) -> anyhow::Result<()> {
+        if let Some(other) = self.other_half() {
+            match self.present(client).await?.as_deref() {
+                Some(BOTH) => return self.change(client, BOTH, other).await,
+                Some(had) if had == other => {
+                    bail!("the role has {other} for these keys, not {}", self.right)
+                }
+                _ => {}
+            }
+        }
+        send(client, "DELETE", &self.path(&self.right)?, "").await
+    }
+
+    fn path(&self, right: &str) -> anyhow::Result<String> {
+        let role = encoded(&self.role);
+        if self.machine.is_some() && right != "call" {
+            bail!("only `call` is for one state machine");
+        }
+        if !["read", "write", BOTH].contains(&right) {
+            if self.keys.is_some() {
+                bail!("`{right}` is not for keys. `call --machine NAME` is for one state machine");
+            }
+            let machine = self.machine.iter();
+            let machine = machine.map(|name| format!("?machine={}", encoded(name)));
+            let right = encoded(right);
+            return Ok(format!(
+                "/roles/{role}/rights/{right}{}",
+                machine.collect::<String>()
+            ));
+        }
+        let keys = self.keys.as_ref().context("which keys?")?;
+        let range = match keys.strip_suffix('*') {
+            Some(prefix) => format!("prefix={}", encoded(prefix)),
+            None => format!("key={}", encoded(keys)),
+        };
+        Ok(format!("/roles/{role}/keys?access={right}&{range}"))
+    }
+}
+
+async fn list(client: &Client) -> anyhow::Result<Vec<RoleView>> {
+    Ok(client.get_json("/roles").await?)
+}
+
+/// Fails unless all these roles exist.
+pub(crate) async fn expect(client: &Client, names: &[String]) -> anyhow::Result<()> {
+    if names.iter().all(|name| name == ROOT) {
+        return Ok(());
+    }
+    let roles = list(client).await?;
+    let is_known = |name: &String| name == ROOT || roles.iter().any(|role| role.name == *name);
+    match names.iter().find(|name| !is_known(name)) {
+        Some(name) => bail!("there is no role `{name}`: `rkv role ls` lists them"),
+        None => Ok(()),
+    }
+}
+
+pub(crate) async fn run(client: &Client, output: Output, role: Role) -> anyhow::Result<Outcome> {
+    let path = |name: &str| format!("/roles/{}", encoded(name));
+    match role {
+        Role::Ls => {
+            for role in list(client).await? {
+                output.print(&role, |role| {
+                    let keys = role.keys.iter().map(Range::text);
+                    let calls = role.machines.iter();
+                    let calls = calls.map(|name| format!("call --machine {name}"));
+                    let rights = role.rights.iter().cloned();
+                    let may: Vec<String> = keys.chain(rights).chain(calls).collect();
+                    format!("{}\t{}", shown(role.name.as_bytes()), may.join(", "))
+                })?;
+            }
+        }
+        Role::Add { name } => send(client, "POST", &path(&name), "").await?,
+        Role::Rm { name } => send(client, "DELETE", &path(&name), "").await?,
+        Role::Grant(grant) => grant.give(client).await?,
+        Role::Revoke(grant) => grant.take(client).await?,
+    }
+    Ok(Outcome::Done)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_is_shown_as_it_was_granted() {
+        let range = |key: &str, range_end: &str| Range {
+            access: "read".to_owned(),
+            key: key.to_owned(),
+            range_end: range_end.to_owned(),
+        };
+        assert_eq!(range("a", "").text(), "read a");
+        assert_eq!(range("a/", "a0").text(), "read a/*");
+        assert_eq!(range("\0", "\0").text(), "read *");
+        assert_eq!(range("a", "c").text(), "read a..c");
+    }
+}

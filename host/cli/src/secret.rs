@@ -1,0 +1,143 @@
+//! Files that only their owner may read.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, Seek, Write};
+use std::os::fd::{AsFd, AsRawFd};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use rustix::fs::{AtFlags, CWD, linkat};
+
+const MODE: u32 = 0o600;
+
+/// Whether a path stands for standard output.
+pub(crate) fn is_stdout(path: &Path) -> bool {
+    path == Path::new("-") || path == Path::new("/dev/stdout")
+}
+
+/// A file that is being written. It has no name until it is complete, so no signal leaves a part of it behind.
+pub(crate) struct SecretFile {
+    file: File,
+    path: PathBuf,
+    /// Standard output, a pipe or a device: it is written directly.
+    is_stream: bool,
+}
+
+impl SecretFile {
+    pub(crate) fn create(path: &Path) -> anyhow::Result<Self> {
+        let is_stream = is_stdout(path) || fs::metadata(path).is_ok_and(|it| !it.is_file());
+        let file = match is_stream {
+            true if is_stdout(path) => io::stdout().as_fd().try_clone_to_owned().map(File::from),
+            // With `create`, Linux refuses a pipe that another user has laid out in /tmp.
+            true => File::options()
+                .append(true)
+                .create(true)
+                .mode(MODE)
+                .open(path),
+            false => tempfile::tempfile_in(folder(path)),
+        };
+        let file = file.with_context(|| cannot_write(path))?;
+        // Also one that a shell has made for `>`. Some file systems have no modes.
+        if file.metadata().is_ok_and(|it| it.is_file())
+            && let Err(error) = restrict(&file)
+        {
+            eprintln!(
+                "rkv: others may be able to read {}: {error}",
+                path.display()
+            );
+        }
+        Ok(Self {
+            file,
+            path: path.to_owned(),
+            is_stream,
+        })
+    }
+
+    /// A file with this content, which is not published yet.
+    pub(crate) fn with(path: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<Self> {
+        let mut file = Self::create(path)?;
+        file.write(content.as_ref())?;
+        Ok(file)
+    }
+
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
+        let written = self.file.write_all(bytes);
+        written.with_context(|| cannot_write(&self.path))
+    }
+
+    /// Gives the file its name, in place of an older one.
+    pub(crate) fn publish(mut self) -> anyhow::Result<()> {
+        match self.is_stream {
+            true => Ok(()),
+            false => self.link().with_context(|| cannot_write(&self.path)),
+        }
+    }
+
+    fn link(&mut self) -> io::Result<()> {
+        self.file.sync_all()?;
+        let (names, folder) = (tempfile::Builder::new(), folder(&self.path));
+        let open = format!("/proc/self/fd/{}", self.file.as_raw_fd());
+        // A link cannot replace a file, so it gets another name first.
+        let linked = names.make_in(folder, |name| {
+            Ok(linkat(CWD, &open, CWD, name, AtFlags::SYMLINK_FOLLOW)?)
+        });
+        let named = match linked {
+            Ok(linked) => linked.into_temp_path(),
+            // There is no /proc, or the file system cannot name such a file.
+            Err(_) => {
+                let mut copy = names.tempfile_in(folder)?;
+                // `create` has warned if this fails.
+                let _ = restrict(copy.as_file());
+                self.file.rewind()?;
+                io::copy(&mut self.file, copy.as_file_mut())?;
+                copy.as_file().sync_all()?;
+                copy.into_temp_path()
+            }
+        };
+        named.persist(&self.path)?;
+        // A folder for deliveries cannot be opened.
+        let _ = File::open(folder).and_then(|folder| folder.sync_all());
+        Ok(())
+    }
+}
+
+fn restrict(file: &File) -> io::Result<()> {
+    file.set_permissions(Permissions::from_mode(MODE))
+}
+
+fn folder(path: &Path) -> &Path {
+    let folder = path.parent().filter(|it| !it.as_os_str().is_empty());
+    folder.unwrap_or(Path::new("."))
+}
+
+fn cannot_write(path: &Path) -> String {
+    format!("cannot write {}", path.display())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_replaced_whole_or_not_at_all() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("secret");
+        let files = || fs::read_dir(folder.path()).expect("a list").count();
+        // The second is a file that cannot be linked, as on NFS.
+        for can_link in [true, false] {
+            fs::write(&path, "old").expect("writes");
+            fs::set_permissions(&path, Permissions::from_mode(0o666)).expect("a mode");
+            let mut file = SecretFile::create(&path).expect("a file");
+            if !can_link {
+                file.file = tempfile::NamedTempFile::new().expect("a file").into_file();
+            }
+            file.write(b"new").expect("writes");
+            assert_eq!((files(), fs::read(&path).unwrap()), (1, b"old".to_vec()));
+            file.publish().expect("it gets its name");
+            assert_eq!((files(), fs::read(&path).unwrap()), (1, b"new".to_vec()));
+            let mode = fs::metadata(&path).expect("a file").permissions().mode();
+            assert_eq!(mode & 0o777, MODE);
+        }
+    }
+}
