@@ -5,6 +5,7 @@ mod documents;
 mod secrets;
 mod switches;
 mod tools;
+mod transfer;
 mod unix;
 mod users;
 

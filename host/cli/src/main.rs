@@ -158,7 +158,7 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Import { from: None, file } => transfer::import(&client, output, &file).await,
         Command::Import {
             from: Some(node), ..
-        } => transfer::copy(&client, output, &node).await,
+        } => transfer::copy(&client, output, &connection, &node).await,
         Command::Status => cluster::status(&client, output).await,
         Command::Top { every, times } => while_read(top::run(&client, output, every, times)).await,
         Command::Bench(bench) => bench::run(&client, output, bench).await,

@@ -1,0 +1,158 @@
+//! JSON whose mistakes are reported with their line.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use anyhow::{Context, anyhow, bail};
+use serde::de::{self, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
+
+/// Files that were joined have one in the middle.
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// Where something is in a file. Both count from 1.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Place {
+    pub(super) line: usize,
+    /// The position in a list, which may be one long line.
+    pub(super) item: Option<usize>,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}", self.line)?;
+        match self.item {
+            Some(item) => write!(f, " (item {item})"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The text of a file.
+pub(super) struct Text {
+    text: String,
+    /// The offset of each line feed.
+    breaks: Vec<usize>,
+}
+
+impl Text {
+    /// Reads UTF-8, or UTF-16 with a byte-order mark, which is what `>` of Windows PowerShell writes.
+    pub(super) fn decode(bytes: &[u8]) -> anyhow::Result<Self> {
+        let mut text = String::with_capacity(bytes.len());
+        let is_whole = match bytes {
+            [0xff, 0xfe, rest @ ..] => push_utf16(&mut text, rest, u16::from_le_bytes),
+            [0xfe, 0xff, rest @ ..] => push_utf16(&mut text, rest, u16::from_be_bytes),
+            _ => {
+                text.extend(bytes.utf8_chunks().next().map(|chunk| chunk.valid()));
+                text.len() == bytes.len()
+            }
+        };
+        let breaks: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
+        if !is_whole {
+            bail!("line {}: this is not UTF-8", breaks.len() + 1);
+        }
+        Ok(Self { text, breaks })
+    }
+
+    /// The line in which a slice of this text begins.
+    pub(super) fn line(&self, part: &str) -> usize {
+        let offset = part.as_ptr().addr() - self.text.as_ptr().addr();
+        self.breaks.partition_point(|at| *at < offset) + 1
+    }
+
+    /// The values of JSON that follow each other, in one line each or in several.
+    pub(super) fn values(&self) -> anyhow::Result<Vec<&RawValue>> {
+        let (mut rest, mut values) = (self.text.as_str(), Vec::new());
+        loop {
+            rest = rest.trim_start_matches(|it: char| it.is_whitespace() || it == BYTE_ORDER_MARK);
+            if rest.is_empty() {
+                return Ok(values);
+            }
+            let value = <&RawValue>::deserialize(&mut serde_json::Deserializer::from_str(rest));
+            let value = value.map_err(|error| {
+                let (first, reason) = (self.line(rest), reason(&error));
+                match error.line().saturating_sub(1) {
+                    0 => anyhow!("line {first}: this is not JSON: {reason}"),
+                    more => anyhow!(
+                        "line {first}: this is not JSON: {reason} in line {}",
+                        first + more
+                    ),
+                }
+            })?;
+            rest = &rest[value.get().len()..];
+            values.push(value);
+        }
+    }
+}
+
+/// Appends up to the first mistake. Returns whether there is none.
+fn push_utf16(text: &mut String, bytes: &[u8], unit: fn([u8; 2]) -> u16) -> bool {
+    let (pairs, odd) = bytes.as_chunks();
+    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
+        match character {
+            Ok(character) => text.push(character),
+            Err(_) => return false,
+        }
+    }
+    odd.is_empty()
+}
+
+/// An error without its position, which counts from the beginning of a value.
+fn reason(error: &serde_json::Error) -> String {
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    error.to_string().trim_end_matches(&position).to_owned()
+}
+
+pub(super) fn parse<'a, T: Deserialize<'a>>(value: &'a RawValue) -> anyhow::Result<T> {
+    serde_json::from_str(value.get()).map_err(|error| anyhow!(reason(&error)))
+}
+
+/// The fields of an object that are not understood yet.
+pub(super) struct Fields<'a>(BTreeMap<String, &'a RawValue>);
+
+impl<'a> Fields<'a> {
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
+    /// `None` if it is missing or `null`.
+    pub(super) fn take<T: Deserialize<'a>>(&mut self, name: &str) -> anyhow::Result<Option<T>> {
+        let value = self.0.remove(name);
+        let value = value.map_or(Ok(None), parse);
+        value.with_context(|| format!("`{name}`"))
+    }
+
+    /// Fails if a field is left, beside those that mean nothing in another cluster.
+    pub(super) fn finish(&self, ignored: &[&str]) -> anyhow::Result<()> {
+        match self.0.keys().find(|name| !ignored.contains(&name.as_str())) {
+            Some(name) => bail!("the field `{name}` is unknown"),
+            None => Ok(()),
+        }
+    }
+}
+
+// A map would keep the last of two fields with one name.
+impl<'de> Deserialize<'de> for Fields<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self(BTreeMap::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Fields<'de> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object with a key and its value")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some((name, value)) = map.next_entry::<String, _>()? {
+            if self.has(&name) {
+                return Err(de::Error::custom(format!("`{name}` is there twice")));
+            }
+            self.0.insert(name, value);
+        }
+        Ok(self)
+    }
+}

@@ -1,0 +1,162 @@
+//! The keys of a cluster, with the time that their leases have left.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use anyhow::Context;
+use futures::{StreamExt, TryStreamExt, stream};
+use rkv_client::keys::{Listing, encoded};
+use rkv_client::{Client, Error, KeyValue};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{Life, Record};
+use crate::connection::Connection;
+
+/// Keys that are read at a time, and the bytes after which no more are.
+const PAGE: usize = 1_000;
+const PAGE_BYTES: usize = 8 << 20;
+
+/// Leases that are asked for at once. Each key with a TTL has its own, and a node ends a list that is read too slowly.
+const LOOKUPS: usize = 16;
+
+/// A node of format 1 or later answers with an object. The first ones have names only, in an array.
+const PROBE: &str = "/keys?values=true&limit=1";
+
+/// Keys of one revision.
+pub(super) struct Keys<'a> {
+    client: &'a Client,
+    listing: Listing,
+    page: VecDeque<KeyValue>,
+    /// For the keys of the page.
+    leases: BTreeMap<i64, Life>,
+}
+
+impl<'a> Keys<'a> {
+    pub(super) async fn of(client: &'a Client, prefix: &str) -> Result<Self, Error> {
+        Ok(Self {
+            client,
+            listing: client.listing(prefix).await?,
+            page: VecDeque::new(),
+            leases: BTreeMap::new(),
+        })
+    }
+
+    pub(super) async fn next(&mut self) -> Result<Option<(KeyValue, Life)>, Error> {
+        if self.page.is_empty() {
+            let mut bytes = 0;
+            while self.page.len() < PAGE
+                && bytes < PAGE_BYTES
+                && let Some(kv) = self.listing.next().await?
+            {
+                bytes += kv.value.len();
+                self.page.push_back(kv);
+            }
+            let ids: BTreeSet<i64> = self.page.iter().map(|kv| kv.lease).collect();
+            let client = self.client;
+            let look_up = async |id| life(client, id).await.map(|life| (id, life));
+            let lookups = stream::iter(ids).map(look_up).buffer_unordered(LOOKUPS);
+            self.leases = lookups.try_collect().await?;
+        }
+        Ok(self.page.pop_front().map(|kv| {
+            let life = self.leases[&kv.lease];
+            (kv, life)
+        }))
+    }
+}
+
+async fn life(client: &Client, lease: i64) -> Result<Life, Error> {
+    #[derive(Deserialize)]
+    struct Lease {
+        ttl: u64,
+    }
+    if lease == 0 {
+        return Ok(Life::Permanent);
+    }
+    match client.get_json(&format!("/leases/{lease}")).await {
+        // The seconds are rounded down.
+        Ok(Lease { ttl }) => Ok(Life::For(Duration::from_secs(ttl.max(1)))),
+        // It also has keys that this user may not read, or has ended meanwhile.
+        Err(Error::Refused { problem, .. }) if [403, 404].contains(&problem.status) => {
+            Ok(Life::Unknown)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// All keys of another cluster, of any version.
+pub(super) async fn read(connection: &Connection, from: &str) -> anyhow::Result<Vec<Record>> {
+    let source = reach(connection, from).await?;
+    match source.get_json::<Value>(PROBE).await {
+        Ok(page) if page.is_object() => {}
+        Ok(_) => return read_by_name(&source).await,
+        Err(Error::Refused { problem, .. }) if problem.status == 400 => {
+            return read_by_name(&source).await;
+        }
+        Err(error) if error.code() == Some("unauthenticated") => {
+            let advice =
+                "it gets no password or token. `rkv export | rkv import` has a user for each side";
+            return Err(error).context(advice);
+        }
+        Err(error) => return Err(error.into()),
+    }
+    let (mut keys, mut records) = (Keys::of(&source, "").await?, Vec::new());
+    while let Some((kv, life)) = keys.next().await? {
+        records.push(record(kv.key, kv.value, life));
+    }
+    Ok(records)
+}
+
+/// The CA and the certificate of the command may be meant for the destination alone. Its password and its token are.
+async fn reach(connection: &Connection, from: &str) -> anyhow::Result<Client> {
+    let plain = Client::connect(from)?.with_timeout(connection.timeout());
+    let trusting = connection.with_ca(&plain)?;
+    let certified = connection.with_certificate(&trusting)?;
+    if from.contains("https://") {
+        for client in [&certified, &trusting, &plain] {
+            if client.single_round().api("GET", PROBE, "").await.is_ok() {
+                return Ok(client.clone());
+            }
+        }
+    }
+    Ok(certified)
+}
+
+/// The first versions list all names at once, in any order, and ignore parameters that they do not know.
+async fn read_by_name(source: &Client) -> anyhow::Result<Vec<Record>> {
+    let (mut seen, mut records) = (BTreeSet::<String>::new(), Vec::new());
+    loop {
+        let mut target = format!("/keys?limit={PAGE}");
+        if let Some(last) = seen.last() {
+            target += &format!("&after={}", encoded(last));
+        }
+        let mut names: BTreeSet<String> = source.get_json(&target).await?;
+        names.retain(|name| !seen.contains(name));
+        if names.is_empty() {
+            return Ok(records);
+        }
+        for name in &names {
+            let target = format!("/keys/{}", encoded(name));
+            match source.api("GET", &target, "").await {
+                Ok(value) => {
+                    let key = name.clone().into_bytes();
+                    records.push(record(key, value.body.into(), Life::Permanent));
+                }
+                // Deleted meanwhile.
+                Err(Error::Refused { problem, .. }) if problem.status == 404 => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        seen.append(&mut names);
+    }
+}
+
+fn record(key: Vec<u8>, value: Vec<u8>, life: Life) -> Record {
+    Record {
+        key,
+        value,
+        life,
+        has_flags: false,
+        place: None,
+    }
+}
