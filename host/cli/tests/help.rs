@@ -2,14 +2,34 @@
 
 use std::process::Command;
 
+fn help(command: &[&str]) -> String {
+    let mut rkv = Command::new(env!("CARGO_BIN_EXE_rkv"));
+    let output = rkv
+        .args(command)
+        .arg("--help")
+        .env("NO_COLOR", "1")
+        .output();
+    String::from_utf8_lossy(&output.expect("it starts").stdout).into_owned()
+}
+
 #[test]
 fn the_help_names_the_commands() {
-    let output = Command::new(env!("CARGO_BIN_EXE_rkv"))
-        .arg("--help")
-        .output();
-    let output = output.expect("it starts");
-    let help = String::from_utf8_lossy(&output.stdout).into_owned();
+    let help = help(&[]);
     for command in ["get", "watch", "lock", "fsm", "completion"] {
         assert!(help.contains(command), "{help}");
     }
+}
+
+#[test]
+fn the_flags_of_the_connection_have_their_own_heading() {
+    let help = help(&["put"]);
+    let (own, rest) = help.split_once("\nConnection:\n").expect(&help);
+    assert!(
+        own.contains("--ttl") && own.contains("--output") && !own.contains("--cacert"),
+        "{help}"
+    );
+    assert!(
+        rest.contains("--cacert") && rest.contains("\nExamples:\n  rkv put "),
+        "{help}"
+    );
 }

@@ -1,6 +1,7 @@
 //! The command line.
 
 mod fsm;
+mod help;
 mod keys;
 mod users;
 
@@ -38,7 +39,7 @@ pub(crate) struct Args {
 impl Args {
     /// All commands and flags, with their help.
     pub(crate) fn definition() -> clap::Command {
-        Self::command()
+        help::with_examples(Self::command())
     }
 
     /// Reads a command line, which begins with the name of the program.
