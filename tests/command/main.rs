@@ -2,6 +2,7 @@
 
 mod answers;
 mod documents;
+mod promises;
 mod secrets;
 mod switches;
 mod tools;

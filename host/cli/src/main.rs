@@ -77,6 +77,9 @@ impl fmt::Display for Misuse {
 }
 
 pub(crate) fn main() -> ExitCode {
+    if let Some(code) = held::guard::main() {
+        return code;
+    }
     let args = Args::of(env::args_os()).unwrap_or_else(|error| error.exit());
     let output = Output {
         json: args.is_json(),
