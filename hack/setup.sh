@@ -181,6 +181,7 @@ install_for_all_tests() {
   [[ -d /usr/share/gocode/src/go.etcd.io/etcd/tests ]] || packages+=(golang-etcd-server-dev)
   [[ ${#packages[@]} -eq 0 ]] || apt_install "etcd's own tests" "${packages[@]}"
   has openssl || apt_install "openssl" openssl
+  compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || apt_install "other clocks" libfaketime
   has objdump || apt_install "objdump" binutils
   has systemd-analyze || apt_install "systemd-analyze" systemd
 }

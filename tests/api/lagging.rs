@@ -147,3 +147,22 @@ async fn a_stream_begins_with_its_right_and_ends_with_its_token() {
         assert!(!text.contains("news"), "{text}");
     }
 }
+
+#[tokio::test]
+async fn a_node_that_cannot_catch_up_denies_nobody_a_right() {
+    let (mut cluster, leader, late) = start().await;
+    let root = log_in(&leader, "root").await;
+    root.send(Method::DELETE, "/users/alice/roles/root", "")
+        .await
+        .expect(200);
+    let alice = with(&late, PASSWORD);
+    let paths = ["/fsm/modules", "/keys/a?consistency=stale"];
+    for path in paths {
+        alice.get(path).await.expect(403);
+    }
+    cluster.kill_together(&[1, 2]);
+    for refused in join_all(paths.map(|path| alice.get(path))).await {
+        assert_eq!(refused.problem(503).code, "no_quorum");
+    }
+    late.get("/fsm/modules").await.expect(401);
+}

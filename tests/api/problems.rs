@@ -7,7 +7,7 @@ use rkv_tests::SteadyCluster;
 async fn an_unknown_route_is_a_404_with_a_body() {
     let steady = SteadyCluster::start().await;
     for node in steady.roles() {
-        for target in ["/", "/nothing/here", "/keys/a/b", "/Keys/a"] {
+        for target in ["/nothing/here", "/keys/a/b", "/Keys/a"] {
             node.get(target).await.problem(404);
         }
     }

@@ -101,3 +101,18 @@ async fn cluster_stats_contain_every_node() {
         }
     }
 }
+
+#[tokio::test]
+async fn the_front_page_leads_to_paths_that_exist() {
+    let cluster = rkv_tests::Cluster::start(1).await;
+    let page = cluster.client(1).get("/").await.expect(200);
+    let paths: Vec<&str> = page
+        .text()
+        .split_whitespace()
+        .filter(|word| word.starts_with('/'))
+        .collect();
+    assert!(!paths.is_empty(), "{page}");
+    for path in paths {
+        cluster.client(1).get(path).await.expect(200);
+    }
+}

@@ -187,12 +187,14 @@ async fn a_revoked_certificate_is_refused() {
         let client = client.with_certificate(certificate.as_bytes(), key.as_bytes());
         client.expect("a certificate")
     };
-    assert!(user(2).put("a", "1").await.is_ok());
+    let connected = user(2);
+    assert!(connected.put("a", "1").await.is_ok());
     ca.revoke(2);
     until("the list is read", TIMEOUT, async || {
         let read = user(2).get("a").await;
         check(read.is_err(), || format!("{read:?}"))
     })
     .await;
+    assert!(connected.put("a", "2").await.is_err(), "an open connection");
     assert!(user(1).get("a").await.expect("a read").is_some());
 }

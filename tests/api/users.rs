@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use crate::routes;
 
 /// What everybody may ask.
-const OPEN: [&str; 9] = [
+const OPEN: [&str; 10] = [
+    "/",
     "/health",
     "/ca.crt",
     "/state",

@@ -1,11 +1,13 @@
 //! Clusters whose nodes join, leave, crash, restart or lose their disks.
 
 mod addresses;
+mod clocks;
 mod crash;
 mod damage;
 mod data_dirs;
 mod full_disk;
 mod interrupted;
+mod invitations;
 mod join;
 mod leadership;
 mod partition;
@@ -13,6 +15,7 @@ mod quorum;
 mod removal;
 mod restart;
 mod rolling;
+mod rotation;
 mod secure;
 mod shutdown;
 mod snapshots;

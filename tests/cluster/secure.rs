@@ -2,18 +2,19 @@
 
 use std::fs;
 use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use rkv_client::{Client, Error};
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{
-    Capture, Cluster, HandshakeReply, NodeSpec, RaftHello, RaftSocket, command_line,
-    require_program, run_program,
+    Capture, Cluster, HandshakeReply, NodeSpec, RaftHello, RaftSocket, require_program, run_program,
 };
+use serde_json::Value;
 
 /// A client of all nodes as root, with the files of the first node.
-fn root(cluster: &Cluster) -> Client {
+pub(crate) fn root(cluster: &Cluster) -> Client {
     let files = cluster.data_dir(1).join("client");
     let read = |name| fs::read(files.join(name)).expect("a file for clients");
     let nodes = cluster.ids().into_iter();
@@ -24,7 +25,7 @@ fn root(cluster: &Cluster) -> Client {
     client.expect("a certificate")
 }
 
-async fn voters(client: &Client, count: usize) -> Result<(), String> {
+pub(crate) async fn voters(client: &Client, count: usize) -> Result<(), String> {
     let members = client.members().await.map_err(|error| error.to_string())?;
     let voters = members.iter().filter(|member| member.role == "voter");
     check(voters.count() == count, || format!("{members:?}"))
@@ -41,33 +42,60 @@ async fn refuses_strangers(cluster: &Cluster, id: u64) -> Result<(), String> {
 }
 
 /// Starts the first node, and then lets others join by invitations.
-async fn secure(size: u64) -> Cluster {
-    let mut cluster = Cluster::empty(&[]);
+pub(crate) async fn secure(size: u64) -> Cluster {
+    grow(Cluster::empty(&[]), size).await
+}
+
+/// The same with the flags of `cluster`.
+pub(crate) async fn grow(mut cluster: Cluster, size: u64) -> Cluster {
     let first = cluster.prepare();
-    cluster.node_mut(first).spec_mut().flags = vec!["--secure".to_owned()];
-    cluster.node_mut(first).start();
-    let mut invitation = String::new();
-    until("the first node prints an invitation", TIMEOUT, async || {
-        let log = cluster.node(first).log();
-        let line = log.lines().find_map(|line| line.split_once("--join "));
-        invitation = line.ok_or(&log)?.1.trim().to_owned();
-        Ok(())
-    })
-    .await;
-    for voting in 2..=size {
-        let id = cluster.prepare();
-        let spec = cluster.node_mut(id).spec_mut();
-        spec.join.clear();
-        spec.flags = vec!["--join".to_owned(), invitation.clone()];
-        cluster.node_mut(id).start();
-        let client = root(&cluster);
-        until("the node votes", TIMEOUT, async || {
-            voters(&client, usize::try_from(voting).expect("few")).await
-        })
-        .await;
-        invitation = client.invite_node().await.expect("an invitation");
+    cluster
+        .node_mut(first)
+        .spec_mut()
+        .flags
+        .push("--secure".to_owned());
+    start(&mut cluster, first).await;
+    for _ in 2..=size {
+        add_node(&mut cluster).await;
     }
     cluster
+}
+
+/// Starts a node, and waits until it is ready. The harness cannot ask it more without TLS.
+pub(crate) async fn start(cluster: &mut Cluster, id: u64) {
+    cluster.node_mut(id).start();
+    until("the node is ready", TIMEOUT, async || {
+        cluster.client(id).passes("/readyz").await
+    })
+    .await;
+}
+
+/// Prepares a node that joins by this invitation.
+pub(crate) fn invited(cluster: &mut Cluster, invitation: &str) -> u64 {
+    let id = cluster.prepare();
+    let spec = cluster.node_mut(id).spec_mut();
+    spec.join.clear();
+    spec.flags.extend(["--join", invitation].map(str::to_owned));
+    id
+}
+
+pub(crate) async fn add_node(cluster: &mut Cluster) {
+    let client = root(cluster);
+    let id = invited(cluster, &client.invite_node().await.expect("an invitation"));
+    cluster.node_mut(id).start();
+    let count = cluster.ids().len();
+    until("the node votes", TIMEOUT, async || {
+        voters(&client, count).await
+    })
+    .await;
+}
+
+/// The certificate of a user and its key.
+pub(crate) async fn certify(root: &Client, user: &str) -> [Vec<u8>; 2] {
+    let target = format!("/users/{user}/certificate");
+    let answer = root.api("POST", &target, Vec::new()).await;
+    let answer: Value = serde_json::from_slice(&answer.expect("a certificate").body).expect("JSON");
+    ["certificate", "key"].map(|part| answer[part].as_str().expect("PEM").into())
 }
 
 #[tokio::test]
@@ -88,6 +116,13 @@ async fn one_flag_makes_a_cluster_with_certificates_and_users() {
     );
     let plain = cluster.client(3).get("/keys/private").await;
     assert_eq!(plain.problem(400).code, "tls_required");
+    let members = client
+        .api("POST", "/v3/cluster/member/list", "{}")
+        .await
+        .expect("a list");
+    let members: Value = serde_json::from_slice(&members.body).expect("JSON");
+    let peer = format!("https://{}", cluster.node(1).spec().raft_addr);
+    assert_eq!(members["members"][0]["peerURLs"][0], peer);
     // The password works, too, and nothing turns authentication off.
     let password = fs::read_to_string(cluster.data_dir(1).join("client/root.password"));
     let by_password = stranger.with_password("root", password.expect("a password"));
@@ -151,7 +186,7 @@ async fn root_gets_a_new_password_with_the_data_directory_of_a_member() {
     let printed = run_program(tool).await;
     let password = printed
         .lines()
-        .find_map(|line| line.strip_prefix("password"));
+        .find_map(|line| line.strip_prefix("password "));
     let password = password.expect("a password").trim();
     cluster.node_mut(1).start();
     let authority = fs::read(cluster.data_dir(1).join("client/ca.crt")).expect("the CA");
@@ -199,35 +234,6 @@ async fn the_certificate_of_a_client_does_not_open_the_port_for_nodes() {
 }
 
 #[tokio::test]
-async fn an_invitation_is_valid_once_and_for_one_cluster() {
-    let mut cluster = secure(1).await;
-    let client = root(&cluster);
-    let invitation = client.invite_node().await.expect("an invitation");
-    let parts: Vec<&str> = invitation.split('/').collect();
-    let [address, fingerprint, secret] = parts[..] else {
-        panic!("{invitation} has other parts");
-    };
-    let other = format!("{address}/{secret}/{fingerprint}");
-    for (join, reason) in [
-        (&other, "fingerprint"),
-        (&invitation, ""),
-        (&invitation, "was used"),
-    ] {
-        let id = cluster.prepare();
-        let spec = cluster.node_mut(id).spec_mut();
-        spec.join.clear();
-        spec.flags = vec!["--join".to_owned(), join.clone()];
-        cluster.node_mut(id).start();
-        if reason.is_empty() {
-            until("the node votes", TIMEOUT, async || voters(&client, 2).await).await;
-            continue;
-        }
-        let exit = cluster.node_mut(id).exit(TIMEOUT).await;
-        assert!(exit.log.contains(reason), "{}", exit.log);
-    }
-}
-
-#[tokio::test]
 async fn a_running_cluster_changes_over_without_an_outage() {
     let mut cluster = Cluster::start(3).await;
     let nodes = cluster.ids().into_iter();
@@ -261,29 +267,145 @@ async fn a_running_cluster_changes_over_without_an_outage() {
     assert!(client.get("writes").await.expect("a read").is_some());
 }
 
-/// As containers do that start together.
 #[tokio::test]
-async fn invitations_can_be_asked_for_while_the_first_node_starts() {
-    let mut cluster = Cluster::empty(&["--secure"]);
-    let first = cluster.prepare();
-    let files = cluster.data_dir(first).join("client");
-    let invited = cluster.folder().join("invited");
-    let mut rkv = command_line::command(&[], &["--timeout", "1m", "node", "invite"]);
-    rkv.arg(&invited)
-        .env(
-            "RKV_ENDPOINTS",
-            format!("https://{}", cluster.node(first).spec().http_addr),
-        )
-        .env("RKV_CACERT", files.join("ca.crt"))
-        .env("RKV_CERT", files.join("root.crt"))
-        .env("RKV_KEY", files.join("root.key"));
-    let mut rkv = rkv.spawn().expect("rkv starts");
-    cluster.node_mut(first).start();
-    until("rkv has ended", TIMEOUT, async || {
-        let ended = rkv.try_wait().map_err(|error| error.to_string())?;
-        check(ended.ok_or("running")?.success(), || format!("{ended:?}"))
+async fn a_member_uses_tls_whatever_its_own_flags_lack() {
+    let mut cluster = secure(1).await;
+    let file = cluster.folder().join("invitation");
+    let invitation = root(&cluster).invite_node().await.expect("an invitation");
+    fs::write(&file, format!("\u{feff}{invitation}\r\n")).expect("writes");
+    let id = cluster.prepare();
+    let spec = cluster.node_mut(id).spec_mut();
+    spec.join.clear();
+    spec.flags = vec![format!("--join-token-file={}", file.display())];
+    start(&mut cluster, id).await;
+    let expect_tls = async |cluster: &Cluster| {
+        for id in cluster.ids() {
+            let plain = cluster.client(id).get("/keys/a").await;
+            assert_eq!(plain.problem(400).code, "tls_required", "node {id}");
+        }
+        root(cluster).put("a", "1").await.expect("a write");
+    };
+    expect_tls(&cluster).await;
+
+    cluster.kill_together(&[1, 2]);
+    for id in [1, 2] {
+        cluster.node_mut(id).spec_mut().flags.clear();
+        cluster.node_mut(id).start();
+    }
+    until("they are back", TIMEOUT, async || {
+        cluster.client(2).passes("/readyz").await
     })
     .await;
-    let invitation = fs::read_to_string(&invited).expect("an invitation");
-    assert_eq!(invitation.split('/').count(), 3, "{invitation}");
+    expect_tls(&cluster).await;
+
+    cluster.node_mut(2).spec_mut().flags = vec!["--tls-clients=optional".to_owned()];
+    cluster.node_mut(2).kill9();
+    start(&mut cluster, 2).await;
+    until(
+        "the node tells that it protects less",
+        TIMEOUT,
+        async || {
+            let ready = cluster.client(2).get("/readyz").await;
+            check(
+                ready.text().contains("also serves clients without TLS"),
+                || ready.to_string(),
+            )
+        },
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn no_secret_is_in_the_output_or_readable_for_others() {
+    let mut cluster = secure(1).await;
+    until("the node explains its cluster", TIMEOUT, async || {
+        let log = cluster.node(1).log();
+        check(log.contains(r#"--join "$(rkv node invite)""#), || log)
+    })
+    .await;
+    let dir = cluster.data_dir(1);
+    let expect_private = || {
+        let mut folders = vec![dir.clone()];
+        while let Some(folder) = folders.pop() {
+            for path in fs::read_dir(folder)
+                .expect("a folder")
+                .map(|it| it.expect("an entry").path())
+            {
+                // The harness fills the cache, and files come and go.
+                let Some(found) = path.metadata().ok().filter(|_| !path.ends_with("cache")) else {
+                    continue;
+                };
+                assert_eq!(found.permissions().mode() & 0o077, 0, "{}", path.display());
+                folders.extend(found.is_dir().then_some(path));
+            }
+        }
+    };
+    expect_private();
+    // As older versions have left them.
+    for name in ["node.redb", "log.wal"] {
+        fs::set_permissions(dir.join(name), fs::Permissions::from_mode(0o644)).expect("a mode");
+    }
+    cluster.node_mut(1).kill9();
+    start(&mut cluster, 1).await;
+    expect_private();
+}
+
+#[tokio::test]
+async fn a_certificate_ends_with_its_user_or_when_it_is_revoked() {
+    let mut cluster = secure(2).await;
+    let admin = root(&cluster);
+    let send = async |method, target| {
+        admin
+            .api(method, target, Vec::new())
+            .await
+            .expect("it is done")
+    };
+    let new_ann = async || {
+        let [certificate, key] = certify(&admin, "ann").await;
+        let ann = admin
+            .with_certificate(&certificate, &key)
+            .expect("a certificate");
+        ann.put("a", "1").await.expect("a write");
+        ann
+    };
+    let expect_ended = async |client: &Client| {
+        for refused in [
+            client.get("a").await.err(),
+            client.put("a", "2").await.err(),
+        ] {
+            assert_eq!(
+                refused.expect("a refusal").code(),
+                Some("certificate_revoked")
+            );
+        }
+    };
+    send("POST", "/users/ann").await;
+    send("PUT", "/users/ann/roles/root").await;
+    let first = new_ann().await;
+    send("DELETE", "/users/ann").await;
+    send("POST", "/users/ann").await;
+    send("PUT", "/users/ann/roles/root").await;
+    expect_ended(&first).await;
+    let second = new_ann().await;
+    send("DELETE", "/users/ann/certificate").await;
+    expect_ended(&second).await;
+    let third = new_ann().await;
+
+    send("DELETE", "/users/root/certificate").await;
+    cluster.kill_together(&[1, 2]);
+    for id in [1, 2] {
+        cluster.node_mut(id).start();
+    }
+    until("root's files are new", TIMEOUT, async || {
+        cluster.client(1).passes("/readyz").await?;
+        root(&cluster)
+            .get("a")
+            .await
+            .map_err(|error| error.to_string())
+    })
+    .await;
+    for client in [&first, &second, &admin] {
+        expect_ended(client).await;
+    }
+    third.put("a", "3").await.expect("a write");
 }

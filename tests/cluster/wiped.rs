@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use rkv_tests::Cluster;
-use rkv_tests::wait::{TIMEOUT, until};
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Cluster, NodeSpec, assert_exit, run_program};
 
 async fn wipe(cluster: &mut Cluster, id: u64) {
     cluster.node_mut(id).kill9();
@@ -54,13 +54,13 @@ async fn a_wiped_node_can_only_return_with_a_new_id() {
 }
 
 #[tokio::test]
-async fn a_wiped_founder_does_not_affect_the_other_members() {
+async fn a_wiped_founder_stops_and_does_not_affect_the_other_members() {
     let mut cluster = Cluster::start(3).await;
     cluster.client(1).put("kept", "x").await;
     wipe(&mut cluster, 1).await;
     // An operator's unit file would start it without `--join`, since it founded the cluster.
     cluster.node_mut(1).spec_mut().join.clear();
-    cluster.node_mut(1).start();
+    expect_no_second_cluster(&mut cluster).await;
     let others = cluster
         .ids()
         .into_iter()
@@ -82,4 +82,49 @@ async fn a_wiped_founder_does_not_affect_the_other_members() {
             ["kept", "without-the-founder"]
         );
     }
+}
+
+/// Starts node 1, which has lost its data. It must end, and stay down without another call of its peers.
+async fn expect_no_second_cluster(cluster: &mut Cluster) {
+    for is_called in [true, false] {
+        cluster.node_mut(1).start();
+        let exit = cluster.node_mut(1).exit(TIMEOUT).await;
+        assert_exit(&exit, 1, &["has founded another cluster", "new --id"]);
+        assert!(is_called || !exit.log.contains("\"ready\""), "{}", exit.log);
+    }
+}
+
+#[tokio::test]
+async fn a_wiped_founder_of_a_secure_cluster_stops_with_and_without_its_flag() {
+    let mut cluster = crate::secure::secure(3).await;
+    for _ in 0..2 {
+        wipe(&mut cluster, 1).await;
+        cluster.node_mut(1).spec_mut().join.clear();
+        expect_no_second_cluster(&mut cluster).await;
+        cluster
+            .node_mut(1)
+            .spec_mut()
+            .flags
+            .retain(|flag| flag != "--secure");
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_was_recovered_on_purpose_only_warns_of_its_old_peers() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.node_mut(1).kill9();
+    let mut recover = NodeSpec::bare_command();
+    recover
+        .args(["recover", "--yes", "--data-dir"])
+        .arg(cluster.data_dir(1));
+    run_program(recover).await;
+    crate::secure::start(&mut cluster, 1).await;
+    until("it warns", TIMEOUT, async || {
+        let ready = cluster.client(1).get("/readyz").await;
+        check(ready.text().contains("calls node 1 as its member"), || {
+            ready.to_string()
+        })
+    })
+    .await;
+    cluster.client(1).put("goes-on", "x").await;
 }

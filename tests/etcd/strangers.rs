@@ -6,7 +6,7 @@ use rkv_tests::{Answer, Client, Cluster};
 use serde_json::{Value, json};
 
 /// What every user may call. Each looks for further rights in the request.
-const OF_USERS: [&str; 12] = [
+const OF_USERS: [&str; 11] = [
     "AuthStatus",
     "Authenticate",
     "UserGet",
@@ -17,7 +17,6 @@ const OF_USERS: [&str; 12] = [
     "LeaseGrant",
     "LeaseKeepAlive",
     "LeaseTimeToLive",
-    "Watch",
     // An empty one does nothing.
     "Txn",
 ];
@@ -102,7 +101,7 @@ async fn every_call_needs_a_user() {
             let name = method.name();
             let path = format!("/{}/{name}", service.full_name());
             for (token, is_known) in [("", false), ("of-nobody", false), (&alice[..], true)] {
-                if ["AuthStatus", "Authenticate"].contains(&name)
+                if ["AuthStatus", "Authenticate", "Watch"].contains(&name)
                     || is_known && OF_USERS.contains(&name)
                 {
                     continue;
@@ -172,8 +171,44 @@ async fn what_others_have_let_through_is_refused() {
     }
     // GHSA-xg4h-6gfc-h4m8.
     let watch = json!({ "create_request": beyond });
-    let watch = call(&node, &alice, "watch", &watch).await;
-    assert!(watch.text().contains("permission denied"), "{watch:?}");
+    for (token, reason) in [
+        (
+            &alice[..],
+            "PermissionDenied desc = etcdserver: permission denied",
+        ),
+        (
+            "of-nobody",
+            "Unauthenticated desc = etcdserver: invalid auth token",
+        ),
+        ("", "InvalidArgument desc = etcdserver: user name is empty"),
+    ] {
+        let answer: Value = call(&node, token, "watch", &watch).await.expect(200).json();
+        assert_eq!(
+            answer["result"]["cancel_reason"],
+            format!("rpc error: code = {reason}")
+        );
+    }
+    let disarm = json!({ "action": "DEACTIVATE", "alarm": "NOSPACE" });
+    call(&node, &alice, "maintenance/alarm", &disarm)
+        .await
+        .expect(403);
+    call(&node, &root, "maintenance/alarm", &disarm)
+        .await
+        .expect(200);
+    let hashed = json!({ "name": "alice", "hashedPassword": "JDJh" });
+    for path in ["auth/user/add", "auth/user/changepw"] {
+        let refused = call(&node, &root, path, &hashed).await.expect(501);
+        assert!(
+            refused.text().contains("hashedPassword is not supported"),
+            "{refused:?}"
+        );
+    }
+    let stay = json!({ "targetID": 1 });
+    let moved: Value = call(&node, &root, "maintenance/transfer-leadership", &stay)
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(moved["header"]["member_id"], "1");
     // A user without a password has no empty one (NATS, July 2026).
     for (path, body) in [
         (

@@ -202,6 +202,11 @@ impl NodeProcess {
         self.started().terminate();
     }
 
+    /// Sends SIGHUP without waiting.
+    pub fn hang_up(&self) {
+        self.started().signal(rustix::process::Signal::HUP);
+    }
+
     /// Sends SIGSTOP and waits until all threads have stopped.
     pub fn pause(&self) {
         self.started().pause();

@@ -1,6 +1,7 @@
 //! `rkvd restore`: a new cluster from a backup.
 
 use std::fs;
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use rkv_tests::{Client, Cluster, assert_exit};
@@ -130,5 +131,41 @@ async fn an_interrupted_restore_can_be_repeated() {
         assert_exit(&restore(&file, &data_dir, id).await, 0, &["next"]);
         cluster.restart(id).await;
         assert_eq!(cluster.client(id).keys().await.len(), 500, "{failpoint}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn what_root_restores_belongs_to_the_owner_of_the_folder() {
+    let cluster = Cluster::start(1).await;
+    let backup = cluster.client(1).get("/backup").await.expect(200);
+    let (file, service) = (
+        cluster.folder().join("backup"),
+        cluster.folder().join("service"),
+    );
+    fs::write(&file, &backup.body).expect("writes");
+    fs::create_dir(&service).expect("a folder");
+    chown(&service, Some(4711), Some(4712)).expect("this needs root");
+    assert_exit(
+        &restore(&file, &service.join("nodes/1"), 1).await,
+        0,
+        &["user 4711"],
+    );
+    let mut paths = vec![service];
+    while let Some(path) = paths.pop() {
+        let found = path.metadata().expect("it is there");
+        assert_eq!(
+            (found.uid(), found.gid()),
+            (4711, 4712),
+            "{}",
+            path.display()
+        );
+        paths.extend(
+            fs::read_dir(path)
+                .into_iter()
+                .flatten()
+                .flatten()
+                .map(|it| it.path()),
+        );
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use prost::{Message, Oneof};
 
-use crate::authorities::Authorities;
+use crate::authorities::{Authorities, Rotation};
 use crate::state::{Permission, Right, Token};
 
 /// A change of users, roles or tokens.
@@ -14,7 +14,7 @@ pub struct Change {
     /// `None` for one that only a newer build knows.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23"
     )]
     pub kind: Option<Kind>,
 }
@@ -80,12 +80,36 @@ pub enum Kind {
     /// Ends an invitation, by the sha256 of its secret.
     #[prost(string, tag = "19")]
     EndInvitation(String),
+    /// Ties an invitation to the node that has used it.
+    #[prost(message, tag = "20")]
+    ClaimInvitation(Claim),
+    /// Takes the rotation of the authorities a step further.
+    #[prost(message, tag = "21")]
+    Rotate(Rotation),
+    /// Ends all certificates that the cluster has issued for a user.
+    #[prost(message, tag = "22")]
+    RevokeCertificates(Generation),
+    /// Lets tokens from logins last longer.
+    #[prost(message, tag = "23")]
+    Prolong(Prolongation),
 }
 
 impl Kind {
     /// Whether this is about one of several state machines.
     pub fn is_about_machines(&self) -> bool {
         matches!(self, Self::Allow(right) | Self::Forbid(right) if right.machine.is_some())
+    }
+
+    /// Whether this is about the end or the renewal of certificates, invitations or logins.
+    pub fn is_about_lifetimes(&self) -> bool {
+        match self {
+            Self::AddUser(user) => user.generation != 0,
+            Self::ClaimInvitation(_)
+            | Self::Rotate(_)
+            | Self::RevokeCertificates(_)
+            | Self::Prolong(_) => true,
+            _ => false,
+        }
     }
 
     /// Whether this is about the certificates of nodes, and not about users.
@@ -110,6 +134,53 @@ pub struct NewUser {
     /// See [`User::password`](crate::User::password).
     #[prost(string, optional, tag = "2")]
     pub password: Option<String>,
+    /// See [`User::generation`](crate::User::generation). A new password leaves it as it is.
+    #[prost(fixed64, tag = "3")]
+    pub generation: u64,
+}
+
+impl NewUser {
+    /// One without a generation.
+    pub fn new(name: String, password: Option<String>) -> Self {
+        Self {
+            name,
+            password,
+            generation: 0,
+        }
+    }
+}
+
+/// A new [`User::generation`](crate::User::generation).
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Generation {
+    /// The user.
+    #[prost(string, tag = "1")]
+    pub user: String,
+    /// The generation.
+    #[prost(fixed64, tag = "2")]
+    pub generation: u64,
+}
+
+/// Logins that were used.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Prolongation {
+    /// The sha256 of their tokens, in hexadecimal.
+    #[prost(string, repeated, tag = "1")]
+    pub digests: Vec<String>,
+    /// When they end at the earliest, in ms since 1970.
+    #[prost(uint64, tag = "2")]
+    pub expires_ms: u64,
+}
+
+/// An invitation gets another key, which only the node that has used it can show.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Claim {
+    /// The sha256 of its secret, in hexadecimal.
+    #[prost(string, tag = "1")]
+    pub digest: String,
+    /// Its key from here on.
+    #[prost(string, tag = "2")]
+    pub claimed: String,
 }
 
 /// A role of a user.

@@ -10,11 +10,11 @@ mod error;
 mod range;
 mod state;
 
-pub use authorities::{Authorities, Authority, JoinAnswer};
+pub use authorities::{Authorities, Authority, AuthorityPair, JoinAnswer, Rotation, Stage};
 pub use change::{
-    Change, Founding, Invitation, Kind, NewToken, NewUser, RoleOfUser, RolePermission, RoleRight,
-    TokenOf,
+    Change, Claim, Founding, Generation, Invitation, Kind, NewToken, NewUser, Prolongation,
+    RoleOfUser, RolePermission, RoleRight, TokenOf,
 };
 pub use error::AuthError;
 pub use range::{Access, Need};
-pub use state::{Auth, Permission, ROOT, Right, Role, Token, User};
+pub use state::{Auth, MEMBER, Permission, ROOT, Right, Role, Token, User};

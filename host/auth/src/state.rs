@@ -11,6 +11,9 @@ use crate::range::{Access, Need, Range};
 /// The user that always exists while authentication is on, and the role that may do everything.
 pub const ROOT: &str = "root";
 
+/// The generation in a certificate that a member has made for itself. It has the keys, so nothing revokes that.
+pub const MEMBER: u64 = u64::MAX;
+
 /// Users, roles and tokens of a cluster.
 #[derive(Clone, PartialEq, Eq, Hash, Message)]
 #[prost(skip_debug)]
@@ -51,6 +54,10 @@ pub struct User {
     /// The names of the user's roles, sorted.
     #[prost(string, repeated, tag = "2")]
     pub roles: Vec<String>,
+    /// A number that the user's certificates must have. It is random, so that neither an earlier user of this name nor
+    /// a cluster that was set back to a backup has had it. 0 for a user from before log version 7.
+    #[prost(fixed64, tag = "3")]
+    pub generation: u64,
 }
 
 /// A role.
@@ -143,6 +150,12 @@ impl Auth {
     /// The hash of a user's password. It has a salt of its own, so it also changes if the same password is set again.
     pub fn password_of(&self, user: &str) -> Option<&str> {
         self.users.get(user)?.password.as_deref()
+    }
+
+    /// Whether a certificate that this cluster has issued is revoked, or is that of an earlier user of this name.
+    pub fn has_revoked(&self, user: &str, generation: u64) -> bool {
+        let user = self.users.get(user);
+        user.is_some_and(|user| ![user.generation, MEMBER].contains(&generation))
     }
 
     fn roles_of(&self, user: &str) -> impl Iterator<Item = &Role> {

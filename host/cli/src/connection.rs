@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::args::Connect;
 use crate::context::{Contexts, variable};
-use crate::{Misuse, password};
+use crate::{Misuse, expiry, password};
 
 const LOOPBACK: &str = "127.0.0.1:10002";
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -123,7 +123,11 @@ impl Connection {
 
     pub(crate) fn with_certificate(&self, client: &Client) -> anyhow::Result<Client> {
         match (&self.settings.cert, &self.settings.key) {
-            (Some(cert), Some(key)) => Ok(client.with_certificate(&read(cert)?, &read(key)?)?),
+            (Some(path), Some(key)) => match read(path)? {
+                // It would fail the handshake, and with that the password.
+                cert if expiry::has_expired(path, &cert) => Ok(client.clone()),
+                cert => Ok(client.with_certificate(&cert, &read(key)?)?),
+            },
             (None, None) => Ok(client.clone()),
             (Some(_), None) => bail!(Misuse("a certificate needs its key: --key, or RKV_KEY")),
             (None, Some(_)) => bail!(Misuse("a key needs its certificate: --cert, or RKV_CERT")),

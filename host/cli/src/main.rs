@@ -11,6 +11,7 @@ macro_rules! eprintln {
 mod args;
 mod author;
 mod bench;
+mod ca;
 mod cluster;
 mod component;
 mod connection;
@@ -18,6 +19,7 @@ mod context;
 mod daemon;
 mod dev;
 mod dry_run;
+mod expiry;
 mod held;
 mod keys;
 mod lease;
@@ -176,6 +178,7 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Auth { switch } => users::auth(&client, output, switch).await,
         Command::User(user) => users::user(&client, output, user).await,
         Command::Role(role) => roles::run(&client, output, role).await,
+        Command::Ca { step } => ca::run(&client, output, step).await,
         Command::Token(token) => users::token(&client, output, token).await,
         Command::Api { method, path, body } => cluster::api(&client, &method, &path, body).await,
         // They are done above.

@@ -108,6 +108,15 @@ pub(crate) async fn user(client: &Client, output: Output, user: User) -> anyhow:
         }
         User::Add(user) => add(client, user).await?,
         User::Certify { name, yes } => certify(client, &name, yes).await?,
+        User::Uncertify { name } => {
+            send(
+                client,
+                "DELETE",
+                &format!("{}/certificate", path(&name)),
+                "",
+            )
+            .await?;
+        }
         User::Passwd { name } => {
             let password = password::new(&name)?;
             send(client, "PUT", &path(&name), &password).await?;

@@ -111,6 +111,23 @@ impl Client {
         Ok(answer.body)
     }
 
+    /// As [`Self::accept_invitation`], for the node with this id and data directory, which may then repeat it.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn claim_invitation(
+        &self,
+        secret: String,
+        id: u64,
+        instance: u128,
+    ) -> Result<Bytes, Error> {
+        let mut call = Call::post("/join", secret);
+        let node = format!("{id}/{instance:032x}").try_into();
+        call.headers
+            .insert("rkv-node", node.expect("digits and a slash"));
+        Ok(self.call(call, Repeat::Unsafe).await?.body)
+    }
+
     /// Removes a node from the cluster. Its id cannot be used again.
     ///
     /// # Errors

@@ -27,12 +27,23 @@ impl Own {
     /// Reads a certificate and its key, both in PEM format.
     pub(crate) fn pem(certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
         let refuse = |error: pem::Error| Error::Certificate(error.to_string());
-        let chain = CertificateDer::pem_slice_iter(certificate).collect::<Result<Vec<_>, _>>();
+        let (certificate, key) = (without_marks(certificate), without_marks(key));
+        if key.contains("BEGIN ENCRYPTED PRIVATE KEY") || key.contains("Proc-Type: 4,ENCRYPTED") {
+            let reason = "its key is encrypted: `openssl pkey -in FILE -out NEW` writes it without a passphrase";
+            return Err(Error::Certificate(reason.to_owned()));
+        }
+        let chain =
+            CertificateDer::pem_slice_iter(certificate.as_bytes()).collect::<Result<Vec<_>, _>>();
         Ok(Self {
             chain: chain.map_err(refuse)?,
-            key: PrivateKeyDer::from_pem_slice(key).map_err(refuse)?,
+            key: PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(refuse)?,
         })
     }
+}
+
+/// A byte-order mark would hide what follows it. Files that were joined with `cat` also have one in the middle.
+fn without_marks(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).replace('\u{feff}', "")
 }
 
 // Without the key.
@@ -57,7 +68,7 @@ impl Roots {
     pub(crate) fn pem(text: &[u8]) -> Result<Self, Error> {
         let refuse = |reason: String| Error::Ca(reason);
         let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(text) {
+        for certificate in CertificateDer::pem_slice_iter(without_marks(text).as_bytes()) {
             let certificate = certificate.map_err(|error| refuse(error.to_string()))?;
             let added = roots.add(certificate);
             added.map_err(|error| refuse(error.to_string()))?;

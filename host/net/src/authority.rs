@@ -4,7 +4,8 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
-use rkv_auth::Authority;
+use rkv_auth::{Authorities, Authority, AuthorityPair, MEMBER};
+use rkv_types::ClusterId;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha2::{Digest, Sha256};
@@ -12,24 +13,38 @@ use time::{Duration, OffsetDateTime};
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
-/// The clocks of two nodes may differ by this much.
+/// The clocks of two machines may differ by this much.
 const CLOCK_ERROR: Duration = Duration::days(1);
 
-/// How long an authority lasts. It cannot be replaced yet.
-const AUTHORITY_LIFE: Duration = Duration::days(365 * 30);
-
-/// How long other certificates last. Some clients refuse those of servers that last longer than 825 days.
+/// How long certificates last that clients see. Some refuse those of servers that last longer than 825 days.
 const LIFE: Duration = Duration::days(365);
+
+/// Seconds of a day.
+pub const DAY: i64 = 86_400;
+
+/// What is left of a certificate when the node that keeps it renews it, in seconds.
+const RENEWED_WITH: i64 = 120 * DAY;
+
+/// Begins the organizational unit that has the generation of a user.
+const GENERATION: &str = "generation ";
 
 /// What a certificate is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
     /// A node shows it to its clients.
     Server,
-    /// A user shows it to nodes.
-    User,
+    /// A user of this generation shows it to nodes.
+    User(u64),
     /// A node shows it to other nodes, which it calls and which call it.
     Node,
+}
+
+impl Purpose {
+    /// Whether its key stays in the memory of a member, which has the authority's key anyway. An end would protect nothing
+    /// then, and let a wrong clock shut the node out.
+    fn is_timeless(self) -> bool {
+        matches!(self, Self::Node | Self::User(MEMBER))
+    }
 }
 
 /// A certificate with its private key.
@@ -56,13 +71,27 @@ impl Issued {
     }
 }
 
-/// Makes a certificate authority with this name.
+/// Makes the first authorities of a cluster, or those that follow the `present` ones.
 ///
 /// # Errors
 /// If the system has no random numbers.
-pub fn found(name: &str) -> Result<Authority, rcgen::Error> {
+pub fn found_pair(
+    cluster: ClusterId,
+    present: Option<&Authorities>,
+) -> Result<AuthorityPair, rcgen::Error> {
+    // Programs look an issuer up by its name.
+    let number = present.map_or_else(String::new, |it| format!(" {}", it.steps / 3 + 2));
+    Ok(AuthorityPair {
+        nodes: found(&format!("rkv nodes {cluster}{number}"))?,
+        clients: found(&format!("rkv {cluster}{number}"))?,
+    })
+}
+
+/// Makes a certificate authority with this name. It has no end, so the clock of its founder does not matter: a rotation
+/// ends it.
+pub(crate) fn found(name: &str) -> Result<Authority, rcgen::Error> {
     let key = KeyPair::generate()?;
-    let mut params = params(name, &[], AUTHORITY_LIFE)?;
+    let mut params = params(name, &[], true)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     Ok(Authority {
@@ -81,17 +110,48 @@ pub fn issue(
     subject: &str,
     names: &[String],
 ) -> Result<Issued, rcgen::Error> {
+    sign(authority, purpose, (subject, names), KeyPair::generate()?)
+}
+
+/// Makes another certificate for a user's key, which is in PEM format.
+///
+/// # Errors
+/// If the authority or the key cannot be read.
+pub fn renew(
+    authority: &Authority,
+    (user, generation): (&str, u64),
+    key: &str,
+) -> Result<Issued, rcgen::Error> {
+    sign(
+        authority,
+        Purpose::User(generation),
+        (user, &[]),
+        KeyPair::from_pem(key)?,
+    )
+}
+
+fn sign(
+    authority: &Authority,
+    purpose: Purpose,
+    (subject, names): (&str, &[String]),
+    key: KeyPair,
+) -> Result<Issued, rcgen::Error> {
     let issuer_key = KeyPair::from_pem(&authority.key)?;
     let issuer = Issuer::from_ca_cert_pem(&authority.certificate, issuer_key)?;
-    let key = KeyPair::generate()?;
-    let mut params = params(subject, names, LIFE)?;
+    let mut params = params(subject, names, purpose.is_timeless())?;
+    if let Purpose::User(generation @ 1..) = purpose {
+        let unit = format!("{GENERATION}{generation:x}");
+        params
+            .distinguished_name
+            .push(DnType::OrganizationalUnitName, unit);
+    }
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.use_authority_key_identifier_extension = true;
     let server = ExtendedKeyUsagePurpose::ServerAuth;
     let client = ExtendedKeyUsagePurpose::ClientAuth;
     params.extended_key_usages = match purpose {
         Purpose::Server => vec![server],
-        Purpose::User => vec![client],
+        Purpose::User(_) => vec![client],
         Purpose::Node => vec![server, client],
     };
     let certificate = params.signed_by(&key, &issuer)?;
@@ -101,15 +161,32 @@ pub fn issue(
 fn params(
     subject: &str,
     names: &[String],
-    life: Duration,
+    is_timeless: bool,
 ) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name = Default::default();
     params.distinguished_name.push(DnType::CommonName, subject);
-    let now = OffsetDateTime::now_utc();
-    params.not_before = now - CLOCK_ERROR;
-    params.not_after = now + life;
+    let (first, now) = (OffsetDateTime::UNIX_EPOCH, OffsetDateTime::now_utc());
+    (params.not_before, params.not_after) = match is_timeless {
+        // RFC 5280, section 4.1.2.5.
+        true => (first, rcgen::date_time_ymd(9999, 12, 31)),
+        false => (first.max(now - CLOCK_ERROR), now + LIFE),
+    };
     Ok(params)
+}
+
+/// Seconds since 1970.
+pub fn now() -> i64 {
+    OffsetDateTime::now_utc().unix_timestamp()
+}
+
+/// The certificate with this [`fingerprint`] among those in a PEM file.
+pub fn with_fingerprint(pem: &str, wanted: &str) -> Option<String> {
+    let mut all = pem.split_inclusive("-----END CERTIFICATE-----");
+    let found = all.find(|one| fingerprint(one).as_deref() == Some(wanted))?;
+    // A parser that reads more than the first must find no more.
+    let is_one = CertificateDer::pem_slice_iter(found.as_bytes()).count() == 1;
+    is_one.then(|| format!("{}\n", found.trim()))
 }
 
 /// The sha256 of the first certificate in a PEM file, in hexadecimal. `None` if there is none.
@@ -126,8 +203,16 @@ pub struct Contents {
     pub common_name: String,
     /// The names of hosts.
     pub hosts: Vec<String>,
+    /// When it begins, in seconds since 1970.
+    pub begins: i64,
     /// When it ends, in seconds since 1970.
     pub ends: i64,
+    /// That of its user, if a cluster has issued it. 0 if it has none.
+    pub generation: u64,
+    /// The whole name of its subject, in DER format.
+    pub subject: Vec<u8>,
+    /// The same of its issuer.
+    pub issuer: Vec<u8>,
 }
 
 impl Contents {
@@ -142,11 +227,30 @@ impl Contents {
             GeneralName::DNSName(name) => Some((*name).to_owned()),
             _ => None,
         });
+        let mut units = certificate.subject().iter_organizational_unit();
+        let generation = units.find_map(|unit| {
+            u64::from_str_radix(unit.as_str().ok()?.strip_prefix(GENERATION)?, 16).ok()
+        });
         Some(Self {
             common_name: common_name.unwrap_or_default().to_owned(),
             hosts: hosts.collect(),
+            begins: certificate.validity().not_before.timestamp(),
             ends: certificate.validity().not_after.timestamp(),
+            generation: generation.unwrap_or_default(),
+            subject: certificate.subject().as_raw().to_vec(),
+            issuer: certificate.issuer().as_raw().to_vec(),
         })
+    }
+
+    /// The certificates in a PEM file that can be read.
+    pub fn all_of(pem: &str) -> impl Iterator<Item = Self> {
+        let all = CertificateDer::pem_slice_iter(pem.as_bytes());
+        all.filter_map(|certificate| Self::of(&certificate.ok()?))
+    }
+
+    /// Whether it ends soon, or was issued by a clock that was ahead. `now` is in seconds since 1970.
+    pub fn needs_renewal(&self, now: i64) -> bool {
+        now < self.begins || self.ends - now < RENEWED_WITH
     }
 }
 
@@ -166,6 +270,50 @@ mod tests {
         let life = contents.ends - OffsetDateTime::now_utc().unix_timestamp();
         assert_eq!((life + 60) / 86_400, 365);
         assert_eq!(Contents::of(&CertificateDer::from(&b"damaged"[..])), None);
+    }
+
+    #[test]
+    fn a_renewed_certificate_has_the_key_and_the_generation_of_its_user() {
+        let authority = found("rkv test").unwrap();
+        let root = Contents::all_of(&authority.certificate).next().unwrap();
+        let first = issue(&authority, Purpose::User(0), "ann", &[]).unwrap();
+        let second = renew(&authority, ("ann", 0xabc), &first.key()).unwrap();
+        assert_eq!(first.key(), second.key());
+        for (issued, generation) in [(first, 0), (second, 0xabc)] {
+            let read = Contents::all_of(&issued.certificate()).next().unwrap();
+            assert_eq!(
+                (&read.common_name[..], read.generation),
+                ("ann", generation)
+            );
+            assert_eq!(read.issuer, root.subject);
+            let is_due =
+                [-2, 0, 240, 250, 4_000].map(|days| read.needs_renewal(now() + days * DAY));
+            assert_eq!(is_due, [true, false, false, true, true]);
+        }
+    }
+
+    #[test]
+    fn no_clock_decides_on_authorities_and_members() {
+        let authority = found("rkv test").unwrap();
+        let issued = [Purpose::Node, Purpose::User(MEMBER)]
+            .map(|purpose| issue(&authority, purpose, "a", &[]).unwrap().certificate());
+        for pem in issued.iter().chain([&authority.certificate]) {
+            let read = Contents::all_of(pem).next().unwrap();
+            assert!(
+                read.begins == 0 && read.ends > 8_000 * 365 * DAY,
+                "{read:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_fingerprint_vouches_for_one_certificate_of_a_file() {
+        let [own, added] = [(); 2].map(|()| found("a").unwrap().certificate);
+        let wanted = fingerprint(&own).unwrap();
+        for file in [format!("{own}{added}"), format!("{added}{own}")] {
+            assert_eq!(with_fingerprint(&file, &wanted), Some(own.clone()));
+        }
+        assert_eq!(with_fingerprint(&added, &wanted), None);
     }
 
     #[test]

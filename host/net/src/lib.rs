@@ -3,5 +3,6 @@
 pub mod authority;
 pub mod limiter;
 pub mod node_tls;
+pub mod stream;
 pub mod tasks;
 pub mod tls;

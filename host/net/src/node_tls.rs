@@ -7,40 +7,36 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use rkv_auth::Authority;
+use rkv_auth::Authorities;
 use rkv_types::{ClusterId, NodeId};
 use rustls::client::Resumption;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::{Acceptor, NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+use tokio::sync::watch;
+use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 use tokio_util::either::Either;
 
 use crate::authority::{Contents, Purpose, issue};
+use crate::stream::{NetStream, Secured, Verifier};
 use crate::tls::{provider, starts_handshake};
-
-/// A connection, with or without TLS.
-pub type NetStream = Either<Box<TlsStream<TcpStream>>, TcpStream>;
-
-/// The socket below a connection.
-pub fn socket(stream: &NetStream) -> &TcpStream {
-    match stream {
-        Either::Left(stream) => stream.get_ref().0,
-        Either::Right(stream) => stream,
-    }
-}
 
 /// The present certificate of this node for other nodes, if the cluster has an authority.
 #[derive(Debug, Default)]
-pub struct NodeTls(RwLock<Option<Arc<Present>>>);
+pub struct NodeTls {
+    present: RwLock<Option<Arc<Present>>>,
+    verifiers: watch::Sender<Verifier>,
+}
 
 #[derive(Debug)]
 struct Present {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     is_required: bool,
+    /// The authority that signs.
+    issuer: Vec<u8>,
 }
 
 /// What the other end of a connection has proved.
@@ -67,28 +63,41 @@ impl Proof {
 
 /// The name of a node in its certificate.
 fn name_of(node: NodeId, cluster: ClusterId) -> String {
-    format!("{node}.{cluster}.rkv.internal")
+    format!("{node}.{cluster}{DOMAIN}")
+}
+
+const DOMAIN: &str = ".rkv.internal";
+
+/// The node and the cluster in such a name.
+fn parts_of(name: &str) -> Option<(NodeId, ClusterId)> {
+    let (node, cluster) = name.strip_suffix(DOMAIN)?.split_once('.')?;
+    Some((node.parse().ok()?, cluster.parse().ok()?))
 }
 
 impl NodeTls {
-    /// Uses a new certificate from here on. If `is_required`, connections without TLS are refused.
+    /// Uses a new certificate from here on, and breaks the connections that these authorities do not trust.
     ///
     /// # Errors
     /// If the authority cannot be read.
     pub fn renew(
         &self,
-        authority: &Authority,
+        authorities: &Authorities,
         (node, cluster): (NodeId, ClusterId),
-        is_required: bool,
     ) -> io::Result<()> {
         let name = name_of(node, cluster);
-        let issued = issue(authority, Purpose::Node, &name, std::slice::from_ref(&name));
+        let issued = issue(
+            &authorities.nodes,
+            Purpose::Node,
+            &name,
+            std::slice::from_ref(&name),
+        );
         let (chain, key) = issued.map_err(io::Error::other)?.into_der();
         let mut roots = RootCertStore::empty();
-        let root = CertificateDer::from_pem_slice(authority.certificate.as_bytes());
-        roots
-            .add(root.map_err(io::Error::other)?)
-            .map_err(io::Error::other)?;
+        for root in CertificateDer::pem_slice_iter(authorities.node_roots().as_bytes()) {
+            let added = roots.add(root.map_err(io::Error::other)?);
+            added.map_err(io::Error::other)?;
+        }
+        let issuer = Contents::of(&chain[0]).unwrap_or_default().issuer;
         let roots = Arc::new(roots);
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider()).build();
@@ -96,7 +105,7 @@ impl NodeTls {
         let server = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .and_then(|builder| {
-                let builder = builder.with_client_cert_verifier(verifier);
+                let builder = builder.with_client_cert_verifier(Arc::clone(&verifier));
                 builder.with_single_cert(chain.clone(), key.clone_key())
             });
         let mut server = server.map_err(io::Error::other)?;
@@ -111,29 +120,40 @@ impl NodeTls {
             });
         let mut client = client.map_err(io::Error::other)?;
         client.resumption = Resumption::disabled();
-        *self.0.write() = Some(Arc::new(Present {
+        *self.present.write() = Some(Arc::new(Present {
             server: Arc::new(server),
             client: Arc::new(client),
-            is_required,
+            is_required: authorities.are_required,
+            issuer,
         }));
+        self.verifiers.send_replace(Some(verifier));
         Ok(())
     }
 
     fn present(&self) -> Option<Arc<Present>> {
-        self.0.read().clone()
+        self.present.read().clone()
     }
 
     /// Whether this node has a certificate.
     pub fn is_ready(&self) -> bool {
-        self.0.read().is_some()
+        self.present.read().is_some()
     }
 
     /// Whether connections without TLS are refused.
     pub fn is_required(&self) -> bool {
-        self.0
+        self.present
             .read()
             .as_ref()
             .is_some_and(|present| present.is_required)
+    }
+
+    /// Whether the end of a rotation will break this connection: a certificate in it is not of the present authority.
+    pub fn is_outdated(&self, stream: &NetStream) -> bool {
+        let (Either::Left(secured), Some(present)) = (stream, &*self.present.read()) else {
+            return false;
+        };
+        let peer = secured.peer.as_ref().map(|peer| &peer.issuer);
+        secured.own_issuer != present.issuer || peer != Some(&present.issuer)
     }
 
     /// Completes a handshake with the node that was called.
@@ -146,20 +166,29 @@ impl NodeTls {
         node: NodeId,
         cluster: ClusterId,
     ) -> io::Result<NetStream> {
+        let verifiers = self.verifiers.subscribe();
         let present = self
             .present()
             .ok_or_else(|| io::Error::other("this node has no certificate"))?;
         let name = ServerName::try_from(name_of(node, cluster)).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::clone(&present.client));
         let stream = connector.connect(name, stream).await?;
-        Ok(Either::Left(Box::new(stream.into())))
+        let mut secured = Secured::new(stream.into(), verifiers);
+        secured.own_issuer.clone_from(&present.issuer);
+        Ok(Either::Left(Box::new(secured)))
     }
 
-    /// Completes the handshake of a node that calls, if it begins one. Also returns what that node has proved.
+    /// Completes the handshake of a node that calls, if it begins one. Also returns what that node has proved. `asked_for`
+    /// learns first which node of which cluster the caller wants, without a proof.
     ///
     /// # Errors
     /// If it has no certificate of this cluster, or breaks off.
-    pub async fn accept(&self, stream: TcpStream) -> io::Result<(NetStream, Proof)> {
+    pub async fn accept(
+        &self,
+        stream: TcpStream,
+        asked_for: impl FnOnce(NodeId, ClusterId),
+    ) -> io::Result<(NetStream, Proof)> {
+        let verifiers = self.verifiers.subscribe();
         let present = self.present();
         if !starts_handshake(&stream).await? {
             let proof = match present.is_some_and(|present| present.is_required) {
@@ -168,19 +197,22 @@ impl NodeTls {
             };
             return Ok((Either::Right(stream), proof));
         }
+        let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        if let Some((node, cluster)) = begun.client_hello().server_name().and_then(parts_of) {
+            asked_for(node, cluster);
+        }
         let present = present
             .ok_or_else(|| io::Error::other("a node wants TLS, and this one has no certificate"))?;
-        let acceptor = TlsAcceptor::from(Arc::clone(&present.server));
-        let stream = acceptor.accept(stream).await?;
-        let shown = stream.get_ref().1.peer_certificates();
-        let shown = shown.and_then(|chain| Contents::of(chain.first()?));
-        let names = shown.unwrap_or_default().hosts;
-        Ok((Either::Left(Box::new(stream.into())), Proof::Names(names)))
+        let stream = begun.into_stream(Arc::clone(&present.server)).await?;
+        let secured = Secured::new(stream.into(), verifiers);
+        let names = secured.peer.clone().unwrap_or_default().hosts;
+        Ok((Either::Left(Box::new(secured)), Proof::Names(names)))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use rkv_auth::{Authority, AuthorityPair};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
@@ -189,9 +221,21 @@ mod tests {
 
     const CLUSTER: ClusterId = ClusterId([7; 16]);
 
-    fn node(authority: &Authority, id: NodeId, is_required: bool) -> NodeTls {
-        let tls = NodeTls::default();
-        tls.renew(authority, (id, CLUSTER), is_required).unwrap();
+    fn authorities(signer: &Authority, other: Option<&Authority>) -> Authorities {
+        Authorities {
+            nodes: signer.clone(),
+            others: other.map(|other| AuthorityPair {
+                nodes: other.clone(),
+                ..AuthorityPair::default()
+            }),
+            ..Authorities::default()
+        }
+    }
+
+    fn node(authority: &Authority, id: NodeId, are_required: bool) -> NodeTls {
+        let (tls, mut authorities) = (NodeTls::default(), authorities(authority, None));
+        authorities.are_required = are_required;
+        tls.renew(&authorities, (id, CLUSTER)).unwrap();
         tls
     }
 
@@ -205,7 +249,10 @@ mod tests {
         let (stream, accepted) = tokio::join!(stream, listener.accept());
         tokio::join!(
             from.connect(stream.unwrap(), 2, CLUSTER),
-            to.accept(accepted.unwrap().0)
+            to.accept(accepted.unwrap().0, |node, cluster| assert_eq!(
+                (node, cluster),
+                (2, CLUSTER)
+            ))
         )
     }
 
@@ -238,6 +285,33 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_connection_lasts_for_as_long_as_its_authority_is_trusted() {
+        let (old, new) = (found("old").unwrap(), found("new").unwrap());
+        let (one, two) = (node(&old, 1, true), node(&old, 2, true));
+        let (dialled, accepted) = meet(&one, &two).await;
+        let (mut dialled, (mut accepted, _)) = (dialled.unwrap(), accepted.unwrap());
+        assert!(!one.is_outdated(&dialled));
+
+        // One step apart, they still know each other.
+        one.renew(&authorities(&new, Some(&old)), (1, CLUSTER))
+            .unwrap();
+        two.renew(&authorities(&old, Some(&new)), (2, CLUSTER))
+            .unwrap();
+        assert!(one.is_outdated(&dialled));
+        let (between, other_end) = meet(&one, &two).await;
+        assert!(other_end.is_ok() && one.is_outdated(&between.unwrap()));
+        dialled.write_all(b"ab").await.unwrap();
+        dialled.flush().await.unwrap();
+        assert_eq!(accepted.read_u8().await.unwrap(), b'a');
+
+        two.renew(&authorities(&new, None), (2, CLUSTER)).unwrap();
+        let broken = accepted.read_u8().await.unwrap_err();
+        assert_eq!(broken.kind(), io::ErrorKind::ConnectionAborted);
+        assert!(meet(&node(&old, 1, true), &two).await.1.is_err());
+        assert!(!one.is_outdated(&meet(&one, &two).await.0.unwrap()));
+    }
+
+    #[tokio::test]
     async fn a_connection_without_tls_proves_nothing() {
         let authority = found("nodes").unwrap();
         for (is_required, expected) in [(true, Proof::Missing), (false, Proof::Unneeded)] {
@@ -248,7 +322,7 @@ mod tests {
             stream.write_all(&[0]).await.unwrap();
             let accepted = listener.accept().await.unwrap().0;
             let (_, proof) = node(&authority, 2, is_required)
-                .accept(accepted)
+                .accept(accepted, |_, _| {})
                 .await
                 .unwrap();
             assert_eq!(proof, expected);

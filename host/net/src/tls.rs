@@ -1,6 +1,8 @@
 //! TLS for clients, with a certificate from files that are read again when they change, or by the cluster's authority.
 
+mod files;
 mod settings;
+mod users;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
@@ -9,32 +11,28 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rkv_auth::Authority;
-use rkv_types::clock;
+use rkv_auth::{Authorities, Stage};
 use rkv_types::config::{ClientTls, TlsClients, TlsFiles};
+use rustls::ServerConfig;
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
-use rustls::{RootCertStore, ServerConfig};
+use rustls::pki_types::pem;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
-use crate::authority::{Contents, Purpose, issue};
-use crate::node_tls::NetStream;
-use settings::{Texts, config, read_pair};
+use crate::authority::{Contents, DAY, Purpose, issue, now};
+use crate::stream::{NetStream, Secured, Verifier};
+use files::Texts;
+pub use files::without_marks;
+use settings::{config, verifier};
+use users::Users;
+pub use users::{Shown, Trouble};
 
 /// How often the files are read. Notifications would miss files on a network and exchanged symbolic links.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// When a certificate by the cluster's authority is replaced: at two thirds of its life.
-pub const RENEWAL: Duration = Duration::from_secs(240 * DAY);
-
-/// Seconds of a day.
-const DAY: u64 = 86_400;
-
 /// A certificate that ends within this time, in seconds, should be replaced.
-const SOON: u64 = 14 * DAY;
+const SOON: i64 = 14 * DAY;
 
 /// The least time between two lines of the log about handshakes that failed.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
@@ -79,6 +77,12 @@ pub enum TlsError {
         /// The cause.
         source: pem::Error,
     },
+    /// The key needs a passphrase.
+    #[error(
+        "the private key in {} is encrypted, and a daemon cannot ask for its passphrase: `openssl pkey -in FILE -out \
+         NEW` writes it without one", .0.display()
+    )]
+    Encrypted(PathBuf),
     /// The certificate has a fault, or its key is another one.
     #[error(
         "cannot use the certificate {} with the key {}: {source}. docs/tls.md shows how to make one that every client \
@@ -111,12 +115,14 @@ pub struct Certificate {
     settings: ClientTls,
     /// Where clients reach this node: for a certificate by the cluster's authority.
     names: Vec<String>,
-    authority: Mutex<Option<Authority>>,
+    authorities: Mutex<Option<Authorities>>,
     /// `None` until there is an authority or a file.
     present: watch::Sender<Option<Arc<Present>>>,
-    /// A hash of what the present configuration was made from.
+    /// Changed after `present`.
+    verifiers: watch::Sender<Verifier>,
+    /// A hash of what the present configuration was made from. Locked while that is replaced.
     seen: Mutex<u64>,
-    started: Instant,
+    users: Users,
     /// When a failed handshake was logged.
     last_line: Mutex<Option<Instant>>,
 }
@@ -124,8 +130,12 @@ pub struct Certificate {
 #[derive(Debug)]
 struct Present {
     config: Arc<ServerConfig>,
-    /// When the certificate ends, in seconds since 1970.
-    ends: i64,
+    /// The same, but a client need not show a certificate.
+    lenient: Arc<ServerConfig>,
+    contents: Contents,
+    /// The names of the cluster's own authorities. That which signs is the first.
+    own_issuers: Vec<Vec<u8>>,
+    authorities: Option<Authorities>,
 }
 
 /// A client after its handshake.
@@ -133,12 +143,12 @@ struct Present {
 pub struct Accepted {
     /// The connection.
     pub stream: NetStream,
-    /// The common name in the client's certificate, if it has shown one.
-    pub user: Option<Arc<str>>,
+    /// The client's certificate, if it has shown one.
+    pub user: Option<Shown>,
 }
 
 impl Certificate {
-    /// Reads the files. Without any, waits for an [`authority`](Self::use_authority).
+    /// Reads the files. Without any, waits for [authorities](Self::use_authorities).
     ///
     /// # Errors
     /// If they have no certificate with its key.
@@ -146,10 +156,11 @@ impl Certificate {
         let certificate = Self {
             settings,
             names,
-            authority: Mutex::default(),
+            authorities: Mutex::default(),
             present: watch::Sender::new(None),
             seen: Mutex::new(0),
-            started: Instant::now(),
+            verifiers: watch::Sender::default(),
+            users: Users::default(),
             last_line: Mutex::default(),
         };
         certificate.refresh()?;
@@ -157,54 +168,77 @@ impl Certificate {
     }
 
     /// Lets the cluster's authority sign the certificate, if there are no files, and those of clients.
-    pub fn use_authority(&self, authority: Authority) {
-        *self.authority.lock() = Some(authority);
+    pub fn use_authorities(&self, authorities: Authorities) {
+        *self.authorities.lock() = Some(authorities);
         self.refresh_or_log();
     }
 
-    /// Whether clients have to use TLS.
-    pub fn is_required(&self) -> bool {
-        self.settings.clients != TlsClients::Optional
+    /// What clients have to do.
+    pub fn clients(&self) -> TlsClients {
+        self.settings.clients
     }
 
     /// When the present certificate ends, in seconds since 1970.
     pub fn ends(&self) -> Option<i64> {
-        Some(self.present.borrow().as_ref()?.ends)
+        Some(self.present.borrow().as_ref()?.contents.ends)
     }
 
     /// What is wrong with the present certificate.
     pub fn warning(&self) -> Option<String> {
-        let ends = u64::try_from(self.ends()?).unwrap_or_default();
-        let left = ends.checked_sub(clock::now_ms() / 1_000);
-        match left {
-            None => Some("certificate: the one for clients has ended: replace it".to_owned()),
-            Some(left) if left < SOON => Some(format!(
-                "certificate: the one for clients ends in {} days: replace it",
+        match self.ends()? - now() {
+            ..0 => Some("certificate: the one for clients has expired: replace it".to_owned()),
+            left @ ..SOON => Some(format!(
+                "certificate: the one for clients expires in {} days: replace it",
                 left / DAY
             )),
-            Some(_) => None,
+            _ => None,
         }
     }
 
+    /// The users whose last certificate here will soon be refused.
+    pub fn troubled_users(&self) -> Vec<(Arc<str>, Trouble)> {
+        let Some(present) = self.present.borrow().clone() else {
+            return Vec::new();
+        };
+        let stage = present
+            .authorities
+            .as_ref()
+            .map_or(Stage::Steady, Authorities::stage);
+        self.users.troubled(&present.own_issuers, stage, now())
+    }
+
+    /// Whether these authorities are in effect. They are not while a file cannot be read.
+    pub fn uses(&self, authorities: &Authorities) -> bool {
+        let present = self.present.borrow();
+        present
+            .as_ref()
+            .is_some_and(|it| it.authorities.as_ref() == Some(authorities))
+    }
+
     /// Completes the handshake of a client, if it begins one. Logs why that fails: most clients do not tell their users.
+    /// With `is_lenient`, it needs no certificate, whatever the settings say.
     ///
     /// # Errors
     /// If the client does not accept the certificate or has a wrong one, or breaks off.
-    pub async fn accept(&self, stream: TcpStream) -> io::Result<Accepted> {
+    pub async fn accept(&self, stream: TcpStream, is_lenient: bool) -> io::Result<Accepted> {
         if !starts_handshake(&stream).await? {
             let stream = NetStream::Right(stream);
             return Ok(Accepted { stream, user: None });
         }
         let peer = stream.peer_addr()?;
-        let config = {
-            let mut changes = self.present.subscribe();
-            let present = changes.wait_for(Option::is_some).await;
-            let present = present.map_err(io::Error::other)?;
-            let present = present.as_ref();
-            present.map(|present| Arc::clone(&present.config))
+        let (verifiers, mut changes) = (self.verifiers.subscribe(), self.present.subscribe());
+        let present = changes
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|it| it.clone());
+        let present = present.ok_or(io::ErrorKind::NotConnected)?;
+        let config = if is_lenient {
+            &present.lenient
+        } else {
+            &present.config
         };
-        let config = config.ok_or(io::ErrorKind::NotConnected)?;
-        let accepted = TlsAcceptor::from(config).accept(stream).await;
+        let accepted = TlsAcceptor::from(Arc::clone(config)).accept(stream).await;
         if let Err(error) = &accepted
             // Load balancers only look whether somebody listens.
             && error.kind() != io::ErrorKind::UnexpectedEof
@@ -212,14 +246,13 @@ impl Certificate {
         {
             tracing::warn!(%peer, %error, "a TLS handshake failed");
         }
-        let stream = accepted?;
-        let shown = stream.get_ref().1.peer_certificates();
-        let user = shown.map(|chain| {
-            let contents = chain.first().and_then(Contents::of);
-            contents.unwrap_or_default().common_name.into()
-        });
+        let secured = Secured::new(accepted?.into(), verifiers);
+        let user = secured
+            .peer
+            .as_ref()
+            .map(|peer| self.users.note(peer, &present.own_issuers));
         Ok(Accepted {
-            stream: NetStream::Left(Box::new(stream.into())),
+            stream: NetStream::Left(Box::new(secured)),
             user,
         })
     }
@@ -235,7 +268,8 @@ impl Certificate {
         is_due
     }
 
-    /// Takes new certificates from the files, and renews one by the cluster's authority in time. For new connections.
+    /// Takes new certificates from the files, and renews one by the cluster's authority in time. Connections whose
+    /// certificates are no longer trusted break.
     pub async fn follow(self: Arc<Self>) {
         loop {
             tokio::time::sleep(INTERVAL).await;
@@ -256,60 +290,55 @@ impl Certificate {
 
     /// Returns whether something has changed. An error is returned once.
     fn refresh(&self) -> Result<bool, TlsError> {
+        let mut seen = self.seen.lock();
         let texts = Texts::read(&self.settings);
-        let authority = self.authority.lock().clone();
+        let authorities = self.authorities.lock().clone();
         let mut hasher = DefaultHasher::new();
-        let renewals = self.started.elapsed().as_secs() / RENEWAL.as_secs();
-        (texts.as_ref().ok(), &authority, renewals).hash(&mut hasher);
+        (texts.as_ref().ok(), &authorities).hash(&mut hasher);
         let hash = hasher.finish();
-        if std::mem::replace(&mut *self.seen.lock(), hash) == hash {
+        if std::mem::replace(&mut *seen, hash) == hash && !self.needs_renewal() {
             return Ok(false);
         }
         let texts = texts?;
-        let (chain, key) = match (&texts.certificate, &authority, &self.settings.files) {
-            (Some((certificate, key)), _, Some(files)) => read_pair(certificate, key, files)?,
-            (_, Some(authority), _) => {
+        let (chain, key) = match (texts.pair(&self.settings)?, &authorities) {
+            (Some(pair), _) => pair,
+            (None, Some(authorities)) => {
                 let subject = self.names.first().map_or("rkv", String::as_str);
-                issue(authority, Purpose::Server, subject, &self.names)?.into_der()
+                issue(&authorities.clients, Purpose::Server, subject, &self.names)?.into_der()
             }
-            _ => return Ok(false),
+            (None, None) => return Ok(false),
         };
-        let roots = self.client_roots(&texts, authority.as_ref())?;
-        let contents = chain.first().and_then(Contents::of);
-        let revoked = texts.client_ca.as_deref().unwrap_or_default();
-        let revoked = CertificateRevocationListDer::pem_slice_iter(revoked);
-        let revoked = revoked.filter_map(Result::ok).collect();
-        let config = config((chain, key), roots, revoked, self.settings.clients);
-        let config = config.map_err(|source| self.unusable(source))?;
+        let own_roots = authorities
+            .as_ref()
+            .map(Authorities::client_roots)
+            .unwrap_or_default();
+        let trusted = texts.trusted(&self.settings, &own_roots)?;
+        let configure = |needs_certificate| {
+            let verifier = verifier(&trusted, needs_certificate)?;
+            let config = config((chain.clone(), key.clone_key()), verifier.clone())?;
+            Ok((Arc::new(config), verifier))
+        };
+        let unusable = |source| self.unusable(source);
+        let (lenient, verifier) = configure(false).map_err(unusable)?;
+        let (config, _) = configure(self.clients() == TlsClients::Certified).map_err(unusable)?;
         self.present.send_replace(Some(Arc::new(Present {
-            config: Arc::new(config),
-            ends: contents.unwrap_or_default().ends,
+            config,
+            lenient,
+            contents: chain.first().and_then(Contents::of).unwrap_or_default(),
+            own_issuers: Contents::all_of(&own_roots).map(|it| it.subject).collect(),
+            authorities,
         })));
+        self.verifiers.send_replace(verifier);
         Ok(true)
     }
 
-    /// The authorities that sign certificates of clients.
-    fn client_roots(
-        &self,
-        texts: &Texts,
-        authority: Option<&Authority>,
-    ) -> Result<RootCertStore, TlsError> {
-        let mut roots = RootCertStore::empty();
-        let own = authority.map(|authority| authority.certificate.as_bytes());
-        let given = texts.client_ca.as_deref();
-        for pem in own.into_iter().chain(given) {
-            let path = self.settings.client_ca.clone().unwrap_or_default();
-            let unusable = |reason: String| TlsError::Authorities { path, reason };
-            let all = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-            let (added, _) = match all {
-                Ok(all) => roots.add_parsable_certificates(all),
-                Err(error) => return Err(unusable(error.to_string())),
-            };
-            if added == 0 {
-                return Err(unusable("it has none that is valid".to_owned()));
-            }
-        }
-        Ok(roots)
+    /// Goes by the wall clock, as clients do.
+    fn needs_renewal(&self) -> bool {
+        let present = self.present.borrow();
+        self.settings.files.is_none()
+            && present
+                .as_ref()
+                .is_some_and(|it| it.contents.needs_renewal(now()))
     }
 
     fn unusable(&self, source: rustls::Error) -> TlsError {
@@ -405,5 +434,9 @@ mod tests {
         )
         .unwrap();
         assert!(refused().contains("no private key"));
+        let key =
+            "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
+        fs::write(&path, fs::read_to_string(&path).unwrap() + key).unwrap();
+        assert!(refused().contains("is encrypted"));
     }
 }

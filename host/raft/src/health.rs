@@ -5,7 +5,7 @@
 pub enum Check {
     /// No error has stopped the node.
     Running,
-    /// The state machine has not shut down. It has no thread: the name is that of the probe.
+    /// The state machine has not shut down, and is not stuck in a call. It has no thread: the name is that of the probe.
     FsmThread,
     /// The log writer makes progress.
     LogWriter,

@@ -1,12 +1,23 @@
 //! The identity of this node.
 
 use std::sync::OnceLock;
+use std::time::Instant;
 
+use parking_lot::Mutex;
 use rkv_auth::{Authorities, NewUser};
 use rkv_net::node_tls::NodeTls;
 use rkv_storage::{Database, Identity, Origin, StorageError, random_bytes};
 use rkv_types::{ClusterId, InstanceId, NodeId, NodeInfo, UnknownFields};
 use rkv_wire::{next_field, versions};
+
+/// What a node reports about its certificates.
+#[derive(Debug, Default)]
+pub struct Security {
+    /// [`Authorities::steps`] of those that it has stored and uses.
+    pub steps: Option<u64>,
+    /// What needs an operator.
+    pub warnings: Vec<String>,
+}
 
 /// The identity and addresses of this node. It has no cluster id until it has founded or joined a cluster.
 #[derive(Debug)]
@@ -23,6 +34,10 @@ pub struct Local {
     pub origin: Origin,
     /// The certificate of this node for others.
     pub(crate) tls: NodeTls,
+    /// Kept up to date by whoever looks after the certificates.
+    pub security: Mutex<Security>,
+    /// When this process has founded the cluster, if it has.
+    pub(crate) founded_at: OnceLock<Instant>,
     cluster: OnceLock<ClusterId>,
     database: Database,
 }
@@ -44,6 +59,8 @@ impl Local {
             http_addr,
             origin: identity.origin,
             tls: NodeTls::default(),
+            security: Mutex::default(),
+            founded_at: OnceLock::new(),
             cluster,
             database,
         }
@@ -76,14 +93,11 @@ impl Local {
     }
 
     /// Makes a new certificate of this node for others.
-    pub fn renew_certificate(&self, authorities: &Authorities) -> Result<(), StorageError> {
+    fn renew_certificate(&self, authorities: &Authorities) -> Result<(), StorageError> {
         let Some(cluster) = self.cluster() else {
             return Ok(());
         };
-        let names = (self.id, cluster);
-        let renewed = self
-            .tls
-            .renew(&authorities.nodes, names, authorities.are_required);
+        let renewed = self.tls.renew(authorities, (self.id, cluster));
         renewed.map_err(|error| {
             StorageError::Refused(format!("no certificate for other nodes: {error}"))
         })
@@ -105,6 +119,7 @@ impl Local {
 
     /// Founds a new cluster, with a random id.
     pub async fn found_cluster(&self) -> Result<(), StorageError> {
+        self.founded_at.get_or_init(Instant::now);
         self.adopt_cluster(ClusterId(random_bytes()?)).await
     }
 

@@ -23,11 +23,10 @@ impl RaftNode {
     /// Raises the log version of the cluster, if every member, learners included, can apply its entries.
     pub async fn raise_log_version(&self, version: u32) -> Result<(), ProposeError> {
         // A node that joins meanwhile would not have been asked.
-        let _guard = match self.begin_change().await {
-            Ok(guard) => guard,
-            Err(MembershipError::Propose(error)) => return Err(error),
-            Err(error) => return Err(ProposeError::Rejected(error.to_string())),
-        };
+        let _guard = self
+            .begin_change()
+            .await
+            .map_err(MembershipError::into_proposal)?;
         if self.log_version() >= version {
             return Ok(());
         }

@@ -45,3 +45,13 @@ pub enum MembershipError {
     #[error(transparent)]
     Propose(#[from] ProposeError),
 }
+
+impl MembershipError {
+    /// The error of a proposal that must not overlap with a change of the members.
+    pub(super) fn into_proposal(self) -> ProposeError {
+        match self {
+            Self::Propose(error) => error,
+            error => ProposeError::Rejected(error.to_string()),
+        }
+    }
+}

@@ -10,6 +10,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use parking_lot::Mutex;
 use tokio::sync::{MutexGuard, Semaphore, watch};
 
+use super::claims::Claims;
 use super::local::Local;
 use super::membership_error::MembershipError;
 use super::node_status::NodeStatus;
@@ -24,8 +25,8 @@ use rkv_net::tasks::Tasks;
 use rkv_storage::{LogStore, SnapshotStore};
 use rkv_types::config::RequestLimits;
 use rkv_types::{LogIndex, NodeId, NodeInfo};
-use rkv_wire::versions::log_version_of;
-use rkv_wire::{Content, LogId, Reply, TypeConfig};
+use rkv_wire::versions::{HAS_LIFETIMES, log_version_of};
+use rkv_wire::{Content, LogId, Proposal, Reply, TypeConfig};
 
 /// How long another node may take to report its status.
 const STATUS_DEADLINE: Duration = Duration::from_secs(1);
@@ -77,6 +78,7 @@ pub struct RaftNode {
     pub(super) quorum_deadline: Duration,
     /// Whether enough voters refused this node for it to have been removed: see [`crate::removal`].
     pub(super) is_refused: AtomicBool,
+    pub(super) claims: Claims,
     has_caught_up: AtomicBool,
     has_joined: watch::Sender<bool>,
     proposer: Proposer,
@@ -105,6 +107,7 @@ impl RaftNode {
             request_timeout: parts.limits.request_timeout,
             quorum_deadline: parts.quorum_deadline,
             is_refused: AtomicBool::default(),
+            claims: Claims::default(),
             has_caught_up: AtomicBool::default(),
             has_joined: watch::Sender::new(parts.machines.dispatched().is_some()),
             machines: parts.machines,
@@ -285,7 +288,7 @@ impl RaftNode {
     }
 
     /// Whether the node of this id was removed from the cluster.
-    pub(crate) fn is_retired(&self, id: NodeId) -> bool {
+    pub fn is_retired(&self, id: NodeId) -> bool {
         self.cluster().retired.contains(&id)
     }
 
@@ -343,6 +346,11 @@ impl RaftNode {
         let content = content.into();
         let version = log_version_of(content.proposal());
         if version > self.log_version() {
+            if version == HAS_LIFETIMES && !matches!(content.proposal(), Proposal::Unknown) {
+                let reason =
+                    "this needs the rules of the new version: run `rkv upgrade finish` first";
+                return Err(ProposeError::Rejected(reason.to_owned()));
+            }
             // Boxed, or every write would have room for this future.
             Box::pin(self.raise_log_version(version)).await?;
         }

@@ -85,6 +85,9 @@ pub struct NodeStatus {
     /// Its state machines beside the main one.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub machines: BTreeMap<MachineName, FsmStatus>,
+    /// The steps of rotations of the certificate authorities that it has stored and put into effect.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_steps: Option<u64>,
     /// What is wrong with the node as a whole, although it serves requests.
     pub warnings: Vec<String>,
     /// Its log writer.

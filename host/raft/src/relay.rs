@@ -1,7 +1,7 @@
 //! Connections on which a node passes requests of its clients on to the leader.
 
 use openraft::async_runtime::WatchReceiver;
-use rkv_net::node_tls::NetStream;
+use rkv_net::stream::NetStream;
 use rkv_types::NodeId;
 
 use super::node::RaftNode;

@@ -24,6 +24,9 @@ const MAX_APPLY_LAG: u64 = 5_000;
 /// disk, and the node would have to read its state from it again.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 
+/// A call of the main state machine that takes longer is stuck. Loading the largest state takes about a minute.
+const LONGEST_CALL: Duration = Duration::from_secs(10 * 60);
+
 /// Reports the status of this node and of the cluster.
 #[derive(Debug, Clone)]
 pub struct Status {
@@ -38,6 +41,7 @@ impl Status {
         let metrics = &view.metrics;
         let index = |id: &Option<LogId>| id.as_ref().map(|id| id.index);
         let cluster = self.node.cluster();
+        let ca_steps = self.node.local.security.lock().steps;
         let others = cluster.machines.iter().filter(|(name, _)| !name.is_main());
         NodeStatus {
             id: metrics.id,
@@ -59,13 +63,25 @@ impl Status {
             machines: others
                 .map(|(name, fsm)| (name.clone(), FsmStatus::of(fsm)))
                 .collect(),
-            warnings: self.memory_warning().into_iter().collect(),
+            ca_steps,
+            warnings: self.warnings(),
             log: self.node.log.stats().into(),
         }
     }
 
     fn main(&self) -> &FsmHandle {
         self.node.machines.main()
+    }
+
+    /// What is wrong with this node as a whole, although it serves requests.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = self.node.local.security.lock().warnings.clone();
+        warnings.extend(
+            self.memory_warning()
+                .into_iter()
+                .chain(self.node.claim_warning()),
+        );
+        warnings
     }
 
     /// A warning, if the state machines may together use more memory than this node has.
@@ -142,6 +158,10 @@ impl Status {
     pub fn check(&self, check: Check) -> Result<(), String> {
         match check {
             Check::Running => self.node.stopped().map_or(Ok(()), Err),
+            Check::FsmThread if self.main().busy_for() > LONGEST_CALL => Err(format!(
+                "a call of the state machine has not ended within {} minutes",
+                LONGEST_CALL.as_secs() / 60
+            )),
             Check::FsmThread if self.main().is_alive() => Ok(()),
             Check::FsmThread => Err("the state machine has shut down".to_owned()),
             Check::LogWriter => self.expect_commits_within(STUCK_AFTER),

@@ -12,9 +12,10 @@ use rkvd::check::{self, Verdict};
 use rkvd::cli::{self, FsmTool, Invocation, Settings, Tool, UsageError};
 use rkvd::node::{self, Node};
 use rkvd::probe::Probe;
-use rkvd::recovery::{self, Outcome, RecoveryError};
+use rkvd::recovery::{self, Outcome, RecoveryError, for_owner};
 use rkvd::supervisor;
 use rkvd::telemetry::{self, LogFormat};
+use rustix::fs::Mode;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Exit code if the request was invalid or was not carried out. Also clap's for a wrong command
@@ -30,6 +31,10 @@ fn main() -> ExitCode {
         Err(UsageError::CommandLine(error)) => error.exit(),
         Err(UsageError::File(error)) => return failed(&error, NOT_DONE),
     };
+    if !matches!(invocation, Invocation::Manual(_)) {
+        // All other files have data, and most have keys.
+        rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    }
     let (result, failure) = match invocation {
         Invocation::Node(settings) => match settings.config() {
             Ok(config) => (run(config, settings.logging()), 1),
@@ -45,19 +50,19 @@ fn main() -> ExitCode {
             (check(&options, &log), NOT_DONE)
         }
         Invocation::Tool(Tool::Restore(options)) => {
-            let result = recovery::restore(&options, &mut io::stdout());
+            let result = for_owner(&options.data_dir, |out| recovery::restore(&options, out));
             (recovered(result), NOT_DONE)
         }
         Invocation::Tool(Tool::Recover(options)) => {
-            let result = recovery::recover(&options, &mut io::stdout());
+            let result = for_owner(&options.data_dir, |out| recovery::recover(&options, out));
             (recovered(result), NOT_DONE)
         }
         Invocation::Tool(Tool::Skip(options)) => {
-            let result = recovery::skip(&options, &mut io::stdout());
+            let result = for_owner(&options.data_dir, |out| recovery::skip(&options, out));
             (recovered(result), NOT_DONE)
         }
         Invocation::Tool(Tool::ResetRoot(options)) => {
-            let result = recovery::reset_root(&options, &mut io::stdout());
+            let result = for_owner(&options.data_dir, |out| recovery::reset_root(&options, out));
             (recovered(result), NOT_DONE)
         }
         Invocation::Tool(Tool::Verify(options)) => {
@@ -105,9 +110,8 @@ fn no_runtime(error: io::Error) -> anyhow::Error {
 
 fn describe(settings: &Settings) -> anyhow::Result<ExitCode> {
     let config = settings.config()?;
-    let names = config.certificate_names();
-    if let Some(tls) = config.tls {
-        Certificate::open(tls, names)?;
+    if config.has_certificate() {
+        Certificate::open(config.tls.clone(), config.certificate_names())?;
     }
     io::stdout().write_all(settings.describe()?.as_bytes())?;
     Ok(ExitCode::SUCCESS)
@@ -124,6 +128,8 @@ fn run(config: Config, (log, format): (&str, LogFormat)) -> anyhow::Result<ExitC
 async fn serve(config: Config) -> anyhow::Result<ExitCode> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    // Ignored: it would end the process, and systemd would count that as a clean end. There is nothing to reload by it.
+    let _hangups = signal(SignalKind::hangup())?;
     let mut node = tokio::select! {
         node = Node::start(config) => node?,
         _ = terminate.recv() => return Ok(ExitCode::SUCCESS),

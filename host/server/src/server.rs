@@ -18,12 +18,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use crate::access::Access;
 use crate::audit::Audit;
 use crate::authority_header;
 use crate::http::{self, Api, Relayed, tls};
 use rkv_metrics::HttpMetrics;
 use rkv_net::limiter::{ConnectionLimiter, Slot};
-use rkv_net::node_tls::{NetStream, socket};
+use rkv_net::stream::{NetStream, socket};
 use rkv_net::tls::Certificate;
 use rkv_raft::Consensus;
 use rkv_types::config::RequestLimits;
@@ -64,6 +65,7 @@ pub struct Settings {
 #[derive(Debug)]
 pub struct Server {
     router: Router,
+    access: Arc<Access>,
     /// `None` to serve without TLS.
     certificate: Option<Arc<Certificate>>,
     /// Whether requests need the address of their client.
@@ -88,6 +90,7 @@ impl Server {
         let (certificate, is_audited) = (settings.certificate.clone(), settings.audit.is_some());
         let api = Api::new(consensus, settings, stop_streams.clone(), metrics.clone());
         Self {
+            access: Arc::clone(&api.access),
             router: http::router(api, hosts),
             certificate,
             is_audited,
@@ -213,7 +216,7 @@ impl Server {
         let slot = Arc::new(slot);
         let router = TowerToHyperService::new(self.router.clone());
         let certificate = self.certificate.clone().filter(|_| relayed.is_none());
-        let stop = self.stop.clone();
+        let (stop, access) = (self.stop.clone(), Arc::clone(&self.access));
         let first_request = first_request_timeout(Arc::clone(&slot), self.head_timeout);
         let established = Arc::clone(&slot);
         let connection = async move {
@@ -221,7 +224,7 @@ impl Server {
                 (Some(certificate), NetStream::Right(stream)) => {
                     let accepted = tokio::select! {
                         () = stop.cancelled() => return Ok(()),
-                        accepted = tls::accept(stream, &certificate) => accepted?,
+                        accepted = tls::accept(stream, &certificate, access.expects_node()) => accepted?,
                     };
                     (accepted.stream, Some(accepted.tls), accepted.user)
                 }

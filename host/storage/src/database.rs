@@ -340,10 +340,7 @@ mod tests {
     fn a_new_password_is_kept_until_it_is_set() {
         let (_temp, database) = database();
         assert_eq!(database.new_password().unwrap(), None);
-        let user = NewUser {
-            name: "root".to_owned(),
-            password: Some("hash".to_owned()),
-        };
+        let user = NewUser::new("root".to_owned(), Some("hash".to_owned()));
         database.set_new_password(Some(&user)).unwrap();
         assert_eq!(database.new_password().unwrap(), Some(user));
         database.set_new_password(None).unwrap();

@@ -94,7 +94,8 @@ pub struct RequestLimits {
 pub struct ClientTls {
     /// The certificate. `None` for one that the cluster's own authority signs.
     pub files: Option<TlsFiles>,
-    /// A file with CA certificates. Those sign the certificates of clients, beside the cluster's own authority.
+    /// A file with CA certificates. Those sign the certificates of clients, beside the cluster's own authority, and of
+    /// the members that this node joins.
     pub client_ca: Option<PathBuf>,
     /// What clients have to do.
     pub clients: TlsClients,
@@ -143,10 +144,8 @@ pub struct Config {
     pub invitation: Option<Invitation>,
     /// A file with the token that a cluster with users wants from a node that joins it, or with an invitation.
     pub join_token_file: Option<PathBuf>,
-    /// `None` to serve clients without TLS.
-    pub tls: Option<ClientTls>,
-    /// The CA certificates by which this node knows the members that it joins. `None` for those of the system.
-    pub tls_ca: Option<PathBuf>,
+    /// How clients are served if the node has a certificate: by its flags, or because its cluster has authorities.
+    pub tls: ClientTls,
     /// Whether the cluster is to have certificates of its own, and a new one users.
     pub secure: bool,
     /// The file to which changes are logged, with their users.
@@ -295,6 +294,11 @@ impl Config {
         !self.join.is_empty() || self.invitation.is_some() || self.join_token_file.is_some()
     }
 
+    /// Whether the settings alone give this node a certificate for clients.
+    pub fn has_certificate(&self) -> bool {
+        self.secure || self.tls.files.is_some()
+    }
+
     /// Where clients reach this node: for its certificate.
     pub fn certificate_names(&self) -> Vec<String> {
         let mut names: Vec<String> = Vec::new();
@@ -362,11 +366,9 @@ impl Config {
                 return Err(ConfigError::Zero(flag));
             }
         }
-        let demands_certificates = self
-            .tls
-            .as_ref()
-            .is_some_and(|tls| tls.clients == TlsClients::Certified);
-        if demands_certificates && self.tls_ca.is_none() && !self.secure {
+        let demands_certificates =
+            self.has_certificate() && self.tls.clients == TlsClients::Certified;
+        if demands_certificates && self.tls.client_ca.is_none() && !self.secure {
             return Err(ConfigError::NoClientCa);
         }
         self.validate_addresses()?;

@@ -40,8 +40,12 @@ const HAS_MACHINES: u32 = 5;
 /// responses, and the leader alone decides whether a module is removed. No entry needs it, so it is never raised unasked.
 pub const HAS_PARTS: u32 = 6;
 
+/// The log version from which authorities are rotated, certificates end with their users, and logins last while they are
+/// used. It includes the one before, so it is not raised unasked either.
+pub const HAS_LIFETIMES: u32 = 7;
+
 /// The log version with which a cluster is founded.
-pub const FOUNDING_LOG: u32 = HAS_PARTS;
+pub const FOUNDING_LOG: u32 = HAS_LIFETIMES;
 
 /// The newest supported protocol version.
 pub fn newest_protocol() -> u32 {
@@ -50,7 +54,7 @@ pub fn newest_protocol() -> u32 {
 
 /// The newest supported log version.
 pub fn newest_log() -> u32 {
-    HAS_PARTS + u32::from(is_next())
+    HAS_LIFETIMES + u32::from(is_next())
 }
 
 /// Whether this build simulates the next release, for upgrade tests.
@@ -65,6 +69,7 @@ pub fn log_version_of(proposal: &Proposal) -> u32 {
         Proposal::Unknown => newest_log(),
         Proposal::HoldClock { .. } => HOLDS_CLOCK,
         Proposal::Auth(change) => match &change.kind {
+            Some(kind) if kind.is_about_lifetimes() => HAS_LIFETIMES,
             Some(kind) if kind.is_about_machines() => HAS_MACHINES,
             Some(kind) if kind.is_about_nodes() => HAS_AUTHORITIES,
             _ => HAS_USERS,

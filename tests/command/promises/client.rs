@@ -130,7 +130,7 @@ async fn a_certificate_that_is_refused_is_named_and_the_next_node_is_tried() {
             assert!(done.status.success(), "{done:?}");
         }
         let expired = rkv(&ours, "ca.crt", ca.certify_expired("root"), write).await;
-        assert_fails(&expired, 1, "the certificate of this client has expired");
+        assert_fails(&expired, 1, "user.crt has expired");
     }
     // Not as the user of the certificate.
     let words = ["--user", "ann:wrong", "put", "k", "2"];

@@ -1,5 +1,6 @@
 //! The command line.
 
+mod ca;
 mod fsm;
 mod help;
 mod keys;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
+pub(crate) use ca::Ca;
 pub(crate) use fsm::{Fsm, Machine, On, Replace, Room, Ship};
 pub(crate) use keys::{Bench, Hold, Lease, Put};
 pub(crate) use users::{Grant, NewUser, Role, Switch, Token, User};
@@ -234,6 +236,13 @@ pub(crate) enum Command {
     /// List and change roles: what their users may do
     #[command(subcommand)]
     Role(Role),
+    /// Replace the cluster's certificate authorities, or show how far that is
+    ///
+    /// Each step can be repeated.
+    Ca {
+        #[command(subcommand)]
+        step: Option<Ca>,
+    },
     /// Tokens for programs
     #[command(subcommand)]
     Token(Token),

@@ -33,7 +33,12 @@ pub(crate) enum User {
         #[arg(short, long)]
         yes: bool,
     },
-    /// Delete a user, and end its tokens
+    /// Revoke all certificates that the cluster has made for a user
+    Uncertify {
+        /// The name of the user
+        name: String,
+    },
+    /// Delete a user, and end its tokens and certificates
     Rm {
         /// The name of the user
         name: String,

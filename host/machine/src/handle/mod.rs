@@ -2,9 +2,11 @@
 
 mod counters;
 mod published;
+mod pulse;
 mod work;
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use rkv_metrics::FsmMetrics;
@@ -14,6 +16,7 @@ use rkv_wire::Proposal;
 use tokio::sync::{Mutex, watch};
 
 use published::Published;
+use pulse::Pulse;
 pub(crate) use work::Neighbourhood;
 
 use crate::error::FsmError;
@@ -35,6 +38,7 @@ pub(crate) struct Inner {
     pub(crate) published: Published,
     /// `None` during a call, after a call that panicked, and once it has ended.
     machine: Mutex<Option<Box<Machine>>>,
+    pulse: Pulse,
     neighbourhood: Arc<Neighbourhood>,
 }
 
@@ -49,6 +53,7 @@ impl FsmHandle {
             place,
             queue: Queue::default(),
             published: Published::default(),
+            pulse: Pulse::default(),
             neighbourhood,
         })))
     }
@@ -166,6 +171,11 @@ impl FsmHandle {
             .machine
             .try_lock()
             .map_or(true, |slot| slot.is_some())
+    }
+
+    /// How long the present call has run, since this was first asked during it.
+    pub fn busy_for(&self) -> Duration {
+        self.0.pulse.busy_for(Instant::now())
     }
 
     /// Ends the state machine after the present call. Later calls fail.

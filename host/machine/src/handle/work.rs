@@ -201,10 +201,12 @@ impl FsmHandle {
         let before = short.map(|_| rebuilds());
         // After a panic the machine may be inconsistent. It is dropped, and the slot stays empty.
         let run = || catch_unwind(AssertUnwindSafe(|| call(&mut machine))).or(Err(FsmError::Ended));
+        self.0.pulse.beat();
         let result = match short {
             Some(_) => run(),
             None => block_in_place(|| with_module_stack(run)),
         };
+        self.0.pulse.beat();
         let result = result.inspect_err(|error| self.fail(error))?;
         self.0.published.publish(&mut machine);
         **slot = Some(machine);

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::frame::{Connection, decode_message, invalid_data, send};
 use super::message::{Append, AppendResponse, Envelope};
-use rkv_net::node_tls::NetStream;
+use rkv_net::stream::NetStream;
 use rkv_types::NodeId;
 use rkv_wire::{LogId, TypeConfig};
 

@@ -17,7 +17,7 @@ use super::handshake::Lane;
 use super::message::{ControlRequest, ControlResponse, Envelope};
 use crate::local::Local;
 use crate::node_status::NodeStatus;
-use rkv_net::node_tls::NetStream;
+use rkv_net::stream::NetStream;
 
 /// Idle connections that are kept open: one each for heartbeats, reads and an election.
 const MAX_IDLE: usize = 3;

@@ -12,7 +12,7 @@ use super::connect::{ConnectError, connect};
 use super::frame::{Connection, connection};
 use super::handshake::{HandshakeError, Hello, Lane, Support, Welcome, greet};
 use crate::local::Local;
-use rkv_net::node_tls::NetStream;
+use rkv_net::stream::NetStream;
 use rkv_types::{ClusterId, InstanceId, NodeId, NodeInfo};
 
 /// How long a TCP connection may take, name resolution included.

@@ -22,7 +22,7 @@ use super::handshake::Lane;
 use crate::client_command::ClientCommand;
 use crate::local::Local;
 use crate::propose_error::ProposeError;
-use rkv_net::node_tls::{NetStream, socket};
+use rkv_net::stream::{NetStream, socket};
 
 /// Commands of one state machine in flight to the leader, each on a connection of its own. Half of the connections that
 /// a node of commit bfa9e47 accepts from a member.
@@ -106,7 +106,9 @@ impl Forwarder {
             let limit = MAX_IN_FLIGHT;
             return Ok(Err(ProposeError::Overloaded { limit }));
         };
-        let mut connection = match self.pool.idle_connection(leader) {
+        // A command that is on its way when its connection breaks has an unknown outcome.
+        let is_lasting = |it: &Connection<NetStream>| !self.local.tls.is_outdated(it.get_ref());
+        let mut connection = match self.pool.idle_connection(leader).filter(is_lasting) {
             Some(connection) => connection,
             None => {
                 let dialled = timeout_at(until, dial(&self.local, leader, Lane::Forward)).await;

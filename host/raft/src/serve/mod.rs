@@ -27,7 +27,8 @@ use appends::serve_appends;
 use forwards::serve_forwards;
 use log_throttle::LogThrottle;
 use rkv_net::limiter::{ConnectionLimiter, Slot};
-use rkv_net::node_tls::{NetStream, Proof};
+use rkv_net::node_tls::Proof;
+use rkv_net::stream::NetStream;
 use rkv_net::tasks::Tasks;
 use rkv_storage::Origin;
 
@@ -102,7 +103,11 @@ impl PeerServer {
         tune(&stream)?;
         let mut slot = None;
         let greeted = async {
-            let accepted = self.consensus.node.local.tls.accept(stream);
+            let node = &self.consensus.node;
+            let accepted = node
+                .local
+                .tls
+                .accept(stream, |id, cluster| node.note_call(id, cluster, false));
             let accepted = timeout(TLS_DEADLINE, accepted).await;
             let (stream, proof) = accepted.map_err(|_| {
                 let text = format!("no handshake within {TLS_DEADLINE:?}");
@@ -110,6 +115,9 @@ impl PeerServer {
             })??;
             let mut connection = frame::connection(stream);
             let received = receive(&mut connection, async |hello: &Hello| {
+                if hello.lane != Lane::Invite {
+                    node.note_call(hello.to, hello.cluster, true);
+                }
                 expect_proof(&proof, hello)?;
                 let welcome = admit(hello, &self.consensus).await?;
                 slot = Some(self.slot_for(hello)?);

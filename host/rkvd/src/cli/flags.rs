@@ -318,16 +318,15 @@ impl Flags {
         let invitation = invitations.collect::<Result<Vec<_>, _>>()?.pop();
         // An invitation is to a cluster with certificates.
         let secure = self.secure || invitation.is_some();
-        let has_certificate = secure || files.is_some();
-        let tls = has_certificate.then_some(ClientTls {
+        let tls = ClientTls {
             files,
-            client_ca: self.tls_ca.clone(),
+            client_ca: self.tls_ca,
             clients: match self.tls_clients {
                 Clients::Optional => TlsClients::Optional,
                 Clients::Required => TlsClients::Required,
                 Clients::Certified => TlsClients::Certified,
             },
-        });
+        };
         let default_dir = PathBuf::from("rkv-data").join(self.id.to_string());
         Config {
             id: self.id,
@@ -341,7 +340,6 @@ impl Flags {
             invitation,
             join_token_file: self.join_token_file,
             tls,
-            tls_ca: self.tls_ca,
             secure,
             audit_log: self.audit_log,
             fsm: self.fsm,
@@ -410,7 +408,9 @@ mod tests {
 
     #[test]
     fn a_certificate_needs_its_key() {
-        let tls = |flags: &[&str]| config(flags).map(|config| config.tls.map(|tls| tls.clients));
+        let tls = |flags: &[&str]| {
+            config(flags).map(|config| config.has_certificate().then_some(config.tls.clients))
+        };
         assert_eq!(tls(&[]), Ok(None));
         assert_eq!(tls(&["--tls-cert", "a"]), Err(ConfigError::HalfCertificate));
         assert_eq!(tls(&["--tls-key", "a"]), Err(ConfigError::HalfCertificate));
@@ -439,7 +439,7 @@ mod tests {
             invited.invitation.as_ref().map(|it| &it.addr[..]),
             Some("node-1:7")
         );
-        assert!(invited.joins() && invited.secure && invited.tls.is_some());
+        assert!(invited.joins() && invited.secure && invited.has_certificate());
         for wrong in ["node-1:7/0f/0f", "node-1/a/b", "http://node-1:7"] {
             let error = config(&["--join", wrong]).unwrap_err().to_string();
             assert!(error.contains("--join"), "{error}");

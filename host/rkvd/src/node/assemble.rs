@@ -1,6 +1,8 @@
 //! Creates the parts of a node from its configuration.
 
+use std::fs::{self, Permissions};
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -10,7 +12,7 @@ use tokio::sync::mpsc;
 
 use crate::memory;
 use rkv_machine::{Machines, Pace, Registry, StateMachine, Stores};
-use rkv_net::node_tls::NetStream;
+use rkv_net::stream::NetStream;
 use rkv_net::tasks::Tasks;
 use rkv_net::tls::TlsError;
 use rkv_raft::{self, Consensus, Local, Network, NodeParts};
@@ -86,6 +88,9 @@ pub enum StartError {
     /// The certificate for clients cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
+    /// The data directory has founded a cluster beside the one that its node belongs to.
+    #[error("{0}")]
+    SecondCluster(String),
     /// The cluster refused this node.
     #[error(transparent)]
     Join(#[from] super::join::JoinError),
@@ -106,6 +111,14 @@ pub(super) struct Parts {
 /// Opens the data directory, listens on the addresses, and starts the state machine and Raft.
 pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
     let data_dir = DataDir::open(&config.data_dir)?;
+    // Older versions have left it to the umask. The folders beside them were always private.
+    for file in [data_dir.database(), data_dir.log()] {
+        if let Err(error) = fs::set_permissions(&file, Permissions::from_mode(0o600))
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(file = %file.display(), %error, "cannot keep other users from reading a file");
+        }
+    }
     let (raft_listener, raft_addr) = bind("--raft-addr", &config.raft_addr).await?;
     let (http_listener, http_addr) = bind("--server-addr", &config.server_addr).await?;
 

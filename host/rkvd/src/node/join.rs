@@ -5,12 +5,13 @@ use std::time::Duration;
 use std::{fs, io};
 
 use prost::Message;
-use rkv_auth::{JoinAnswer, ROOT};
+use rkv_auth::{JoinAnswer, MEMBER, ROOT};
 use rkv_client::{Client, Error};
-use rkv_net::authority::{Purpose, fingerprint, issue};
+use rkv_net::authority::{Purpose, issue, with_fingerprint};
+use rkv_net::tls::without_marks;
 use rkv_raft::{Consensus, Local};
 use rkv_storage::StorageError;
-use rkv_types::config::{ConfigError, Invitation};
+use rkv_types::config::{Config, ConfigError, Invitation, TlsClients, TlsFiles};
 use rkv_types::{ClusterId, NodeInfo};
 
 /// The first and the longest pause between two attempts.
@@ -37,7 +38,7 @@ pub enum JoinError {
     Invitation(#[from] ConfigError),
     /// Somebody else answers at the address of the invitation.
     #[error(
-        "{0} is not a member of the cluster that the invitation is for: its certificate has another fingerprint"
+        "{0} is not a member of the cluster that the invitation is for: its certificate has another fingerprint. A rotation of the CA also ends invitations"
     )]
     OtherCluster(String),
     /// The answer to the invitation cannot be read.
@@ -67,14 +68,35 @@ pub enum JoinError {
 #[derive(Debug)]
 pub(super) struct Credentials {
     /// Has a token, if the cluster has users, or an invitation.
-    pub(super) token_file: Option<PathBuf>,
+    token_file: Option<PathBuf>,
     /// Has the CA certificates of members with TLS. `None` for those of the system.
-    pub(super) ca: Option<PathBuf>,
+    ca: Option<PathBuf>,
     /// To a cluster with certificates of its own.
-    pub(super) invitation: Option<Invitation>,
+    invitation: Option<Invitation>,
+    /// The node's own certificate, if it demands one of its clients. The members are likely to do the same.
+    certificate: Option<TlsFiles>,
 }
 
 impl Credentials {
+    pub(super) fn of(config: &Config) -> Self {
+        let tls = &config.tls;
+        Self {
+            token_file: config.join_token_file.clone(),
+            ca: tls.client_ca.clone(),
+            invitation: config.invitation.clone(),
+            certificate: tls
+                .files
+                .clone()
+                .filter(|_| tls.clients == TlsClients::Certified),
+        }
+    }
+
+    /// Reads the file once, so that the node joins by what it has prepared for. Returns whether it has an invitation.
+    pub(super) fn settle(&mut self) -> Result<bool, JoinError> {
+        self.invitation = self.invitation()?;
+        Ok(self.invitation.is_some())
+    }
+
     /// A client for the members at these addresses.
     fn client(&self, local: &Local, members: &[String]) -> Result<Client, JoinError> {
         // One round, so that each reason is logged.
@@ -84,11 +106,17 @@ impl Credentials {
             None => String::new(),
         };
         if let Some(own) = local.stored_authorities()? {
-            authorities.push_str(&own.clients.certificate);
+            authorities.push_str(&own.client_roots());
             // A member may do everything: it has the keys of the authorities.
-            let root = issue(&own.clients, Purpose::User, ROOT, &[])?;
+            let root = issue(&own.clients, Purpose::User(MEMBER), ROOT, &[])?;
             client =
                 client.with_certificate(root.certificate().as_bytes(), root.key().as_bytes())?;
+        } else if let (Some(own), None) = (&self.certificate, &self.invitation) {
+            let (certificate, key) = (
+                read("--tls-cert", &own.certificate)?,
+                read("--tls-key", &own.key)?,
+            );
+            client = client.with_certificate(certificate.as_bytes(), key.as_bytes())?;
         }
         if !authorities.is_empty() {
             client = client.with_ca(authorities.as_bytes())?;
@@ -117,7 +145,8 @@ impl Credentials {
 }
 
 fn read(flag: &'static str, path: &Path) -> Result<String, JoinError> {
-    fs::read_to_string(path).map_err(|source| JoinError::File {
+    let text = fs::read(path).map(|bytes| without_marks(&bytes));
+    text.map_err(|source| JoinError::File {
         flag,
         path: path.to_owned(),
         source,
@@ -184,18 +213,19 @@ async fn accept(
 ) -> Result<(), JoinError> {
     let plain = Client::new([&invitation.addr], ANSWER_TIMEOUT)?.single_round();
     let authority = persist(|| plain.authority()).await?;
-    let authority = String::from_utf8_lossy(&authority);
-    if fingerprint(&authority).as_ref() != Some(&invitation.fingerprint) {
-        return Err(JoinError::OtherCluster(invitation.addr.clone()));
-    }
+    // It came without TLS, so anybody can have added others.
+    let authority = with_fingerprint(&without_marks(&authority), &invitation.fingerprint);
+    let authority = authority.ok_or_else(|| JoinError::OtherCluster(invitation.addr.clone()))?;
     let member = format!("https://{}", invitation.addr);
     let client = credentials.client(local, &[member])?;
     let known = match &credentials.ca {
         Some(path) => read("--tls-ca", path)?,
         None => String::new(),
     };
-    let client = client.with_ca(format!("{known}{authority}").as_bytes())?;
-    let accepted = persist(|| client.accept_invitation(invitation.secret.clone()));
+    let client = client.with_ca(format!("{known}\n{authority}").as_bytes())?;
+    let instance = u128::from_be_bytes(local.instance.0);
+    let accepted =
+        persist(|| client.claim_invitation(invitation.secret.clone(), local.id, instance));
     let answer = JoinAnswer::decode(accepted.await?);
     let answer = answer.map_err(|error| JoinError::Answer(error.to_string()))?;
     let cluster = answer.cluster.try_into().map(ClusterId);

@@ -2,13 +2,16 @@
 //! order.
 
 mod assemble;
+mod client_files;
 mod descriptors;
 mod found;
 mod join;
 mod running;
 mod runtime;
+mod second_cluster;
 mod secure;
 mod upkeep;
+mod warnings;
 
 pub use assemble::StartError;
 pub use join::JoinError;

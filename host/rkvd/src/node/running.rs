@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::assemble::{Parts, StartError, assemble, serve_raft};
 use super::join::{Credentials, JoinError, Standing, join, standing};
-use super::secure::Founder;
-use super::{descriptors, found, secure, upkeep};
+use super::secure::{Founder, Keeper};
+use super::{descriptors, found, second_cluster, secure, upkeep};
 use rkv_machine::Machines;
 use rkv_net::tasks::Tasks;
 use rkv_net::tls::Certificate;
@@ -33,6 +33,9 @@ pub enum Failed {
     /// voter, because it has to join again.
     #[error(transparent)]
     Refused(JoinError),
+    /// It has lost its data, and founded a cluster beside the one that it belongs to.
+    #[error("{0}")]
+    SecondCluster(String),
     /// An error of its disk, or of consensus. A new process starts from what is on the disk.
     #[error("this node cannot go on, and may after a restart: {0}")]
     Stopped(String),
@@ -48,7 +51,7 @@ pub struct Node {
     log: LogStore,
     machines: Machines,
     data_dir: DataDir,
-    refused: oneshot::Receiver<JoinError>,
+    failures: mpsc::UnboundedReceiver<Failed>,
 }
 
 impl Node {
@@ -59,9 +62,15 @@ impl Node {
     /// If the node cannot start, or the cluster refuses it.
     pub async fn start(config: Config) -> Result<Self, StartError> {
         let http_connections = descriptors::http_connections();
-        let names = config.certificate_names();
-        let certificate = config.tls.clone().map(|tls| Certificate::open(tls, names));
-        let certificate = certificate.transpose()?.map(Arc::new);
+        if let Some(reason) = second_cluster::found_in(&config.data_dir) {
+            return Err(StartError::SecondCluster(reason));
+        }
+        let open_certificate =
+            || Certificate::open(config.tls.clone(), config.certificate_names()).map(Arc::new);
+        let mut certificate = config
+            .has_certificate()
+            .then(open_certificate)
+            .transpose()?;
         let audit = config.audit_log.clone().map(|path| {
             let failed = |source| StartError::Audit {
                 path: path.clone(),
@@ -79,18 +88,30 @@ impl Node {
             http_listener,
             data_dir,
         } = assemble(&config).await?;
-        if let Some(authorities) = consensus.node.local.stored_authorities()? {
-            consensus.node.local.renew_certificate(&authorities)?;
-            if let Some(certificate) = &certificate {
-                certificate.use_authority(authorities.clients);
-            }
+        let mut credentials = Credentials::of(&config);
+        let is_new = consensus.node.local.origin == Origin::Join
+            && matches!(standing(&consensus), Standing::NotMember);
+        let is_invited = is_new && credentials.settle()?;
+        if certificate.is_none()
+            && (is_invited || secure::newest_authorities(&consensus)?.is_some())
+        {
+            tracing::info!(
+                "the cluster has certificates, so this node uses TLS also without --secure"
+            );
+            certificate = Some(open_certificate()?);
         }
+        // The others use TLS if this one has to.
+        let scheme = match certificate.is_some() && config.tls.clients != TlsClients::Optional {
+            true => "https://",
+            false => "",
+        };
+        let mut keeper = Keeper::new(&config, &consensus, certificate.clone());
+        keeper.adopt().await?;
         let relayed = serve_raft(raft_listener, &consensus, &tasks);
         if let Some(certificate) = &certificate {
             tasks.spawn("certificate", Arc::clone(certificate).follow());
         }
-        let follow = secure::follow(Arc::clone(&consensus), certificate.clone(), config.secure);
-        tasks.spawn("certificates", follow);
+        tasks.spawn("certificates", keeper.run());
         let settings = Settings {
             limits: config.limits.clone(),
             hosts: config.browser_hosts(),
@@ -121,7 +142,18 @@ impl Node {
         tasks.spawn("removal", watch_for_removal(Arc::clone(&consensus.node)));
         tasks.spawn("cluster", upkeep::follow_cluster(Arc::clone(&consensus)));
         tasks.spawn("reset-root", secure::reset_root(Arc::clone(&consensus)));
-        let (refusal, refused) = oneshot::channel();
+        // Sending fails if the node is shutting down.
+        let (fail, failures) = mpsc::unbounded_channel();
+        let (claimed, dir, stop, failed) = (
+            Arc::clone(&consensus),
+            config.data_dir.clone(),
+            stop_http.clone(),
+            fail.clone(),
+        );
+        tasks.spawn("second-cluster", async move {
+            let reason = second_cluster::watch(&claimed, &dir, || stop.cancel()).await;
+            let _ = failed.send(Failed::SecondCluster(reason));
+        });
 
         if consensus.node.local.origin == Origin::Bootstrap {
             let module = found::first_module(&config, &consensus).await?;
@@ -133,22 +165,12 @@ impl Node {
             });
         }
         consensus.elections.elect_if_alone().await;
-        let credentials = Credentials {
-            token_file: config.join_token_file.clone(),
-            ca: config.tls_ca.clone(),
-            invitation: config.invitation.clone(),
-        };
         match standing(&consensus) {
             Standing::Voter => {}
             Standing::NotMember if consensus.node.local.origin == Origin::Bootstrap => {}
             Standing::NotMember => join(&consensus, &config.join, &credentials).await?,
             Standing::Pending(members) => {
                 let mut targets = config.join.clone();
-                // The others use TLS if this one has to.
-                let scheme = match &config.tls {
-                    Some(tls) if tls.clients != TlsClients::Optional => "https://",
-                    _ => "",
-                };
                 let members = members.into_iter().map(|member| member.http_addr);
                 // This node itself can be the leader, or the only member.
                 let own = consensus.node.local.http_addr.clone();
@@ -162,8 +184,7 @@ impl Node {
                         Err(error @ JoinError::NoToken) => {
                             tracing::error!(%error, "the others do not know the new address of this node");
                         }
-                        // Fails if the node is shutting down.
-                        Err(error) => drop(refusal.send(error)),
+                        Err(error) => drop(fail.send(Failed::Refused(error))),
                     }
                 });
             }
@@ -193,7 +214,7 @@ impl Node {
             log,
             machines,
             data_dir,
-            refused,
+            failures,
         })
     }
 
@@ -204,15 +225,9 @@ impl Node {
 
     /// Waits until this node cannot go on.
     pub async fn failed(&mut self) -> Failed {
-        let refused = async {
-            match (&mut self.refused).await {
-                Ok(error) => error,
-                Err(_) => std::future::pending().await,
-            }
-        };
         let node = &self.consensus.node;
         tokio::select! {
-            error = refused => Failed::Refused(error),
+            Some(failure) = self.failures.recv() => failure,
             () = node.wait_stopped() => {
                 let reason = node.stopped();
                 Failed::Stopped(reason.unwrap_or_else(|| "raft has ended".to_owned()))

@@ -1,24 +1,24 @@
 //! Certificates of the cluster's own: makes them, and lets this node use them.
 
-use std::fs::{DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
-use std::path::{Path, PathBuf, absolute};
+use std::io::{self, IsTerminal, Write};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use rkv_auth::{Authorities, Founding, Kind, ROOT};
-use rkv_net::authority::{self, Purpose, issue};
-use rkv_net::tls::{Certificate, RENEWAL};
-use rkv_raft::{ClientCommand, Consensus, ProposeError};
+use rkv_auth::{Authorities, AuthorityPair, Founding, Kind};
+use rkv_net::authority::found_pair;
+use rkv_net::tls::Certificate;
+use rkv_raft::{ClientCommand, Consensus, ProposeError, Security};
+use rkv_storage::StorageError;
 use rkv_types::config::Config;
+use tokio::task::block_in_place;
 use tokio::time::timeout;
 
-/// How often a leader looks whether the cluster can go a step further.
-const INTERVAL: Duration = Duration::from_secs(2);
+use super::client_files::ClientFiles;
+use super::warnings;
 
-/// Where the data directory has the files for clients.
-const CLIENT_FOLDER: &str = "client";
+/// How often a node looks at its certificates, and a leader whether the cluster can go a step further.
+const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Why the cluster has no certificates yet.
 #[derive(Debug, thiserror::Error)]
@@ -33,7 +33,7 @@ pub(super) enum SecureError {
 
 /// Gives a new cluster its certificates and the user root.
 pub(super) struct Founder {
-    folder: PathBuf,
+    files: ClientFiles,
     endpoint: String,
     /// Made once: after an attempt with an unknown outcome, the files must still fit.
     founding: Option<Founding>,
@@ -43,7 +43,7 @@ impl Founder {
     /// `None` unless the cluster is to be secure.
     pub(super) fn of(config: &Config, consensus: &Consensus) -> Option<Self> {
         config.secure.then(|| Self {
-            folder: config.data_dir.join(CLIENT_FOLDER),
+            files: ClientFiles::of(&config.data_dir),
             endpoint: format!("https://{}", consensus.node.local.http_addr),
             founding: None,
         })
@@ -61,88 +61,57 @@ impl Founder {
         self.founding = Some(founding.clone());
         let found = Kind::Found(founding);
         consensus.node.change_authorities(found).await?;
-        tracing::info!(files = %self.folder.display(), "made the certificates of the cluster, and the user root");
+        tracing::info!("made the certificates of the cluster, and the user root");
         Ok(())
     }
 
     async fn prepare(&self, consensus: &Consensus) -> Result<Founding, SecureError> {
         let authorities = new_authorities(consensus)?;
         let (password, hash) = rkv_server::new_password().await?;
-        let root = issue(&authorities.clients, Purpose::User, ROOT, &[])?;
-        let authority = &authorities.clients.certificate;
-        let environment = self.environment();
-        for (name, text) in [
-            ("ca.crt", authority),
-            ("root.crt", &root.certificate()),
-            ("root.key", &root.key()),
-            ("root.password", &password),
-            ("env", &environment),
-        ] {
-            write_secret(&self.folder, name, text)?;
-        }
+        self.files.create(&authorities, &password, &self.endpoint)?;
         Ok(Founding {
             authorities,
             root_password: Some(hash),
         })
     }
 
-    /// A script that makes `rkv` use the other files.
-    fn environment(&self) -> String {
-        let folder = absolute(&self.folder).unwrap_or_else(|_| self.folder.clone());
-        let quoted = |name: &str| {
-            let path = folder.join(name).display().to_string();
-            format!("'{}'", path.replace('\'', r"'\''"))
-        };
-        format!(
-            "export RKV_ENDPOINTS={}\nexport RKV_CACERT={}\nexport RKV_CERT={}\nexport RKV_KEY={}\n",
-            self.endpoint,
-            quoted("ca.crt"),
-            quoted("root.crt"),
-            quoted("root.key"),
-        )
-    }
-
-    /// Prints how to use the cluster and how to add a node. To standard output, not to the log, as logs are kept and the
-    /// invitation is a secret.
+    /// Prints how to use the cluster and how to add a node. An invitation is a secret, so only a terminal gets one:
+    /// anything else is a log.
     pub(super) async fn explain(&self, consensus: &Consensus) {
-        let invitation = rkv_server::invite(consensus).await;
-        let invitation = invitation.unwrap_or_else(|| "\"$(rkv node invite)\"".to_owned());
-        println!(
+        let invitation = match io::stdout().is_terminal() {
+            true => rkv_server::invite(consensus).await,
+            false => None,
+        };
+        let (when, invitation) = match &invitation {
+            Some(invitation) => (
+                " within 30 minutes (later, `rkv node invite` prints a new invitation)",
+                &invitation[..],
+            ),
+            None => ("", "\"$(rkv node invite)\""),
+        };
+        // The terminal may be gone.
+        let _ = writeln!(
+            io::stdout(),
             "The cluster uses TLS, and has the user root. To use it on this machine:\n\n  \
              . {}\n  rkv status\n\n\
-             To add a node within 30 minutes (later, `rkv node invite` prints a new invitation):\n\n  \
+             To add a node{when}:\n\n  \
              rkvd --id 2 --join {invitation}\n",
-            self.folder.join("env").display()
+            self.files.environment().display()
         );
     }
 }
 
 fn new_authorities(consensus: &Consensus) -> Result<Authorities, SecureError> {
-    let cluster = consensus.node.local.cluster();
-    let cluster = cluster.map_or_else(String::new, |cluster| cluster.to_string());
+    let cluster = consensus
+        .node
+        .local
+        .cluster()
+        .ok_or(ProposeError::NoLeader)?;
+    let AuthorityPair { nodes, clients } = found_pair(cluster, None)?;
     Ok(Authorities {
-        nodes: authority::found(&format!("rkv nodes {cluster}"))?,
-        clients: authority::found(&format!("rkv {cluster}"))?,
-        are_required: false,
-    })
-}
-
-/// Writes a file that only this user can read.
-fn write_secret(folder: &Path, name: &str, text: &str) -> Result<(), SecureError> {
-    let path = folder.join(name);
-    let write = || {
-        let mut folders = DirBuilder::new();
-        folders.recursive(true).mode(0o700).create(folder)?;
-        let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(true).mode(0o600);
-        let mut file = options.open(&path)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        File::open(folder)?.sync_all()
-    };
-    write().map_err(|source| SecureError::Write {
-        path: path.clone(),
-        source,
+        nodes,
+        clients,
+        ..Authorities::default()
     })
 }
 
@@ -184,49 +153,120 @@ pub(super) async fn reset_root(consensus: Arc<Consensus>) {
     }
 }
 
-/// Lets this node use the authorities of its cluster whenever they change, renews its certificates, and takes the cluster
-/// further while this node leads. `is_wanted` says whether a cluster without certificates is to get some.
-pub(super) async fn follow(
+/// The newest authorities that this node knows. One that has joined has stored them before its log gets there.
+pub(super) fn newest_authorities(
+    consensus: &Consensus,
+) -> Result<Option<Authorities>, StorageError> {
+    let applied = consensus.auth().authorities.clone();
+    Ok(
+        match (consensus.node.local.stored_authorities()?, applied) {
+            (Some(stored), Some(applied)) if stored.is_newer_than(&applied) => Some(stored),
+            (stored, applied) => applied.or(stored),
+        },
+    )
+}
+
+/// Looks after the certificates of a node.
+pub(super) struct Keeper {
     consensus: Arc<Consensus>,
     certificate: Option<Arc<Certificate>>,
+    files: ClientFiles,
+    /// Whether a cluster without certificates is to get some.
     is_wanted: bool,
-) {
-    let mut clusters = consensus.node.machines.clusters();
-    let local = &consensus.node.local;
-    let mut seen = None;
-    let mut used = None;
-    let mut renewed = Instant::now();
-    let mut last_reason = String::new();
-    loop {
-        let has_changed = clusters.wait_for(|cluster| {
-            let is_seen = |seen: &Arc<_>| Arc::ptr_eq(seen, &cluster.auth);
-            !seen.as_ref().is_some_and(is_seen)
-        });
-        // Unless something has changed, it is time for a look at the other members.
-        let _ = timeout(INTERVAL, has_changed).await;
-        let auth = consensus.auth();
-        if let Some(authorities) = &auth.authorities
-            && (used.as_ref() != Some(authorities) || renewed.elapsed() > RENEWAL)
-        {
-            renewed = Instant::now();
-            match local.use_authorities(authorities.clone()).await {
-                Ok(()) => used = Some(authorities.clone()),
-                Err(error) => tracing::error!(%error, "cannot use the certificates of the cluster"),
-            }
-            if let Some(certificate) = &certificate {
-                certificate.use_authority(authorities.clients.clone());
-            }
+    /// Those that are stored, and used for other nodes.
+    used: Option<Authorities>,
+    /// What was logged in the last round.
+    logged: Vec<(String, String)>,
+}
+
+impl Keeper {
+    pub(super) fn new(
+        config: &Config,
+        consensus: &Arc<Consensus>,
+        certificate: Option<Arc<Certificate>>,
+    ) -> Self {
+        Self {
+            consensus: Arc::clone(consensus),
+            certificate,
+            files: ClientFiles::of(&config.data_dir),
+            is_wanted: config.secure,
+            used: None,
+            logged: Vec::new(),
         }
-        if consensus.node.view().is_leader()
-            && let Err(error) = advance(&consensus, auth.authorities.as_ref(), is_wanted).await
-        {
-            let reason = error.to_string();
-            if reason != last_reason {
-                tracing::warn!(reason, "the nodes do not use certificates yet");
-                last_reason = reason;
-            }
+    }
+
+    /// Uses the newest authorities.
+    pub(super) async fn adopt(&mut self) -> Result<(), StorageError> {
+        let newest = block_in_place(|| newest_authorities(&self.consensus))?;
+        let Some(newest) = newest.filter(|newest| self.used.as_ref() != Some(newest)) else {
+            return Ok(());
+        };
+        if let Some(certificate) = &self.certificate {
+            block_in_place(|| certificate.use_authorities(newest.clone()));
         }
-        seen = Some(auth);
+        self.consensus
+            .node
+            .local
+            .use_authorities(newest.clone())
+            .await?;
+        self.used = Some(newest);
+        Ok(())
+    }
+
+    /// Follows the authorities of the cluster, keeps the files of root valid, and takes the cluster further while this
+    /// node leads.
+    pub(super) async fn run(mut self) {
+        let mut clusters = self.consensus.node.machines.clusters();
+        loop {
+            let auth = self.consensus.auth();
+            let mut failures = Vec::new();
+            let mut fail = |what: &str, error: &dyn std::error::Error| {
+                failures.push((what.to_owned(), error.to_string()))
+            };
+            if let Err(error) = self.adopt().await {
+                fail(
+                    "certificate: the node cannot use the authorities of its cluster",
+                    &error,
+                );
+            }
+            if let Err(error) = block_in_place(|| self.files.refresh(&auth)) {
+                fail("certificate: the files of root cannot be renewed", &error);
+            }
+            if self.consensus.node.view().is_leader()
+                && let Err(error) =
+                    advance(&self.consensus, auth.authorities.as_ref(), self.is_wanted).await
+            {
+                fail("certificate: the nodes do not use them yet", &error);
+            }
+            let id = self.consensus.node.local.id;
+            failures.extend(warnings::of(id, &auth, self.certificate.as_deref()));
+            self.report(failures);
+            let has_changed = clusters.wait_for(|cluster| {
+                cluster.auth.authorities != auth.authorities
+                    || cluster.auth.revision() != auth.revision()
+            });
+            let _ = timeout(INTERVAL, has_changed).await;
+        }
+    }
+
+    /// Publishes the warnings, and logs the new ones with their details.
+    fn report(&mut self, warnings: Vec<(String, String)>) {
+        for (warning, details) in warnings.iter().filter(|it| !self.logged.contains(it)) {
+            tracing::warn!(
+                details = Some(details).filter(|it| !it.is_empty()),
+                "{warning}"
+            );
+        }
+        let is_served =
+            |used: &&Authorities| self.certificate.as_ref().is_none_or(|it| it.uses(used));
+        *self.consensus.node.local.security.lock() = Security {
+            steps: self.used.as_ref().filter(is_served).map(|used| used.steps),
+            warnings: warnings
+                .iter()
+                .map(|(warning, _)| warning.clone())
+                .collect(),
+        };
+        self.logged = warnings;
     }
 }
 

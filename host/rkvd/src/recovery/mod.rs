@@ -5,6 +5,7 @@
 
 mod error;
 mod first_index;
+mod owner;
 mod plan;
 mod recover;
 mod replica;
@@ -15,6 +16,7 @@ mod skip;
 mod verify;
 
 pub use error::RecoveryError;
+pub use owner::for_owner;
 pub use recover::{RecoverOptions, recover};
 pub use reset_root::{ResetRootOptions, reset_root};
 pub use restore::{RestoreOptions, restore};

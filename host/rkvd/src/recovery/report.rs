@@ -11,7 +11,7 @@ const INDENT: &str = "        ";
 
 /// Prints a label and a text.
 pub(super) fn line(out: &mut impl Write, label: &str, text: impl Display) -> io::Result<()> {
-    writeln!(out, "{label:<8}{text}")
+    writeln!(out, "{label:<7} {text}")
 }
 
 /// Prints and counts the results of checks.

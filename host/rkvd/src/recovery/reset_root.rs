@@ -37,10 +37,7 @@ pub fn reset_root(
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     let new = runtime.block_on(rkv_server::new_password());
     let (password, hash) = new.map_err(RecoveryError::state)?;
-    database.set_new_password(Some(&NewUser {
-        name: ROOT.to_owned(),
-        password: Some(hash),
-    }))?;
+    database.set_new_password(Some(&NewUser::new(ROOT.to_owned(), Some(hash))))?;
     line(out, "password", password)?;
     line(
         out,

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use rkv_auth::{Auth, Right};
+use rkv_net::tls::Shown;
 use rkv_raft::ClientCommand;
 use rkv_types::MachineName;
 
@@ -23,8 +24,10 @@ pub(crate) enum Caller {
 /// the caller.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Proof {
-    /// A certificate, or the word of another node.
+    /// A certificate of another authority than the cluster's, or the word of another node.
     Vouched,
+    /// A certificate that the cluster has issued for this generation of the user.
+    Certificate(u64),
     /// The password with this hash, or a login with it. So a stream outlasts the five minutes of a login.
     Password(Arc<str>),
     /// The named token with this digest.
@@ -36,15 +39,12 @@ impl fmt::Debug for Proof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Vouched => "Vouched",
+            Self::Certificate(_) => "Certificate",
             Self::Password(_) => "Password",
             Self::Token(_) => "Token",
         })
     }
 }
-
-/// The common name in the certificate of a client. It stands for a user unless a request has other credentials.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Certified(pub(crate) Arc<str>);
 
 /// Why a request is not carried out. With the texts of etcd.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -55,6 +55,11 @@ pub(crate) enum Refused {
     Unknown,
     #[error("permission denied")]
     Denied,
+    #[error("the certificate was revoked")]
+    Revoked,
+    /// By the rights that this node knows, which may be outdated.
+    #[error("this node cannot learn the present rights")]
+    Behind,
 }
 
 /// What a request needs beside rights for keys.
@@ -90,6 +95,12 @@ impl Caller {
         Some(Self::User(user.into(), proof))
     }
 
+    /// The user in a certificate. It need not exist.
+    pub(super) fn of_certificate(shown: &Shown) -> Self {
+        let proof = shown.generation.map_or(Proof::Vouched, Proof::Certificate);
+        Self::User(Arc::clone(&shown.user), proof)
+    }
+
     /// The name of the user. Fails if its credentials have ended in `auth`.
     pub(crate) fn user(&self, auth: &Auth) -> Result<&str, Refused> {
         let (name, proof) = match self {
@@ -98,7 +109,10 @@ impl Caller {
             Self::User(name, proof) => (&**name, proof),
         };
         let holds = match proof {
-            Proof::Vouched => true,
+            Proof::Certificate(generation) if auth.has_revoked(name, *generation) => {
+                return Err(Refused::Revoked);
+            }
+            Proof::Vouched | Proof::Certificate(_) => true,
             Proof::Password(hash) => auth.password_of(name) == Some(hash),
             Proof::Token(digest) => auth.tokens.contains_key(&**digest),
         };

@@ -33,8 +33,21 @@ pub(crate) async fn confirmed<T>(
 ) -> Result<T, Refused> {
     match check(consensus.auth()) {
         Ok(allowed) => Ok(allowed),
-        Err(_) => check(current(consensus).await),
+        Err(_) => afresh(consensus, check).await,
     }
+}
+
+/// Runs a check after this node has tried to catch up. If it could not, it denies nobody a right: another node may know
+/// better. Unknown credentials stay unknown, so that clients go on with their passwords.
+pub(super) async fn afresh<T>(
+    consensus: &Consensus,
+    check: impl Fn(Arc<Auth>) -> Result<T, Refused>,
+) -> Result<T, Refused> {
+    let is_current = catch_up(consensus).await;
+    check(consensus.auth()).map_err(|refused| match refused {
+        Refused::Denied | Refused::Revoked if !is_current => Refused::Behind,
+        refused => refused,
+    })
 }
 
 /// Proposes the command that `checked` makes, with the revision of rights at which it was checked. The log refuses it if

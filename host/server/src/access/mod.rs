@@ -7,30 +7,31 @@
 mod caller;
 mod checks;
 mod credentials;
+mod invitations;
+mod logins;
 mod passwords;
 
 use std::sync::Arc;
 
 use axum::http::HeaderMap;
-use rkv_auth::{Auth, AuthError, Change, Invitation, Kind, NewToken, Token};
-use rkv_net::authority::fingerprint;
+use rkv_auth::{Auth, AuthError, Change, Generation, Kind, MEMBER, NewToken, NewUser, Token};
+use rkv_net::tls::Shown;
 use rkv_raft::{ClientCommand, Consensus, ProposeError};
 use rkv_types::clock;
 use rkv_types::config::is_loopback;
+use rkv_wire::versions;
 use sha2::{Digest, Sha256};
 
 use crate::audit::{self, Notes};
-pub(crate) use caller::{Caller, Certified, Needs, Proof, Refused};
+pub(crate) use caller::{Caller, Needs, Proof, Refused};
 pub(crate) use checks::{confirmed, propose_checked};
 use credentials::Credentials;
 pub(crate) use credentials::remove_from;
+pub use invitations::invite;
+pub(crate) use invitations::{Joiner, invitation};
+pub(crate) use logins::LOGIN_MS;
+use logins::Logins;
 use passwords::Passwords;
-
-/// How long a token from a login is valid, in ms.
-pub(crate) const LOGIN_MS: u64 = 5 * 60 * 1_000;
-
-/// How long an invitation of a node is valid, in ms.
-const INVITATION_MS: u64 = 30 * 60 * 1_000;
 
 /// Why a login or a change of users failed.
 #[derive(Debug, thiserror::Error)]
@@ -62,11 +63,13 @@ impl From<ProposeError> for AccessError {
 pub(crate) struct Access {
     consensus: Arc<Consensus>,
     passwords: Passwords,
+    logins: Arc<Logins>,
 }
 
 impl Access {
     pub(crate) fn new(consensus: Arc<Consensus>) -> Self {
         Self {
+            logins: Logins::start(&consensus),
             consensus,
             passwords: Passwords::new(),
         }
@@ -98,23 +101,19 @@ impl Access {
                 needs.is_privileged()
                     && (self.has_users() || self.consensus.node.view().leader().is_some())
             }
-            Err(Refused::Denied) => true,
+            Err(Refused::Denied | Refused::Revoked | Refused::Behind) => true,
             Err(Refused::Nobody) => !auth.is_permanent,
             // `identify` has caught up.
             Err(Refused::Unknown) => false,
         };
         match is_in_doubt {
-            true => caller.expect(&*self.current().await, needs),
+            true => checks::afresh(&self.consensus, |auth| caller.expect(&auth, needs)).await,
             false => allowed,
         }
     }
 
     /// Who sends a request with these headers, by a client with this certificate. Without authentication, nobody asks.
-    pub(crate) async fn identify(
-        &self,
-        headers: &HeaderMap,
-        certified: Option<&Certified>,
-    ) -> Caller {
+    pub(crate) async fn identify(&self, headers: &HeaderMap, certified: Option<&Shown>) -> Caller {
         let credentials = Credentials::of(headers);
         let mut auth = self.auth();
         if !auth.enabled && credentials.is_some() {
@@ -138,18 +137,18 @@ impl Access {
         &self,
         auth: &Auth,
         credentials: Option<Credentials>,
-        certified: Option<&Certified>,
+        certified: Option<&Shown>,
     ) -> Caller {
         match credentials {
-            // The name need not be that of a user.
-            None => certified.map_or(Caller::Nobody, |Certified(name)| {
-                Caller::User(Arc::clone(name), Proof::Vouched)
-            }),
+            None => certified.map_or(Caller::Nobody, Caller::of_certificate),
             Some(Credentials::Token(token)) => {
                 let digest = digest(&token);
                 let now_ms = clock::now_ms();
                 let find = |auth: Arc<Auth>| {
-                    Caller::of_token(&auth, &digest, now_ms).ok_or(Refused::Unknown)
+                    let caller =
+                        Caller::of_token(&auth, &digest, now_ms).ok_or(Refused::Unknown)?;
+                    self.logins.note_use(&auth, &digest, now_ms);
+                    Ok(caller)
                 };
                 confirmed(&self.consensus, find)
                     .await
@@ -194,37 +193,12 @@ impl Access {
         if self.check_password(&auth, &user, &password).await.is_none() {
             return Err(AccessError::WrongPassword);
         }
-        let expires_ms = clock::now_ms() + LOGIN_MS;
         let token = Token {
             user,
             name: String::new(),
-            expires_ms,
+            expires_ms: logins::expiry(clock::now_ms()),
         };
         self.add_token(&auth, token, client).await
-    }
-
-    /// Invites a node. Returns a secret, and when it ends.
-    pub(crate) async fn invite(&self, client: ClientCommand) -> Result<(String, u64), AccessError> {
-        let (secret, invitation) = new_invitation()?;
-        let expires_ms = invitation.expires_ms;
-        self.change(Kind::Invite(invitation), client).await?;
-        Ok((secret, expires_ms))
-    }
-
-    /// Ends an invitation. Fails unless it was valid.
-    pub(crate) async fn end_invitation(
-        &self,
-        secret: &str,
-        client: ClientCommand,
-    ) -> Result<(), AccessError> {
-        let digest = digest(secret);
-        // Another node may have made it a moment ago.
-        let _ = self.consensus.catch_up().await;
-        let expires_ms = self.auth().invitations.get(&digest).copied();
-        if expires_ms.is_none_or(|expires_ms| expires_ms <= clock::now_ms()) {
-            return Err(AuthError::UnknownInvitation.into());
-        }
-        self.change(Kind::EndInvitation(digest), client).await
     }
 
     /// Makes a token, which only the caller gets to know. `checked` is the state by which the caller may have it.
@@ -235,18 +209,60 @@ impl Access {
         client: ClientCommand,
     ) -> Result<String, AccessError> {
         let secret = new_secret::<32>()?;
-        let user = token.user.clone();
+        let (user, digest) = (token.user.clone(), digest(&secret));
         let new = Kind::AddToken(NewToken {
-            digest: digest(&secret),
+            digest: digest.clone(),
             token: Some(token),
             now_ms: clock::now_ms(),
         });
         self.change(new, client).await?;
+        let auth = self.auth();
+        if !auth.tokens.contains_key(&digest) {
+            let reason = "this node has not applied the new token yet, or it has ended already";
+            return Err(ProposeError::Unknown(reason.to_owned()).into());
+        }
         // A new password that came first in the log has not ended this token, so nobody may learn it.
-        if self.auth().password_of(&user) != checked.password_of(&user) {
+        let credentials = |auth: &Auth| {
+            auth.users
+                .get(&user)
+                .map(|it| (it.password.clone(), it.generation))
+        };
+        if credentials(&auth) != credentials(checked) {
             return Err(Refused::Unknown.into());
         }
         Ok(secret)
+    }
+
+    /// Adds a user. No certificate of an earlier one of that name is valid for it.
+    pub(crate) async fn add_user(
+        &self,
+        name: String,
+        password: Option<String>,
+        client: ClientCommand,
+    ) -> Result<(), AccessError> {
+        let mut user = NewUser::new(name, password);
+        if self.has_lifetimes() {
+            user.generation = new_generation();
+        }
+        self.change(Kind::AddUser(user), client).await
+    }
+
+    /// Ends all certificates that the cluster has issued for a user.
+    pub(crate) async fn revoke_certificates(
+        &self,
+        user: String,
+        client: ClientCommand,
+    ) -> Result<(), AccessError> {
+        let generation = new_generation();
+        self.change(
+            Kind::RevokeCertificates(Generation { user, generation }),
+            client,
+        )
+        .await
+    }
+
+    fn has_lifetimes(&self) -> bool {
+        self.consensus.node.log_version() >= versions::HAS_LIFETIMES
     }
 
     /// The hash of a new password. An empty one is refused: it would let everybody in.
@@ -300,32 +316,9 @@ pub fn open_warning(consensus: &Consensus) -> Option<String> {
     })
 }
 
-/// Invites a node into a cluster with certificates of its own. Returns the text for `rkvd --join`, unless that fails.
-pub async fn invite(consensus: &Consensus) -> Option<String> {
-    let (secret, new) = new_invitation().ok()?;
-    let invite = Kind::Invite(new);
-    consensus.node.change_authorities(invite).await.ok()?;
-    invitation(consensus, &secret)
-}
-
-/// A secret for one node, and what the state knows of it.
-fn new_invitation() -> Result<(String, Invitation), ProposeError> {
-    let secret = new_secret::<32>()?;
-    let now_ms = clock::now_ms();
-    let invitation = Invitation {
-        digest: digest(&secret),
-        expires_ms: now_ms + INVITATION_MS,
-        now_ms,
-    };
-    Ok((secret, invitation))
-}
-
-/// The text for `rkvd --join`, with the secret of an invitation.
-pub(crate) fn invitation(consensus: &Consensus, secret: &str) -> Option<String> {
-    let auth = consensus.auth();
-    let fingerprint = fingerprint(&auth.authorities.as_ref()?.clients.certificate)?;
-    let addr = &consensus.node.local.http_addr;
-    Some(format!("{addr}/{fingerprint}/{secret}"))
+/// No secret: without the key of the authority, nobody can put it into a certificate.
+fn new_generation() -> u64 {
+    fastrand::u64(1..MEMBER)
 }
 
 /// Random bytes, in hexadecimal.

@@ -1,9 +1,11 @@
+use std::sync::Arc;
+
 use argon2::Argon2;
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
 use rkv_raft::ProposeError;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinError, spawn_blocking};
 
 /// Hashes at once. Each takes 19 MiB, and some 30 ms of a processor.
 const MAX_HASHES: usize = 2;
@@ -13,17 +15,29 @@ const NOBODY: &str = "$argon2id$v=19$m=19456,t=2,p=1$c29tZSBzYWx0IHRoYXQ$3rRiL7T
 
 /// Hashes and checks passwords, a few at a time.
 #[derive(Debug)]
-pub(super) struct Passwords(Semaphore);
+pub(super) struct Passwords(Arc<Semaphore>);
 
 impl Passwords {
     pub(super) fn new() -> Self {
-        Self(Semaphore::new(MAX_HASHES))
+        Self(Arc::new(Semaphore::new(MAX_HASHES)))
+    }
+
+    /// The permit belongs to the work, which goes on if the request is given up.
+    async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, JoinError> {
+        let permit = Arc::clone(&self.0).acquire_owned().await;
+        let work = spawn_blocking(move || {
+            let _permit = permit;
+            work()
+        });
+        work.await
     }
 
     /// Whether a password has this hash. Without a hash it never is correct.
     pub(super) async fn is_correct(&self, password: String, hash: Option<String>) -> bool {
-        let _permit = self.0.acquire().await;
-        let checked = spawn_blocking(move || {
+        let checked = self.run(move || {
             let has_hash = hash.is_some();
             let hash = hash.as_deref().unwrap_or(NOBODY);
             let parsed = PasswordHash::new(hash);
@@ -38,8 +52,7 @@ impl Passwords {
 
     /// The hash of a password, with a salt of its own.
     pub(super) async fn hash(&self, password: String) -> Result<String, ProposeError> {
-        let _permit = self.0.acquire().await;
-        let hash = spawn_blocking(move || {
+        let hash = self.run(move || {
             let hash: Result<PasswordHash, _> =
                 Argon2::default().hash_password(password.as_bytes());
             hash.map(|hash| hash.to_string())
@@ -53,6 +66,17 @@ impl Passwords {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_request_that_is_given_up_keeps_its_permit_until_its_hash_is_done() {
+        let passwords = Passwords::new();
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let request = passwords.run(move || released.recv());
+        assert!(futures::FutureExt::now_or_never(request).is_none());
+        assert_eq!(passwords.0.available_permits(), MAX_HASHES - 1);
+        drop(release);
+        assert!(passwords.0.acquire_many(MAX_HASHES as u32).await.is_ok());
+    }
 
     #[tokio::test]
     async fn a_password_has_its_hash_and_no_other() {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use rkv_auth::Stage;
 use rkv_raft::{
     BackupError, BackupFile, Consensus, DryRun, Leadership, MachineHandle, ProposeError,
 };
@@ -70,6 +71,14 @@ impl Service {
         let node = Arc::clone(&self.consensus.node);
         let work = async move { node.finish_upgrade().await };
         self.finish("finish-upgrade", work).await
+    }
+
+    /// Takes the rotation of the certificate authorities to a stage.
+    pub(crate) async fn rotate_to(&self, stage: Stage) -> Result<(), Error> {
+        self.catch_up().await?;
+        let node = Arc::clone(&self.consensus.node);
+        self.finish("rotate", async move { node.rotate_to(stage).await })
+            .await
     }
 
     /// Runs a module on a copy of a machine's state, also with up to `commands` of its newest commands.

@@ -112,9 +112,9 @@ impl Service {
         }
     }
 
-    /// What is wrong with the state machines although this node serves requests.
+    /// What is wrong with this node and its state machines, although it serves requests.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::from_iter(self.consensus.status.memory_warning());
+        let mut warnings = self.consensus.status.warnings();
         for machine in self.consensus.machines() {
             let view = machine.fsm.view();
             let Some(name) = machine.fsm.name().beside_main() else {

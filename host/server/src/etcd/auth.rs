@@ -23,9 +23,18 @@ impl Etcd {
     }
 
     /// The hash of the password of a request, unless its user is to have none.
-    async fn hash(&self, password: &str, has_none: bool) -> Result<Option<String>, Status> {
+    async fn hash(
+        &self,
+        (password, hashed): (&str, &str),
+        has_none: bool,
+    ) -> Result<Option<String>, Status> {
         if has_none {
             return Ok(None);
+        }
+        // As in etcd, a password takes precedence.
+        if password.is_empty() && !hashed.is_empty() {
+            let reason = "rkv: hashedPassword is not supported, as its hashes are of another kind: send the password";
+            return Err(Status::unimplemented(reason));
         }
         let hash = self.shared.access.hash(password.to_owned()).await;
         hash.map(Some).map_err(access_status)
@@ -105,20 +114,23 @@ impl Auth for Etcd {
         &self,
         request: Request<AuthUserAddRequest>,
     ) -> Result<Response<AuthUserAddResponse>, Status> {
-        // A hash that the client has made would be of another kind, and is ignored.
         let AuthUserAddRequest {
             name,
             password,
             options,
-            ..
+            hashed_password,
         } = request.get_ref().clone();
         if name.is_empty() {
             return Err(not_found(AuthError::EmptyUser));
         }
         let has_none = options.is_some_and(|options| options.no_password);
-        let password = self.hash(&password, has_none).await?;
-        let user = Kind::AddUser(NewUser { name, password });
-        let header = self.change(&request, user).await?;
+        let password = self.hash((&password, &hashed_password), has_none).await?;
+        let added = self
+            .shared
+            .access
+            .add_user(name, password, self.client(&request)?);
+        added.await.map_err(access_status)?;
+        let header = self.present().await;
         Ok(Response::new(AuthUserAddResponse { header }))
     }
 
@@ -151,9 +163,12 @@ impl Auth for Etcd {
         &self,
         request: Request<AuthUserChangePasswordRequest>,
     ) -> Result<Response<AuthUserChangePasswordResponse>, Status> {
-        let password = self.hash(&request.get_ref().password, false).await?;
-        let name = request.get_ref().name.clone();
-        let set = Kind::SetPassword(NewUser { name, password });
+        let given = request.get_ref();
+        let password = self
+            .hash((&given.password, &given.hashed_password), false)
+            .await?;
+        let name = given.name.clone();
+        let set = Kind::SetPassword(NewUser::new(name, password));
         let header = self.change(&request, set).await?;
         Ok(Response::new(AuthUserChangePasswordResponse { header }))
     }

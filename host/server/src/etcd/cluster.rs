@@ -29,10 +29,12 @@ impl Cluster for Etcd {
         if request.into_inner().linearizable {
             status.catch_up().await.map_err(admin_status)?;
         }
+        let has_certificates = self.shared.access.auth().authorities.is_some();
+        let peer_scheme = if has_certificates { "https" } else { "http" };
         let members = status.members().into_iter().map(|member| Member {
             id: member.id,
             name: format!("node-{}", member.id),
-            peer_ur_ls: vec![format!("http://{}", member.raft_addr)],
+            peer_ur_ls: vec![format!("{peer_scheme}://{}", member.raft_addr)],
             client_ur_ls: vec![format!("{scheme}://{}", member.http_addr)],
             is_learner: !member.is_voter,
         });

@@ -56,8 +56,9 @@ pub(super) fn refused_access(refused: Refused) -> Status {
     audit::note(Notes::log);
     let code = match refused {
         Refused::Nobody => Code::InvalidArgument,
-        Refused::Unknown => Code::Unauthenticated,
+        Refused::Unknown | Refused::Revoked => Code::Unauthenticated,
         Refused::Denied => Code::PermissionDenied,
+        Refused::Behind => return Status::unavailable(NO_LEADER),
     };
     Status::new(code, format!("etcdserver: {refused}"))
 }

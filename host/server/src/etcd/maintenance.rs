@@ -12,8 +12,9 @@ use rkv_etcd_api::server::{
 use rkv_raft::{Check, Role};
 use tonic::{Request, Response, Status};
 
-use super::errors::admin_status;
+use super::errors::{admin_status, refused_access};
 use super::{ETCD_VERSION, Etcd, status};
+use crate::access::Needs;
 use crate::kv::Consistency;
 
 #[tonic::async_trait]
@@ -24,6 +25,14 @@ impl Maintenance for Etcd {
         request: Request<AlarmRequest>,
     ) -> Result<Response<AlarmResponse>, Status> {
         let AlarmRequest { action, alarm, .. } = request.into_inner();
+        if action != i32::from(AlarmAction::Get) {
+            let admitted = self
+                .shared
+                .access
+                .admit(self.kv.caller(), Needs::Root)
+                .await;
+            admitted.map_err(refused_access)?;
+        }
         if action == i32::from(AlarmAction::Activate) {
             let reason = "rkv: an alarm lasts as long as its cause, and cannot be raised";
             return Err(Status::unimplemented(reason));
@@ -73,7 +82,8 @@ impl Maintenance for Etcd {
         &self,
         _: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
-        Ok(Response::new(DefragmentResponse::default()))
+        let header = self.present().await;
+        Ok(Response::new(DefragmentResponse { header }))
     }
 
     async fn hash(&self, _: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
@@ -117,7 +127,8 @@ impl Maintenance for Etcd {
         let target = request.into_inner().target_id;
         let moved = self.shared.admin.transfer_leadership(target).await;
         moved.map_err(admin_status)?;
-        Ok(Response::new(MoveLeaderResponse::default()))
+        let header = self.present().await;
+        Ok(Response::new(MoveLeaderResponse { header }))
     }
 
     async fn downgrade(

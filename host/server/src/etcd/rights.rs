@@ -8,18 +8,16 @@ use crate::access::Needs;
 pub(super) fn of_method(path: &str) -> Needs {
     match path.trim_start_matches('/').split_once('/') {
         Some((
-            "etcdserverpb.KV"
-            | "etcdserverpb.Watch"
-            | "etcdserverpb.Lease"
-            | "v3lockpb.Lock"
-            | "v3electionpb.Election",
+            "etcdserverpb.KV" | "etcdserverpb.Lease" | "v3lockpb.Lock" | "v3electionpb.Election",
             _,
         )) => Needs::Keys,
         Some(("etcdserverpb.Auth", "Authenticate" | "AuthStatus")) => Needs::Nothing,
+        // As in etcd, the stream opens, and each watch is checked.
+        Some(("etcdserverpb.Watch", _)) => Needs::Nothing,
         // The handlers decide whose user or role it is.
         Some(("etcdserverpb.Auth", "UserGet" | "RoleGet")) => Needs::User,
         Some(("etcdserverpb.Cluster", "MemberList")) => Needs::User,
-        // Anybody may see alarms. Nobody can change them.
+        // The handler wants root for anything but a look at the alarms.
         Some(("etcdserverpb.Maintenance", "Status" | "Alarm")) => Needs::User,
         Some(("etcdserverpb.Maintenance", "MoveLeader")) => Needs::Right(Right::Members),
         Some((service, _)) if service.starts_with("grpc.") => Needs::Nothing,
@@ -34,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_a_user_one_can_only_log_in() {
+    fn without_a_user_one_can_only_log_in_and_open_a_stream() {
         let methods = SERVICES.services().flat_map(|service| {
             let methods: Vec<_> = service.methods().collect();
             methods.into_iter().map(move |method| {
@@ -45,10 +43,7 @@ mod tests {
         let open = methods.filter(|(needs, _)| *needs == Needs::Nothing);
         let mut open: Vec<String> = open.map(|(_, path)| path).collect();
         open.sort_unstable();
-        let expected = ["AuthStatus", "Authenticate"];
-        assert_eq!(
-            open,
-            expected.map(|name| format!("/etcdserverpb.Auth/{name}"))
-        );
+        let expected = ["Auth/AuthStatus", "Auth/Authenticate", "Watch/Watch"];
+        assert_eq!(open, expected.map(|name| format!("/etcdserverpb.{name}")));
     }
 }

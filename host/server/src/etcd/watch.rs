@@ -12,7 +12,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::watch_feed::WatchFeed;
 use super::{Etcd, status, wants_leader};
-use crate::kv::{Consistency, Error, Progress};
+use crate::access::Refused;
+use crate::kv::{Error, Progress};
 
 /// The id in responses that are about no watch, or about all.
 const NO_WATCH: i64 = -1;
@@ -51,8 +52,21 @@ type Feed = BoxStream<'static, Result<Vec<WatchResponse>, Status>>;
 
 /// The revision of the store on this node.
 async fn revision(door: &Etcd) -> Result<i64, Status> {
-    let store = door.kv.status(Consistency::Stale).await;
-    Ok(store.map_err(status)?.0)
+    door.kv.revision().await.map_err(status)
+}
+
+/// Why a watch is cancelled. etcd writes a refusal as Go prints a status, and its clients compare that.
+fn cancel_reason(error: Error) -> String {
+    let is_refusal = matches!(error, Error::Access(_));
+    let status = status(error);
+    match is_refusal {
+        true => format!(
+            "rpc error: code = {:?} desc = {}",
+            status.code(),
+            status.message()
+        ),
+        false => status.message().to_owned(),
+    }
 }
 
 /// A stream with its watches.
@@ -143,7 +157,7 @@ impl Session {
             created: true,
             ..WatchResponse::default()
         };
-        match self.begin(&request, revision).await {
+        match self.begin(&request, revision).await? {
             Ok(id) => response.watch_id = id,
             Err(reason) => {
                 response.watch_id = NO_WATCH;
@@ -155,23 +169,33 @@ impl Session {
         Ok(())
     }
 
-    /// Begins a watch and returns its id, or why there is none.
-    async fn begin(&mut self, request: &WatchCreateRequest, revision: i64) -> Result<i64, String> {
+    /// Begins a watch and returns its id, or why there is none. The outer error ends the stream, so that the client tries
+    /// another node.
+    async fn begin(
+        &mut self,
+        request: &WatchCreateRequest,
+        revision: i64,
+    ) -> Result<Result<i64, String>, Status> {
         let end = &request.range_end[..];
         let is_empty = !matches!(end, [] | [0]) && &request.key[..] >= end;
         if is_empty {
-            return Err("mvcc: watcher range is empty".to_owned());
+            return Ok(Err("mvcc: watcher range is empty".to_owned()));
         }
         if self.watches.contains_key(&request.watch_id) && request.watch_id != 0 {
-            return Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned());
+            return Ok(Err(
+                "mvcc: duplicate watch ID provided on the WatchStream".to_owned()
+            ));
         }
         // An empty key stands for the first possible one.
         let key = match &request.key[..] {
             [] => vec![0],
             key => key.to_vec(),
         };
-        let watch = self.door.kv.watch(key, end.to_vec(), request.prev_kv).await;
-        let watch = watch.map_err(|error: Error| status(error).message().to_owned())?;
+        let watch = match self.door.kv.watch(key, end.to_vec(), request.prev_kv).await {
+            Ok(watch) => watch,
+            Err(error @ Error::Access(Refused::Behind)) => return Err(status(error)),
+            Err(error) => return Ok(Err(cancel_reason(error))),
+        };
         let id = match request.watch_id {
             0 => self.free_id(),
             id => id,
@@ -186,7 +210,7 @@ impl Session {
         let (handle, registration) = AbortHandle::new_pair();
         self.feeds.push(Abortable::new(feed.boxed(), registration));
         self.watches.insert(id, (handle, progress));
-        Ok(id)
+        Ok(Ok(id))
     }
 
     fn free_id(&mut self) -> i64 {

@@ -85,6 +85,18 @@ impl From<Refused> for Problem {
                 "Permission denied",
                 "the roles of this user do not permit it",
             ),
+            Refused::Revoked => (
+                StatusCode::UNAUTHORIZED,
+                "certificate_revoked",
+                "The certificate is not valid",
+                "the certificate was revoked, or is that of an earlier user of this name: `rkv user certify` makes a new one",
+            ),
+            Refused::Behind => {
+                let detail = "the rights that this node knows do not permit it, and it cannot reach a majority to learn \
+                              whether they have changed";
+                let title = "The rights cannot be checked";
+                return Self::unavailable("no_quorum", title, detail.to_owned()).not_applied();
+            }
         };
         Self::new(status, code, title, detail).not_applied()
     }

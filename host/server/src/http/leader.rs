@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use hyper::body::Body as _;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use rkv_net::node_tls::NetStream;
+use rkv_net::stream::NetStream;
 use rkv_raft::{ProposeError, RaftNode};
 use rkv_types::NodeId;
 

@@ -4,6 +4,7 @@ mod activation;
 mod backup;
 mod body;
 mod browser;
+mod certificates;
 mod commands;
 mod content;
 mod errors;
@@ -95,7 +96,7 @@ impl FromRequestParts<Self> for Api {
 /// What all handlers share.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    access: Arc<Access>,
+    pub(crate) access: Arc<Access>,
     admin: Arc<admin::Service>,
     limits: RequestLimits,
     bodies: Arc<BodyReader>,

@@ -11,8 +11,8 @@ use axum::routing::{self, MethodFilter};
 use super::problem::Problem;
 use super::route::{Names, Route, RouteTable};
 use super::{
-    Api, activation, backup, body, commands, events, health, history, join, keys, leases, lists,
-    machines, members, metrics, modules, openapi, status, txn, users,
+    Api, activation, backup, body, certificates, commands, events, health, history, join, keys,
+    leases, lists, machines, members, metrics, modules, openapi, status, txn, users,
 };
 use crate::access::Needs;
 use rkv_auth::Right;
@@ -160,7 +160,8 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/users/{name}" ROOT, &[] => users::add: "Adds a user with a password";
         PUT "/users/{name}" ROOT, &[] => users::set_password: "Sets the password of a user";
         DELETE "/users/{name}" ROOT, &[] => users::delete: "Deletes a user";
-        POST "/users/{name}/certificate" ROOT, &[] => join::certify: "Makes a certificate for a user";
+        POST "/users/{name}/certificate" ROOT, &[] => certificates::certify: "Makes a certificate for a user";
+        DELETE "/users/{name}/certificate" ROOT, &[] => certificates::revoke: "Revokes all certificates that the cluster has made for a user";
         PUT "/users/{name}/roles/{role}" ROOT, &[] => users::grant_role: "Gives a role to a user";
         DELETE "/users/{name}/roles/{role}" ROOT, &[] => users::revoke_role: "Takes a role from a user";
         GET "/roles" ROOT, &[] => users::roles: "Lists the roles";
@@ -173,9 +174,14 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         GET "/tokens" USER, &[] => users::tokens: "Lists the tokens";
         POST "/tokens" USER, &["user", "name", "ttl"] => users::add_token: "Makes a token for a program";
         DELETE "/tokens" USER, &["user", "name"] => users::end_token: "Ends tokens of a user";
-        GET "/ca.crt" NOTHING, &[] => join::authority: "Returns the certificate of the cluster's authority";
+        GET "/ca.crt" NOTHING, &[] => certificates::authority: "Returns the certificates of the cluster's authorities";
+        GET "/ca" ROOT, &[] => certificates::status: "Tells how far the rotation of the authorities is";
+        POST "/ca/prepare" ROOT, &[] => certificates::prepare, by_leader: "Makes new authorities, and trusts them beside the old ones";
+        POST "/ca/switch" ROOT, &[] => certificates::switch, by_leader: "Lets the new authorities sign";
+        POST "/ca/finish" ROOT, &[] => certificates::finish, by_leader: "Ends the trust in the old authorities";
         POST "/invitations" MEMBERS, &[] => join::invite: "Invites a node into a cluster with certificates";
         POST "/join" NOTHING, &[] => join::accept: "Gives a node that was invited what it needs to join";
+        GET "/" NOTHING, &[] => status::welcome: "Tells what this is, and where to go on";
         GET "/openapi.json" NOTHING, &[] => openapi::describe: "Returns this description of the API";
     };
     let router = routes

@@ -3,12 +3,12 @@
 use std::io;
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
-use rkv_net::node_tls::NetStream;
-use rkv_net::tls::Certificate;
+use rkv_net::stream::NetStream;
+use rkv_net::tls::{Certificate, Shown};
+use rkv_types::config::TlsClients;
 use tokio::net::TcpStream;
 
 use super::problem::Problem;
-use crate::access::Certified;
 
 /// What anybody may ask without TLS: load balancers and supervisors often cannot use it, and a new client or node needs
 /// the CA certificate first.
@@ -18,6 +18,8 @@ const OPEN: [&str; 4] = ["/livez", "/readyz", "/health", "/ca.crt"];
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tls {
     Used,
+    /// Used without a certificate, though clients have to show one. It may be a node that was invited.
+    Uncertified,
     /// Not used, and it need not be.
     Optional,
     /// Not used, though clients have to.
@@ -27,10 +29,13 @@ pub(crate) enum Tls {
 impl Tls {
     /// Whether a request for this route may be answered.
     pub(super) fn check(self, path: &str) -> Result<(), Problem> {
-        if self != Self::Missing || OPEN.contains(&path) {
-            return Ok(());
-        }
-        let detail = "this node serves clients with TLS only: use https://";
+        let detail = match self {
+            Self::Used | Self::Optional => return Ok(()),
+            _ if OPEN.contains(&path) => return Ok(()),
+            Self::Uncertified if path == "/join" => return Ok(()),
+            Self::Uncertified => "this node serves only clients that show a certificate",
+            Self::Missing => "this node serves clients with TLS only: use https://",
+        };
         let problem = Problem::new(
             StatusCode::BAD_REQUEST,
             "tls_required",
@@ -40,19 +45,20 @@ impl Tls {
         Err(problem.not_applied())
     }
 
+    pub(super) fn is_used(self) -> bool {
+        matches!(self, Self::Used | Self::Uncertified)
+    }
+
     /// The beginning of the URLs of nodes, for this client.
     pub(crate) fn scheme(self) -> &'static str {
-        match self {
-            Self::Used => "https",
-            Self::Optional | Self::Missing => "http",
-        }
+        if self.is_used() { "https" } else { "http" }
     }
 
     /// Lets a redirect lead to the same scheme.
     pub(super) fn redirect(self, headers: &mut HeaderMap) {
         let location = headers.get(header::LOCATION);
         let location = location.and_then(|location| location.to_str().ok());
-        if self == Self::Used
+        if self.is_used()
             && let Some(rest) = location.and_then(|location| location.strip_prefix("http://"))
             && let Ok(location) = HeaderValue::try_from(format!("https://{rest}"))
         {
@@ -65,20 +71,25 @@ impl Tls {
 pub(crate) struct Connected {
     pub(crate) stream: NetStream,
     pub(crate) tls: Tls,
-    pub(crate) user: Option<Certified>,
+    pub(crate) user: Option<Shown>,
 }
 
-/// Completes the handshake of a client if it begins one.
-pub(crate) async fn accept(stream: TcpStream, certificate: &Certificate) -> io::Result<Connected> {
-    let accepted = certificate.accept(stream).await?;
-    let tls = match &accepted.stream {
-        NetStream::Left(_) => Tls::Used,
-        NetStream::Right(_) if certificate.is_required() => Tls::Missing,
-        NetStream::Right(_) => Tls::Optional,
+/// Completes the handshake of a client if it begins one. It may lack a certificate if the cluster `expects_node`.
+pub(crate) async fn accept(
+    stream: TcpStream,
+    certificate: &Certificate,
+    expects_node: bool,
+) -> io::Result<Connected> {
+    let accepted = certificate.accept(stream, expects_node).await?;
+    let tls = match (&accepted.stream, certificate.clients()) {
+        (NetStream::Left(_), TlsClients::Certified) if accepted.user.is_none() => Tls::Uncertified,
+        (NetStream::Left(_), _) => Tls::Used,
+        (NetStream::Right(_), TlsClients::Optional) => Tls::Optional,
+        (NetStream::Right(_), _) => Tls::Missing,
     };
     Ok(Connected {
         stream: accepted.stream,
         tls,
-        user: accepted.user.map(Certified),
+        user: accepted.user,
     })
 }

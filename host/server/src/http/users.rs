@@ -132,8 +132,7 @@ pub(super) async fn add(
     body: Body,
 ) -> Result<(), Problem> {
     let password = password(&api, body).await?;
-    let add = Kind::AddUser(NewUser { name, password });
-    Ok(api.access.change(add, command).await?)
+    Ok(api.access.add_user(name, password, command).await?)
 }
 
 pub(super) async fn set_password(
@@ -143,7 +142,7 @@ pub(super) async fn set_password(
     body: Body,
 ) -> Result<(), Problem> {
     let password = password(&api, body).await?;
-    let set = Kind::SetPassword(NewUser { name, password });
+    let set = Kind::SetPassword(NewUser::new(name, password));
     Ok(api.access.change(set, command).await?)
 }
 

@@ -130,7 +130,7 @@ impl Service {
             .expect_keys(auth, &rights)
             .map_err(|refused| match refused {
                 // A watch ends with one reason, whether its right, its token or its user is gone.
-                Refused::Unknown => Refused::Denied,
+                Refused::Unknown | Refused::Revoked => Refused::Denied,
                 refused => refused,
             });
         self.audited(&rights, checked)

@@ -297,8 +297,8 @@ mod tests {
                 });
             }
             let user = rkv_auth::User {
-                password: None,
                 roles: vec!["role".to_owned()],
+                ..Default::default()
             };
             let auth = Auth {
                 enabled: true,

@@ -1,0 +1,64 @@
+//! The rotation of the cluster's certificate authorities.
+
+use std::io::{self, Write};
+
+use rkv_client::Client;
+use serde::{Deserialize, Serialize};
+
+use crate::Outcome;
+use crate::args::Ca;
+use crate::output::{Output, ask_on_terminal, shown};
+
+#[derive(Serialize, Deserialize)]
+struct Rotation {
+    stage: String,
+    fingerprint: String,
+    certificates: String,
+    behind: Vec<u64>,
+}
+
+pub(crate) async fn run(
+    client: &Client,
+    output: Output,
+    step: Option<Ca>,
+) -> anyhow::Result<Outcome> {
+    let (method, target) = match step {
+        None => ("GET", "/ca"),
+        Some(Ca::Export) => {
+            io::stdout().write_all(&client.authority().await?)?;
+            return Ok(Outcome::Done);
+        }
+        Some(Ca::Prepare) => ("POST", "/ca/prepare"),
+        Some(Ca::Switch { yes }) => {
+            ask_on_terminal("Do all clients trust what `rkv ca export` prints?", yes)?;
+            ("POST", "/ca/switch")
+        }
+        Some(Ca::Finish { yes }) => {
+            ask_on_terminal(
+                "Do all users have certificates that were made after `rkv ca switch`?",
+                yes,
+            )?;
+            ("POST", "/ca/finish")
+        }
+    };
+    let answer = client.api(method, target, Vec::new()).await?;
+    output.print(&serde_json::from_slice(&answer.body)?, describe)?;
+    Ok(Outcome::Done)
+}
+
+fn describe(rotation: &Rotation) -> String {
+    let next = match &rotation.stage[..] {
+        "prepared" => "give all clients what `rkv ca export` prints, then run `rkv ca switch`",
+        "switched" => {
+            "give all users new certificates with `rkv user certify`, then run `rkv ca finish`"
+        }
+        _ => "nothing. `rkv ca prepare` begins a rotation",
+    };
+    let [stage, fingerprint] =
+        [&rotation.stage, &rotation.fingerprint].map(|it| shown(it.as_bytes()));
+    let behind = match &rotation.behind[..] {
+        [] => String::new(),
+        nodes => format!("behind  nodes {nodes:?} are not at this stage yet, or do not answer\n"),
+    };
+    format!("stage   {stage}\nsigns   sha256 {fingerprint}\n{behind}next    {next}")
+}

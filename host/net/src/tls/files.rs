@@ -1,0 +1,162 @@
+//! Reads the files with certificates, keys and revocation lists.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use rkv_types::config::{ClientTls, TlsFiles};
+use rustls::RootCertStore;
+use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use x509_parser::parse_x509_crl;
+
+use super::TlsError;
+
+/// A text without byte-order marks. Files that were joined with `cat` also have them in the middle.
+pub fn without_marks(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).replace('\u{feff}', "")
+}
+
+/// What the files have in them. Without `Debug`: one is a secret.
+#[derive(Hash)]
+pub(super) struct Texts {
+    /// The certificate and its key.
+    certificate: Option<(String, String)>,
+    client_ca: Option<String>,
+}
+
+pub(super) type Pair = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+
+/// Which certificates of clients are accepted.
+pub(super) struct Trusted {
+    pub(super) roots: Arc<RootCertStore>,
+    /// The newest first: of each authority, only the first list counts.
+    pub(super) revoked: Vec<CertificateRevocationListDer<'static>>,
+}
+
+impl Texts {
+    pub(super) fn read(settings: &ClientTls) -> Result<Self, TlsError> {
+        let read = |path: &Path| match fs::read(path) {
+            Ok(bytes) => Ok(without_marks(&bytes)),
+            Err(source) => Err(TlsError::Read {
+                path: path.to_owned(),
+                source,
+            }),
+        };
+        let files = settings.files.as_ref();
+        let pair =
+            |files: &TlsFiles| Ok::<_, TlsError>((read(&files.certificate)?, read(&files.key)?));
+        Ok(Self {
+            certificate: files.map(pair).transpose()?,
+            client_ca: settings.client_ca.as_deref().map(read).transpose()?,
+        })
+    }
+
+    /// The certificate of the node, if it is in files.
+    pub(super) fn pair(&self, settings: &ClientTls) -> Result<Option<Pair>, TlsError> {
+        let (Some((certificate, key)), Some(files)) = (&self.certificate, &settings.files) else {
+            return Ok(None);
+        };
+        let not_pem = |path: &Path, what| {
+            let path = path.to_owned();
+            move |source| TlsError::Pem { path, what, source }
+        };
+        let chain =
+            all::<CertificateDer<'_>>(certificate).and_then(|chain| match chain.is_empty() {
+                true => Err(pem::Error::NoItemsFound),
+                false => Ok(chain),
+            });
+        let chain = chain.map_err(not_pem(&files.certificate, "certificate"))?;
+        if key.contains("BEGIN ENCRYPTED PRIVATE KEY") || key.contains("Proc-Type: 4,ENCRYPTED") {
+            return Err(TlsError::Encrypted(files.key.clone()));
+        }
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
+        Ok(Some((
+            chain,
+            key.map_err(not_pem(&files.key, "private key"))?,
+        )))
+    }
+
+    /// The authorities in the file, and the cluster's `own`, which are in PEM format.
+    pub(super) fn trusted(&self, settings: &ClientTls, own: &str) -> Result<Trusted, TlsError> {
+        let unusable = |reason: String| TlsError::Authorities {
+            path: settings.client_ca.clone().unwrap_or_default(),
+            reason,
+        };
+        let not_pem = |error: pem::Error| unusable(error.to_string());
+        let given = self.client_ca.as_deref().unwrap_or_default();
+        let mut roots = RootCertStore::empty();
+        let (added, _) =
+            roots.add_parsable_certificates(all::<CertificateDer<'_>>(given).map_err(not_pem)?);
+        if added == 0 && self.client_ca.is_some() {
+            return Err(unusable("it has none that is valid".to_owned()));
+        }
+        roots.add_parsable_certificates(all::<CertificateDer<'_>>(own).map_err(not_pem)?);
+
+        let mut lists = Vec::new();
+        for list in all::<CertificateRevocationListDer<'static>>(given).map_err(not_pem)? {
+            let read = parse_x509_crl(&list);
+            let (_, read) =
+                read.map_err(|error| unusable(format!("a revocation list: {error}")))?;
+            let age = (read.crl_number().cloned(), read.last_update().timestamp());
+            lists.push((age, list));
+        }
+        // Stable, so of two equal ones the later in the file comes first.
+        lists.sort_by(|(left, _), (right, _)| left.cmp(right));
+        Ok(Trusted {
+            roots: Arc::new(roots),
+            revoked: lists.into_iter().rev().map(|(_, list)| list).collect(),
+        })
+    }
+}
+
+fn all<T: PemObject>(text: &str) -> Result<Vec<T>, pem::Error> {
+    T::pem_slice_iter(text.as_bytes()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateRevocationListParams, Issuer, KeyIdMethod, KeyPair, date_time_ymd};
+    use rkv_types::config::TlsClients;
+
+    use super::*;
+    use crate::authority::found;
+
+    #[test]
+    fn every_authority_counts_and_the_newest_list_wherever_it_stands() {
+        let [first, second] = ["a", "b"].map(|name| found(name).unwrap());
+        let key = KeyPair::from_pem(&first.key).unwrap();
+        let issuer = Issuer::from_ca_cert_pem(&first.certificate, key).unwrap();
+        let [old, new] = [9_u64, 300].map(|number| {
+            let list = CertificateRevocationListParams {
+                this_update: date_time_ymd(2020, 1, 1),
+                next_update: date_time_ymd(2040, 1, 1),
+                crl_number: number.into(),
+                issuing_distribution_point: None,
+                revoked_certs: Vec::new(),
+                key_identifier_method: KeyIdMethod::Sha256,
+            };
+            list.signed_by(&issuer).unwrap()
+        });
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let settings = ClientTls {
+            files: None,
+            client_ca: Some(file.path().to_owned()),
+            clients: TlsClients::Required,
+        };
+        for lists in [[&old, &new], [&new, &old]] {
+            let lists = lists.map(|list| list.pem().unwrap()).concat();
+            let text = format!(
+                "\u{feff}{}\u{feff}{}{lists}",
+                first.certificate, second.certificate
+            );
+            fs::write(file.path(), text.replace('\n', "\r\n")).unwrap();
+            let trusted = Texts::read(&settings)
+                .unwrap()
+                .trusted(&settings, "")
+                .unwrap();
+            assert_eq!(trusted.roots.len(), 2);
+            assert_eq!(&trusted.revoked[0], new.der());
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The folder `client` of the node that has founded a secure cluster: what root needs, kept valid.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf, absolute};
+
+use rkv_auth::{Auth, Authorities, ROOT};
+use rkv_net::authority::{Contents, Purpose, issue, now, renew};
+
+use super::secure::SecureError;
+
+const CA: &str = "ca.crt";
+const CERTIFICATE: &str = "root.crt";
+const KEY: &str = "root.key";
+const ENVIRONMENT: &str = "env";
+
+/// The files for clients.
+#[derive(Debug, Clone)]
+pub(super) struct ClientFiles(PathBuf);
+
+impl ClientFiles {
+    pub(super) fn of(data_dir: &Path) -> Self {
+        Self(data_dir.join("client"))
+    }
+
+    /// The script that makes `rkv` use the other files.
+    pub(super) fn environment(&self) -> PathBuf {
+        self.0.join(ENVIRONMENT)
+    }
+
+    /// Writes all files, the script last.
+    pub(super) fn create(
+        &self,
+        authorities: &Authorities,
+        password: &str,
+        endpoint: &str,
+    ) -> Result<(), SecureError> {
+        let root = issue(&authorities.clients, Purpose::User(0), ROOT, &[])?;
+        let folder = absolute(&self.0).unwrap_or_else(|_| self.0.clone());
+        let quoted = |name: &str| {
+            let path = folder.join(name).display().to_string();
+            format!("'{}'", path.replace('\'', r"'\''"))
+        };
+        let script = format!(
+            "export RKV_ENDPOINTS={endpoint}\nexport RKV_CACERT={}\nexport RKV_CERT={}\nexport RKV_KEY={}\n",
+            quoted(CA),
+            quoted(CERTIFICATE),
+            quoted(KEY),
+        );
+        self.write(CA, &authorities.client_roots())?;
+        self.write(KEY, &root.key())?;
+        self.write(CERTIFICATE, &root.certificate())?;
+        self.write("root.password", password)?;
+        self.write(ENVIRONMENT, &script)
+    }
+
+    /// Replaces what is outdated. A file that the operator has taken away stays away.
+    pub(super) fn refresh(&self, auth: &Auth) -> Result<(), SecureError> {
+        let Some(authorities) = &auth.authorities else {
+            return Ok(());
+        };
+        let read = |name| fs::read_to_string(self.0.join(name)).ok();
+        let roots = authorities.client_roots();
+        if read(CA).is_some_and(|written| written != roots) {
+            self.write(CA, &roots)?;
+        }
+        let (Some(certificate), Some(key), Some(root)) =
+            (read(CERTIFICATE), read(KEY), auth.users.get(ROOT))
+        else {
+            return Ok(());
+        };
+        let [written, signer] =
+            [&certificate, &roots].map(|pem| Contents::all_of(pem).next().unwrap_or_default());
+        let renewed = if written.generation != root.generation {
+            // It was revoked, so somebody else may have the key.
+            let new = issue(
+                &authorities.clients,
+                Purpose::User(root.generation),
+                ROOT,
+                &[],
+            )?;
+            self.write(KEY, &new.key())?;
+            new
+        } else if written.issuer != signer.subject || written.needs_renewal(now()) {
+            // With the same key: two files cannot be replaced at once.
+            renew(&authorities.clients, (ROOT, root.generation), &key)?
+        } else {
+            return Ok(());
+        };
+        self.write(CERTIFICATE, &renewed.certificate())?;
+        tracing::info!(file = %self.0.join(CERTIFICATE).display(), "renewed the certificate of root");
+        Ok(())
+    }
+
+    /// Replaces a file at once by one that only this user can read.
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "it syncs the file and the folder"
+    )]
+    fn write(&self, name: &str, text: &str) -> Result<(), SecureError> {
+        let (path, new) = (self.0.join(name), self.0.join(".new"));
+        let write = || {
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(&self.0)?;
+            let mut options = OpenOptions::new();
+            options.write(true).create(true).truncate(true).mode(0o600);
+            let mut file = options.open(&new)?;
+            file.write_all(text.as_bytes())?;
+            file.sync_all()?;
+            fs::rename(&new, &path)?;
+            File::open(&self.0)?.sync_all()
+        };
+        write().map_err(|source: io::Error| SecureError::Write {
+            path: path.clone(),
+            source,
+        })
+    }
+}

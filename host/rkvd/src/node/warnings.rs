@@ -1,0 +1,63 @@
+//! What the operator has to know of a node's certificates.
+
+use rkv_auth::{Auth, Stage};
+use rkv_net::authority::{Contents, DAY, now};
+use rkv_net::tls::{Certificate, Trouble};
+use rkv_types::NodeId;
+use rkv_types::config::TlsClients;
+
+/// How long before the end of an authority it is warned of, in seconds. Only older versions have made one with an end.
+const WARNED_FOR: i64 = 365 * DAY;
+
+/// Each warning, with what only the log may add: anybody can read the warnings.
+pub(super) fn of(
+    id: NodeId,
+    auth: &Auth,
+    certificate: Option<&Certificate>,
+) -> Vec<(String, String)> {
+    let Some(authorities) = &auth.authorities else {
+        return Vec::new();
+    };
+    let mut all = Vec::new();
+    let mut warn = |warning: String| all.push((warning, String::new()));
+    match certificate.map(Certificate::clients) {
+        None => warn(format!(
+            "tls: node {id} serves clients without TLS, and will demand it after its next start. With --tls-clients \
+             optional it then serves both"
+        )),
+        Some(TlsClients::Optional) => warn(format!(
+            "tls: node {id} also serves clients without TLS, because of --tls-clients optional"
+        )),
+        Some(_) => {}
+    }
+    let is_unfit = |ca: Contents| now() < ca.begins || ca.ends - now() < WARNED_FOR;
+    match authorities.stage() {
+        Stage::Steady if Contents::all_of(&authorities.clients.certificate).any(is_unfit) => warn(
+            "ca: it expires within a year, or is not valid now: replace it, beginning with `rkv ca prepare`".to_owned(),
+        ),
+        Stage::Steady => {}
+        Stage::Prepared | Stage::Switched => {
+            warn("ca: the old one is still trusted: `rkv ca` tells the next step of the rotation".to_owned());
+        }
+    }
+    let troubled = certificate
+        .map(Certificate::troubled_users)
+        .unwrap_or_default();
+    for (trouble, what) in [
+        (Trouble::Expires, "expire within 30 days"),
+        (Trouble::OldAuthority, "the old CA has signed"),
+    ] {
+        let users = troubled
+            .iter()
+            .filter(|(user, its)| *its == trouble && auth.users.contains_key(&**user));
+        let users: Vec<&str> = users.map(|(user, _)| &**user).collect();
+        if !users.is_empty() {
+            let warning = format!(
+                "certificate: users have shown node {id} certificates that {what}. Its log names them, and `rkv user \
+                 certify` makes new ones"
+            );
+            all.push((warning, format!("{users:?}")));
+        }
+    }
+    all
+}

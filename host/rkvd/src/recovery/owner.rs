@@ -1,0 +1,61 @@
+//! A tool that runs as root must not leave files which the user of the node cannot read.
+
+use std::fs;
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::{Path, absolute};
+
+use super::error::RecoveryError;
+use super::report::line;
+
+/// Runs a tool on a data directory. What root has created then goes to the owner of the directory or, for a new one, of the
+/// folder in which it is.
+///
+/// # Errors
+/// That of the tool, or if the owner cannot be changed.
+pub fn for_owner<T>(
+    dir: &Path,
+    tool: impl FnOnce(&mut io::Stdout) -> Result<T, RecoveryError>,
+) -> Result<T, RecoveryError> {
+    let dir = absolute(dir)?;
+    let mut top = dir.as_path();
+    let mut owner = None;
+    for folder in dir.ancestors() {
+        owner = fs::metadata(folder).ok().map(|it| (it.uid(), it.gid()));
+        if owner.is_some() {
+            break;
+        }
+        top = folder;
+    }
+    let out = &mut io::stdout();
+    // Also after a failure, which may have left files.
+    let result = tool(out);
+    let is_root = rustix::process::geteuid().is_root();
+    if let (Some(owner @ (uid @ 1.., _)), true, Ok(top)) = (owner, is_root, top.canonicalize())
+        && hand_over(&top, owner)?
+    {
+        line(
+            out,
+            "owner",
+            format!("the new files belong to user {uid}, as their folder does"),
+        )?;
+    }
+    out.flush()?;
+    result
+}
+
+/// Returns whether anything was root's. Follows no link, as the owner can have put any there.
+fn hand_over(path: &Path, (uid, gid): (u32, u32)) -> io::Result<bool> {
+    let found = fs::symlink_metadata(path)?;
+    let mut has_changed = false;
+    if found.is_dir() {
+        for entry in fs::read_dir(path)? {
+            has_changed |= hand_over(&entry?.path(), (uid, gid))?;
+        }
+    }
+    if found.uid() == 0 && (found.is_dir() || found.is_file() && found.nlink() == 1) {
+        lchown(path, Some(uid), Some(gid))?;
+        has_changed = true;
+    }
+    Ok(has_changed)
+}

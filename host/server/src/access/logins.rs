@@ -1,0 +1,88 @@
+//! Tokens from logins last for as long as they are used, as in etcd. All nodes learn that through the log.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rkv_auth::{Auth, Kind, Prolongation};
+use rkv_raft::{ClientCommand, Consensus};
+use rkv_types::clock;
+use rkv_wire::versions;
+use tokio::sync::Notify;
+
+/// How long a token from a login is valid after its last use, in ms.
+pub(crate) const LOGIN_MS: u64 = 5 * 60 * 1_000;
+
+/// It gets this much more, in ms, so that it needs a log entry only this often.
+const SPARE_MS: u64 = 20_000;
+
+/// The least time between two entries of one node.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Tokens in one entry. The others follow in the next.
+const MAX_DIGESTS: usize = 10_000;
+
+/// When a login ends that is made or used now.
+pub(super) fn expiry(now_ms: u64) -> u64 {
+    now_ms + LOGIN_MS + SPARE_MS
+}
+
+/// The logins that were used here, and are to be prolonged.
+#[derive(Debug, Default)]
+pub(super) struct Logins {
+    used: Mutex<BTreeSet<String>>,
+    news: Notify,
+}
+
+impl Logins {
+    pub(super) fn start(consensus: &Arc<Consensus>) -> Arc<Self> {
+        let logins = Arc::new(Self::default());
+        let prolong = Arc::clone(&logins).prolong(Arc::clone(consensus));
+        consensus.node.tasks.spawn("logins", prolong);
+        logins
+    }
+
+    /// A request has shown the token with this digest.
+    pub(super) fn note_use(&self, auth: &Auth, digest: &str, now_ms: u64) {
+        let token = auth.tokens.get(digest);
+        if token.is_some_and(|it| it.name.is_empty() && it.expires_ms < now_ms + LOGIN_MS) {
+            self.used.lock().insert(digest.to_owned());
+            self.news.notify_one();
+        }
+    }
+
+    async fn prolong(self: Arc<Self>, consensus: Arc<Consensus>) {
+        loop {
+            let digests: Vec<String> = {
+                let mut used = self.used.lock();
+                std::iter::from_fn(|| used.pop_first())
+                    .take(MAX_DIGESTS)
+                    .collect()
+            };
+            if digests.is_empty() {
+                self.news.notified().await;
+                continue;
+            }
+            if consensus.node.log_version() >= versions::HAS_LIFETIMES {
+                let expires_ms = expiry(clock::now_ms());
+                let proposed = consensus.main.commands.propose(ClientCommand {
+                    change: Some(
+                        Kind::Prolong(Prolongation {
+                            digests,
+                            expires_ms,
+                        })
+                        .into(),
+                    ),
+                    auth_revision: consensus.auth().checked_revision(),
+                    is_small: true,
+                    ..ClientCommand::default()
+                });
+                if let Err(error) = proposed.await {
+                    tracing::debug!(%error, "logins are prolonged at their next use");
+                }
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
