@@ -65,20 +65,34 @@ Description: replicated store whose logic is a replaceable WebAssembly module
  then start the node with: systemctl enable --now rkvd
 END
 echo /etc/rkv/rkvd.toml >"$root/DEBIAN/conffiles"
-# Starts nothing at the first installation: an id and addresses are for ever.
+# Starts nothing at the first installation: an id and addresses are for ever. deb-systemd-invoke obeys policy-rc.d.
 install /dev/stdin "$root/DEBIAN/postinst" <<'END'
 #!/bin/sh
 set -e
-if [ -d /run/systemd/system ]; then
-    systemctl daemon-reload
-    [ -z "$2" ] || systemctl try-restart rkvd
+if [ "$1" = configure ] && [ -z "$DPKG_ROOT" ] && [ -d /run/systemd/system ]; then
+    systemctl --system daemon-reload >/dev/null || true
+    [ -z "$2" ] || deb-systemd-invoke try-restart rkvd.service >/dev/null || true
 fi
 END
 install /dev/stdin "$root/DEBIAN/prerm" <<'END'
 #!/bin/sh
 set -e
-if [ "$1" = remove ] && [ -d /run/systemd/system ]; then
-    systemctl stop rkvd
+if [ "$1" = remove ] && [ -z "$DPKG_ROOT" ] && [ -d /run/systemd/system ]; then
+    deb-systemd-invoke stop rkvd.service >/dev/null || true
+fi
+END
+# The data stays, also after a purge: it may be the last copy.
+install /dev/stdin "$root/DEBIAN/postrm" <<'END'
+#!/bin/sh
+set -e
+if [ "$1" = purge ]; then
+    # What `systemctl enable` has made.
+    link=$DPKG_ROOT/etc/systemd/system/multi-user.target.wants/rkvd.service
+    [ ! -L "$link" ] || rm "$link"
+    [ ! -d "$DPKG_ROOT/var/lib/rkv" ] || echo "rkv: the data in /var/lib/rkv is kept"
+fi
+if [ -z "$DPKG_ROOT" ] && [ -d /run/systemd/system ]; then
+    systemctl --system daemon-reload >/dev/null || true
 fi
 END
 
