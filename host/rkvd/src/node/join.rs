@@ -199,8 +199,26 @@ pub(super) async fn join(
         }
         members.push(format!("https://{}", invitation.addr));
     }
-    let client = credentials.client(local, &members)?;
-    persist(|| client.add_node(local.id, &local.raft_addr)).await?;
+    // One for each, as a client of several fails for ever if one address now belongs to another cluster. Here the leader
+    // checks which cluster this node is of.
+    let clients = members
+        .chunks(1)
+        .map(|member| credentials.client(local, member));
+    let clients = clients.collect::<Result<Vec<_>, _>>()?;
+    let ask_each = || async {
+        let mut answer = Err(Error::NoNodes);
+        for client in &clients {
+            answer = client.add_node(local.id, &local.raft_addr).await;
+            if !matches!(
+                answer,
+                Err(Error::Unavailable { .. } | Error::Unknown { .. })
+            ) {
+                break;
+            }
+        }
+        answer
+    };
+    persist(ask_each).await?;
     tracing::info!("admitted to the cluster");
     Ok(())
 }
