@@ -81,30 +81,66 @@ async fn the_package_runs_in_an_empty_root() {
     };
     let mut loopback = Loopback::random();
     let [raft, http] = [(); 2].map(|()| loopback.free().expect("a port").to_string());
-    let mut node = inside("/usr/bin/rkvd");
-    node.args([
-        "--config",
-        "/etc/rkv/rkvd.toml",
-        "--raft-addr",
-        &raft,
-        "--server-addr",
-        &http,
-    ]);
-    let mut node = Process::spawn(node, &folder.path().join("log")).expect("it starts");
-    until("the node is ready", TIMEOUT, async || {
-        check(node.log().contains("\"ready\""), || node.log())
-    })
-    .await;
-    for (arguments, answer) in [(&["put", "a", "1"][..], "2\n"), (&["get", "a"], "1")] {
+    let start = async |data_dir: &str| {
+        let mut node = inside("/usr/bin/rkvd");
+        node.args(["--config", "/etc/rkv/rkvd.toml", "--data-dir", data_dir]);
+        node.args(["--raft-addr", &raft, "--server-addr", &http]);
+        let node = Process::spawn(node, &folder.path().join("log")).expect("it starts");
+        until("the node is ready", TIMEOUT, async || {
+            check(node.log().contains("\"ready\""), || node.log())
+        })
+        .await;
+        node
+    };
+    let stop = async |mut node: Process| {
+        node.terminate();
+        assert!(node.exit(TIMEOUT).await.status.success());
+    };
+    let rkv = async |arguments: &[&str]| {
         let mut rkv = inside("/usr/bin/rkv");
         rkv.args(arguments)
             .env("RKV_ENDPOINTS", format!("https://{http}"))
             .env("RKV_CACERT", "/var/lib/rkv/1/client/ca.crt")
             .env("RKV_CERT", "/var/lib/rkv/1/client/root.crt")
             .env("RKV_KEY", "/var/lib/rkv/1/client/root.key");
-        assert_eq!(run_program(rkv).await, answer);
-    }
-    assert!(root.join("var/lib/rkv/1").is_dir());
-    node.terminate();
-    assert!(node.exit(TIMEOUT).await.status.success());
+        run_program(rkv).await
+    };
+    let node = start("/var/lib/rkv/1").await;
+    assert_eq!(rkv(&["put", "a", "1"]).await, "2\n");
+    rkv(&["backup", "/backup.rkv"]).await;
+    stop(node).await;
+
+    let mut restore = inside("/usr/bin/rkvd");
+    restore.args([
+        "restore",
+        "/backup.rkv",
+        "--id",
+        "1",
+        "--data-dir",
+        "/var/lib/rkv/restored",
+    ]);
+    run_program(restore).await;
+    let node = start("/var/lib/rkv/restored").await;
+    assert_eq!(rkv(&["get", "a"]).await, "1");
+    stop(node).await;
+
+    // That such a folder builds is a test of the command line: there is no compiler here.
+    rkv(&["fsm", "new", "/jobs"]).await;
+    let manifest = fs::read_to_string(root.join("jobs/Cargo.toml")).expect("a manifest");
+    let mut paths = manifest
+        .split("path = \"")
+        .skip(1)
+        .filter_map(|rest| rest.split('"').next());
+    assert!(
+        paths.any(
+            |path| root.join("jobs").join(path).join("Cargo.toml").is_file()
+                && !path.starts_with('/')
+        ),
+        "{manifest}"
+    );
+
+    let mut purge = Command::new("dpkg");
+    purge.arg("--root").arg(&root).args(["--purge", "rkv"]);
+    assert!(run_program(purge).await.contains("is kept"));
+    assert!(!root.join("usr/bin/rkvd").exists() && root.join("var/lib/rkv/1/log.wal").is_file());
 }

@@ -3,7 +3,8 @@
 //! To add one, run the daemon of that commit with `--snapshot-entries 5`, write the keys below through it, take a backup
 //! into its data directory, stop it with SIGTERM, and pack the directory without `cache`. From format 2 on there is also a state
 //! machine `counter` (`fsm-guest/faulty`) that has counted to 3. In format 3 it got `break-restore` on the way, so that its
-//! part of the snapshots lags.
+//! part of the snapshots lags. Format 4 was restarted with `--secure --tls-clients optional`, and has the user `ann` and a
+//! rotation of the CAs after its second step.
 
 use std::fs;
 use std::path::Path;
@@ -37,6 +38,12 @@ async fn expect_all(cluster: &Cluster, archive: &Path) {
         let count = client.post("/machines/counter/apply", "add").await;
         assert_eq!(count.expect(200).text(), "4");
     }
+    if archive.ends_with("4.tar.gz") {
+        for (path, part) in [("/ca", "\"switched\""), ("/users", "\"ann\"")] {
+            let answer = client.get(path).await.expect(200);
+            assert!(answer.text().contains(part), "{answer}");
+        }
+    }
 }
 
 #[tokio::test]
@@ -47,7 +54,7 @@ async fn data_and_backups_of_every_format_open() {
     assert!(!archives.is_empty());
     for archive in archives {
         println!("{}", archive.display());
-        let mut cluster = Cluster::empty(&[]);
+        let mut cluster = Cluster::empty(&["--tls-clients", "optional"]);
         let id = cluster.prepare();
         unpack(&archive, &cluster.data_dir(id)).await;
         let backup = cluster.folder().join("backup.rkv");
@@ -57,7 +64,7 @@ async fn data_and_backups_of_every_format_open() {
         cluster.restart(id).await;
         expect_all(&cluster, &archive).await;
 
-        let mut restored = Cluster::empty(&[]);
+        let mut restored = Cluster::empty(&["--tls-clients", "optional"]);
         let id = restored.prepare();
         let mut restore = NodeSpec::bare_command();
         restore
