@@ -11,7 +11,7 @@ use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Cluster, rkvd, run_program};
 use serde_json::Value;
 
-use crate::secure::{add_node, certify, root, secure};
+use crate::secure::{add_node, certify, invited, root, secure};
 
 /// Clients with a token, which trust what the operator has last given them.
 struct Load {
@@ -193,6 +193,7 @@ async fn the_steps_of_the_manual_work_with_the_files_of_the_first_node() {
             { printf '\357\273\277'; rkv ca export; } >ca.crt
             rkv ca switch | grep 'rkv ca finish'
             shop put a 1
+            shop ca finish 2>&1 | grep 'shut you out'
             cp shop.crt old.crt && cp shop.key old.key && rkv user certify shop
             rkv ca finish | grep steady
             rkv --cert old.crt --key old.key get a && exit 1
@@ -209,4 +210,33 @@ async fn the_steps_of_the_manual_work_with_the_files_of_the_first_node() {
     shell.current_dir(cluster.folder());
     let printed = run_program(shell).await;
     assert!(printed.contains(r#""behind":[]"#), "{printed}");
+}
+
+#[tokio::test]
+async fn the_switch_ends_invitations_and_any_node_can_keep_the_files_of_root() {
+    let mut cluster = secure(2).await;
+    let client = root(&cluster);
+    let invitation = client.invite_node().await.expect("an invitation");
+    let files = cluster.data_dir(2).join("client");
+    fs::create_dir(&files).expect("a folder");
+    let prepared = step(&client, "prepare").await.expect("a step");
+    let both = prepared["certificates"].as_str().expect("PEM");
+    let client = client.with_ca(both.as_bytes()).expect("two CAs");
+    step(&client, "switch").await.expect("a step");
+    until("the files of node 2 let root in", TIMEOUT, async || {
+        let read = |name| fs::read(files.join(name)).map_err(|error| error.to_string());
+        read("env")?;
+        let client = client.with_certificate(&read("root.crt")?, &read("root.key")?);
+        let users = client
+            .expect("a certificate")
+            .get_json::<Value>("/users")
+            .await;
+        users.map_err(|error| error.to_string())
+    })
+    .await;
+
+    let id = invited(&mut cluster, &invitation);
+    cluster.node_mut(id).start();
+    let exit = cluster.node_mut(id).exit(TIMEOUT).await;
+    assert!(exit.refusal().contains("ends invitations"), "{}", exit.log);
 }

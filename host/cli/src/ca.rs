@@ -1,9 +1,13 @@
 //! The rotation of the cluster's certificate authorities.
 
+use std::fs;
 use std::io::{self, Write};
+use std::path::Path;
 
+use anyhow::ensure;
 use rkv_client::Client;
 use serde::{Deserialize, Serialize};
+use x509_parser::pem::Pem;
 
 use crate::Outcome;
 use crate::args::Ca;
@@ -21,6 +25,7 @@ pub(crate) async fn run(
     client: &Client,
     output: Output,
     step: Option<Ca>,
+    certificate: Option<&Path>,
 ) -> anyhow::Result<Outcome> {
     let (method, target) = match step {
         None => ("GET", "/ca"),
@@ -34,6 +39,13 @@ pub(crate) async fn run(
             ("POST", "/ca/switch")
         }
         Some(Ca::Finish { yes }) => {
+            if let Some(path) = certificate {
+                ensure!(
+                    !is_of_old_ca(&fs::read(path)?, &client.get_json("/ca").await?),
+                    "the old CA has signed {}, so this step would shut you out: `rkv user certify` makes a new one",
+                    path.display()
+                );
+            }
             ask_on_terminal(
                 "Do all users have certificates that were made after `rkv ca switch`?",
                 yes,
@@ -44,6 +56,17 @@ pub(crate) async fn run(
     let answer = client.api(method, target, Vec::new()).await?;
     output.print(&serde_json::from_slice(&answer.body)?, describe)?;
     Ok(Outcome::Done)
+}
+
+fn is_of_old_ca(certificate: &[u8], rotation: &Rotation) -> bool {
+    // A CA is its own issuer.
+    let issuer = |pem: &[u8], place| {
+        let pem = Pem::iter_from_buffer(pem).flatten().nth(place)?;
+        let issuer = pem.parse_x509().ok()?.issuer().as_raw().to_vec();
+        Some(issuer)
+    };
+    let old = issuer(rotation.certificates.as_bytes(), 1);
+    rotation.stage == "switched" && old.is_some() && issuer(certificate, 0) == old
 }
 
 fn describe(rotation: &Rotation) -> String {

@@ -178,7 +178,9 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Auth { switch } => users::auth(&client, output, switch).await,
         Command::User(user) => users::user(&client, output, user).await,
         Command::Role(role) => roles::run(&client, output, role).await,
-        Command::Ca { step } => ca::run(&client, output, step).await,
+        Command::Ca { step } => {
+            ca::run(&client, output, step, connection.settings.cert.as_deref()).await
+        }
         Command::Token(token) => users::token(&client, output, token).await,
         Command::Api { method, path, body } => cluster::api(&client, &method, &path, body).await,
         // They are done above.

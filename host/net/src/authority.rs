@@ -180,10 +180,10 @@ pub fn now() -> i64 {
     OffsetDateTime::now_utc().unix_timestamp()
 }
 
-/// The certificate with this [`fingerprint`] among those in a PEM file.
+/// The first certificate in a PEM file, without the rest, if it has this [`fingerprint`].
 pub fn with_fingerprint(pem: &str, wanted: &str) -> Option<String> {
-    let mut all = pem.split_inclusive("-----END CERTIFICATE-----");
-    let found = all.find(|one| fingerprint(one).as_deref() == Some(wanted))?;
+    let first = pem.split_inclusive("-----END CERTIFICATE-----").next();
+    let found = first.filter(|one| fingerprint(one).as_deref() == Some(wanted))?;
     // A parser that reads more than the first must find no more.
     let is_one = CertificateDer::pem_slice_iter(found.as_bytes()).count() == 1;
     is_one.then(|| format!("{}\n", found.trim()))
@@ -310,10 +310,11 @@ mod tests {
     fn a_fingerprint_vouches_for_one_certificate_of_a_file() {
         let [own, added] = [(); 2].map(|()| found("a").unwrap().certificate);
         let wanted = fingerprint(&own).unwrap();
-        for file in [format!("{own}{added}"), format!("{added}{own}")] {
-            assert_eq!(with_fingerprint(&file, &wanted), Some(own.clone()));
-        }
-        assert_eq!(with_fingerprint(&added, &wanted), None);
+        assert_eq!(with_fingerprint(&format!("{added}{own}"), &wanted), None);
+        assert_eq!(
+            with_fingerprint(&format!("{own}{added}"), &wanted),
+            Some(own)
+        );
     }
 
     #[test]

@@ -50,8 +50,8 @@ impl RaftNode {
                 let behind = self.members_behind(&present).await;
                 if !behind.is_empty() {
                     return Err(rejected(&format!(
-                        "nodes {behind:?} have not taken the last step of the rotation, and this one would shut them \
-                         out: start them, or remove them with `rkv node rm`"
+                        "nodes {behind:?} do not answer, or have not taken the last step of the rotation. This one could \
+                         shut them out: start them, or remove them with `rkv node rm`"
                     )));
                 }
                 None

@@ -1,4 +1,4 @@
-//! The folder `client` of the node that has founded a secure cluster: what root needs, kept valid.
+//! The folder `client`: what root needs, kept valid. The founder of a secure cluster has it, and any node on request.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -17,27 +17,34 @@ const ENVIRONMENT: &str = "env";
 
 /// The files for clients.
 #[derive(Debug, Clone)]
-pub(super) struct ClientFiles(PathBuf);
+pub(super) struct ClientFiles {
+    folder: PathBuf,
+    endpoint: String,
+}
 
 impl ClientFiles {
-    pub(super) fn of(data_dir: &Path) -> Self {
-        Self(data_dir.join("client"))
+    pub(super) fn of(data_dir: &Path, http_addr: &str) -> Self {
+        Self {
+            folder: data_dir.join("client"),
+            endpoint: format!("https://{http_addr}"),
+        }
     }
 
     /// The script that makes `rkv` use the other files.
     pub(super) fn environment(&self) -> PathBuf {
-        self.0.join(ENVIRONMENT)
+        self.folder.join(ENVIRONMENT)
     }
 
-    /// Writes all files, the script last.
+    /// Writes all files, the script last. Only the founder knows the password.
     pub(super) fn create(
         &self,
         authorities: &Authorities,
-        password: &str,
-        endpoint: &str,
+        generation: u64,
+        password: Option<&str>,
     ) -> Result<(), SecureError> {
-        let root = issue(&authorities.clients, Purpose::User(0), ROOT, &[])?;
-        let folder = absolute(&self.0).unwrap_or_else(|_| self.0.clone());
+        let root = issue(&authorities.clients, Purpose::User(generation), ROOT, &[])?;
+        let endpoint = &self.endpoint;
+        let folder = absolute(&self.folder).unwrap_or_else(|_| self.folder.clone());
         let quoted = |name: &str| {
             let path = folder.join(name).display().to_string();
             format!("'{}'", path.replace('\'', r"'\''"))
@@ -51,16 +58,23 @@ impl ClientFiles {
         self.write(CA, &authorities.client_roots())?;
         self.write(KEY, &root.key())?;
         self.write(CERTIFICATE, &root.certificate())?;
-        self.write("root.password", password)?;
+        if let Some(password) = password {
+            self.write("root.password", password)?;
+        }
         self.write(ENVIRONMENT, &script)
     }
 
-    /// Replaces what is outdated. A file that the operator has taken away stays away.
+    /// Replaces what is outdated. A file that the operator has taken away stays away, but an empty folder is filled.
     pub(super) fn refresh(&self, auth: &Auth) -> Result<(), SecureError> {
         let Some(authorities) = &auth.authorities else {
             return Ok(());
         };
-        let read = |name| fs::read_to_string(self.0.join(name)).ok();
+        if let Some(root) = auth.users.get(ROOT)
+            && fs::read_dir(&self.folder).is_ok_and(|mut files| files.next().is_none())
+        {
+            return self.create(authorities, root.generation, None);
+        }
+        let read = |name| fs::read_to_string(self.folder.join(name)).ok();
         let roots = authorities.client_roots();
         if read(CA).is_some_and(|written| written != roots) {
             self.write(CA, &roots)?;
@@ -89,7 +103,7 @@ impl ClientFiles {
             return Ok(());
         };
         self.write(CERTIFICATE, &renewed.certificate())?;
-        tracing::info!(file = %self.0.join(CERTIFICATE).display(), "renewed the certificate of root");
+        tracing::info!(file = %self.folder.join(CERTIFICATE).display(), "renewed the certificate of root");
         Ok(())
     }
 
@@ -99,19 +113,19 @@ impl ClientFiles {
         reason = "it syncs the file and the folder"
     )]
     fn write(&self, name: &str, text: &str) -> Result<(), SecureError> {
-        let (path, new) = (self.0.join(name), self.0.join(".new"));
+        let (path, new) = (self.folder.join(name), self.folder.join(".new"));
         let write = || {
             DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
-                .create(&self.0)?;
+                .create(&self.folder)?;
             let mut options = OpenOptions::new();
             options.write(true).create(true).truncate(true).mode(0o600);
             let mut file = options.open(&new)?;
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
             fs::rename(&new, &path)?;
-            File::open(&self.0)?.sync_all()
+            File::open(&self.folder)?.sync_all()
         };
         write().map_err(|source: io::Error| SecureError::Write {
             path: path.clone(),

@@ -34,7 +34,6 @@ pub(super) enum SecureError {
 /// Gives a new cluster its certificates and the user root.
 pub(super) struct Founder {
     files: ClientFiles,
-    endpoint: String,
     /// Made once: after an attempt with an unknown outcome, the files must still fit.
     founding: Option<Founding>,
 }
@@ -43,8 +42,7 @@ impl Founder {
     /// `None` unless the cluster is to be secure.
     pub(super) fn of(config: &Config, consensus: &Consensus) -> Option<Self> {
         config.secure.then(|| Self {
-            files: ClientFiles::of(&config.data_dir),
-            endpoint: format!("https://{}", consensus.node.local.http_addr),
+            files: ClientFiles::of(&config.data_dir, &consensus.node.local.http_addr),
             founding: None,
         })
     }
@@ -68,7 +66,7 @@ impl Founder {
     async fn prepare(&self, consensus: &Consensus) -> Result<Founding, SecureError> {
         let authorities = new_authorities(consensus)?;
         let (password, hash) = rkv_server::new_password().await?;
-        self.files.create(&authorities, &password, &self.endpoint)?;
+        self.files.create(&authorities, 0, Some(&password))?;
         Ok(Founding {
             authorities,
             root_password: Some(hash),
@@ -188,7 +186,7 @@ impl Keeper {
         Self {
             consensus: Arc::clone(consensus),
             certificate,
-            files: ClientFiles::of(&config.data_dir),
+            files: ClientFiles::of(&config.data_dir, &consensus.node.local.http_addr),
             is_wanted: config.secure,
             used: None,
             logged: Vec::new(),

@@ -55,6 +55,8 @@ pub(super) struct Rotation {
 }
 
 pub(super) async fn status(api: Api) -> Result<Json<Rotation>, Problem> {
+    // An old stage would pass for the end of the rotation.
+    api.admin.catch_up().await?;
     let authorities = authorities(&api)?;
     Ok(Json(Rotation {
         stage: match authorities.stage() {
