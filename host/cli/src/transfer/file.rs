@@ -38,9 +38,11 @@ struct Reader {
     records: Vec<Record>,
     /// The last page, if it says that more keys follow.
     unfinished: Option<Place>,
-    /// The first record of etcd that has no value, and whether any has one.
+    /// The first record of the present list of etcd that has no value, and whether any has one.
     etcd_without_value: Option<Place>,
     etcd_has_values: bool,
+    /// The first record of the first such list in which none has.
+    keys_only: Option<Place>,
 }
 
 impl Reader {
@@ -66,6 +68,7 @@ impl Reader {
         } else {
             return self.record(fields, place).map(|()| Vec::new());
         };
+        self.end_list();
         let items = fields.take(list)?.unwrap_or_default();
         self.unfinished = (fields.take("more")? == Some(true)).then_some(place);
         fields.finish(ignored)?;
@@ -119,13 +122,20 @@ impl Reader {
         Ok(())
     }
 
-    fn finish(self) -> anyhow::Result<Vec<Record>> {
+    fn end_list(&mut self) {
+        let has_values = std::mem::take(&mut self.etcd_has_values);
+        let first = self.etcd_without_value.take().filter(|_| !has_values);
+        self.keys_only = self.keys_only.or(first);
+    }
+
+    fn finish(mut self) -> anyhow::Result<Vec<Record>> {
+        self.end_list();
         if let Some(place) = self.unfinished {
             bail!(
                 "{place}: the list says that more keys follow. Export all of them, or remove the field `more`"
             );
         }
-        if let Some(place) = self.etcd_without_value.filter(|_| !self.etcd_has_values) {
+        if let Some(place) = self.keys_only {
             bail!(
                 "{place}: no key has a value, as after `etcdctl get --keys-only`. If all are empty, add \"value\":\"\" to one"
             );
@@ -304,6 +314,19 @@ mod tests {
         assert_eq!(refusal(b"\n\"\xfc\""), "line 2: this is not UTF-8");
         let told = refusal(format!("[\n{},\n{{}}\n]", CONSUL[0]));
         assert!(told.starts_with("line 3 (item 2): "), "{told}");
+    }
+
+    #[test]
+    fn a_list_of_keys_alone_is_refused_beside_one_with_values() {
+        let full = r#"{"header":{},"kvs":[{"key":"YQ==","value":"MQ==","mod_revision":2}]}"#;
+        let bare = r#"{"header":{},"kvs":[{"key":"YQ==","mod_revision":2}]}"#;
+        for (file, line) in [([full, bare], "line 2"), ([bare, full], "line 1")] {
+            let told = refusal(file.join("\n"));
+            assert!(
+                told.starts_with(line) && told.contains("--keys-only"),
+                "{told}"
+            );
+        }
     }
 
     #[test]
