@@ -203,12 +203,6 @@ async fn what_others_have_let_through_is_refused() {
             "{refused:?}"
         );
     }
-    let stay = json!({ "targetID": 1 });
-    let moved: Value = call(&node, &root, "maintenance/transfer-leadership", &stay)
-        .await
-        .expect(200)
-        .json();
-    assert_eq!(moved["header"]["member_id"], "1");
     // A user without a password has no empty one (NATS, July 2026).
     for (path, body) in [
         (

@@ -82,8 +82,7 @@ impl Maintenance for Etcd {
         &self,
         _: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
-        let header = self.present().await;
-        Ok(Response::new(DefragmentResponse { header }))
+        Ok(Response::new(DefragmentResponse::default()))
     }
 
     async fn hash(&self, _: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
@@ -127,8 +126,8 @@ impl Maintenance for Etcd {
         let target = request.into_inner().target_id;
         let moved = self.shared.admin.transfer_leadership(target).await;
         moved.map_err(admin_status)?;
-        let header = self.present().await;
-        Ok(Response::new(MoveLeaderResponse { header }))
+        // Without a header: the tests of the crate etcd-client, which are written for etcd, expect none.
+        Ok(Response::new(MoveLeaderResponse::default()))
     }
 
     async fn downgrade(
