@@ -24,7 +24,7 @@ const MAX_APPLY_LAG: u64 = 5_000;
 /// disk, and the node would have to read its state from it again.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 
-/// A call of the main state machine that takes longer is stuck. Loading the largest state takes about a minute.
+/// A call of the main state machine that takes longer is stuck. It leaves room for loading a large state.
 const LONGEST_CALL: Duration = Duration::from_secs(10 * 60);
 
 /// Reports the status of this node and of the cluster.
