@@ -9,7 +9,7 @@ use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Cluster, require_program, rkvd};
 use tempfile::TempDir;
 
-use crate::secure::{invited, start};
+use crate::secure::{grow, invited, start};
 
 const DAY: i64 = 86_400;
 
@@ -77,13 +77,7 @@ impl Clock {
     async fn found(&self) -> Cluster {
         let mut cluster = Cluster::empty(&[]);
         cluster.set_daemon(self.file("rkvd"));
-        let first = cluster.prepare();
-        cluster
-            .node_mut(first)
-            .spec_mut()
-            .flags
-            .push("--secure".to_owned());
-        start(&mut cluster, first).await;
+        let mut cluster = grow(cluster, 1).await;
         let invitation = self
             .shell(&cluster, "rkv node invite")
             .await

@@ -4,7 +4,7 @@
 //! calls another without TLS if that has none. Then a log entry ends that, for good.
 //!
 //! A rotation replaces the authorities in steps. Nodes that are one step apart still accept each other, so a step that
-//! changes who signs or who is trusted waits until every member has taken the one before.
+//! changes the signing CA or the trusted CAs waits until every member has taken the previous step.
 
 use std::time::{Duration, Instant};
 

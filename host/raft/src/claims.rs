@@ -1,7 +1,8 @@
 //! How a founder learns that it has lost its data: another cluster calls it as one of its members.
 //!
 //! It has founded a second cluster then, which must not serve. But callers prove nothing, and the old members also call a
-//! node that was restored or recovered on purpose. So only a cluster that is as it was founded gives way. Any other warns.
+//! node that was restored or recovered on purpose. So a node stops only if its membership has not changed since it
+//! founded the cluster. Otherwise it warns.
 
 use std::time::{Duration, Instant};
 
@@ -40,7 +41,7 @@ impl RaftNode {
             .founded_at
             .get()
             .is_some_and(|at| at.elapsed() < YOUNG);
-        // Without certificates, whoever reaches this port can do worse.
+        // Without peer TLS, a caller on the Raft port can already act as a member, so believing it adds no risk.
         if is_as_founded && (is_young || is_as_member && !local.tls.is_required()) {
             self.claims.believed.send_replace(Some(cluster));
         }

@@ -34,7 +34,7 @@ pub struct Local {
     pub origin: Origin,
     /// The certificate of this node for others.
     pub(crate) tls: NodeTls,
-    /// Kept up to date by whoever looks after the certificates.
+    /// Updated by the daemon's task `certificates`.
     pub security: Mutex<Security>,
     /// When this process has founded the cluster, if it has.
     pub(crate) founded_at: OnceLock<Instant>,

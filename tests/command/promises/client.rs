@@ -141,7 +141,7 @@ async fn a_certificate_that_is_refused_is_named_and_the_next_node_is_tried() {
 #[tokio::test]
 async fn nodes_of_two_clusters_get_no_write() {
     let (one, other) = tokio::join!(Cluster::start(1), Cluster::start(1));
-    // The cluster is told to strangers, too.
+    // A client without credentials also gets the cluster id.
     add_users(&addresses(&other)).await;
     let nodes = [addresses(&one), addresses(&other)].concat();
     assert_fails(
