@@ -96,7 +96,9 @@ impl Shelf {
     ) -> Result<Option<Contents>, StorageError> {
         for contents in self.all() {
             let contents = contents?;
-            if contents.part_at(since)?.is_some_and(|id| id.index == index) {
+            if self.is_base(&contents)
+                && contents.part_at(since)?.is_some_and(|id| id.index == index)
+            {
                 return Ok(Some(contents));
             }
         }
@@ -106,10 +108,16 @@ impl Shelf {
     /// The entries after which the snapshots have the state of a machine, oldest first.
     pub(crate) fn parts_of(&self, since: LogIndex) -> Vec<LogIndex> {
         let part_at = |contents: Contents| Some(contents.part_at(since).ok()??.index);
-        let mut indexes: Vec<LogIndex> = self.unverified().filter_map(part_at).collect();
+        let bases = self.unverified().filter(|it| self.is_base(it));
+        let mut indexes: Vec<LogIndex> = bases.filter_map(part_at).collect();
         indexes.sort_unstable();
         indexes.dedup();
         indexes
+    }
+
+    /// Whether a replay can begin at a snapshot. One from the leader leaves a gap in the log after the node's own.
+    fn is_base(&self, contents: &Contents) -> bool {
+        self.stores.log.continues(contents.covered())
     }
 
     /// The last entry that no machine of this node will ever apply again.

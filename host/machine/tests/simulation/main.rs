@@ -83,6 +83,12 @@ fn the_last_seeds() {
     run(24..GATE.end);
 }
 
+/// A node gets a snapshot from the leader, and `from=snapshot` follows while it still has an older one of its own.
+#[test]
+fn a_snapshot_before_a_gap_in_the_log_is_no_base_of_a_replay() {
+    run(331..332);
+}
+
 #[test]
 fn a_seed_repeats_its_history() {
     let modules = Modules::new();

@@ -107,6 +107,12 @@ impl LogStore {
         upto.map_or(Ok(()), |upto| self.push(Op::Purge { upto }))
     }
 
+    /// Whether no entry after `covered` has been removed.
+    pub fn continues(&self, covered: Option<LogId>) -> bool {
+        let discarded = self.inner.tail.lock().discarded();
+        discarded.map(|id| id.index) <= covered.map(|id| id.index)
+    }
+
     /// The approximate size of the entries after `index`, in bytes, or of all entries for `None`.
     /// Truncated entries may still be counted. May read one entry from the disk.
     pub fn bytes_after(&self, index: Option<LogIndex>) -> Result<u64, StorageError> {

@@ -121,6 +121,10 @@ impl Tail {
         }
     }
 
+    pub(super) fn discarded(&self) -> Option<LogId> {
+        self.discarded
+    }
+
     pub(super) fn epoch(&self) -> u64 {
         self.epoch
     }
