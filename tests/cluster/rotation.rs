@@ -182,6 +182,17 @@ async fn three_nodes_under_load_replace_their_authorities() {
     );
 }
 
+/// Runs a script with the files of the first node, and returns what it prints.
+async fn as_root(cluster: &Cluster, script: &str) -> String {
+    let mut shell = Command::new("sh");
+    shell.args(["-exc", &format!(r#". "$0"; PATH=$1:$PATH; {script}"#)]);
+    shell
+        .arg(cluster.data_dir(1).join("client/env"))
+        .arg(rkvd().with_file_name(""));
+    shell.current_dir(cluster.folder());
+    run_program(shell).await
+}
+
 #[tokio::test]
 async fn the_steps_of_the_manual_work_with_the_files_of_the_first_node() {
     let cluster = secure(2).await;
@@ -202,14 +213,27 @@ async fn the_steps_of_the_manual_work_with_the_files_of_the_first_node() {
         rkv user uncertify shop
         shop get a 2>&1 | grep revoked
         rkv -o json ca"#;
-    let mut shell = Command::new("sh");
-    shell.args(["-exc", &format!(r#". "$0"; PATH=$1:$PATH; {script}"#)]);
-    shell
-        .arg(cluster.data_dir(1).join("client/env"))
-        .arg(rkvd().with_file_name(""));
-    shell.current_dir(cluster.folder());
-    let printed = run_program(shell).await;
+    let printed = as_root(&cluster, script).await;
     assert!(printed.contains(r#""behind":[]"#), "{printed}");
+}
+
+#[tokio::test]
+async fn a_lock_and_a_watch_go_on_with_the_files_that_replace_theirs() {
+    let cluster = secure(2).await;
+    let script = r#"
+        rkv user add shop --role root --no-password && rkv user certify shop && rkv ca export >ca.crt
+        shop="rkv --cacert ca.crt --cert shop.crt --key shop.key"
+        $shop watch seen >seen & watch=$!
+        $shop lock job --ttl 20s -- sh -c 'touch held; until [ -e over ]; do sleep 0.1; done' & lock=$!
+        trap 'kill $watch $lock || true' EXIT
+        is_seen() { rkv put seen $1; until grep -q $1 seen; do kill -0 $watch; sleep 0.1; done; }
+        until [ -e held ]; do kill -0 $lock; sleep 0.1; done
+        is_seen before
+        rkv ca prepare && rkv ca export >ca.crt && rkv ca switch && rkv user certify shop && rkv ca finish
+        is_seen after
+        touch over && wait $lock
+        rkv get job || echo released"#;
+    assert!(as_root(&cluster, script).await.ends_with("released\n"));
 }
 
 #[tokio::test]

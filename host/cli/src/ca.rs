@@ -1,16 +1,16 @@
 //! The rotation of the cluster's certificate authorities.
 
-use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
 use anyhow::ensure;
 use rkv_client::Client;
 use serde::{Deserialize, Serialize};
-use x509_parser::pem::Pem;
+use x509_parser::certificate::X509Certificate;
 
 use crate::Outcome;
 use crate::args::Ca;
+use crate::certificate::{of_each, of_file};
 use crate::output::{Output, ask_on_terminal, shown};
 
 #[derive(Serialize, Deserialize)]
@@ -41,7 +41,7 @@ pub(crate) async fn run(
         Some(Ca::Finish { yes }) => {
             if let Some(path) = certificate {
                 ensure!(
-                    !is_of_old_ca(&fs::read(path)?, &client.get_json("/ca").await?),
+                    !is_of_old_ca(path, &client.get_json("/ca").await?),
                     "the old CA has signed {}, so this step would shut you out: `rkv user certify` makes a new one",
                     path.display()
                 );
@@ -58,15 +58,11 @@ pub(crate) async fn run(
     Ok(Outcome::Done)
 }
 
-fn is_of_old_ca(certificate: &[u8], rotation: &Rotation) -> bool {
+fn is_of_old_ca(certificate: &Path, rotation: &Rotation) -> bool {
     // A CA is its own issuer.
-    let issuer = |pem: &[u8], place| {
-        let pem = Pem::iter_from_buffer(pem).flatten().nth(place)?;
-        let issuer = pem.parse_x509().ok()?.issuer().as_raw().to_vec();
-        Some(issuer)
-    };
-    let old = issuer(rotation.certificates.as_bytes(), 1);
-    rotation.stage == "switched" && old.is_some() && issuer(certificate, 0) == old
+    let issuer = |it: &X509Certificate<'_>| it.issuer().as_raw().to_vec();
+    let old = of_each(&rotation.certificates, issuer).into_iter().nth(1);
+    rotation.stage == "switched" && old.is_some() && of_file(certificate, issuer) == old
 }
 
 fn describe(rotation: &Rotation) -> String {

@@ -1,16 +1,16 @@
 //! Which cluster a command is for, and as whom.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use rkv_client::Client;
 use serde::{Deserialize, Serialize};
 
 use crate::args::Connect;
 use crate::context::{Contexts, variable};
-use crate::{Misuse, expiry, password};
+use crate::{Misuse, certificate, password};
 
 const LOOPBACK: &str = "127.0.0.1:10002";
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -116,18 +116,16 @@ impl Connection {
 
     pub(crate) fn with_ca(&self, client: &Client) -> anyhow::Result<Client> {
         match &self.settings.cacert {
-            Some(path) => Ok(client.with_ca(&read(path)?)?),
+            Some(path) => Ok(client.with_ca_file(path)?),
             None => Ok(client.clone()),
         }
     }
 
     pub(crate) fn with_certificate(&self, client: &Client) -> anyhow::Result<Client> {
         match (&self.settings.cert, &self.settings.key) {
-            (Some(path), Some(key)) => match read(path)? {
-                // It would fail the handshake, and with that the password.
-                cert if expiry::has_expired(path, &cert) => Ok(client.clone()),
-                cert => Ok(client.with_certificate(&cert, &read(key)?)?),
-            },
+            // It would fail the handshake, and with that the password.
+            (Some(path), Some(_)) if certificate::has_expired(path) => Ok(client.clone()),
+            (Some(path), Some(key)) => Ok(client.with_certificate_files(path, key)?),
             (None, None) => Ok(client.clone()),
             (Some(_), None) => bail!(Misuse("a certificate needs its key: --key, or RKV_KEY")),
             (None, Some(_)) => bail!(Misuse("a key needs its certificate: --cert, or RKV_CERT")),
@@ -162,8 +160,4 @@ impl Connection {
             tokio::time::sleep(FILE_PAUSE).await;
         }
     }
-}
-
-fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
-    fs::read(path).with_context(|| format!("cannot read {}", path.display()))
 }

@@ -132,7 +132,7 @@ impl Client {
             return send_with(shown).await;
         };
         // Without credentials, the node would take the user in the certificate.
-        if shown.is_some() || transport.trust().own.is_none() {
+        if shown.is_some() || !transport.has_certificate() {
             let is_password = shown.as_ref().is_some_and(|shown| shown.until.is_some());
             let answer = send_with(shown).await?;
             if answer.status != StatusCode::UNAUTHORIZED || is_password {

@@ -40,6 +40,7 @@ mod trust;
 pub mod watch;
 pub mod worker;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -139,14 +140,20 @@ impl Client {
     /// # Errors
     /// [`Error::Ca`].
     pub fn with_ca(&self, certificates: &[u8]) -> Result<Self, Error> {
-        let trust = Trust {
+        Ok(self.with_trust(Trust {
             roots: Roots::pem(certificates)?,
-            ..self.shared.transport.trust().clone()
-        };
-        Ok(Self {
-            shared: Shared::new(self.shared.nodes.given(), trust),
-            ..self.clone()
-        })
+            roots_file: None,
+            ..self.shared.transport.trust()
+        }))
+    }
+
+    /// As [`Self::with_ca`], from a file. The client reads it again when it does not accept the certificate of a node, so
+    /// it goes on after a rotation of the CA.
+    ///
+    /// # Errors
+    /// [`Error::Ca`].
+    pub fn with_ca_file(&self, path: &Path) -> Result<Self, Error> {
+        Ok(self.with_trust(self.shared.transport.trust().with_roots_file(path)?))
     }
 
     /// The same client with a certificate and its key, both in PEM format. Nodes take the common name in it for the user,
@@ -157,13 +164,28 @@ impl Client {
     pub fn with_certificate(&self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
         let trust = Trust {
             own: Some(Arc::new(Own::pem(certificate, key)?)),
-            ..self.shared.transport.trust().clone()
+            own_files: None,
+            ..self.shared.transport.trust()
         };
         trust.config()?;
-        Ok(Self {
+        Ok(self.with_trust(trust))
+    }
+
+    /// As [`Self::with_certificate`], from files. The client reads them again when a node refuses the certificate, so it
+    /// goes on with one that was renewed.
+    ///
+    /// # Errors
+    /// [`Error::Certificate`].
+    pub fn with_certificate_files(&self, certificate: &Path, key: &Path) -> Result<Self, Error> {
+        let trust = self.shared.transport.trust();
+        Ok(self.with_trust(trust.with_own_files([certificate, key])?))
+    }
+
+    fn with_trust(&self, trust: Trust) -> Self {
+        Self {
             shared: Shared::new(self.shared.nodes.given(), trust),
             ..self.clone()
-        })
+        }
     }
 
     /// The same client as a user with a password. It logs in when a node asks for credentials.

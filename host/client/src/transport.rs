@@ -1,12 +1,12 @@
 //! One request to one node.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{fmt, io, iter};
 
 use bytes::Bytes;
 use http::uri::Authority;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use http_body_util::Full;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::{HttpConnector, HttpInfo, capture_connection};
@@ -175,37 +175,70 @@ impl Silence {
     }
 }
 
-/// Connections to nodes. The first request creates what it needs: to read the certificates of the system takes longer
-/// than a request.
+/// Connections to nodes.
 #[derive(Debug)]
-pub(crate) struct Transport {
-    http: OnceLock<HttpClient<HttpsConnector<HttpConnector>, Full<Bytes>>>,
-    trust: Trust,
-}
+pub(crate) struct Transport(Mutex<Arc<Pool>>);
 
 impl Transport {
     pub(crate) fn new(trust: Trust) -> Self {
-        Self {
-            http: OnceLock::new(),
-            trust,
-        }
+        Self(Mutex::new(Pool::new(trust)))
     }
 
-    pub(crate) fn trust(&self) -> &Trust {
-        &self.trust
+    fn pool(&self) -> MutexGuard<'_, Arc<Pool>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn http(&self) -> &HttpClient<HttpsConnector<HttpConnector>, Full<Bytes>> {
-        self.http.get_or_init(|| connect(&self.trust))
+    pub(crate) fn trust(&self) -> Trust {
+        self.pool().trust.clone()
     }
 
-    /// Sends a request, and reads its answer. Of a stream it reads only the head.
+    pub(crate) fn has_certificate(&self) -> bool {
+        self.pool().trust.own.is_some()
+    }
+
+    /// Sends a request, and reads its answer. Of a stream it reads only the head. If it fails for a certificate, and the
+    /// files have other ones by now, sends it again with those.
     pub(crate) async fn send(
         &self,
         node: &Node,
         call: &Call,
         limit: Limit,
     ) -> Result<Answer, Silence> {
+        let pool = Arc::clone(&self.pool());
+        let sent = pool.send(node, call, limit).await;
+        let is_refused = match &sent {
+            // A revoked certificate passes the handshake.
+            Ok(answer) => answer.status == StatusCode::UNAUTHORIZED,
+            Err(silence) => silence.is_untrusted,
+        };
+        let Some(trust) = is_refused.then(|| pool.trust.renewed()).flatten() else {
+            return sent;
+        };
+        let pool = Pool::new(trust);
+        *self.pool() = Arc::clone(&pool);
+        pool.send(node, call, limit).await
+    }
+}
+
+/// The connections with one set of certificates. The first request creates what it needs: to read the certificates of the
+/// system takes longer than a request.
+#[derive(Debug)]
+struct Pool {
+    http: OnceLock<HttpClient<HttpsConnector<HttpConnector>, Full<Bytes>>>,
+    trust: Trust,
+}
+
+impl Pool {
+    fn new(trust: Trust) -> Arc<Self> {
+        let http = OnceLock::new();
+        Arc::new(Self { http, trust })
+    }
+
+    fn http(&self) -> &HttpClient<HttpsConnector<HttpConnector>, Full<Bytes>> {
+        self.http.get_or_init(|| connect(&self.trust))
+    }
+
+    async fn send(&self, node: &Node, call: &Call, limit: Limit) -> Result<Answer, Silence> {
         let mut request = Request::builder()
             .method(call.method.clone())
             .uri(node.url(&call.target));

@@ -1,23 +1,29 @@
 //! By which certificates a client knows its nodes.
 
-use std::fmt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, fs};
 
 use rustls::crypto::ring;
 use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, TrustAnchor};
 use rustls::{ClientConfig, RootCertStore};
 
 use crate::Error;
 
 /// The certificates that a client trusts, and its own.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Trust {
     pub(crate) roots: Roots,
     pub(crate) own: Option<Arc<Own>>,
+    /// Where `roots` are from.
+    pub(crate) roots_file: Option<PathBuf>,
+    /// Where the certificate and the key of `own` are from.
+    pub(crate) own_files: Option<[PathBuf; 2]>,
 }
 
 /// The certificate of a client, with its key.
+#[derive(PartialEq)]
 pub(crate) struct Own {
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
@@ -41,6 +47,10 @@ impl Own {
     }
 }
 
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+}
+
 /// A byte-order mark would hide what follows it. Files that were joined with `cat` also have one in the middle.
 fn without_marks(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).replace('\u{feff}', "")
@@ -54,13 +64,13 @@ impl fmt::Debug for Own {
 }
 
 /// The CA certificates that a client trusts.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Roots {
     /// None: it uses no TLS.
     Nobody,
     /// Those of the system.
     System,
-    These(RootCertStore),
+    These(Vec<TrustAnchor<'static>>),
 }
 
 impl Roots {
@@ -75,7 +85,7 @@ impl Roots {
         }
         match roots.is_empty() {
             true => Err(refuse("there is none in PEM format".to_owned())),
-            false => Ok(Self::These(roots)),
+            false => Ok(Self::These(roots.roots)),
         }
     }
 
@@ -88,14 +98,54 @@ impl Roots {
                 roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
                 roots
             }
-            Self::These(roots) => roots.clone(),
+            Self::These(roots) => roots.iter().cloned().collect(),
         }
     }
 }
 
 impl Trust {
     pub(crate) fn new(roots: Roots) -> Self {
-        Self { roots, own: None }
+        Self {
+            roots,
+            own: None,
+            roots_file: None,
+            own_files: None,
+        }
+    }
+
+    /// The same with the CA certificates in a file.
+    pub(crate) fn with_roots_file(self, path: &Path) -> Result<Self, Error> {
+        Ok(Self {
+            roots: Roots::pem(&read(path).map_err(Error::Ca)?)?,
+            // A pipe can be read only once.
+            roots_file: path.is_file().then(|| path.to_owned()),
+            ..self
+        })
+    }
+
+    /// The same with the certificate and the key in two files.
+    pub(crate) fn with_own_files(self, paths: [&Path; 2]) -> Result<Self, Error> {
+        let [certificate, key] = paths.map(|path| read(path).map_err(Error::Certificate));
+        let are_files = paths.iter().all(|path| path.is_file());
+        let trust = Self {
+            own: Some(Arc::new(Own::pem(&certificate?, &key?)?)),
+            own_files: are_files.then(|| paths.map(Path::to_owned)),
+            ..self
+        };
+        trust.config().map(|_| trust)
+    }
+
+    /// The same with what its files have now, if that is usable and something else. Files that are being replaced may not
+    /// fit each other yet.
+    pub(crate) fn renewed(&self) -> Option<Self> {
+        let mut trust = self.clone();
+        if let Some(path) = &self.roots_file {
+            trust = trust.with_roots_file(path).ok()?;
+        }
+        if let Some([certificate, key]) = &self.own_files {
+            trust = trust.with_own_files([certificate, key]).ok()?;
+        }
+        (trust != *self).then_some(trust)
     }
 
     /// Fails if the certificate of the client does not fit its key.

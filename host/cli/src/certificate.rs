@@ -1,0 +1,49 @@
+//! What `rkv` reads in the user's certificate, to warn in time. A node could only break off the handshake.
+
+use std::fs;
+use std::path::Path;
+
+use x509_parser::certificate::X509Certificate;
+use x509_parser::pem::Pem;
+use x509_parser::time::ASN1Time;
+
+const DAY: i64 = 86_400;
+
+/// Something of each certificate in a text in PEM format.
+pub(crate) fn of_each<T>(text: &str, read: impl Fn(&X509Certificate<'_>) -> T) -> Vec<T> {
+    let text = text.trim_start_matches('\u{feff}');
+    let blocks = Pem::iter_from_buffer(text.as_bytes()).flatten();
+    blocks
+        .filter_map(|pem| Some(read(&pem.parse_x509().ok()?)))
+        .collect()
+}
+
+/// Something of the first certificate in a file. The library says what is wrong with a file that has none.
+pub(crate) fn of_file<T>(path: &Path, read: impl Fn(&X509Certificate<'_>) -> T) -> Option<T> {
+    // A pipe can be read only once, and the library needs it.
+    let bytes = fs::read(path.is_file().then_some(path)?).ok()?;
+    of_each(&String::from_utf8_lossy(&bytes), read)
+        .into_iter()
+        .next()
+}
+
+/// Warns if the certificate in a file expires soon. Returns whether it has expired.
+pub(crate) fn has_expired(path: &Path) -> bool {
+    let Some(validity) = of_file(path, |it| it.validity().clone()) else {
+        return false;
+    };
+    let (begins, ends) = (
+        validity.not_before.timestamp(),
+        validity.not_after.timestamp(),
+    );
+    let (path, left) = (path.display(), ends - ASN1Time::now().timestamp());
+    if left < 0 {
+        eprintln!(
+            "rkv: the certificate {path} has expired, and is not used. With a password, `rkv --user root user certify \
+             NAME` makes a new one"
+        );
+    } else if left < (30 * DAY).min((ends - begins) / 10) {
+        eprintln!("rkv: the certificate {path} expires in {} days", left / DAY);
+    }
+    left < 0
+}
