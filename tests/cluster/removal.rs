@@ -139,6 +139,9 @@ async fn assert_reports_removal(cluster: &Cluster, id: u64) {
     assert!(problem.detail.contains("new --id"), "{problem:?}");
     let ready = node.get("/readyz").await.expect(503);
     assert!(ready.text().contains("[-]voter failed: node"), "{ready}");
+    for outdated in ["/servers", "/stats?scope=cluster", "/fsm", "/ca.crt"] {
+        assert_eq!(node.get(outdated).await.problem(503).code, "removed");
+    }
     // A restart would not help.
     node.get("/livez").await.expect(200);
     let stats: serde_json::Value = node.get("/stats").await.expect(200).json();

@@ -76,6 +76,7 @@ impl Service {
 
     /// The status of every member.
     pub(crate) async fn cluster(&self) -> Result<Vec<ClusterStatus>, Error> {
+        self.expect_member()?;
         let permit = self.cluster_requests.try_acquire();
         let _permit = permit.map_err(|_| Error::Overloaded {
             what: "too many requests for the status of the whole cluster at once",
@@ -85,8 +86,15 @@ impl Service {
     }
 
     /// The members, as this node sees them.
-    pub(crate) async fn servers(&self) -> Vec<ServerStatus> {
-        self.consensus.status.servers().await
+    pub(crate) async fn servers(&self) -> Result<Vec<ServerStatus>, Error> {
+        self.expect_member()?;
+        Ok(self.consensus.status.servers().await)
+    }
+
+    /// Fails on a node that was removed: what it knows of its cluster is outdated.
+    pub(crate) fn expect_member(&self) -> Result<(), Error> {
+        let removal = self.consensus.node.removal();
+        removal.map_or(Ok(()), |reason| Err(Error::Removed(reason)))
     }
 
     pub(crate) fn role(&self) -> Role {
@@ -100,9 +108,7 @@ impl Service {
 
     /// As [`Self::health`], for any state machine.
     pub(crate) fn health_of(&self, fsm: &FsmHandle) -> Result<(), Error> {
-        if let Some(reason) = self.consensus.node.removal() {
-            return Err(Error::Removed(reason));
-        }
+        self.expect_member()?;
         if let Some(reason) = self.consensus.node.stopped() {
             return Err(ProposeError::Stopped(reason).into());
         }
