@@ -110,6 +110,18 @@ async fn a_wiped_founder_of_a_secure_cluster_stops_with_and_without_its_flag() {
 }
 
 #[tokio::test]
+async fn a_wiped_founder_of_a_secure_cluster_stops_also_if_it_restarts_before_its_peers_call() {
+    let mut cluster = crate::secure::secure(2).await;
+    cluster.node_mut(2).kill9();
+    wipe(&mut cluster, 1).await;
+    cluster.node_mut(1).spec_mut().join.clear();
+    crate::secure::start(&mut cluster, 1).await;
+    cluster.node_mut(1).kill9();
+    cluster.node_mut(2).start();
+    expect_no_second_cluster(&mut cluster).await;
+}
+
+#[tokio::test]
 async fn a_node_that_was_recovered_on_purpose_only_warns_of_its_old_peers() {
     let mut cluster = Cluster::start(3).await;
     cluster.node_mut(1).kill9();

@@ -4,6 +4,7 @@
 //! node that was restored or recovered on purpose. So a node stops only if its membership has not changed since it
 //! founded the cluster. Otherwise it warns.
 
+use std::fs;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -37,14 +38,20 @@ impl RaftNode {
         let changed_at = *self.view().metrics.membership_config.log_id();
         let is_as_founded =
             local.origin == Origin::Bootstrap && changed_at.is_none_or(|id| id.index == 0);
-        let is_young = local
-            .founded_at
-            .get()
-            .is_some_and(|at| at.elapsed() < YOUNG);
         // Without peer TLS, a caller on the Raft port can already act as a member, so believing it adds no risk.
-        if is_as_founded && (is_young || is_as_member && !local.tls.is_required()) {
+        if is_as_founded && (is_as_member && !local.tls.is_required() || self.is_young()) {
             self.claims.believed.send_replace(Some(cluster));
         }
+    }
+
+    /// After a restart only the file system knows when the cluster was founded, and not every one records that.
+    fn is_young(&self) -> bool {
+        let of_folder = || {
+            let folder = fs::metadata(self.snapshots.path()).ok()?;
+            folder.created().ok()?.elapsed().ok()
+        };
+        let age = self.local.founded_at.get().map(Instant::elapsed);
+        age.or_else(of_folder).is_some_and(|age| age < YOUNG)
     }
 
     /// Waits until this node finds that it belongs to another cluster, and returns that.
