@@ -214,3 +214,30 @@ async fn a_login_lasts_while_it_is_used() {
     })
     .await;
 }
+
+#[tokio::test]
+#[ignore = "needs libfaketime"]
+async fn one_clock_that_is_ahead_deletes_no_token() {
+    let (clock, wrong) = (Clock::new(0), Clock::new(0));
+    let mut cluster = clock.found().await;
+    let add = "rkv token add root deploy --ttl 1h";
+    clock.shell(&cluster, add).await.expect("a token");
+    cluster.set_daemon(wrong.file("rkvd"));
+    let invitation = clock.shell(&cluster, "rkv node invite").await;
+    let third = invited(&mut cluster, invitation.expect("an invitation").trim());
+    start(&mut cluster, third).await;
+    wrong.set(7_200);
+    let node = format!("https://{}", cluster.node(third).spec().http_addr);
+    until("its clock is ahead", TIMEOUT, async || {
+        let listed = clock
+            .shell(&cluster, &format!("rkv -e {node} token ls"))
+            .await?;
+        check(!listed.contains("deploy"), || listed)
+    })
+    .await;
+    let login =
+        format!("RKV_PASSWORD=$(cat \"${{RKV_CERT%.crt}}.password\") rkv -e {node} login root");
+    clock.shell(&cluster, &login).await.expect("a login");
+    let listed = clock.shell(&cluster, "rkv token ls").await.expect("a list");
+    assert!(listed.contains("deploy"), "{listed}");
+}

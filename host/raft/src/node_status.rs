@@ -54,6 +54,9 @@ pub struct NodeStatus {
     pub id: NodeId,
     /// Its version of rkvd.
     pub version: String,
+    /// Its wall clock, in ms since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_ms: Option<u64>,
     /// The log version in use, as far as the node has applied the log.
     pub log_version: u32,
     /// The newest log version that it supports.

@@ -13,7 +13,7 @@ use super::node_status::{ClusterStatus, NodeStatus, ServerStatus};
 use super::view::ClusterView;
 use rkv_machine::{FsmHandle, FsmStatus};
 use rkv_metrics::Page;
-use rkv_types::{NodeId, NodeInfo};
+use rkv_types::{NodeId, NodeInfo, clock};
 use rkv_wire::LogId;
 use rkv_wire::versions;
 
@@ -26,6 +26,9 @@ const STUCK_AFTER: Duration = Duration::from_secs(30);
 
 /// A call of the main state machine that takes longer is stuck. It leaves room for loading a large state.
 const LONGEST_CALL: Duration = Duration::from_secs(10 * 60);
+
+/// How long a peer may take to tell its time. A login waits for it.
+const TIME_DEADLINE: Duration = Duration::from_millis(300);
 
 /// Reports the status of this node and of the cluster.
 #[derive(Debug, Clone)]
@@ -46,6 +49,7 @@ impl Status {
         NodeStatus {
             id: metrics.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            time_ms: Some(clock::now_ms()),
             log_version: self.node.log_version(),
             newest_log_version: versions::newest_log(),
             state: view.role(),
@@ -119,6 +123,26 @@ impl Status {
             }
         });
         join_all(ask).await
+    }
+
+    /// The time that the wall clocks of most voters have reached, in ms since 1970. `None` if too few tell theirs.
+    pub async fn time_of_majority(&self) -> Option<u64> {
+        let view = self.node.view();
+        let voters = view.voters();
+        let ask = voters.iter().map(async |id| {
+            if *id == self.node.local.id {
+                return Some(clock::now_ms());
+            }
+            let asked = self.node.peer_status(*id, view.membership().get_node(id)?);
+            tokio::time::timeout(TIME_DEADLINE, asked)
+                .await
+                .ok()?
+                .ok()?
+                .time_ms
+        });
+        let mut times = join_all(ask).await;
+        times.sort_unstable();
+        times.into_iter().rev().nth(voters.len() / 2)?
     }
 
     /// Every member, and whether it answers this node.

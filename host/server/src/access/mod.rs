@@ -213,7 +213,7 @@ impl Access {
         let new = Kind::AddToken(NewToken {
             digest: digest.clone(),
             token: Some(token),
-            now_ms: clock::now_ms(),
+            now_ms: self.time_to_forget().await,
         });
         self.change(new, client).await?;
         let auth = self.auth();
@@ -231,6 +231,19 @@ impl Access {
             return Err(Refused::Unknown.into());
         }
         Ok(secret)
+    }
+
+    /// The time by which expired tokens are deleted. That cannot be undone, so for a named one the clock of this node is
+    /// not enough. A client whose login is gone logs in again.
+    async fn time_to_forget(&self) -> u64 {
+        let (auth, now_ms) = (self.auth(), clock::now_ms());
+        let tokens = auth.tokens.values();
+        let expired = tokens.filter(|it| !it.name.is_empty() && !it.is_valid(now_ms));
+        let Some(first_end) = expired.map(|it| it.expires_ms).min() else {
+            return now_ms;
+        };
+        let agreed = self.consensus.status.time_of_majority().await;
+        agreed.unwrap_or(first_end - 1).min(now_ms)
     }
 
     /// Adds a user. No certificate of an earlier one of that name is valid for it.
