@@ -273,6 +273,28 @@ async fn a_user_reads_and_writes_what_its_roles_permit() {
 }
 
 #[tokio::test]
+async fn an_invalid_change_is_refused_with_its_cause() {
+    let cluster = secured().await;
+    let node = cluster.client(1);
+    let root = log_in(&node, "root").await;
+    for (method, path, cause) in [
+        (
+            Method::DELETE,
+            "/users/root",
+            "the user root and its role stay",
+        ),
+        (
+            Method::PUT,
+            "/roles/reader/keys?key=",
+            "the range has no keys",
+        ),
+    ] {
+        let problem = root.send(method, path, "").await.problem(400);
+        assert!(problem.detail.contains(cause), "{problem:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_node_joins_with_a_token() {
     let mut cluster = secured().await;
     let node = cluster.client(1);

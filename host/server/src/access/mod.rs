@@ -42,8 +42,20 @@ pub(crate) enum AccessError {
     WrongPassword,
     #[error(transparent)]
     Auth(#[from] AuthError),
+    /// [`AuthError::Invalid`], whose text is etcd's and names no cause.
+    #[error("{}: {}", AuthError::Invalid, .0)]
+    Invalid(&'static str),
     #[error(transparent)]
     Propose(ProposeError),
+}
+
+/// The only reason for which a change of this kind is invalid.
+fn why_invalid(kind: &Kind) -> &'static str {
+    match kind {
+        Kind::Disable(_) => "a cluster that was founded with --secure keeps authentication on",
+        Kind::Grant(_) => "the range has no keys, or the kind of access is unknown",
+        _ => "while authentication is on, the user root and its role stay",
+    }
 }
 
 impl From<ProposeError> for AccessError {
@@ -293,6 +305,7 @@ impl Access {
         client: ClientCommand,
     ) -> Result<(), AccessError> {
         audit::note(Notes::log);
+        let why = why_invalid(&kind);
         let change = Some(Change::from(kind));
         let command = ClientCommand {
             change,
@@ -300,7 +313,11 @@ impl Access {
             auth_revision: self.auth().checked_revision(),
             ..client
         };
-        self.consensus.main.commands.propose(command).await?;
+        let proposed = self.consensus.main.commands.propose(command).await;
+        proposed.map_err(|error| match error.into() {
+            AccessError::Auth(AuthError::Invalid) => AccessError::Invalid(why),
+            error => error,
+        })?;
         // Otherwise the next request to this node could be checked by the old rights.
         let _ = self.consensus.catch_up().await;
         Ok(())

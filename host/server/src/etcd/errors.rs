@@ -69,6 +69,8 @@ pub(super) fn access_status(error: AccessError) -> Status {
     match error {
         AccessError::Refused(refused) => refused_access(refused),
         AccessError::WrongPassword => Status::invalid_argument(text),
+        // Clients compare the text.
+        AccessError::Invalid(_) => access_status(AuthError::Invalid.into()),
         AccessError::Auth(
             AuthError::EmptyUser
             | AuthError::EmptyRole

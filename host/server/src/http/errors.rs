@@ -121,7 +121,8 @@ impl From<AccessError> for Problem {
                 | AuthError::EmptyRole
                 | AuthError::NoPermission
                 | AuthError::Invalid,
-            ) => StatusCode::BAD_REQUEST,
+            )
+            | AccessError::Invalid(_) => StatusCode::BAD_REQUEST,
             AccessError::Auth(AuthError::NoAuthorities | AuthError::UnknownInvitation) => {
                 let title = "No node can join by an invitation";
                 return Self::new(StatusCode::CONFLICT, "invitation", title, detail).not_applied();
