@@ -2,8 +2,10 @@
 
 mod batches;
 mod bodies;
+mod browse;
 mod browsers;
 mod connections;
+mod console;
 mod events;
 mod idempotency;
 mod keys;

@@ -12,6 +12,7 @@ pub(crate) fn all() -> impl Iterator<Item = (Method, String)> {
         let path = path.replace("{key}", "routes").replace("{id}", "77");
         let path = path.replace("{name}", "nobody").replace("{role}", "none");
         let path = path.replace("{right}", "call").replace("{machine}", "main");
+        let path = path.replace("{file}", "main.js");
         (method.parse().expect("a method"), path)
     })
 }

@@ -11,8 +11,11 @@ use serde_json::{Value, json};
 use crate::routes;
 
 /// What everybody may ask.
-const OPEN: [&str; 10] = [
+const OPEN: [&str; 13] = [
     "/",
+    "/console",
+    "/console/",
+    "/console/main.js",
     "/health",
     "/ca.crt",
     "/state",
@@ -59,7 +62,7 @@ pub(crate) async fn log_in<'a>(node: &'a Client, user: &str) -> As<'a> {
 }
 
 /// Three nodes with a key, the users root and alice, and authentication. Alice has the role reader.
-async fn secured() -> Cluster {
+pub(crate) async fn secured() -> Cluster {
     let cluster = Cluster::start(3).await;
     let node = cluster.client(2);
     node.put("private", "1").await;
@@ -121,6 +124,7 @@ async fn a_stranger_learns_nothing_and_changes_nothing() {
             "/machines/main",
             "/metrics",
             "/tokens",
+            "/whoami",
         ];
         if method == Method::GET && is_for_all.contains(&&path[..]) {
             continue;

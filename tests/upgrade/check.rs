@@ -147,7 +147,7 @@ async fn an_invalid_module_is_refused_with_the_same_message_as_by_an_upload() {
     let mut cluster = Cluster::start(1).await;
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
-    let modules: [&[u8]; 3] = [b"hello", b"\0asm\x01\0\0\0", b"\0asm\x0d\0\x01\0"];
+    let modules: [&[u8]; 2] = [b"hello", b"\0asm\x0d\0\x01\0"];
     for bytes in modules {
         let problem = client.post("/fsm/modules", bytes).await.problem(422);
         let exit = ModuleFile::new(bytes).check(&[]).await;

@@ -13,7 +13,7 @@ async fn an_invalid_module_is_refused_with_the_reason() {
     let client = cluster.client(leader);
     let cases: [(&[u8], &str); 3] = [
         (b"hello", "not a WebAssembly binary"),
-        (b"\0asm\x01\0\0\0", "wasm-tools component new"),
+        (b"\0asm\x01\0\0\0\x7f", "cannot be made a component"),
         (b"\0asm\x0d\0\x01\0", "does not export"),
     ];
     for (bytes, words) in cases {

@@ -85,6 +85,11 @@ pub fn build(workspace: &Path, package: &str, target_dir: &Path) -> Result<Vec<u
     wrap(&module).map_err(|error| format!("the state machine {package} is no component: {error}"))
 }
 
+/// Whether these bytes begin as a core module. A component has another version after the same magic number.
+pub fn is_core_module(bytes: &[u8]) -> bool {
+    bytes.starts_with(b"\0asm\x01\0\0\0")
+}
+
 /// Wraps a core module into a component, as `wasm-tools component new` does.
 pub fn wrap(module: &[u8]) -> Result<Vec<u8>, String> {
     wit_component::ComponentEncoder::default()

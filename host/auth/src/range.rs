@@ -43,6 +43,29 @@ impl Range {
         }
     }
 
+    /// The parts of this range that `ranges` have, in order and apart from each other, as etcd writes them.
+    pub(crate) fn parts_in(&self, mut ranges: Vec<Self>) -> Vec<(Vec<u8>, Vec<u8>)> {
+        ranges.sort_unstable();
+        let mut parts = Vec::new();
+        // All keys before this one are done.
+        let mut next = self.start.clone();
+        for range in ranges {
+            let start = range.start.max(next.clone());
+            match range.end.into_iter().chain(self.end.clone()).min() {
+                Some(end) if end <= start => {}
+                Some(end) => {
+                    next.clone_from(&end);
+                    parts.push((start, end));
+                }
+                None => {
+                    parts.push((start, vec![0]));
+                    break;
+                }
+            }
+        }
+        parts
+    }
+
     /// Whether the union of `ranges` has all keys of this one.
     pub(crate) fn is_covered_by(&self, mut ranges: Vec<Self>) -> bool {
         ranges.sort_unstable();
@@ -74,6 +97,23 @@ mod tests {
     fn covers(ranges: &[&str], wanted: &str) -> bool {
         let ranges = ranges.iter().map(|text| range(text)).collect();
         range(wanted).is_covered_by(ranges)
+    }
+
+    #[test]
+    fn the_parts_of_a_range_have_each_common_key_once() {
+        let parts = |ranges: &[&str], wanted: &str| {
+            let parts = range(wanted).parts_in(ranges.iter().map(|text| range(text)).collect());
+            let text = |(start, end): (Vec<u8>, Vec<u8>)| {
+                String::from_utf8([start, end].join(&b".."[..])).unwrap()
+            };
+            parts.into_iter().map(text).collect::<Vec<_>>()
+        };
+        assert_eq!(
+            parts(&["x..\0", "a..c", "b..e", "c", "g"], "b..z"),
+            ["b..c", "c..e", "g..g\0", "x..z"]
+        );
+        assert_eq!(parts(&["a..\0", "c..\0"], "b..\0"), ["b..\0"]);
+        assert!(parts(&["a..b", "c..d"], "b..c").is_empty());
     }
 
     #[test]

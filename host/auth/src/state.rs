@@ -158,7 +158,8 @@ impl Auth {
         user.is_some_and(|user| ![user.generation, MEMBER].contains(&generation))
     }
 
-    fn roles_of(&self, user: &str) -> impl Iterator<Item = &Role> {
+    /// The roles of a user, without the role root.
+    pub fn roles_of(&self, user: &str) -> impl Iterator<Item = &Role> {
         let roles = self.users.get(user).map_or(&[][..], |user| &user.roles);
         roles.iter().filter_map(|role| self.roles.get(role))
     }
@@ -184,10 +185,26 @@ impl Auth {
 
     /// Whether the permissions of a user cover a range of keys.
     pub fn covers(&self, user: &str, need: &Need) -> bool {
+        self.is_root(user)
+            || Range::of(&need.key, &need.range_end).is_covered_by(self.granted(user, need.access))
+    }
+
+    /// The parts of a range that the permissions of a user cover, in order: the first key and the end of each.
+    pub fn covered_parts(&self, user: &str, need: &Need) -> Vec<(Vec<u8>, Vec<u8>)> {
+        match self.is_root(user) {
+            true => vec![(need.key.clone(), need.range_end.clone())],
+            false => {
+                Range::of(&need.key, &need.range_end).parts_in(self.granted(user, need.access))
+            }
+        }
+    }
+
+    fn granted(&self, user: &str, access: Access) -> Vec<Range> {
         let permissions = self.roles_of(user).flat_map(|role| &role.permissions);
-        let granted = permissions.filter(|permission| permission.allows(need.access));
-        let granted = granted.map(|granted| Range::of(&granted.key, &granted.range_end));
-        self.is_root(user) || Range::of(&need.key, &need.range_end).is_covered_by(granted.collect())
+        let granted = permissions.filter(|permission| permission.allows(access));
+        granted
+            .map(|it| Range::of(&it.key, &it.range_end))
+            .collect()
     }
 }
 

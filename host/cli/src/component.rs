@@ -9,9 +9,6 @@ use tempfile::TempDir;
 use crate::author;
 use crate::keys::read;
 
-/// The first bytes of a core module. A component has another version after the same magic number.
-const CORE_MODULE: [u8; 8] = *b"\0asm\x01\0\0\0";
-
 /// A component in a file.
 pub(crate) struct Component {
     path: PathBuf,
@@ -33,7 +30,7 @@ impl Component {
             return in_place(author::build(source)?);
         }
         let mut bytes = read(source)?;
-        if bytes.starts_with(&CORE_MODULE) {
+        if rkv_guest_build::is_core_module(&bytes) {
             bytes = rkv_guest_build::wrap(&bytes).map_err(|error| {
                 anyhow!("cannot make a component of {}: {error}", source.display())
             })?;

@@ -24,6 +24,8 @@ struct Shared {
     max_bytes: u64,
     memory: NodeMemory,
     compiled: Mutex<BTreeMap<ModuleId, Module>>,
+    /// The modules that are being compiled, and with the reason those that could not be.
+    unready: Mutex<BTreeMap<ModuleId, Option<String>>>,
     /// The last entry or snapshot that has brought each module to this process. Locked while files come and go.
     arrivals: Mutex<BTreeMap<ModuleId, LogIndex>>,
 }
@@ -45,6 +47,7 @@ impl Registry {
             max_bytes,
             memory,
             compiled: Mutex::default(),
+            unready: Mutex::default(),
             arrivals: Mutex::default(),
         };
         Self {
@@ -124,6 +127,7 @@ impl Registry {
         let loaded = self.check(&bytes);
         let loaded = loaded.map_err(|source| FsmError::Module { module, source })?;
         self.shared.compiled.lock().insert(module, loaded.clone());
+        self.shared.unready.lock().remove(&module);
         Ok(loaded)
     }
 
@@ -131,8 +135,18 @@ impl Registry {
     pub(crate) fn prepare(&self, module: ModuleId) {
         let registry = self.clone();
         let compile = move || {
-            if let Err(error) = registry.load(module) {
-                tracing::error!(%module, %error, "cannot compile a module");
+            let unready = &registry.shared.unready;
+            unready.lock().insert(module, None);
+            match registry.load(module) {
+                Ok(_) => drop(unready.lock().remove(&module)),
+                Err(error) => {
+                    tracing::error!(%module, %error, "cannot compile a module");
+                    // Unless it was removed meanwhile.
+                    unready
+                        .lock()
+                        .entry(module)
+                        .and_modify(|it| *it = Some(error.to_string()));
+                }
             }
         };
         let thread = std::thread::Builder::new()
@@ -157,10 +171,23 @@ impl Registry {
         self.shared.compiled.lock().keys().copied().collect()
     }
 
+    /// The modules that are being compiled, and those that could not be, each with the reason.
+    pub(crate) fn unready(&self) -> (Vec<ModuleId>, BTreeMap<ModuleId, String>) {
+        let (mut compiling, mut failed) = (Vec::new(), BTreeMap::new());
+        for (module, failure) in self.shared.unready.lock().iter() {
+            match failure {
+                None => compiling.push(*module),
+                Some(reason) => drop(failed.insert(*module, reason.clone())),
+            }
+        }
+        (compiling, failed)
+    }
+
     /// Frees the compiled form of a module that the cluster has removed. Its file stays: a state machine may not have
     /// reached the activation of it yet.
     pub(crate) fn forget(&self, module: ModuleId) {
         self.shared.compiled.lock().remove(&module);
+        self.shared.unready.lock().remove(&module);
     }
 
     /// Deletes the modules that neither the snapshot at `index` has nor later entries have brought. An older snapshot has

@@ -1,5 +1,6 @@
 //! Figures of the state machine for `/stats`. Also sent to peers.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use rkv_types::{Crash, LogIndex, Mark, ModuleId};
@@ -54,6 +55,10 @@ pub struct FsmStatus {
     pub previous: Option<LogIndex>,
     /// The modules that are compiled.
     pub ready: Vec<ModuleId>,
+    /// Those that are being compiled.
+    pub compiling: Vec<ModuleId>,
+    /// Those that this node could not compile, with the reason.
+    pub failed: BTreeMap<ModuleId, String>,
     /// Identifies everything in this node's engine that results depend on.
     pub fingerprint: ModuleId,
 }
@@ -65,6 +70,7 @@ impl FsmStatus {
         let (completed, loading) = (fsm.applied(), fsm.is_loading());
         let (view, counters) = (fsm.view(), &fsm.0.published.counters);
         let registry = fsm.registry();
+        let (compiling, failed) = registry.unready();
         let active = view.active.as_deref();
         let quarantine = view.quarantine();
         let previous = view.previous.as_ref().filter(|_| view.has_previous);
@@ -94,6 +100,8 @@ impl FsmStatus {
             snapshots: fsm.snapshots(),
             previous: previous.map(|previous| previous.until),
             ready: registry.ready(),
+            compiling,
+            failed,
             fingerprint: ModuleId(registry.fingerprint()),
         }
     }

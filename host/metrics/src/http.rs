@@ -3,7 +3,9 @@
 use std::time::{Duration, Instant};
 
 use prometheus::core::Collector;
+use prometheus::proto::Metric;
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGauge, Opts};
+use serde::{Deserialize, Serialize};
 
 use super::{Page, SOUND, gauge};
 
@@ -15,6 +17,18 @@ const BUCKETS: [f64; 15] = [
     0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0,
     10.0,
 ];
+
+/// Requests since the process started, summed over routes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Traffic {
+    /// All that were answered.
+    pub count: u64,
+    /// Those with the status 429, or one from 500 on.
+    pub errors: u64,
+    /// For each bound in microseconds, the requests whose answer began within it.
+    pub within_us: Vec<(u64, u64)>,
+}
 
 /// Recorder of HTTP. Clones share it.
 #[derive(Debug, Clone)]
@@ -66,6 +80,42 @@ impl HttpMetrics {
     pub fn connect(&self) -> OpenConnection {
         self.connections.inc();
         OpenConnection(self.connections.clone())
+    }
+
+    /// The sum of the routes that `counts` accepts.
+    pub fn traffic(&self, counts: impl Fn(&str) -> bool) -> Traffic {
+        fn label<'a>(metric: &'a Metric, name: &str) -> &'a str {
+            let label = metric.get_label().iter().find(|label| label.name() == name);
+            label.map_or("", |label| label.value())
+        }
+        let counted = |collector: &dyn Collector| {
+            let families = collector.collect().into_iter();
+            let metrics = families.flat_map(|mut family| family.take_metric());
+            metrics
+                .filter(|metric| counts(label(metric, "route")))
+                .collect::<Vec<_>>()
+        };
+        let mut traffic = Traffic {
+            within_us: BUCKETS
+                .iter()
+                .map(|bound| ((bound * 1e6).round() as u64, 0))
+                .collect(),
+            ..Traffic::default()
+        };
+        for metric in counted(&self.seconds) {
+            let histogram = metric.get_histogram();
+            traffic.count += histogram.get_sample_count();
+            for ((_, sum), bucket) in traffic.within_us.iter_mut().zip(histogram.get_bucket()) {
+                *sum += bucket.cumulative_count();
+            }
+        }
+        for metric in counted(&self.requests) {
+            let code = label(&metric, "code");
+            if code == "429" || code.starts_with('5') {
+                traffic.errors += metric.get_counter().get_value() as u64;
+            }
+        }
+        traffic
     }
 
     /// Adds everything recorded to `page`.
@@ -150,6 +200,24 @@ mod tests {
         let seen = text(&http);
         assert!(seen.contains(r#"method="GET",code="499"} 1"#), "{seen}");
         assert!(seen.contains("rkv_http_requests_in_flight 0"), "{seen}");
+    }
+
+    #[test]
+    fn traffic_is_the_sum_of_the_chosen_routes() {
+        let http = HttpMetrics::default();
+        for (route, status) in [
+            ("/a", 200),
+            ("/a", 404),
+            ("/a", 429),
+            ("/b", 503),
+            ("/c", 500),
+        ] {
+            http.begin(route, "GET").answer(status);
+        }
+        let traffic = http.traffic(|route| route != "/c");
+        assert_eq!((traffic.count, traffic.errors), (4, 2));
+        assert_eq!(traffic.within_us[0].0, 250);
+        assert_eq!(traffic.within_us.last(), Some(&(10_000_000, 4)));
     }
 
     #[test]

@@ -15,11 +15,11 @@ use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge};
 
 pub use consensus::ConsensusMetrics;
 pub use fsm::FsmMetrics;
-pub use http::{HttpMetrics, OpenConnection, RequestTimer};
+pub use http::{HttpMetrics, OpenConnection, RequestTimer, Traffic};
 pub use log::LogMetrics;
 pub use network::{NetworkMetrics, RoundTrip};
 pub use page::Page;
-pub use process::write_process;
+pub use process::{Resources, write_process};
 
 /// Buckets, in seconds, for operations that wait for a disk or a peer: 64 us, doubling, up to 4 s.
 fn disk_buckets() -> Vec<f64> {

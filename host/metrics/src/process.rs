@@ -1,11 +1,38 @@
 //! CPU time, memory and open files of this process, under the names that all Prometheus exporters use.
 
 use std::fs;
+use std::path::Path;
 
 use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, getrlimit};
+use serde::{Deserialize, Serialize};
 
 use super::Page;
+
+/// What a process has of its machine, in bytes. 0 for what the system does not tell.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Resources {
+    /// Its resident memory.
+    pub resident_bytes: u64,
+    /// The size of the file system with its data.
+    pub disk_bytes: u64,
+    /// What it can still write there.
+    pub disk_free_bytes: u64,
+}
+
+impl Resources {
+    /// Those of this process, which keeps its data in `folder`.
+    pub fn of(folder: &Path) -> Self {
+        let stat = read("/proc/self/stat").as_deref().and_then(Stat::parse);
+        let disk = rustix::fs::statvfs(folder).ok();
+        Self {
+            resident_bytes: stat.map_or(0, |stat| stat.resident_pages * page_size() as u64),
+            disk_bytes: disk.as_ref().map_or(0, |it| it.f_blocks * it.f_frsize),
+            disk_free_bytes: disk.as_ref().map_or(0, |it| it.f_bavail * it.f_frsize),
+        }
+    }
+}
 
 /// Adds the metrics of this process to `page`. Those that the system does not provide are left out.
 pub fn write_process(page: &mut Page) {

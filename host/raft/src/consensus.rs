@@ -54,6 +54,7 @@ impl Consensus {
         let status = Status {
             node: node.clone(),
             contacts: Arc::default(),
+            server: Arc::default(),
         };
         let shared = Shared {
             node: node.clone(),

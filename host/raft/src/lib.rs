@@ -35,6 +35,7 @@ mod machine;
 mod measures;
 mod members;
 mod membership_error;
+mod module_log;
 mod modules;
 mod node;
 mod node_status;
@@ -68,9 +69,10 @@ pub use local::{Local, Security};
 pub use machine::MachineHandle;
 pub use members::Members;
 pub use membership_error::MembershipError;
+pub use module_log::LogError;
 pub use modules::{ModuleCallError, ModuleInfo, Modules};
 pub use node::{NodeParts, RaftNode};
-pub use node_status::{ClusterStatus, Leadership, NodeStatus, Role, ServerStatus};
+pub use node_status::{ClusterStatus, Leadership, NodeStatus, Role, ServerStatus, Serving};
 pub use peers::Network;
 #[doc(hidden)]
 pub use peers::fuzz;
@@ -80,7 +82,7 @@ pub use reads::Reads;
 pub use removal::watch_for_removal;
 pub use serve::serve;
 pub use start::start;
-pub use status::Status;
+pub use status::{ServerReport, Status};
 pub use view::ClusterView;
 
 pub use rkv_machine::{

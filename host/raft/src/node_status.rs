@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use rkv_machine::FsmStatus;
+use rkv_metrics::{Resources, Traffic};
 use rkv_storage::WriterStats;
 use rkv_types::{LogIndex, MachineName, NodeId};
 
@@ -95,6 +96,24 @@ pub struct NodeStatus {
     pub warnings: Vec<String>,
     /// Its log writer.
     pub log: LogStatus,
+    /// Each check of `/readyz`, with the reason if it fails.
+    pub checks: BTreeMap<String, Option<String>>,
+    /// The size of its newest snapshot.
+    pub snapshot_bytes: Option<u64>,
+    /// Its memory and its disk.
+    pub resources: Option<Resources>,
+    /// Its HTTP server.
+    pub server: Option<Serving>,
+}
+
+/// What the HTTP server of a node adds to its status.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Serving {
+    /// The requests of clients, without probes, status and the files of the console.
+    pub requests: Traffic,
+    /// What is wrong with it, although it serves requests.
+    pub warnings: Vec<String>,
 }
 
 impl NodeStatus {

@@ -1,6 +1,7 @@
 //! The status and health of this node and of the cluster.
 
-use std::sync::Arc;
+use std::fmt::Debug;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -9,10 +10,10 @@ use super::contacts::Contacts;
 use super::health::Check;
 use super::measures::{self, lag};
 use super::node::RaftNode;
-use super::node_status::{ClusterStatus, NodeStatus, ServerStatus};
+use super::node_status::{ClusterStatus, NodeStatus, ServerStatus, Serving};
 use super::view::ClusterView;
 use rkv_machine::{FsmHandle, FsmStatus};
-use rkv_metrics::Page;
+use rkv_metrics::{Page, Resources};
 use rkv_types::{NodeId, NodeInfo, clock};
 use rkv_wire::LogId;
 use rkv_wire::versions;
@@ -35,9 +36,21 @@ const TIME_DEADLINE: Duration = Duration::from_millis(300);
 pub struct Status {
     pub(super) node: Arc<RaftNode>,
     pub(super) contacts: Arc<Contacts>,
+    pub(super) server: Arc<OnceLock<Box<dyn ServerReport>>>,
+}
+
+/// The HTTP server, which is a layer above, as the status of its node asks it.
+pub trait ServerReport: Debug + Send + Sync {
+    /// Its part of the status.
+    fn report(&self) -> Serving;
 }
 
 impl Status {
+    /// Adds the server to the status from now on. A node has one.
+    pub fn include(&self, server: Box<dyn ServerReport>) {
+        self.server.get_or_init(|| server);
+    }
+
     /// The status of this node.
     pub fn node(&self) -> NodeStatus {
         let view = self.node.view();
@@ -70,6 +83,13 @@ impl Status {
             ca_steps,
             warnings: self.warnings(),
             log: self.node.log.stats().into(),
+            checks: Check::READY
+                .iter()
+                .map(|it| (it.name().to_owned(), self.check(*it).err()))
+                .collect(),
+            snapshot_bytes: self.node.snapshots.sizes().pop(),
+            resources: Some(Resources::of(self.node.snapshots.path())),
+            server: self.server.get().map(|server| server.report()),
         }
     }
 

@@ -46,9 +46,14 @@ const MAX_PENDING_RESETS: usize = 4_096;
 /// The pause after a failed accept, which is mostly due to a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// Static files, each with its path.
+pub(crate) type Files = &'static [(&'static str, &'static [u8])];
+
 /// How a node serves its clients.
 #[derive(Debug)]
 pub struct Settings {
+    /// The files of the web console. `None` to serve none.
+    pub console: Option<Files>,
     /// Limits for requests.
     pub limits: RequestLimits,
     /// The names by which browsers may call this node.

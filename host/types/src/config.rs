@@ -138,6 +138,8 @@ pub struct Config {
     pub server_advertise_addr: Option<String>,
     /// Additional host names that browsers may use, without a port.
     pub allowed_hosts: Vec<String>,
+    /// Whether the node serves the web console.
+    pub has_console: bool,
     /// HTTP addresses of members to join, with `https://` in front if they use TLS. Empty to bootstrap a new cluster.
     pub join: Vec<String>,
     /// What lets this node join a cluster with certificates of its own.

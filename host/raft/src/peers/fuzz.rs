@@ -182,6 +182,10 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
             least: Some(7),
         },
         ControlRequest::IsLatest(vote),
+        ControlRequest::Messages {
+            machine: rkv_types::MachineName::main(),
+            after: 7,
+        },
     ];
     let answers = [
         ControlResponse::Heartbeat(AppendEntriesResponse::Success),

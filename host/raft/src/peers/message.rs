@@ -50,6 +50,11 @@ pub(crate) enum ControlRequest {
     },
     /// Asks whether this is the peer's newest vote.
     IsLatest(Vote),
+    /// Asks for what the module of a state machine has logged there, after the message with this id.
+    Messages {
+        machine: MachineName,
+        after: u64,
+    },
     /// A request of a newer build.
     Unknown,
 }
@@ -68,6 +73,8 @@ pub(crate) enum ControlResponse {
     /// The snapshot is on its way.
     Donating,
     IsLatest(bool),
+    /// An array in JSON.
+    Messages(Bytes),
 }
 
 /// A replication request. `session` groups the requests of one openraft stream: a stream that ends in a conflict

@@ -304,6 +304,9 @@ async fn answer(request: ControlRequest, consensus: &Arc<Consensus>) -> ControlR
             let is_latest = own.is_some_and(|own| own.leader_id == vote.leader_id);
             Ok(ControlResponse::IsLatest(is_latest))
         }
+        ControlRequest::Messages { machine, after } => Ok(ControlResponse::Messages(
+            consensus.messages_for_peer(&machine, after),
+        )),
         ControlRequest::Unknown => Err("this node's build does not know the question".to_owned()),
         ControlRequest::Status => Ok(ControlResponse::Status(Box::new(consensus.status.node()))),
     };

@@ -59,6 +59,19 @@ pub struct Flags {
     )]
     allowed_hosts: Vec<String>,
 
+    /// Do not serve the web console at /console/
+    #[arg(
+        long,
+        env = "RKV_NO_CONSOLE",
+        value_name = "BOOL",
+        action = ArgAction::Set,
+        num_args = 0..=1,
+        require_equals = true,
+        default_value = "false",
+        default_missing_value = "true"
+    )]
+    no_console: bool,
+
     /// Give the cluster certificates of its own: nodes and clients use TLS. A new cluster also has the
     /// user root. Its files for clients are in the data directory, in `client`
     #[arg(
@@ -336,6 +349,7 @@ impl Flags {
             raft_advertise_addr: self.raft_advertise_addr,
             server_advertise_addr: self.server_advertise_addr,
             allowed_hosts: self.allowed_hosts,
+            has_console: !self.no_console,
             join,
             invitation,
             join_token_file: self.join_token_file,
@@ -374,121 +388,4 @@ impl Flags {
 }
 
 #[cfg(test)]
-mod tests {
-    use clap::CommandFactory;
-
-    use super::*;
-
-    fn config(flags: &[&str]) -> Result<Config, ConfigError> {
-        Flags::parse_from(["rkvd", "--id", "1"].iter().chain(flags)).into_config()
-    }
-
-    #[test]
-    fn the_id_alone_is_enough() {
-        let config = config(&[]).unwrap();
-        assert_eq!(config.data_dir, PathBuf::from("rkv-data/1"));
-        assert_eq!(config.server_addr, "127.0.0.1:10002");
-        assert_eq!(config.limits.max_value_bytes, 3 << 19);
-    }
-
-    #[test]
-    fn contradictions_are_refused_with_both_numbers() {
-        let refused = |flags: &[&str]| config(flags).unwrap_err().to_string();
-        let heartbeat = refused(&["--heartbeat-ms", "400"]);
-        assert!(
-            heartbeat.contains("400") && heartbeat.contains("700"),
-            "{heartbeat}"
-        );
-        let value = refused(&["--max-body-bytes", "5"]);
-        assert!(value.contains("1572864") && value.contains('5'), "{value}");
-        assert!(refused(&["--raft-addr", "localhost"]).contains("HOST:PORT"));
-        assert!(refused(&["--max-inflight", "0"]).contains("at least 1"));
-        assert!(refused(&["--election-timeout-max-ms", "700"]).contains("together"));
-    }
-
-    #[test]
-    fn a_certificate_needs_its_key() {
-        let tls = |flags: &[&str]| {
-            config(flags).map(|config| config.has_certificate().then_some(config.tls.clients))
-        };
-        assert_eq!(tls(&[]), Ok(None));
-        assert_eq!(tls(&["--tls-cert", "a"]), Err(ConfigError::HalfCertificate));
-        assert_eq!(tls(&["--tls-key", "a"]), Err(ConfigError::HalfCertificate));
-        let both = [
-            "--tls-cert",
-            "a",
-            "--tls-key",
-            "b",
-            "--tls-clients",
-            "optional",
-        ];
-        assert_eq!(tls(&both), Ok(Some(TlsClients::Optional)));
-        assert_eq!(tls(&both[..4]), Ok(Some(TlsClients::Required)));
-        assert_eq!(tls(&["--secure"]), Ok(Some(TlsClients::Required)));
-        let certified = [&both[..4], &["--tls-clients", "certified"]].concat();
-        assert_eq!(tls(&certified), Err(ConfigError::NoClientCa));
-        assert!(config(&["--join", "https://node-1:7"]).is_ok());
-        assert!(config(&["--join", "https://node-1"]).is_err());
-    }
-
-    #[test]
-    fn an_invitation_leads_to_a_cluster_with_certificates() {
-        let hash = "0f".repeat(32);
-        let invited = config(&["--join", &format!("node-1:7/{hash}/{hash}")]).unwrap();
-        assert_eq!(
-            invited.invitation.as_ref().map(|it| &it.addr[..]),
-            Some("node-1:7")
-        );
-        assert!(invited.joins() && invited.secure && invited.has_certificate());
-        for wrong in ["node-1:7/0f/0f", "node-1/a/b", "http://node-1:7"] {
-            let error = config(&["--join", wrong]).unwrap_err().to_string();
-            assert!(error.contains("--join"), "{error}");
-        }
-    }
-
-    #[test]
-    fn an_allowed_host_is_a_name_without_a_port() {
-        let hosts = config(&["--allowed-host", "a.example,b.example"]).unwrap();
-        let expected = ["127.0.0.1", "a.example", "b.example"];
-        assert_eq!(hosts.browser_hosts(), expected);
-        for wrong in ["a.example:80", "http://a.example", ""] {
-            let refused = config(&["--allowed-host", wrong]).unwrap_err();
-            assert!(refused.to_string().contains("--allowed-host"), "{refused}");
-        }
-    }
-
-    #[test]
-    fn an_unreachable_address_is_not_advertised() {
-        let refused = |flags: &[&str]| config(flags).unwrap_err().to_string();
-        for (flag, advertise) in [
-            ("--raft-addr", "--raft-advertise-addr"),
-            ("--server-addr", "--server-advertise-addr"),
-        ] {
-            for wildcard in ["0.0.0.0:7", "[::]:7"] {
-                let alone = refused(&[flag, wildcard]);
-                assert!(
-                    alone.starts_with(flag) && alone.contains(advertise),
-                    "{alone}"
-                );
-                assert!(refused(&[advertise, wildcard]).starts_with(advertise));
-                assert!(config(&[flag, wildcard, advertise, "node-1:7"]).is_ok());
-            }
-            assert!(refused(&[advertise, "node-1:0"]).contains("any port"));
-            assert!(refused(&[advertise, "node-1"]).contains("HOST:PORT"));
-            assert!(config(&[flag, "127.0.0.1:0"]).is_ok());
-        }
-    }
-
-    #[test]
-    fn every_flag_has_an_environment_variable() {
-        let mut without = Vec::new();
-        for argument in Flags::command().get_arguments() {
-            if argument.get_env().is_none()
-                && !["help", "version"].contains(&argument.get_id().as_str())
-            {
-                without.push(argument.get_id().to_string());
-            }
-        }
-        assert!(without.is_empty(), "{without:?}");
-    }
-}
+mod tests;

@@ -112,7 +112,9 @@ impl Node {
             tasks.spawn("certificate", Arc::clone(certificate).follow());
         }
         tasks.spawn("certificates", keeper.run());
+        let console_scheme = certificate.as_ref().map_or("http", |_| "https");
         let settings = Settings {
+            console: config.has_console.then_some(rkv_console::FILES),
             limits: config.limits.clone(),
             hosts: config.browser_hosts(),
             max_connections: http_connections,
@@ -203,6 +205,12 @@ impl Node {
             tracing::warn!("{warning}");
         }
         let local = &consensus.node.local;
+        if config.has_console {
+            tracing::info!(
+                "the console is at {console_scheme}://{}/console/",
+                local.http_addr
+            );
+        }
         tracing::info!(
             id = local.id, raft_addr = %local.raft_addr, server_addr = %local.http_addr, "ready"
         );

@@ -1,6 +1,7 @@
 //! Administration of a node and its cluster, whatever protocol the calls came by.
 
 mod error;
+mod report;
 mod status;
 
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use rkv_raft::{
 use rkv_types::{ModuleId, NodeId};
 
 pub(crate) use error::Error;
+pub(crate) use report::Report;
 
 /// Backups at once, until the client has read the last byte. Each is a file of the size of the state.
 const MAX_BACKUPS: usize = 1;

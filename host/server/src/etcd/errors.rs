@@ -24,7 +24,9 @@ pub(super) fn status(error: kv::Error) -> Status {
         kv::Error::EmptyKey => refused(Refusal::KeyNotProvided),
         kv::Error::TooLarge { .. } => Status::invalid_argument(REQUEST_TOO_LARGE),
         kv::Error::RefusedWrite(refusal) | kv::Error::RefusedRead(refusal) => refused(refusal),
-        kv::Error::TooManyListeners { .. } => Status::resource_exhausted(TOO_MANY_REQUESTS),
+        kv::Error::TooManyListeners { .. } | kv::Error::TooManyScans { .. } => {
+            Status::resource_exhausted(TOO_MANY_REQUESTS)
+        }
         kv::Error::NotKv => Status::unimplemented(text),
         kv::Error::Access(refused) => refused_access(refused),
         kv::Error::Read(error) => read(error),

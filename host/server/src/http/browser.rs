@@ -35,10 +35,10 @@ impl BrowserGuard {
     /// Refuses the request if a browser sent it for another site.
     pub(super) fn check<B>(&self, request: &Request<B>) -> Result<(), Problem> {
         let headers = request.headers();
-        let (site, origin) = (headers.get(SEC_FETCH_SITE), headers.get(header::ORIGIN));
-        if site.is_none() && origin.is_none() && !is_plain_browser(headers) {
+        if !is_browser(headers) {
             return Ok(());
         }
+        let (site, origin) = (headers.get(SEC_FETCH_SITE), headers.get(header::ORIGIN));
         let reads = matches!(*request.method(), Method::GET | Method::HEAD);
         let host = host(request.uri(), headers);
         if !host.as_ref().is_some_and(|host| self.knows(host.host())) {
@@ -90,6 +90,23 @@ fn forbidden(
     } else {
         problem.not_applied()
     }
+}
+
+/// Whether a browser has sent a request with these headers.
+pub(super) fn is_browser(headers: &HeaderMap) -> bool {
+    headers.contains_key(SEC_FETCH_SITE)
+        || headers.contains_key(header::ORIGIN)
+        || is_plain_browser(headers)
+}
+
+/// Keeps a browser from running an answer as a script or a page: a value is whatever some client has written.
+pub(super) fn disarm(answer: &mut HeaderMap) {
+    answer.insert(
+        header::X_CONTENT_TYPE_OPTIONS,
+        HeaderValue::from_static("nosniff"),
+    );
+    let policy = answer.entry(header::CONTENT_SECURITY_POLICY);
+    policy.or_insert(HeaderValue::from_static("sandbox"));
 }
 
 /// Whether this is a browser that sends no `Sec-Fetch-Site`, as all do on plain HTTP to a name. They always send

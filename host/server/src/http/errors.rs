@@ -35,7 +35,9 @@ impl From<kv::Error> for Problem {
                 let title = "The module broke its protocol";
                 Self::new(StatusCode::BAD_GATEWAY, "broken_module", title, detail)
             }
-            kv::Error::TooManyListeners { limit } => Self::overloaded(detail, limit),
+            kv::Error::TooManyListeners { limit } | kv::Error::TooManyScans { limit } => {
+                Self::overloaded(detail, limit)
+            }
             kv::Error::EventsGone(_) => {
                 Self::new(StatusCode::GONE, "events_gone", "Events are gone", detail)
             }

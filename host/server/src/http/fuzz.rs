@@ -53,6 +53,8 @@ fn parse_query(parameters: &Parameters) {
     let headers = HeaderMap::new();
     let problems = [
         lists::range(parameters).err(),
+        super::browse::Form::of(parameters).err(),
+        parameters.values_or(super::json::Values::None).err(),
         key_range(parameters).err(),
         parameters.ttl().err(),
         parameters.number("lease").err(),

@@ -11,9 +11,6 @@ use axum::response::{IntoResponse, Response};
 use super::Api;
 use super::parameters::Parameters;
 use super::problem::Problem;
-use crate::access::open_warning;
-use crate::audit::Audit;
-use rkv_net::tls::Certificate;
 use rkv_raft::Check;
 
 pub(super) async fn live(api: Api, parameters: Parameters) -> Result<Response, Problem> {
@@ -25,13 +22,7 @@ pub(super) async fn ready(api: Api, parameters: Parameters) -> Result<Response, 
     let mut probe = Probe::parse(Check::READY, &parameters)?;
     probe.warnings = api.admin.warnings();
     if probe.verbose {
-        probe.warnings.extend(open_warning(&api.consensus));
-        let certificate = api.certificate.as_deref();
-        probe
-            .warnings
-            .extend(certificate.and_then(Certificate::warning));
-        let audit = api.audit.as_deref();
-        probe.warnings.extend(audit.and_then(Audit::warning));
+        probe.warnings.extend(api.report.warnings());
     }
     Ok(probe.answer("readyz", |check| api.admin.check(check)))
 }

@@ -1,14 +1,21 @@
 //! `/history`: the revisions that watches and reads of older states can use.
 
 use axum::Json;
+use axum::response::{IntoResponse, Response};
 use rkv_kv_api::HistoryLimits;
+use rkv_kv_api::etcd::{Event, EventType};
 use serde::Serialize;
 
 use super::Api;
+use super::json::{Item, Key, Values};
 use super::options::Forwarded;
 use super::parameters::Parameters;
 use super::problem::Problem;
 use crate::kv::Consistency;
+
+/// Changes of a key in an answer: without a limit of the client's, and at most.
+const CHANGES: u32 = 100;
+const MAX_CHANGES: u32 = 10_000;
 
 /// The revisions and sizes of the store.
 #[derive(Debug, Serialize)]
@@ -36,6 +43,60 @@ pub(super) async fn status(api: Api) -> Result<Json<History>, Problem> {
         max_changes: limits.changes,
         max_bytes: limits.bytes,
     }))
+}
+
+#[derive(Serialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+enum Version<'a> {
+    Put(Item<'a>),
+    Delete {
+        #[serde(flatten)]
+        key: Key<'a>,
+        revision: i64,
+    },
+}
+
+impl<'a> Version<'a> {
+    fn of(event: &'a Event, values: Values) -> Option<Self> {
+        let item = Item::of(event.kv.as_ref()?, values);
+        Some(match event.r#type == i32::from(EventType::Delete) {
+            true => Self::Delete {
+                key: item.key,
+                revision: item.revision,
+            },
+            false => Self::Put(item),
+        })
+    }
+}
+
+pub(super) async fn changes(api: Api, parameters: Parameters) -> Result<Response, Problem> {
+    #[derive(Serialize)]
+    struct Page<'a> {
+        revision: i64,
+        oldest_revision: i64,
+        changes: Vec<Version<'a>>,
+        more: bool,
+    }
+    let key = parameters.bytes("key");
+    let key = key.ok_or_else(|| Problem::bad_request("the parameter key is missing"))?;
+    let before = parameters.number("before")?.unwrap_or(i64::MAX);
+    let limit = parameters.limit()?.unwrap_or(CHANGES).min(MAX_CHANGES) as usize;
+    let (values, consistency) = (
+        parameters.values_or(Values::Whole)?,
+        parameters.consistency()?,
+    );
+    let found = api.kv.versions(&key, before, limit, consistency).await?;
+    let page = Page {
+        revision: found.revision,
+        oldest_revision: found.oldest_revision,
+        changes: found
+            .events
+            .iter()
+            .filter_map(|it| Version::of(it, values))
+            .collect(),
+        more: found.has_more,
+    };
+    Ok(Json(page).into_response())
 }
 
 pub(super) async fn limit(

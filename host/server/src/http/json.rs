@@ -4,13 +4,25 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rkv_kv_api::etcd::{Event, EventType, KeyValue};
 use serde::{Serialize, Serializer};
 
+/// How much of each value a client wants.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Values {
+    None,
+    /// At most so many bytes.
+    Preview(usize),
+    Whole,
+}
+
 /// A key with its value and revisions.
 #[derive(Debug, Serialize)]
 pub(super) struct Item<'a> {
     #[serde(flatten)]
     pub(super) key: Key<'a>,
     #[serde(flatten)]
-    pub(super) value: Value<'a>,
+    pub(super) value: Option<Value<'a>>,
+    /// The bytes of the whole value, beside a preview.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) size: Option<usize>,
     pub(super) revision: i64,
     pub(super) create_revision: i64,
     pub(super) version: i64,
@@ -61,16 +73,39 @@ impl<'a> From<&'a [u8]> for Value<'a> {
     }
 }
 
-impl<'a> From<&'a KeyValue> for Item<'a> {
-    fn from(kv: &'a KeyValue) -> Self {
+/// The first bytes of a value. Text stays text: it is not cut within a character.
+fn preview(value: &[u8], bytes: usize) -> &[u8] {
+    let cut = &value[..bytes.min(value.len())];
+    match str::from_utf8(cut) {
+        Err(error) if error.error_len().is_none() && cut.len() < value.len() => {
+            &cut[..error.valid_up_to()]
+        }
+        _ => cut,
+    }
+}
+
+impl<'a> Item<'a> {
+    pub(super) fn of(kv: &'a KeyValue, values: Values) -> Self {
+        let (value, size) = match values {
+            Values::None => (None, None),
+            Values::Preview(bytes) => (Some(preview(&kv.value, bytes)), Some(kv.value.len())),
+            Values::Whole => (Some(&kv.value[..]), None),
+        };
         Self {
             key: kv.key.as_slice().into(),
-            value: kv.value.as_slice().into(),
+            value: value.map(Into::into),
+            size,
             revision: kv.mod_revision,
             create_revision: kv.create_revision,
             version: kv.version,
             lease: kv.lease,
         }
+    }
+}
+
+impl<'a> From<&'a KeyValue> for Item<'a> {
+    fn from(kv: &'a KeyValue) -> Self {
+        Self::of(kv, Values::Whole)
     }
 }
 
@@ -83,12 +118,12 @@ pub(super) enum Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    pub(super) fn of(event: &'a Event) -> Option<Self> {
+    pub(super) fn of(event: &'a Event, values: Values) -> Option<Self> {
         let kv = event.kv.as_ref()?;
         Some(if event.r#type == i32::from(EventType::Delete) {
             Self::Delete(kv.key.as_slice().into())
         } else {
-            Self::Put(kv.into())
+            Self::Put(Item::of(kv, values))
         })
     }
 }
@@ -127,6 +162,14 @@ mod tests {
     }
 
     #[test]
+    fn a_preview_of_text_ends_between_characters() {
+        assert_eq!(preview("aü".as_bytes(), 2), b"a");
+        assert_eq!(preview("aü".as_bytes(), 9), "aü".as_bytes());
+        assert_eq!(preview(b"\xff\xc3\xbc", 2), b"\xff\xc3");
+        assert_eq!(preview(b"a\xc3", 2), b"a\xc3");
+    }
+
+    #[test]
     fn a_deletion_has_only_the_key() {
         let event = Event {
             r#type: EventType::Delete.into(),
@@ -136,7 +179,7 @@ mod tests {
             }),
             prev_kv: None,
         };
-        let json = line(&Change::of(&event).unwrap());
+        let json = line(&Change::of(&event, Values::Whole).unwrap());
         assert_eq!(json, "{\"type\":\"delete\",\"key\":\"a\"}\n");
     }
 }

@@ -13,6 +13,7 @@ use rkv_kv_api::etcd::PutRequest;
 
 use super::Api;
 use super::events::expect_fit;
+use super::json::Values;
 use super::options::{Forwarded, Redirected, preference};
 use super::parameters::Parameters;
 use super::problem::Problem;
@@ -48,7 +49,14 @@ pub(super) async fn read(
     if parameters.flag("watch")? {
         let start = watch::starting_point(&parameters, &headers)?;
         // Boxed, or every read would have room for this future.
-        return Box::pin(watch::stream(api, key.as_bytes(), false, start)).await;
+        return Box::pin(watch::stream(
+            api,
+            key.as_bytes(),
+            false,
+            start,
+            Values::Whole,
+        ))
+        .await;
     }
     let known = match parameters.number("after")? {
         Some(after) => Some(Known::Revision(after)),

@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header}
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use super::browser::BrowserGuard;
+use super::browser::{self, BrowserGuard};
 use super::leader::{self, Relayed};
 use super::options::RequestId;
 use super::problem::Problem;
@@ -25,6 +25,9 @@ const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
 /// How a caller can say who it is.
 const SCHEMES: HeaderValue =
     HeaderValue::from_static("Basic realm=\"rkv\", charset=\"UTF-8\", Bearer");
+/// The same for the script of a page, which says so with this header: `Basic` would open a dialog of the browser.
+const SCHEME_OF_SCRIPTS: HeaderValue = HeaderValue::from_static("Bearer");
+const REQUESTED_WITH: HeaderName = HeaderName::from_static("x-requested-with");
 
 /// The longest id that a client may choose, in bytes.
 const MAX_ID_BYTES: usize = 64;
@@ -74,6 +77,8 @@ pub(super) async fn pass(
     let id = request_id(request.headers());
     request.extensions_mut().insert(id.clone());
     let uri = request.uri().clone();
+    let is_browser = browser::is_browser(request.headers());
+    let is_script = request.headers().contains_key(REQUESTED_WITH);
 
     let tls = request.extensions().get::<Tls>().copied();
     let is_relayed = request.extensions().get::<Relayed>().is_some();
@@ -118,7 +123,15 @@ pub(super) async fn pass(
     let response_status = response.status();
     let headers = response.headers_mut();
     if response_status == StatusCode::UNAUTHORIZED {
-        headers.insert(header::WWW_AUTHENTICATE, SCHEMES);
+        let schemes = if is_script {
+            SCHEME_OF_SCRIPTS
+        } else {
+            SCHEMES
+        };
+        headers.insert(header::WWW_AUTHENTICATE, schemes);
+    }
+    if is_browser {
+        browser::disarm(headers);
     }
     if !is_grpc(headers) {
         // A cache must ask before it uses an answer again: what was true is not true for ever.

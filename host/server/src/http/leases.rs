@@ -15,6 +15,10 @@ use super::problem::Problem;
 use super::txn::lease_id;
 use crate::kv::{self, Consistency};
 
+/// Leases in a list with details, each of which is a call into the module: without a limit of the client's, and at most.
+const DETAILS: usize = 100;
+const MAX_DETAILS: usize = 1_000;
+
 /// A lease. The id is text, because the numbers of JavaScript have 53 bits.
 #[derive(Debug, Serialize)]
 pub(super) struct Lease {
@@ -95,7 +99,58 @@ pub(super) async fn inspect(api: Api, Path(id): Path<String>) -> Result<Response
     Ok(Json(details).into_response())
 }
 
-pub(super) async fn list(api: Api) -> Result<Json<Vec<String>>, Problem> {
-    let (_, ids) = api.kv.leases(Consistency::Linearizable).await?;
-    Ok(Json(ids.iter().map(ToString::to_string).collect()))
+pub(super) async fn list(api: Api, parameters: Parameters) -> Result<Response, Problem> {
+    #[derive(Serialize)]
+    struct Summary {
+        id: String,
+        ttl: i64,
+        granted_ttl: i64,
+        keys: usize,
+    }
+    #[derive(Serialize)]
+    struct Page {
+        items: Vec<Summary>,
+        more: bool,
+    }
+    let after = parameters
+        .text("after")?
+        .as_deref()
+        .map(lease_id)
+        .transpose()?;
+    let (limit, has_details) = (
+        parameters.limit()?.map(|it| it as usize),
+        parameters.flag("details")?,
+    );
+    let (_, mut ids) = api.kv.leases(Consistency::Linearizable).await?;
+    // The store lists them by their end, which each renewal changes. Pages need an order that stays.
+    if has_details || after.is_some() || limit.is_some() {
+        ids.sort_unstable();
+    }
+    let mut ids = ids.into_iter().filter(|id| Some(*id) > after);
+    if !has_details {
+        let ids = ids
+            .take(limit.unwrap_or(usize::MAX))
+            .map(|id| id.to_string());
+        return Ok(Json(ids.collect::<Vec<_>>()).into_response());
+    }
+    let mut items = Vec::new();
+    for id in ids.by_ref() {
+        let request = LeaseTimeToLiveRequest { id, keys: true };
+        let (_, lease) = api.kv.lease(request, Consistency::Stale).await?;
+        // It may have ended meanwhile.
+        items.extend((lease.ttl >= 0).then(|| Summary {
+            id: id.to_string(),
+            ttl: lease.ttl,
+            granted_ttl: lease.granted_ttl,
+            keys: lease.keys.len(),
+        }));
+        if items.len() >= limit.unwrap_or(DETAILS).min(MAX_DETAILS) {
+            break;
+        }
+    }
+    Ok(Json(Page {
+        items,
+        more: ids.next().is_some(),
+    })
+    .into_response())
 }

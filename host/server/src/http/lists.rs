@@ -1,4 +1,4 @@
-//! `GET /keys`: ranges of keys, of one revision and in bounded memory.
+//! `GET /keys`: ranges of keys, of one revision and in bounded memory. Also leads to its other forms.
 
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
@@ -8,10 +8,10 @@ use serde::Serialize;
 
 use super::Api;
 use super::content::UNBUFFERED;
-use super::json::{Item, Key, line};
+use super::json::{Item, Key, Values, line};
 use super::parameters::Parameters;
 use super::problem::Problem;
-use super::watch;
+use super::{browse, watch};
 use crate::kv::{self, Consistency, Page, Range};
 
 const NDJSON: &str = "application/x-ndjson";
@@ -22,41 +22,58 @@ pub(super) async fn list(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     if parameters.flag("watch")? {
-        let prefix = parameters.text("prefix")?.unwrap_or_default();
         let start = watch::starting_point(&parameters, &headers)?;
-        return watch::stream(api, prefix.as_bytes(), true, start).await;
+        let (key, is_key) = subject(&parameters)?;
+        return watch::stream(
+            api,
+            &key,
+            !is_key,
+            start,
+            parameters.values_or(Values::Whole)?,
+        )
+        .await;
     }
-    let has_values = parameters.flag("values")?;
+    let values = parameters.values_or(Values::None)?;
     let range = Range {
-        keys_only: !has_values,
+        keys_only: values == Values::None,
         ..range(&parameters)?
     };
+    if let Some(form) = browse::Form::of(&parameters)? {
+        return browse::answer(&api, form, &range, values, parameters.consistency()?).await;
+    }
     // Before the answer begins, so that a failure still has a status.
     let first = api.kv.list(&range, parameters.consistency()?).await?;
     let accept = headers.get(header::ACCEPT);
     let wants_lines = accept.is_some_and(|accept| accept.as_bytes() == NDJSON.as_bytes());
-    Ok(match (has_values, wants_lines) {
-        (false, _) => names(api, first),
-        (true, true) => lines(api, first),
-        (true, false) => page(&first),
+    Ok(match (values, wants_lines) {
+        (Values::None, _) => names(api, first),
+        (_, true) => lines(api, first, values),
+        (_, false) => page(&first, values),
     })
 }
 
-pub(super) fn range(parameters: &Parameters) -> Result<Range, Problem> {
-    let limit = match parameters.text("limit")? {
-        None => None,
-        Some(text) => match text.parse() {
-            Ok(limit) if limit > 0 => Some(limit),
-            _ => {
-                let detail = format!("`{text}` is not a limit: a number from 1 on");
-                return Err(Problem::bad_request(detail));
-            }
-        },
+/// The key or the prefix that a request is about, and whether it is a key.
+fn subject(parameters: &Parameters) -> Result<(Vec<u8>, bool), Problem> {
+    let Some(key) = parameters.bytes("key") else {
+        return Ok((parameters.bytes("prefix").unwrap_or_default(), false));
     };
+    parameters.exclude(&["prefix", "delimiter", "search"], "key")?;
+    match key.is_empty() {
+        true => Err(kv::Error::EmptyKey.into()),
+        false => Ok((key, true)),
+    }
+}
+
+pub(super) fn range(parameters: &Parameters) -> Result<Range, Problem> {
+    let (prefix, is_key) = subject(parameters)?;
+    if is_key {
+        parameters.exclude(&["after"], "key")?;
+    }
     Ok(Range {
-        prefix: parameters.text("prefix")?.unwrap_or_default().into_bytes(),
-        after: parameters.text("after")?.map(String::into_bytes),
-        limit,
+        prefix,
+        is_key,
+        after: parameters.bytes("after"),
+        limit: parameters.limit()?,
         revision: parameters.number("revision")?,
         ..Range::default()
     })
@@ -108,7 +125,7 @@ fn json_items(page: &Page) -> String {
 }
 
 /// Keys and values as one JSON object per line. The last line tells that nothing is missing.
-fn lines(api: Api, first: Page) -> Response {
+fn lines(api: Api, first: Page, values: Values) -> Response {
     #[derive(Serialize)]
     struct End {
         complete: bool,
@@ -118,9 +135,9 @@ fn lines(api: Api, first: Page) -> Response {
         complete: true,
         revision: first.revision,
     };
-    let items = pages(api, first).map(|page| {
+    let items = pages(api, first).map(move |page| {
         let page = page?;
-        let lines = page.kvs.iter().map(|kv| line(&Item::from(kv)));
+        let lines = page.kvs.iter().map(|kv| line(&Item::of(kv, values)));
         Ok::<_, kv::Error>(lines.collect::<String>())
     });
     let body = Body::from_stream(items.chain(stream::once(async move { Ok(line(&end)) })));
@@ -128,7 +145,7 @@ fn lines(api: Api, first: Page) -> Response {
 }
 
 /// One page of keys and values.
-fn page(page: &Page) -> Response {
+fn page(page: &Page, values: Values) -> Response {
     #[derive(Serialize)]
     struct JsonPage<'a> {
         revision: i64,
@@ -138,7 +155,7 @@ fn page(page: &Page) -> Response {
     }
     let json = JsonPage {
         revision: page.revision,
-        items: page.kvs.iter().map(Item::from).collect(),
+        items: page.kvs.iter().map(|kv| Item::of(kv, values)).collect(),
         more: page.has_more,
     };
     ([(header::CONTENT_TYPE, "application/json")], line(&json)).into_response()

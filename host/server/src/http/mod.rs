@@ -3,9 +3,11 @@
 mod activation;
 mod backup;
 mod body;
+mod browse;
 mod browser;
 mod certificates;
 mod commands;
+mod console;
 mod content;
 mod errors;
 mod events;
@@ -35,6 +37,7 @@ pub(crate) mod tls;
 mod txn;
 mod users;
 mod watch;
+mod whoami;
 
 use std::convert::Infallible;
 use std::ops::Deref;
@@ -51,7 +54,7 @@ use tokio_util::sync::CancellationToken;
 use crate::access::{Access, Caller};
 use crate::audit::{self, Audit};
 use crate::etcd::Etcd;
-use crate::server::Settings;
+use crate::server::{Files, Settings};
 use crate::streams::Streams;
 use crate::{admin, kv};
 pub(crate) use body::BodyReader;
@@ -108,6 +111,9 @@ pub(crate) struct Shared {
     /// `None` to serve without TLS.
     certificate: Option<Arc<Certificate>>,
     audit: Option<Arc<Audit>>,
+    report: admin::Report,
+    /// `None` if it is turned off.
+    console: Option<Files>,
     /// The description of the API, made at the first request for it.
     description: OnceLock<Bytes>,
 }
@@ -123,8 +129,16 @@ impl Api {
             limits,
             certificate,
             audit,
+            console,
             ..
         } = settings;
+        let report = admin::Report {
+            consensus: Arc::downgrade(&consensus),
+            metrics: metrics.clone(),
+            certificate: certificate.clone(),
+            audit: audit.clone(),
+        };
+        consensus.status.include(Box::new(report.clone()));
         let bodies = BodyReader::new(limits.body_timeout, body::MAX_BODIES_BYTES);
         let admin = Arc::new(admin::Service::new(Arc::clone(&consensus)));
         let kv = kv::Service::new(Arc::clone(&consensus), limits.clone(), audit.clone());
@@ -139,6 +153,8 @@ impl Api {
             scrapes: Arc::new(Semaphore::new(metrics::MAX_SCRAPES)),
             certificate,
             audit,
+            report,
+            console,
             description: OnceLock::new(),
         };
         Self {

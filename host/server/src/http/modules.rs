@@ -1,5 +1,6 @@
 //! `/fsm` and `/fsm/modules`: the state machine, and the modules that could take its place.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use serde::Serialize;
 
 use super::Api;
@@ -15,7 +17,7 @@ use super::machines::{Id, PATIENCE, Target};
 use super::parameters::Parameters;
 use super::problem::Problem;
 use rkv_raft::{
-    ActiveModule, ClusterStatus, DryRun, Message, ModuleCallError, ModuleInfo, Previous,
+    ActiveModule, ClusterStatus, DryRun, LogError, ModuleCallError, ModuleInfo, Previous,
 };
 use rkv_types::{Description, Limits, LogIndex, MachineName, ModuleId, NodeId};
 
@@ -56,6 +58,9 @@ struct NodeView {
     id: NodeId,
     reachable: bool,
     ready: Vec<ModuleId>,
+    compiling: Vec<ModuleId>,
+    /// The modules that it could not compile, with the reason.
+    failed: BTreeMap<ModuleId, String>,
     memory_bytes: u64,
     traps: u64,
     quarantine: Option<String>,
@@ -93,6 +98,8 @@ impl NodeView {
             id: node.id,
             reachable: node.reachable,
             ready: fsm.ready,
+            compiling: fsm.compiling,
+            failed: fsm.failed,
             memory_bytes: fsm.memory_bytes,
             traps: fsm.traps,
             quarantine: fsm.quarantine,
@@ -128,13 +135,37 @@ pub(super) async fn overview(api: Api, Target(machine): Target) -> Result<Json<O
 }
 
 pub(super) async fn log(
+    api: Api,
     Target(machine): Target,
     parameters: Parameters,
-) -> Result<Json<Vec<Message>>, Problem> {
+) -> Result<Response, Problem> {
     let after = parameters.number("after")?.unwrap_or_default();
     let after = u64::try_from(after)
         .map_err(|_| Problem::bad_request("after is the id of a message".to_owned()))?;
-    Ok(Json(machine.fsm.registry().messages().after(after)))
+    let node = parameters.number("node")?.map(NodeId::try_from).transpose();
+    let node = node.map_err(|_| Problem::bad_request("node is the id of a member"))?;
+    let Some(node) = node.filter(|node| *node != api.consensus.node.local.id) else {
+        return Ok(Json(machine.fsm.registry().messages().after(after)).into_response());
+    };
+    let messages = api
+        .consensus
+        .messages_of(node, machine.fsm.name(), after)
+        .await;
+    let messages = messages.map_err(|error| match error {
+        LogError::NoMember(_) => Problem::new(
+            StatusCode::NOT_FOUND,
+            "no_such_node",
+            "No such node",
+            error.to_string(),
+        ),
+        LogError::NoAnswer(..) => Problem::new(
+            StatusCode::CONFLICT,
+            "unreachable",
+            "The node does not answer",
+            error.to_string(),
+        ),
+    })?;
+    Ok(Json(messages).into_response())
 }
 
 pub(super) async fn list(api: Api) -> Json<Vec<ModuleInfo>> {
@@ -148,7 +179,7 @@ pub(super) async fn upload(
     let limit = api.limits.max_module_bytes;
     let module = api.bodies.read(body, "the module", limit).await?;
     let (modules, bytes) = (api.consensus.main.modules.clone(), module.bytes.clone());
-    let work = async move { modules.upload(bytes).await };
+    let work = async move { modules.upload(component_of(bytes).await?).await };
     let (info, is_new) = api.admin.finish("upload", work).await?;
     let status = if is_new {
         StatusCode::CREATED
@@ -156,6 +187,20 @@ pub(super) async fn upload(
         StatusCode::OK
     };
     Ok((status, Json(info)))
+}
+
+/// Wraps a core module, which is what cargo builds. Anything else is for the engine to judge.
+async fn component_of(bytes: Bytes) -> Result<Bytes, ModuleCallError> {
+    if !rkv_guest_build::is_core_module(&bytes) {
+        return Ok(bytes);
+    }
+    let wrapped = tokio::task::spawn_blocking(move || rkv_guest_build::wrap(&bytes)).await;
+    let wrapped = wrapped.unwrap_or_else(|panic| Err(panic.to_string()));
+    wrapped.map(Bytes::from).map_err(|reason| {
+        ModuleCallError::Invalid(format!(
+            "a core module that cannot be made a component: {reason}"
+        ))
+    })
 }
 
 /// The module itself if the client accepts nothing else, or else what is known of it.

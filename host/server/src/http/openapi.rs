@@ -9,6 +9,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::Api;
+use super::browse::WITHIN;
 use super::modules::MAX_REPLAYED_COMMANDS;
 use super::route::Route;
 use super::routes::routes;
@@ -99,6 +100,7 @@ fn is_required(route: &Route, name: &str) -> bool {
         (route.method.as_str(), &*main_path(route), name),
         ("POST", "/leases", "ttl")
             | ("POST", "/history/compact", "revision")
+            | ("GET", "/history/changes", "key")
             | ("POST", "/leader", "id")
             | ("POST", "/fsm/activate", "module")
             | ("PUT", "/machines/{machine}", "module")
@@ -112,13 +114,17 @@ fn schema(route: &Route, name: &str) -> Value {
         "limit" | "max_changes" | "max_bytes" | "memory_mb" | "fuel" => {
             json!({ "type": "integer", "minimum": 1 })
         }
-        "revision" | "add" | "lease" => json!({ "type": "integer", "format": "int64" }),
+        "preview" | "node" => json!({ "type": "integer", "minimum": 0 }),
+        "after" if route.path == "/leases" => json!({ "type": "integer", "format": "int64" }),
+        "delimiter" | "search" => json!({ "type": "string", "minLength": 1 }),
+        "in" => json!({ "enum": WITHIN.map(|(name, _)| name) }),
+        "revision" | "before" | "add" | "lease" => json!({ "type": "integer", "format": "int64" }),
         "id" if route.path == "/leases" => json!({ "type": "integer", "format": "int64" }),
         "after" if main_path(route) == "/fsm/log" => json!({ "type": "integer", "minimum": 0 }),
         "commands" => {
             json!({ "type": "integer", "minimum": 0, "maximum": MAX_REPLAYED_COMMANDS })
         }
-        "values" | "watch" | "force" => json!({ "type": "boolean" }),
+        "values" | "watch" | "force" | "count" | "details" => json!({ "type": "boolean" }),
         "consistency" => json!({ "enum": ["linearizable", "stale"] }),
         "scope" => json!({ "enum": ["node", "cluster"] }),
         "ttl" | "wait" => {
@@ -173,7 +179,10 @@ fn answers(route: &Route) -> Value {
             "text/event-stream": {},
         }),
         "/fsm/events" => json!({ "text/event-stream": {} }),
-        "/txn" | "/leases" | "/history" | "/servers" | "/stats" | "/fsm/log" if is_read => {
+        "/txn" | "/leases" | "/history" | "/history/changes" | "/whoami" | "/servers"
+        | "/stats" | "/fsm/log"
+            if is_read =>
+        {
             json!({ "application/json": {} })
         }
         _ => json!({}),

@@ -7,6 +7,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use percent_encoding::percent_decode_str;
 
+use super::json::Values;
 use super::problem::Problem;
 use crate::kv::Consistency;
 
@@ -102,6 +103,49 @@ impl Parameters {
             Some(other) => Err(Problem::bad_request(format!(
                 "`{other}` is not a consistency: linearizable (the default) or stale"
             ))),
+        }
+    }
+
+    /// A number of entries.
+    pub(super) fn limit(&self) -> Result<Option<u32>, Problem> {
+        let Some(text) = self.text("limit")? else {
+            return Ok(None);
+        };
+        match text.parse() {
+            Ok(limit) if limit > 0 => Ok(Some(limit)),
+            _ => Err(Problem::bad_request(format!(
+                "`{text}` is not a limit: a number from 1 on"
+            ))),
+        }
+    }
+
+    /// What `values=` and `preview=` ask for.
+    pub(super) fn values_or(&self, default: Values) -> Result<Values, Problem> {
+        let wanted = self
+            .bytes("values")
+            .map(|_| self.flag("values"))
+            .transpose()?;
+        match (wanted, self.number("preview")?.map(usize::try_from)) {
+            (None, None) => Ok(default),
+            (Some(false), None) => Ok(Values::None),
+            (Some(true), None) => Ok(Values::Whole),
+            (Some(false), Some(_)) => Err(Problem::bad_request(
+                "preview cannot be combined with values=false",
+            )),
+            (_, Some(Ok(bytes))) => Ok(Values::Preview(bytes)),
+            (_, Some(Err(_))) => Err(Problem::bad_request(
+                "preview is a number of bytes, from 0 on",
+            )),
+        }
+    }
+
+    /// Fails if the request has one of these parameters beside `chosen`, with which they have no meaning.
+    pub(super) fn exclude(&self, names: &[&str], chosen: &str) -> Result<(), Problem> {
+        match names.iter().find(|name| self.bytes(name).is_some()) {
+            Some(name) => Err(Problem::bad_request(format!(
+                "{name} cannot be combined with {chosen}"
+            ))),
+            None => Ok(()),
         }
     }
 

@@ -11,15 +11,16 @@ use axum::routing::{self, MethodFilter};
 use super::problem::Problem;
 use super::route::{Names, Route, RouteTable};
 use super::{
-    Api, activation, backup, body, certificates, commands, events, health, history, join, keys,
-    leases, lists, machines, members, metrics, modules, openapi, status, txn, users,
+    Api, activation, backup, body, certificates, commands, console, events, health, history, join,
+    keys, leases, lists, machines, members, metrics, modules, openapi, status, txn, users, whoami,
 };
 use crate::access::Needs;
 use rkv_auth::Right;
 
 /// Routes whose last part may have slashes, as they are documented and for the router. Proxies decode `%2F`, or refuse
 /// it.
-const SLASHED: [(&str, &str); 2] = [
+const SLASHED: [(&str, &str); 3] = [
+    ("/console/{file}", "/console/{*file}"),
     ("/keys/{key}", "/keys/{*key}"),
     ("/key/{key}", "/key/{*key}"),
 ];
@@ -78,7 +79,14 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         "revision",
         "watch",
         "consistency",
+        "key",
+        "delimiter",
+        "search",
+        "in",
+        "count",
+        "preview",
     ];
+    const CHANGES: Names = &["key", "before", "limit", "preview", "consistency"];
     const READ: Names = &["after", "wait", "watch", "consistency"];
     const ACTIVATE: Names = &[
         "module",
@@ -92,7 +100,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
     const ADD: Names = &["module", "memory_mb", "fuel", "force"];
     const RANGE: Names = &["key", "prefix", "access"];
     let routes = routes! {
-        GET "/keys" KEYS, LIST => lists::list: "Lists keys, with their values on request, or watches them";
+        GET "/keys" KEYS, LIST => lists::list: "Lists keys or folders, with values on request; or searches, counts or watches them";
         POST "/keys" KEYS, &[] => keys::write_all: "Sets several keys, all or none";
         GET "/keys/{key}" KEYS, READ => keys::read: "Reads a key, waits until it changes, or watches it";
         POST "/keys/{key}" KEYS, &["val"] => keys::write: "Sets a key";
@@ -103,12 +111,13 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/key/{key}" KEYS, &["val"] => keys::write: "Sets a key";
         DELETE "/key/{key}" KEYS, &[] => keys::delete, conditional: "Deletes a key";
         POST "/txn" KEYS, &[] => txn::execute: "Compares, and then does one list of operations or the other";
-        GET "/leases" KEYS, &[] => leases::list: "Lists the ids of all leases";
+        GET "/leases" KEYS, &["after", "limit", "details"] => leases::list: "Lists the ids of leases, or their times and numbers of keys";
         POST "/leases" KEYS, &["ttl", "id"] => leases::grant: "Creates a lease";
         GET "/leases/{id}" KEYS, &[] => leases::inspect: "Shows a lease and its keys";
         PUT "/leases/{id}" KEYS, &["ttl"] => leases::keep_alive: "Renews a lease";
         DELETE "/leases/{id}" KEYS, &[] => leases::revoke: "Ends a lease and deletes its keys";
         GET "/history" USER, &[] => history::status: "Shows which revisions can be read";
+        GET "/history/changes" KEYS, CHANGES => history::changes: "Lists the versions and deletions of a key, newest first";
         PUT "/history" ROOT, &["max_changes", "max_bytes"] => history::limit: "Sets how much history is kept";
         POST "/history/compact" ROOT, &["revision"] => history::compact: "Forgets the history before a revision";
         POST "/nodes/{id}" MEMBERS, &["addr"] => members::add, by_leader: "Adds a node, or makes it a voter";
@@ -122,7 +131,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/fsm/apply" KEYS, &[] => commands::apply: "Sends a command to the module";
         POST "/fsm/query" KEYS, &["consistency"] => commands::query: "Sends a query to the module";
         GET "/fsm/events" KEYS, &["key", "prefix", "after", "topic"] => events::listen: "Streams the events of the module";
-        GET "/fsm/log" MODULES, &["after"] => modules::log: "Returns what the module has logged on this node";
+        GET "/fsm/log" MODULES, &["after", "node"] => modules::log: "Returns what the module has logged on a node";
         GET "/fsm/modules" MODULES, &[] => modules::list: "Lists the modules";
         POST "/fsm/modules" MODULES, &[] => modules::upload, by_leader: "Uploads a module";
         GET "/fsm/modules/{id}" MODULES, &[] => modules::inspect: "Describes a module, or returns its bytes";
@@ -138,7 +147,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/machines/{machine}/apply" KEYS, &[] => commands::apply: "Sends a command to a state machine";
         POST "/machines/{machine}/query" KEYS, &["consistency"] => commands::query: "Sends a query to a state machine";
         GET "/machines/{machine}/events" KEYS, &["key", "prefix", "after"] => events::listen: "Streams the events of a state machine";
-        GET "/machines/{machine}/log" MODULES, &["after"] => modules::log: "Returns what the module of a state machine has logged on this node";
+        GET "/machines/{machine}/log" MODULES, &["after", "node"] => modules::log: "Returns what the module of a state machine has logged on a node";
         POST "/machines/{machine}/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over a state machine";
         DELETE "/machines/{machine}/previous" MODULES, &[] => modules::drop_previous, by_leader: "Deletes the state that was kept for a rollback";
         POST "/machines/{machine}/activate" MODULES, ACTIVATE => activation::activate, by_leader: "Activates a module in a state machine";
@@ -154,6 +163,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         GET "/metrics" USER, &[] => metrics::scrape: "Returns metrics for Prometheus";
         GET "/backup" ROOT, &["consistency"] => backup::backup: "Returns a backup of the cluster";
         POST "/login" NOTHING, &[] => users::log_in: "Returns a token for a user and its password";
+        GET "/whoami" USER, &[] => whoami::whoami: "Tells who the caller is, and what it may do";
         GET "/auth" NOTHING, &[] => users::status: "Tells whether requests need rights";
         PUT "/auth" ROOT, &["enabled"] => users::enable: "Turns authentication on or off";
         GET "/users" ROOT, &[] => users::list: "Lists the users";
@@ -181,7 +191,10 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/ca/finish" ROOT, &[] => certificates::finish, by_leader: "Ends the trust in the old authorities";
         POST "/invitations" MEMBERS, &[] => join::invite: "Invites a node into a cluster with certificates";
         POST "/join" NOTHING, &[] => join::accept: "Gives a node that was invited what it needs to join";
-        GET "/" NOTHING, &[] => status::welcome: "Tells what this is, and where to go on";
+        GET "/" NOTHING, &[] => console::welcome: "Tells what this is, and leads a browser to the console";
+        GET "/console" NOTHING, &[] => console::add_slash: "Leads to the console";
+        GET "/console/" NOTHING, &[] => console::page: "Returns the page of the console";
+        GET "/console/{file}" NOTHING, &[] => console::file: "Returns a file of the console";
         GET "/openapi.json" NOTHING, &[] => openapi::describe: "Returns this description of the API";
     };
     let router = routes
@@ -192,15 +205,20 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
 }
 
 async fn no_such_route(request: Request) -> Response {
-    let detail = format!("there is nothing at {}", request.uri().path());
+    let problem = nothing_at(request.uri().path());
     let content_type = request.headers().get(header::CONTENT_TYPE);
     let is_grpc =
         content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
     body::discard(request).await;
     if is_grpc {
-        return tonic::Status::unimplemented(detail).into_http::<Body>();
+        return tonic::Status::unimplemented(problem.detail()).into_http::<Body>();
     }
-    Problem::new(StatusCode::NOT_FOUND, "no_such_route", "Not found", detail).into_response()
+    problem.into_response()
+}
+
+pub(super) fn nothing_at(path: &str) -> Problem {
+    let detail = format!("there is nothing at {path}");
+    Problem::new(StatusCode::NOT_FOUND, "no_such_route", "Not found", detail)
 }
 
 pub(crate) async fn wrong_method(request: Request) -> Problem {

@@ -68,11 +68,3 @@ pub(super) async fn stats(api: Api, parameters: Parameters) -> Result<Response, 
         ))),
     }
 }
-
-pub(super) async fn welcome() -> &'static str {
-    "This is a node of rkv, a replicated store.\n\n\
-     /keys?limit=10    some keys\n\
-     /servers          the members of its cluster\n\
-     /readyz?verbose   its health\n\
-     /openapi.json     the whole API\n"
-}

@@ -97,6 +97,7 @@ struct Put {
     value_base64: Option<String>,
     ttl: Option<Ttl>,
     lease: Option<String>,
+    keep_lease: bool,
 }
 
 /// Seconds, or text such as `30s`.
@@ -113,6 +114,7 @@ struct Delete {
     key: Option<String>,
     key_base64: Option<String>,
     prefix: Option<String>,
+    prefix_base64: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -136,16 +138,16 @@ struct AddTo {
 fn range(
     key: Option<String>,
     key_base64: Option<String>,
-    prefix: Option<String>,
+    prefix: Option<impl Into<Vec<u8>>>,
 ) -> Result<(Vec<u8>, Vec<u8>), Problem> {
-    match (key, key_base64, prefix) {
+    match (key, key_base64, prefix.map(Into::into)) {
         (Some(key), None, None) => Ok((key.into_bytes(), Vec::new())),
         (None, Some(key), None) => Ok((bytes(&key)?, Vec::new())),
         (None, None, Some(prefix)) => {
-            let end = prefix_end(prefix.as_bytes());
+            let end = prefix_end(&prefix);
             let first = match prefix.is_empty() {
                 true => vec![0],
-                false => prefix.into_bytes(),
+                false => prefix,
             };
             Ok((first, end))
         }
@@ -157,7 +159,7 @@ fn range(
 }
 
 fn single(key: Option<String>, key_base64: Option<String>) -> Result<Vec<u8>, Problem> {
-    range(key, key_base64, None).map(|(key, _)| key)
+    range(key, key_base64, None::<String>).map(|(key, _)| key)
 }
 
 fn bytes(base64: &str) -> Result<Vec<u8>, Problem> {
@@ -254,7 +256,16 @@ impl TryFrom<Step> for RequestOp {
         let request = match step {
             Step::Put(put) => Operation::Put(put.try_into()?),
             Step::Delete(delete) => {
-                let (key, range_end) = range(delete.key, delete.key_base64, delete.prefix)?;
+                let prefix = match (delete.prefix, delete.prefix_base64) {
+                    (prefix, None) => prefix.map(String::into_bytes),
+                    (None, Some(prefix)) => Some(bytes(&prefix)?),
+                    _ => {
+                        return Err(invalid(
+                            "a delete has prefix or prefix_base64, not both".to_owned(),
+                        ));
+                    }
+                };
+                let (key, range_end) = range(delete.key, delete.key_base64, prefix)?;
                 Operation::DeleteRange(DeleteRangeRequest {
                     key,
                     range_end,
@@ -311,6 +322,7 @@ impl TryFrom<Put> for PutRequest {
             value,
             ttl,
             lease: put.lease.as_deref().map(lease_id).transpose()?.unwrap_or(0),
+            ignore_lease: put.keep_lease,
             ..Self::default()
         })
     }

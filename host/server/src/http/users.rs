@@ -189,13 +189,17 @@ struct Range {
     range_end: String,
 }
 
+pub(super) fn access_of(permission: &Permission) -> &'static str {
+    let kind = usize::try_from(permission.kind).ok();
+    kind.and_then(|kind| ACCESS.get(kind).copied())
+        .unwrap_or_default()
+}
+
 impl From<&Permission> for Range {
     fn from(permission: &Permission) -> Self {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let access = usize::try_from(permission.kind).ok();
-        let access = access.and_then(|kind| ACCESS.get(kind));
         Self {
-            access: access.copied().unwrap_or_default(),
+            access: access_of(permission),
             key: text(&permission.key),
             range_end: text(&permission.range_end),
         }

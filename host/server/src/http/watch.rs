@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::Api;
 use super::events::{LAST_EVENT_ID, expect_fit, failed, serve};
-use super::json::{Change, Item};
+use super::json::{Change, Item, Values};
 use super::parameters::Parameters;
 use super::problem::Problem;
 use super::route::Names;
@@ -21,7 +21,16 @@ use crate::kv::{self, Consistency, Range, Revision, Watch};
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// Parameters of the same routes that have no meaning for a watch.
-const OF_SINGLE_READS: Names = &["consistency", "limit", "revision", "values", "wait"];
+const OF_SINGLE_READS: Names = &[
+    "consistency",
+    "limit",
+    "revision",
+    "wait",
+    "delimiter",
+    "search",
+    "in",
+    "count",
+];
 
 /// The revision up to which the client knows all changes: `Last-Event-ID`, which a browser sends when it
 /// reconnects, or `?after=`. `None`: it wants the present state first.
@@ -29,13 +38,7 @@ pub(super) fn starting_point(
     parameters: &Parameters,
     headers: &HeaderMap,
 ) -> Result<Option<i64>, Problem> {
-    if let Some(name) = OF_SINGLE_READS
-        .iter()
-        .find(|name| parameters.bytes(name).is_some())
-    {
-        let detail = format!("{name} cannot be combined with watch=true");
-        return Err(Problem::bad_request(detail));
-    }
+    parameters.exclude(OF_SINGLE_READS, "watch=true")?;
     let header = headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty());
     match header {
         None => parameters.number("after"),
@@ -52,6 +55,7 @@ pub(super) async fn stream(
     key: &[u8],
     is_prefix: bool,
     after: Option<i64>,
+    values: Values,
 ) -> Result<Response, Problem> {
     expect_fit(&api, &api.consensus.main)?;
     let watch = match is_prefix {
@@ -60,6 +64,7 @@ pub(super) async fn stream(
     };
     let mut feed = Feed {
         watch,
+        values,
         state: None,
         ready: VecDeque::new(),
         is_broken: false,
@@ -82,6 +87,7 @@ pub(super) async fn stream(
 struct Feed {
     api: Api,
     watch: Watch,
+    values: Values,
     /// The part of the state that was not read yet.
     state: Option<Range>,
     ready: VecDeque<Event>,
@@ -99,6 +105,10 @@ impl Feed {
             },
             false => Range::of_key(key),
         };
+        let range = Range {
+            keys_only: self.values == Values::None,
+            ..range
+        };
         self.read_state(range, Consistency::Linearizable).await
     }
 
@@ -110,7 +120,7 @@ impl Feed {
         let page = self.api.kv.list(&range, consistency).await?;
         self.ready.extend(page.kvs.iter().map(|kv| {
             let event = Event::default().event("put");
-            with_json(event, &Item::from(kv))
+            with_json(event, &Item::of(kv, self.values))
         }));
         self.state = page.next;
         if self.state.is_none() {
@@ -123,7 +133,8 @@ impl Feed {
 
     async fn read_changes(&mut self, timeout: Duration) -> Result<(), kv::Error> {
         let changes = self.api.kv.next_changes(&mut self.watch, timeout).await?;
-        self.ready.extend(changes.iter().map(change));
+        self.ready
+            .extend(changes.iter().map(|it| change(it, self.values)));
         Ok(())
     }
 
@@ -159,7 +170,7 @@ fn synced(revision: i64) -> Event {
 }
 
 /// All changes of a revision, in one event.
-fn change(changes: &Revision) -> Event {
+fn change(changes: &Revision, values: Values) -> Event {
     #[derive(Serialize)]
     struct Changes<'a> {
         revision: i64,
@@ -168,7 +179,9 @@ fn change(changes: &Revision) -> Event {
     let revision = changes.revision;
     let event = Event::default().event("change").id(revision.to_string());
     let changes = changes.events.iter();
-    let changes = changes.filter_map(|event| Change::of(event)).collect();
+    let changes = changes
+        .filter_map(|event| Change::of(event, values))
+        .collect();
     with_json(event, &Changes { revision, changes })
 }
 

@@ -30,6 +30,8 @@ pub(crate) enum Error {
     BrokenModule,
     #[error("too many clients wait for changes or events on this node: the limit is {limit}")]
     TooManyListeners { limit: usize },
+    #[error("too many searches and histories are being read on this node: the limit is {limit}")]
+    TooManyScans { limit: usize },
     #[error(transparent)]
     EventsGone(#[from] EventsGone),
     /// The caller has not the rights.

@@ -113,6 +113,32 @@ impl Service {
         self.audited(&rights, checked)
     }
 
+    /// The parts of a range that the caller may read. Fails if there is none.
+    pub(super) async fn readable_parts(
+        &self,
+        key: Vec<u8>,
+        range_end: Vec<u8>,
+    ) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Refused> {
+        let need = Need {
+            access: Access::Read,
+            key,
+            range_end,
+        };
+        let parts = |auth: Arc<Auth>| {
+            let parts = match auth.enabled {
+                true => auth.covered_parts(self.caller.user(&auth)?, &need),
+                false => vec![(need.key.clone(), need.range_end.clone())],
+            };
+            Some(parts)
+                .filter(|parts| !parts.is_empty())
+                .ok_or(Refused::Denied)
+        };
+        let parts = access::confirmed(&self.consensus, parts).await;
+        parts.inspect_err(|_| {
+            audit::note(|notes| notes.keys(std::slice::from_ref(&need)));
+        })
+    }
+
     /// Fails if the caller may no longer read a range that it could at the revision `since`. Returns the present one.
     pub(super) fn expect_still_readable(
         &self,

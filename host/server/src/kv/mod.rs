@@ -3,6 +3,7 @@
 //! [`Service`] checks and sends commands and queries; `keys`, `leases` and `changes` add the calls of the
 //! key-value store, for modules that speak [`PROTOCOL`].
 
+mod browse;
 mod calls;
 mod changes;
 mod error;
@@ -13,7 +14,9 @@ mod leases;
 mod live;
 mod range;
 mod rights;
+mod scans;
 mod sizes;
+mod versions;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -30,6 +33,7 @@ use rights::Rights;
 use rkv_raft::{ClientCommand, Consensus, MachineHandle, ReadError, Reads};
 use rkv_types::config::RequestLimits;
 
+pub(crate) use browse::{Needle, Within};
 pub(crate) use changes::Watch;
 pub(crate) use error::Error;
 pub(crate) use keys::{Found, Known, Precondition};
@@ -37,6 +41,7 @@ use leases::KeepAlives;
 use live::LiveChanges;
 pub(crate) use live::{Progress, Revision};
 pub(crate) use range::{Page, Range};
+use scans::Scans;
 
 /// The pause before a read is repeated that found no leader.
 const ELECTION_PAUSE: Duration = Duration::from_millis(50);
@@ -77,6 +82,7 @@ pub(crate) struct Parts {
     answers: Arc<Semaphore>,
     keep_alives: KeepAlives,
     live: LiveChanges,
+    scans: Scans,
     audit: Option<Arc<Audit>>,
 }
 
@@ -90,6 +96,7 @@ impl Service {
         let parts = Parts {
             keep_alives: KeepAlives::start(&consensus),
             live: LiveChanges::start(&consensus),
+            scans: Scans::default(),
             consensus,
             answers: Arc::new(Semaphore::new(limits.max_answer_bytes)),
             limits,

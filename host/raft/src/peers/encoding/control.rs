@@ -10,7 +10,7 @@ use super::lanes::AppendMessage;
 use super::{OptionalLogId, id_of, message_of, vote_of};
 use crate::peers::message::{Append, ControlRequest, ControlResponse};
 use rkv_machine::Subject;
-use rkv_types::StateDigest;
+use rkv_types::{MAIN_MACHINE, MachineName, StateDigest};
 use rkv_wire::TypeConfig;
 use rkv_wire::schema::{self, Nothing};
 use rkv_wire::{WireError, array, impl_wire};
@@ -22,7 +22,7 @@ impl_wire! {
 
 #[derive(Clone, PartialEq, Message)]
 struct ControlRequestMessage {
-    #[prost(oneof = "Question", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "Question", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     question: Option<Question>,
 }
 
@@ -46,6 +46,16 @@ enum Question {
     Donate(DonateMessage),
     #[prost(message, tag = "9")]
     IsLatest(schema::Vote),
+    #[prost(message, tag = "10")]
+    Messages(MessagesMessage),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct MessagesMessage {
+    #[prost(string, tag = "1")]
+    machine: String,
+    #[prost(uint64, tag = "2")]
+    after: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -90,7 +100,7 @@ struct DonateMessage {
 
 #[derive(Clone, PartialEq, Message)]
 struct ControlResponseMessage {
-    #[prost(oneof = "Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     answer: Option<Answer>,
 }
 
@@ -116,6 +126,8 @@ enum Answer {
     Donating(Nothing),
     #[prost(bool, tag = "9")]
     IsLatest(bool),
+    #[prost(bytes = "bytes", tag = "10")]
+    Messages(Bytes),
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -211,6 +223,10 @@ impl From<&ControlRequest> for ControlRequestMessage {
                 least: *least,
             }),
             ControlRequest::IsLatest(vote) => Question::IsLatest(vote.into()),
+            ControlRequest::Messages { machine, after } => Question::Messages(MessagesMessage {
+                machine: machine.to_string(),
+                after: *after,
+            }),
         };
         Self {
             question: Some(question),
@@ -254,6 +270,15 @@ impl TryFrom<ControlRequestMessage> for ControlRequest {
             },
             Question::Donate(DonateMessage { to, least }) => Self::Donate { to, least },
             Question::IsLatest(vote) => Self::IsLatest(vote.into()),
+            Question::Messages(MessagesMessage { machine, after }) => Self::Messages {
+                machine: match &machine[..] {
+                    MAIN_MACHINE => MachineName::main(),
+                    name => name
+                        .parse()
+                        .map_err(|_| WireError::Malformed("the name of a state machine"))?,
+                },
+                after,
+            },
         })
     }
 }
@@ -321,6 +346,7 @@ impl From<&ControlResponse> for ControlResponseMessage {
             }
             ControlResponse::Donating => Answer::Donating(Nothing {}),
             ControlResponse::IsLatest(is_latest) => Answer::IsLatest(*is_latest),
+            ControlResponse::Messages(json) => Answer::Messages(json.clone()),
         };
         Self {
             answer: Some(answer),
@@ -364,6 +390,7 @@ impl TryFrom<ControlResponseMessage> for ControlResponse {
             Answer::Digest(digest) => Self::Digest(Some(StateDigest(array(&digest, "a digest")?))),
             Answer::Donating(Nothing {}) => Self::Donating,
             Answer::IsLatest(is_latest) => Self::IsLatest(is_latest),
+            Answer::Messages(json) => Self::Messages(json),
         })
     }
 }

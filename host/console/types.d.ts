@@ -1,0 +1,171 @@
+// The answers of the API as far as the console reads them, and the console's own shared types.
+
+/** A string with one character from 0 to 255 for each byte. It sorts as keys do. */
+type Bytes = string;
+
+/** Bytes in JSON: `name` if they are UTF-8, else `name_base64`. */
+type Named = { key?: string; key_base64?: string };
+
+type Item = Named & {
+  value?: string;
+  value_base64?: string;
+  size?: number;
+  revision: number;
+  create_revision: number;
+  version: number;
+  lease?: string;
+};
+
+type Entry = {
+  key: Bytes;
+  value: Bytes;
+  size: number;
+  revision: number;
+  created: number;
+  version: number;
+  lease?: string;
+};
+
+type Page = { revision: number; items: Item[]; more: boolean; folders?: Named[]; cursor?: Named; scanned?: number };
+
+type Changes = { oldest_revision: number; changes: (Item & { type: "put" | "delete" })[]; more: boolean };
+
+type TxnDone = {
+  succeeded: boolean;
+  revision: number;
+  results: { succeeded?: boolean; deleted?: number; items?: Item[] }[];
+};
+
+type Permission = Named & { access: string; range_end?: string; range_end_base64?: string };
+
+type Me = {
+  user: string | null;
+  root: boolean;
+  roles: string[];
+  rights: string[];
+  machines: string[];
+  keys: Permission[];
+};
+
+type Role = {
+  name: string;
+  keys: { access: string; key: string; range_end: string }[];
+  rights: string[];
+  machines: string[];
+};
+
+type Member = { id: number; addr: string; http_addr: string; role: string };
+
+type Fsm = {
+  name: string | null;
+  version: string | null;
+  memory_bytes: number;
+  memory_limit_bytes: number;
+  loading: boolean;
+  quarantine: string | null;
+  warnings: string[];
+};
+
+type Traffic = { count: number; errors: number; within_us: [number, number][] };
+
+/** Older nodes lack the optional fields, and pass them on as null. */
+type Stats = {
+  id: number;
+  version: string;
+  state: string;
+  term: number;
+  log_version: number;
+  newest_log_version: number;
+  committed_index: number | null;
+  applied_index: number | null;
+  voters: number[];
+  fsm: Fsm;
+  machines?: Record<string, Fsm>;
+  warnings: string[];
+  checks?: Record<string, string | null>;
+  snapshot_bytes?: number | null;
+  resources?: { resident_bytes: number; disk_bytes: number; disk_free_bytes: number } | null;
+  server?: { requests: Traffic; warnings: string[] } | null;
+};
+
+type NodeStats = { id: number; stats: Stats | null };
+
+type Activation = {
+  module: string;
+  since: number;
+  name: string;
+  version: string;
+  schema: number;
+  protocols: string[];
+  limits: { memory_bytes: number };
+};
+
+type Overview = {
+  active: Activation | null;
+  history: Activation[];
+  previous: { module: string; bytes: number; commands_since: number; last_copy: boolean } | null;
+  nodes: { id: number; reachable: boolean; ready: string[]; compiling: string[]; failed: Record<string, string> }[];
+};
+
+type Module = { module: string; size: number; description: { name: string; version: string } | null };
+
+type DryRun = {
+  accepted: boolean;
+  reason: string | null;
+  state_bytes: number;
+  state_changed: boolean;
+  elapsed_ms: number;
+  replay?: {
+    commands: number;
+    differences: number;
+    first: { index: number; what: string; old: string; new: string }[];
+    state_differs: boolean;
+    refusals_change_state: boolean;
+    reason?: string;
+  };
+};
+
+type Query = Record<string, Bytes | number | boolean | undefined>;
+
+/** A request, and how the same is done in a shell. */
+type Call = {
+  method: string;
+  /** The parts of the path, as text. */
+  path: string[];
+  query?: Query;
+  /** `Bytes`, a file, or a password, which commands take from a variable. */
+  body?: Bytes | File | { password: string };
+  accept?: string;
+  /** The idempotency key, with which it can be repeated. */
+  once?: string;
+  /** Whether an earlier attempt may have had an effect. */
+  inDoubt?: boolean;
+  /** For a POST that changes nothing. */
+  isRead?: boolean;
+  seconds?: number;
+  /** The subcommand with its flags, its arguments, and whether it writes the file. Without it, `rkv api` is shown. */
+  rkv?: { words: string[]; args?: (string | null)[]; saves?: boolean };
+  /** The file that commands write the answer to, for the user alone. */
+  saveAs?: string;
+  /** Set if the page sends many requests, so that no curl line does the same. */
+  isSeries?: boolean;
+};
+
+type Child = Node | string | number | false | null | undefined | Child[];
+
+type Field = {
+  name: string;
+  label: string;
+  type?: "text" | "password" | "textarea" | "checkbox";
+  /** Pairs of value and label. */
+  options?: [string, string][];
+  value?: string;
+  hint?: string;
+  required?: boolean;
+};
+
+type Values = Record<string, string>;
+
+type Tone = "good" | "warn" | "bad" | "plain";
+
+type User = { name: string; roles: string[]; has_password: boolean };

@@ -1,0 +1,119 @@
+// The only module that sends requests. `calls.js` has what can be sent.
+
+import { queryText, toArray } from "./bytes.js";
+import { wait } from "./time.js";
+
+/** The node that has served the page. */
+export const BASE = new URL("..", location.href);
+
+/** How often a request is repeated that can succeed later, as after an election. */
+const RETRIES = 3;
+const RETRY_MS = 700;
+
+/** The header with the credentials, and what happens when the node no longer takes them. */
+export const identity = { authorization: "", onRefused: () => {} };
+
+export class ApiError extends Error {
+  /** @param {{ detail: string, status?: number, code?: string, retryable?: boolean, outcome?: string, request_id?: string }} problem */
+  constructor(problem) {
+    super(problem.detail);
+    this.status = problem.status ?? 0;
+    this.code = problem.code ?? "";
+    this.retryable = problem.retryable ?? false;
+    this.outcome = problem.outcome;
+    this.requestId = problem.request_id;
+  }
+}
+
+/** Whether an error means that the node cannot reach a majority. @param {unknown} error */
+export const lacksMajority = (error) =>
+  error instanceof ApiError && ["no_leader", "no_quorum", "read_timeout", "catching_up"].includes(error.code);
+
+/** The path with its query, below `BASE`. @param {Call} call */
+export function target(call) {
+  // Browsers resolve dots in a path, and proxies decode slashes, so the request could reach another route.
+  const unfit = call.path.find((part) => /^\.{0,2}$|[/\\]/.test(part));
+  if (unfit !== undefined) {
+    throw new Error(
+      unfit ? `A browser cannot safely put the name "${unfit}" into a URL. Use rkv for it.` : "A name is missing.",
+    );
+  }
+  return call.path.map(encodeURIComponent).join("/") + queryText(call.query ?? {});
+}
+
+/** @param {Call} call */
+const isWrite = (call) => call.method !== "GET" && !call.isRead;
+
+/** @param {Call} call @param {string} detail */
+const silence = (call, detail) =>
+  new ApiError({ detail, code: "no_answer", outcome: isWrite(call) ? "unknown" : undefined });
+
+/**
+ * @template T
+ * @param {Call} call @param {(response: Response) => Promise<T>} read @param {AbortSignal | undefined} signal @param {string} authorization
+ */
+async function attempt(call, read, signal, authorization) {
+  const url = new URL(target(call), BASE);
+  const headers = new Headers({ prefer: "forward", "x-requested-with": "rkv-console" });
+  if (authorization) headers.set("authorization", authorization);
+  if (call.once) headers.set("idempotency-key", call.once);
+  if (call.accept) headers.set("accept", call.accept);
+  const body =
+    typeof call.body === "string" ? toArray(call.body) : call.body instanceof File ? call.body : call.body?.password;
+  const [end, seconds] = [new AbortController(), call.seconds ?? 20];
+  const timer = setTimeout(() => end.abort(), seconds * 1000);
+  signal?.addEventListener("abort", () => end.abort(), { signal: end.signal });
+  try {
+    if (signal?.aborted) end.abort();
+    // No value is to stay in the browser's cache.
+    const response = await fetch(url, {
+      method: call.method,
+      headers,
+      body,
+      signal: end.signal,
+      cache: "no-store",
+      redirect: "error",
+    });
+    if (response.ok) return await read(response);
+    if (response.headers.get("content-type") === "application/problem+json") throw new ApiError(await response.json());
+    throw silence(call, `Something between the browser and the node has answered with the status ${response.status}.`);
+  } catch (error) {
+    if (error instanceof ApiError) throw error;
+    throw silence(
+      call,
+      end.signal.aborted ? `The node has not answered within ${seconds} s.` : "The node does not answer.",
+    );
+  } finally {
+    clearTimeout(timer);
+    end.abort();
+  }
+}
+
+/** @typedef {{ signal?: AbortSignal, authorization?: string, retries?: number }} Options */
+
+/**
+ * Sends a request, and reads its answer with `read`.
+ * @template T
+ * @param {Call} call @param {(response: Response) => Promise<T>} read @param {Options} options
+ * @returns {Promise<T>}
+ */
+export async function request(call, read, { signal, authorization, retries = RETRIES } = {}) {
+  for (let left = retries; ; left--) {
+    const shown = authorization ?? identity.authorization;
+    try {
+      return await attempt(call, read, signal, shown);
+    } catch (error) {
+      if (!(error instanceof ApiError) || signal?.aborted) throw error;
+      if (error.status === 401 && authorization === undefined && shown === identity.authorization) identity.onRefused();
+      call.inDoubt ||= error.outcome === "unknown";
+      // That this attempt has had no effect says nothing about an earlier one.
+      if (call.inDoubt && error.outcome !== "applied") error.outcome = "unknown";
+      if (left === 0 || !(error.retryable || (call.once && error.status === 504))) throw error;
+      await wait(signal ?? new AbortController().signal, RETRY_MS);
+    }
+  }
+}
+
+/** Sends a request, and returns its JSON if it has any. @param {Call} call @param {Options} [options] @returns {Promise<any>} */
+export const send = (call, options) =>
+  request(call, async (response) => JSON.parse((await response.text()) || "null"), options);

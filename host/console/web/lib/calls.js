@@ -1,0 +1,340 @@
+// Every request of the console, each with the `rkv` command that does the same.
+
+import { field, fromText, randomId, toPlain } from "./bytes.js";
+
+/** @param {string} method @param {string[]} path @param {Query} query @param {string[]} [words] @param {(string | null)[]} args @returns {Call} */
+const call = (method, path, query = {}, words, ...args) => ({ method, path, query, rkv: words && { words, args } });
+
+/** @param {string} flag @param {unknown} isSet */
+const flagIf = (flag, isSet) => (isSet ? [flag] : []);
+
+/** @param {boolean} isStale */
+const consistency = (isStale) => (isStale ? "stale" : undefined);
+
+// The cluster
+
+export const stats = () => call("GET", ["stats"]);
+export const clusterStats = () => ({
+  ...call("GET", ["stats"], { scope: "cluster" }, ["status", "--checks"]),
+  seconds: 4,
+});
+export const members = () => ({ ...call("GET", ["servers"]), seconds: 4 });
+/** @param {number} id */
+export const transferLeadership = (id) => call("POST", ["leader"], { id }, ["leader"], String(id));
+export const invite = () => call("POST", ["invitations"], {}, ["node", "invite"]);
+export const authority = () => call("GET", ["ca.crt"]);
+/** @param {Member} node */
+export const removeNode = ({ id, addr }) =>
+  call("DELETE", ["nodes", String(id)], { addr }, ["node", "rm", "--yes"], String(id));
+/** @param {boolean} isStale @returns {Call} */
+export const backup = (isStale) => ({
+  ...call("GET", ["backup"], { consistency: consistency(isStale) }),
+  rkv: isStale ? undefined : { words: ["backup", "backup.rkv"], saves: true },
+  saveAs: "backup.rkv",
+  seconds: 900,
+});
+
+// Keys. They never go into a path, where `..` would be resolved.
+
+/** @param {object} transaction @param {string[]} [words] @param {(string | null)[]} args @returns {Call} */
+const txn = (transaction, words, ...args) => ({
+  ...call("POST", ["txn"], {}, words, ...args),
+  body: fromText(JSON.stringify(transaction)),
+  once: randomId(),
+});
+
+/** @param {Bytes} prefix @param {Query} paging @param {boolean} isStale */
+export const folder = (prefix, paging, isStale) =>
+  call(
+    "GET",
+    ["keys"],
+    { prefix, delimiter: "/", ...paging, consistency: consistency(isStale) },
+    ["ls", "--folders"],
+    toPlain(prefix),
+  );
+/** @param {Bytes} prefix @param {Bytes} text @param {string} within @param {Query} paging @param {boolean} isStale */
+export const search = (prefix, text, within, paging, isStale) =>
+  call(
+    "GET",
+    ["keys"],
+    { prefix, search: text, in: within, ...paging, consistency: consistency(isStale) },
+    ["find", "--in", within],
+    toPlain(text),
+    ...(prefix ? [toPlain(prefix)] : []),
+  );
+/** @param {Bytes} prefix @param {boolean} isStale */
+export const count = (prefix, isStale = false) =>
+  call("GET", ["keys"], { prefix, count: true, consistency: consistency(isStale) });
+/** @param {Bytes} prefix @param {Query} paging */
+export const page = (prefix, paging) => call("GET", ["keys"], { prefix, values: true, ...paging });
+/** @param {Bytes} prefix @param {number} after */
+export const watch = (prefix, after) => call("GET", ["keys"], { prefix, watch: true, values: false, after });
+/** @param {Bytes} key @param {boolean} isStale @param {number} [preview] */
+export const read = (key, isStale, preview) =>
+  call("GET", ["keys"], { key, values: true, preview, consistency: consistency(isStale) }, ["get"], toPlain(key));
+/** @param {Bytes} key @param {Query} paging @param {boolean} isStale */
+export const history = (key, paging, isStale) =>
+  call("GET", ["history", "changes"], { key, ...paging, consistency: consistency(isStale) }, ["history"], toPlain(key));
+
+/** @param {Bytes} key @param {string} value */
+export const put = (key, value) =>
+  txn({ then: [{ put: { ...field("key", key), value } }] }, ["put"], toPlain(key), value);
+
+/** Sets a key if it is still `base`, or still missing. Otherwise the answer has what it is. @param {Bytes} key @param {Bytes} value @param {Entry | null} base */
+export function save(key, value, base, ttl = "") {
+  const name = field("key", key);
+  const write = {
+    ...name,
+    ...field("value", value),
+    keep_lease: base?.lease ? true : undefined,
+    ttl: ttl || undefined,
+  };
+  const flags = [
+    ...(base ? ["--if-revision", String(base.revision)] : ["--if-absent"]),
+    ...flagIf("--keep-lease", base?.lease),
+    ...(ttl ? ["--ttl", ttl] : []),
+  ];
+  const transaction = {
+    if: [{ ...name, revision: base?.revision ?? 0 }],
+    then: [{ put: write }],
+    else: [{ get: name }],
+  };
+  // For `rkv put`, the value `-` means standard input.
+  return txn(transaction, ["put", ...flags], toPlain(key), value === "-" ? null : toPlain(value));
+}
+
+/** @param {{ key: Bytes, value: Bytes, ttl?: number | null }[]} keys */
+export const putAll = (keys) =>
+  txn({ then: keys.map(({ key, value, ttl }) => ({ put: { ...field("key", key), ...field("value", value), ttl } })) });
+
+/** Each result tells whether its key was missing. @param {Entry[]} entries */
+export function createMissing(entries) {
+  /** @param {Entry} entry */
+  const create = ({ key, value, lease }) => ({
+    txn: {
+      if: [{ ...field("key", key), exists: false }],
+      then: [{ put: { ...field("key", key), ...field("value", value), lease } }],
+    },
+  });
+  return txn({ then: entries.map(create) });
+}
+
+/** Deletes a key if it has not changed. @param {Entry} entry */
+export const remove = ({ key, revision }) =>
+  txn({ if: [{ ...field("key", key), revision }], then: [{ delete: field("key", key) }] });
+/** @param {Bytes} prefix */
+export function removePrefix(prefix) {
+  const text = toPlain(prefix);
+  return txn(
+    { then: [{ delete: field("prefix", prefix) }] },
+    text === null ? undefined : ["del", "--yes", `--prefix=${text}`],
+  );
+}
+/** @param {Bytes} prefix @returns {Call} */
+export const exportPrefix = (prefix) => ({
+  ...call("GET", ["keys"], { prefix, values: true }, ["export"], toPlain(prefix)),
+  accept: "application/x-ndjson",
+  saveAs: "keys.ndjson",
+});
+/** @param {string} file @returns {Call} */
+export const importFile = (file) => ({ ...call("POST", ["txn"], {}, ["import"], `./${file}`), isSeries: true });
+/** @param {string} from @param {string} to @returns {Call} */
+export const copyPrefix = (from, to) => ({ ...call("POST", ["txn"], {}, ["cp"], from, to), isSeries: true });
+
+/** @param {string} [after] */
+export const leases = (after) => call("GET", ["leases"], { details: true, after }, ["lease", "ls", "--details"]);
+/** @param {string} ttl */
+export const grantLease = (ttl) => call("POST", ["leases"], { ttl }, ["lease", "new"], ttl);
+/** @param {string} id */
+export const lease = (id) => call("GET", ["leases", id], {}, ["lease", "show"], id);
+/** @param {string} id */
+export const renewLease = (id) => call("PUT", ["leases", id], {}, ["lease", "renew"], id);
+/** @param {string} id */
+export const endLease = (id) => ({ ...call("DELETE", ["leases", id], {}, ["lease", "end"], id), once: randomId() });
+
+// State machines
+
+/** Compiling and switching take as long as the module and its state need. @param {Call} slow */
+const patient = (slow) => ({ ...slow, seconds: 600 });
+
+/** @param {string} machine */
+export const overview = (machine) => call("GET", ["machines", machine]);
+export const modules = () => call("GET", ["fsm", "modules"], {}, ["fsm", "ls"]);
+/** @param {File} file */
+export const upload = (file) =>
+  patient({ ...call("POST", ["fsm", "modules"], {}, ["fsm", "upload"], `./${file.name}`), body: file });
+/** @param {string} module */
+export const removeModule = (module) => call("DELETE", ["fsm", "modules", module]);
+/** @param {string} machine @param {string} module */
+export const dryRun = (machine, module) =>
+  patient({
+    ...call(
+      "POST",
+      ["machines", machine, "modules", module, "dry-run"],
+      {},
+      ["fsm", "dry-run", "--machine", machine],
+      module,
+    ),
+    isRead: true,
+  });
+
+/** @param {string} machine @param {string} module @param {string | undefined} expect @param {Values} values */
+export function activate(machine, module, expect, { start, force }) {
+  const query = {
+    module,
+    expect,
+    state: start === "reset" ? start : undefined,
+    from: start === "snapshot" ? start : undefined,
+    force: force ? true : undefined,
+  };
+  const flags = [
+    ...flagIf("--reset", query.state),
+    ...flagIf("--from-snapshot", query.from),
+    ...flagIf("--force", force),
+  ];
+  return patient(
+    call(
+      "POST",
+      ["machines", machine, "activate"],
+      query,
+      ["fsm", "activate", "--yes", "--machine", machine, ...flags],
+      module,
+    ),
+  );
+}
+
+/** @param {string} machine @param {string} expect @param {Values} values */
+export function rollBack(machine, expect, { state, force }) {
+  const flags = [...flagIf("--previous", state === "previous"), ...flagIf("--force", force)];
+  const query = { expect, state, force: force ? true : undefined };
+  return patient(
+    call("POST", ["machines", machine, "rollback"], query, [
+      "fsm",
+      "rollback",
+      "--yes",
+      "--machine",
+      machine,
+      ...flags,
+    ]),
+  );
+}
+
+/** @param {string} machine @param {string} module @param {string} memory */
+export const addMachine = (machine, module, memory) =>
+  patient(
+    call(
+      "PUT",
+      ["machines", machine],
+      { module, memory_mb: fromText(memory) || undefined },
+      ["machine", "add", ...(memory ? ["--memory-mb", memory] : [])],
+      machine,
+      module,
+    ),
+  );
+/** @param {string} machine */
+export const removeMachine = (machine) =>
+  call("DELETE", ["machines", machine], {}, ["machine", "rm", "--yes"], machine);
+/** @param {string} machine @param {Bytes} body @returns {Call} */
+export const command = (machine, body) => ({
+  ...call("POST", ["machines", machine, "apply"], {}, ["fsm", "call", "--machine", machine], toPlain(body)),
+  body,
+  once: randomId(),
+});
+/** @param {string} machine @param {Bytes} body @returns {Call} */
+export const query = (machine, body) => ({
+  ...call("POST", ["machines", machine, "query"], {}, ["fsm", "query", "--machine", machine], toPlain(body)),
+  body,
+  isRead: true,
+});
+/** @param {string} machine @param {string} [after] */
+export const events = (machine, after) =>
+  call("GET", ["machines", machine, "events"], { after }, ["fsm", "events", "--machine", machine]);
+/** @param {string} machine @param {number} node @param {number} [after] */
+export const log = (machine, node, after) =>
+  call("GET", ["machines", machine, "log"], { node, after }, [
+    "fsm",
+    "log",
+    "--machine",
+    machine,
+    "--node",
+    String(node),
+  ]);
+
+// Access
+
+export const whoami = () => ({ ...call("GET", ["whoami"], {}, ["whoami"]), seconds: 8 });
+export const auth = () => call("GET", ["auth"]);
+/** @param {string} user @param {string} password @returns {Call} */
+export const logIn = (user, password) => ({
+  ...call("POST", ["login"]),
+  body: fromText(JSON.stringify({ user, password })),
+  seconds: 4,
+});
+/** @param {boolean} enabled */
+export const setAuth = (enabled) => call("PUT", ["auth"], { enabled }, ["auth", enabled ? "on" : "off"]);
+export const users = () => call("GET", ["users"], {}, ["user", "ls"]);
+/** @param {string} name @param {string} password @returns {Call} */
+export const addUser = (name, password) => ({
+  ...call(
+    "POST",
+    ["users", name],
+    {},
+    ["user", "add", ...flagIf("--no-password", !password), ...flagIf("--whole-name", name.includes(":"))],
+    name,
+  ),
+  body: password ? { password } : undefined,
+});
+/** @param {string} name @param {string} password @returns {Call} */
+export const setPassword = (name, password) => ({
+  ...call("PUT", ["users", name], {}, ["user", "passwd"], name),
+  body: { password },
+});
+/** @param {string} name */
+export const removeUser = (name) => call("DELETE", ["users", name], {}, ["user", "rm"], name);
+/** @param {boolean} gives @param {string} user @param {string} role */
+export const setRole = (gives, user, role) =>
+  call(gives ? "PUT" : "DELETE", ["users", user, "roles", role], {}, ["user", gives ? "grant" : "revoke"], user, role);
+export const roles = () => call("GET", ["roles"], {}, ["role", "ls"]);
+/** @param {string} name */
+export const addRole = (name) => call("POST", ["roles", name], {}, ["role", "add"], name);
+/** @param {string} name */
+export const removeRole = (name) => call("DELETE", ["roles", name], {}, ["role", "rm"], name);
+
+/** @param {boolean} gives @param {string} role @param {string} access @param {string} keys A key, or a prefix with `*` after it. */
+export function setKeys(gives, role, access, keys) {
+  const range = keys.endsWith("*") ? { prefix: fromText(keys.slice(0, -1)) } : { key: fromText(keys) };
+  return call(
+    gives ? "PUT" : "DELETE",
+    ["roles", role, "keys"],
+    { access, ...range },
+    ["role", gives ? "grant" : "revoke"],
+    role,
+    access,
+    keys,
+  );
+}
+
+/** @param {boolean} gives @param {string} role @param {string} right @param {string} machine */
+export const setRight = (gives, role, right, machine = "") =>
+  call(
+    gives ? "PUT" : "DELETE",
+    ["roles", role, "rights", right],
+    { machine: fromText(machine) || undefined },
+    ["role", gives ? "grant" : "revoke", ...(machine ? ["--machine", machine] : [])],
+    role,
+    right,
+  );
+export const tokens = () => call("GET", ["tokens"], {}, ["token", "ls"]);
+/** @param {string} user @param {string} name @param {string} ttl */
+export const addToken = (user, name, ttl) =>
+  call(
+    "POST",
+    ["tokens"],
+    { user: fromText(user), name: fromText(name), ttl: fromText(ttl) || undefined },
+    ["token", "add", ...(ttl ? ["--ttl", ttl] : [])],
+    user,
+    name,
+  );
+/** @param {string} user @param {string} name */
+export const revokeToken = (user, name) =>
+  call("DELETE", ["tokens"], { user: fromText(user), name: fromText(name) }, ["token", "rm"], user, name);

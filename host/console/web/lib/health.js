@@ -1,0 +1,115 @@
+// What the status of the nodes means: one sentence, and each finding with its remedy.
+
+import { counted, duration, size } from "./formats.js";
+import { answering, machinesOf, monitor } from "./monitor.js";
+
+/** @typedef {{ tone: Tone, nodes: number[], what: string, remedy?: string }} Finding */
+
+const MAJORITY =
+  "Start the missing nodes, or repair the network between them. If they are lost for good, use rkvd recover.";
+
+/** For each check of `/readyz`. @type {Record<string, string>} */
+const REMEDIES = {
+  running: "Read the node's log, repair the cause, and restart it.",
+  fsm_thread: "Restart the node. Its log has the cause.",
+  log_writer: "The disk hangs. Check it, then restart the node.",
+  leader: MAJORITY,
+  quorum: MAJORITY,
+  applied: "Wait: it is catching up. If the lag grows, the node is too slow for this load.",
+  disk: "Make room on its disk, or replace the disk. Then restart the node.",
+  module: "Wait until it has loaded its state.",
+  digest: "Wait: it copies the state of another node. If all nodes fail, activate a sound module from a snapshot.",
+  voter: "A new node votes once it has caught up. A removed one needs a new id and an empty directory.",
+};
+
+/** A disk with less than this share and this many bytes free is nearly full. */
+const [LOW_SHARE, LOW_BYTES] = [0.1, 2 ** 33];
+
+/** @param {Stats} stats */
+export const failedChecks = (stats) => Object.entries(stats.checks ?? {}).filter(([, reason]) => reason !== null);
+
+/** The node that leads and has a majority. */
+export function leader() {
+  const leaders = answering().filter((it) => it.state === "Leader" && !it.checks?.quorum);
+  return leaders.sort((a, b) => b.term - a.term)[0];
+}
+
+/** @param {Stats} stats @returns {Omit<Finding, "nodes">[]} */
+function findingsOf(stats) {
+  const checks = failedChecks(stats).filter(([name]) => name !== "quorum" || !stats.checks?.leader);
+  /** @type {Omit<Finding, "nodes">[]} */
+  const found = checks.map(([name, reason]) => ({
+    tone: "bad",
+    what: `The check ${name} fails: ${reason}`,
+    remedy: REMEDIES[name],
+  }));
+  // Warnings name their own remedy.
+  for (const what of [...stats.warnings, ...(stats.server?.warnings ?? [])]) found.push({ tone: "warn", what });
+  for (const [name, fsm] of machinesOf(stats)) {
+    for (const warning of fsm.warnings) found.push({ tone: "warn", what: `State machine ${name}: ${warning}` });
+    if (fsm.quarantine && name !== "main")
+      found.push({
+        tone: "bad",
+        what: `State machine ${name} is quarantined: ${fsm.quarantine}`,
+        remedy: REMEDIES.digest,
+      });
+  }
+  const { disk_bytes: total = 0, disk_free_bytes: free = 0 } = stats.resources ?? {};
+  if (free < Math.min(total * LOW_SHARE, LOW_BYTES)) {
+    found.push({
+      tone: "warn",
+      what: `Only ${size(free)} of the disk are free.`,
+      remedy: "Make room: a node stops when its disk is full.",
+    });
+  }
+  if (
+    answering().every((it) => it.log_version < it.newest_log_version) &&
+    answering().length === monitor.nodes.length
+  ) {
+    found.push({
+      tone: "warn",
+      what: "The upgrade is not finished.",
+      remedy: "Run rkv upgrade finish. After that no node can return to the older version.",
+    });
+  }
+  return found;
+}
+
+/** What several nodes say is there once. Failures come first. */
+export function findings() {
+  /** @type {Map<string, Finding>} */
+  const all = new Map();
+  for (const { id, stats } of monitor.nodes) {
+    /** @type {Omit<Finding, "nodes">} */
+    const silent = {
+      tone: "bad",
+      what: "No answer.",
+      remedy: "Start the node, or check the network. If it is lost for good, remove it and add a new one.",
+    };
+    for (const it of stats ? findingsOf(stats) : [silent])
+      all.set(it.what, { ...it, nodes: [...(all.get(it.what)?.nodes ?? []), id] });
+  }
+  return [...all.values()].sort((a, b) => Number(b.tone === "bad") - Number(a.tone === "bad"));
+}
+
+/** @returns {{ tone: Tone, word: string, sentence: string }} */
+export function verdict() {
+  if (monitor.error) {
+    const age = monitor.time ? ` What you see is ${duration((Date.now() - monitor.time) / 1000)} old.` : "";
+    return { tone: "bad", word: "No status", sentence: `This node tells no status.${age}` };
+  }
+  if (!monitor.time) return { tone: "plain", word: "Checking", sentence: "Asking the nodes" };
+  const voters = (leader() ?? answering().find((it) => it.id === monitor.own) ?? answering()[0])?.voters ?? [];
+  const present = answering().filter((it) => voters.includes(it.id));
+  const majority = Math.floor(voters.length / 2) + 1;
+  if (!leader() && present.length < majority) {
+    const sentence = `No majority: ${present.length} of ${counted(voters.length, "node")} answering, ${majority} needed. Writes are refused`;
+    return { tone: "bad", word: "No majority", sentence };
+  }
+  if (!leader()) return { tone: "warn", word: "No leader", sentence: "No leader: the nodes are holding an election" };
+  const spare = present.filter((it) => !failedChecks(it).length).length - majority;
+  const margin = spare > 0 ? `survives the loss of ${counted(spare, "node")}` : "cannot lose a node";
+  if (findings().some((it) => it.tone === "bad"))
+    return { tone: "warn", word: "Degraded", sentence: `Degraded, ${margin}` };
+  return { tone: "good", word: "Healthy", sentence: `Healthy, ${spare > 0 ? "" : "but "}${margin}` };
+}

@@ -1,0 +1,70 @@
+// Server-sent events, read with `fetch` because `EventSource` cannot send a token.
+//
+// Without TLS all tabs share six connections to a node. So only the tab that was used last keeps a stream open. Other
+// visible tabs look in briefly now and then, and hidden ones not at all.
+
+import { BASE, request } from "./api.js";
+import { wait } from "./time.js";
+
+const BRIEF_MS = 250;
+export const PAUSE_MS = 2000;
+
+const channel = new BroadcastChannel(`rkv-streams ${BASE.pathname}`);
+const turns = new EventTarget();
+let hasTurn = false;
+
+function takeTurn() {
+  if (hasTurn || document.hidden) return;
+  hasTurn = true;
+  channel.postMessage(null);
+  turns.dispatchEvent(new Event("change"));
+}
+channel.addEventListener("message", () => {
+  hasTurn = false;
+  turns.dispatchEvent(new Event("change"));
+});
+for (const name of ["focus", "pointerdown", "keydown"]) addEventListener(name, takeTurn);
+takeTurn();
+
+/** @typedef {{ event?: string, id?: string, data?: string }} Sent */
+
+/** @param {Response} response @param {(sent: Sent) => boolean} hear */
+async function readEvents(response, hear) {
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  for (let piece = await reader?.read(); piece && !piece.done; piece = await reader?.read()) {
+    const blocks = (rest + piece.value).split("\n\n");
+    rest = blocks.pop() ?? "";
+    for (const block of blocks) {
+      const fields = block.split("\n").map((line) => line.split(/: ?(.*)/s));
+      if (!hear(Object.fromEntries(fields))) return;
+    }
+  }
+}
+
+/**
+ * Reads a stream until `hear` returns false, the stream ends, or this tab may not keep it. Returns when the next one may
+ * be opened.
+ * @param {Call} call @param {AbortSignal} signal @param {(sent: Sent) => boolean} hear
+ */
+export async function listen(call, signal, hear) {
+  if (signal.aborted || document.hidden) return;
+  const [end, isBrief] = [new AbortController(), !hasTurn];
+  const stop = () => end.abort();
+  signal.addEventListener("abort", stop, { signal: end.signal });
+  turns.addEventListener("change", stop, { signal: end.signal });
+  document.addEventListener("visibilitychange", stop, { signal: end.signal });
+  /** @param {Response} response */
+  const read = (response) => {
+    if (isBrief) setTimeout(stop, BRIEF_MS);
+    return readEvents(response, hear);
+  };
+  try {
+    await request({ ...call, seconds: 3600 }, read, { signal: end.signal, retries: 0 });
+  } catch (error) {
+    if (!end.signal.aborted) throw error;
+  } finally {
+    stop();
+  }
+  if (isBrief && !hasTurn) await wait(signal, PAUSE_MS, [[turns, "change"]]);
+}

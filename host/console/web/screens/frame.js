@@ -1,0 +1,127 @@
+// What is around every screen: the sidebar, the top bar and the keys that work everywhere.
+
+import { fill, h, patch, view } from "../lib/dom.js";
+import { verdict } from "../lib/health.js";
+import { monitor, onLook, watchCluster } from "../lib/monitor.js";
+import { rangeText } from "../lib/rights.js";
+import { go, link, route } from "../lib/route.js";
+import { refresh, session, signOut } from "../lib/session.js";
+import { every } from "../lib/time.js";
+import { tell } from "../ui/dialog.js";
+import { badge, button, empty, facts } from "../ui/parts.js";
+import { accessScreen } from "./access/screen.js";
+import { backupScreen } from "./backup.js";
+import { clusterScreen } from "./cluster.js";
+import { jump } from "./jump.js";
+import { keysScreen } from "./keys/screen.js";
+import { leasesScreen } from "./leases.js";
+import { machinesScreen } from "./machines/screen.js";
+
+/** @type {[id: string, title: string, build: () => HTMLElement][]} */
+const SCREENS = [
+  ["cluster", "Cluster", clusterScreen],
+  ["keys", "Keys", keysScreen],
+  ["leases", "Leases", leasesScreen],
+  ["machines", "State machines", machinesScreen],
+  ["access", "Access", accessScreen],
+  ["backup", "Backup", backupScreen],
+];
+
+const RIGHTS_MS = 10_000;
+
+/** @param {Me} me */
+function showRights(me) {
+  const keys = me.keys.map((it) => h("div", "", `${it.access} `, h("code", "", rangeText(it))));
+  const others = [...me.rights, ...me.machines.map((name) => `call ${name}`)];
+  tell(
+    `Signed in as ${me.user}`,
+    facts([
+      ["By", session.by],
+      ["Roles", me.roles.join(", ") || "none"],
+      ["Keys", me.root ? "all" : keys.length ? keys : "none"],
+      ["Other rights", me.root ? "all" : others.join(", ") || "none"],
+    ]),
+  );
+}
+
+/** @param {Me} me */
+function userPart(me) {
+  if (!me.user) return h("a", { href: link("access"), class: "hint" }, "Authentication is off");
+  const name = button(me.user, () => showRights(me), { kind: "quiet user", name: `${me.user}: show rights` });
+  return [name, session.by !== "certificate" && button("Sign out", signOut)];
+}
+
+function search() {
+  const box = document.querySelector("input[type=search]");
+  if (box instanceof HTMLElement) box.focus();
+  else go("keys", { search: "" });
+}
+
+/** @param {Me} me */
+export const frame = (me) =>
+  view("frame", (signal) => {
+    const links = h(
+      "div",
+      "links",
+      SCREENS.map(([id, title]) => h("a", { href: link(id) }, title)),
+    );
+    const [status, main] = [h("div", "bar"), h("main")];
+    const jumpAnywhere = () => jump(SCREENS.map(([id, title]) => [title, link(id)]));
+    let shown = "";
+    const show = () => {
+      const id = route().screen || "cluster";
+      if (id === shown) return;
+      shown = id;
+      for (const dialog of document.querySelectorAll("dialog")) dialog.close();
+      const [, title, build] = SCREENS.find(([known]) => known === id) ?? [
+        id,
+        "Not found",
+        () => empty("There is no such page"),
+      ];
+      document.title = `${title} · rkv`;
+      for (const it of links.querySelectorAll("a")) it.ariaCurrent = it.hash === link(id) ? "page" : null;
+      fill(main, h("h1", "hidden", title), build());
+    };
+    /** @param {KeyboardEvent} event */
+    const press = (event) => {
+      if (document.querySelector("dialog")) return;
+      const isTyping = event.target instanceof Element && event.target.matches("input, textarea, select");
+      if (event.key === "k" && (event.ctrlKey || event.metaKey)) jumpAnywhere();
+      else if (event.key === "/" && !isTyping) search();
+      else return;
+      event.preventDefault();
+    };
+    addEventListener("hashchange", show, { signal });
+    addEventListener("keydown", press, { signal });
+    watchCluster(signal);
+    every(signal, RIGHTS_MS, refresh);
+    onLook(signal, () => {
+      const { tone, word } = verdict();
+      patch(
+        status,
+        monitor.own !== null && h("span", "node", `Node ${monitor.own}`),
+        h("a", { href: link("cluster"), class: "plain" }, badge(tone, word)),
+      );
+    });
+    show();
+    return [
+      h(
+        "nav",
+        { class: "sidebar", "aria-label": "Screens" },
+        h("p", "brand", h("img", { src: "icon.svg", alt: "", width: 24, height: 24 }), "rkv"),
+        links,
+      ),
+      h(
+        "header",
+        "top",
+        status,
+        h(
+          "div",
+          "bar",
+          h("button", { type: "button", class: "jump", click: jumpAnywhere }, "Go to… ", h("kbd", "", "Ctrl K")),
+          userPart(me),
+        ),
+      ),
+      main,
+    ];
+  });

@@ -1,0 +1,228 @@
+// What can be done with all keys of a prefix. Each action shows a count first.
+
+import { ApiError, send } from "../../lib/api.js";
+import { entryOf, fromBlob, fromText, shown, toText } from "../../lib/bytes.js";
+import * as calls from "../../lib/calls.js";
+import { chooseFile, download, h } from "../../lib/dom.js";
+import { counted, digits, size } from "../../lib/formats.js";
+import { forKey, forPrefix } from "../../lib/rights.js";
+import { ask, tell } from "../../ui/dialog.js";
+import { commands, notice, problem } from "../../ui/parts.js";
+import { MAX_DOWNLOAD } from "../backup.js";
+import { lineOf, parseLines } from "./lines.js";
+import { noteWrite } from "./state.js";
+
+/** Keys in one transaction, and the bytes after which it takes no more. */
+const [BATCH_KEYS, BATCH_BYTES] = [100, 1 << 20];
+
+/** @param {Bytes} prefix @param {(count: number) => Child} sentence @param {(content: Child) => void} next */
+async function withCount(prefix, sentence, next) {
+  try {
+    const { count } = await send(calls.count(prefix));
+    next([h("p", "", sentence(count)), prefix && h("p", "data", `${shown(prefix)}*`)]);
+  } catch (error) {
+    tell("The keys cannot be counted", problem(error));
+  }
+}
+
+/** The keys of a prefix in pages. @param {Bytes} prefix @param {Query} paging @param {boolean} isOneRevision @param {AbortSignal} signal */
+async function* pages(prefix, paging, isOneRevision, signal) {
+  for (let next = paging; ; ) {
+    /** @type {Page} */
+    const page = await send(calls.page(prefix, next), { signal });
+    const entries = page.items.map(entryOf);
+    if (entries.length) yield entries;
+    if (!page.more) return;
+    next = { ...paging, after: entries.at(-1)?.key, revision: isOneRevision ? page.revision : undefined };
+  }
+}
+
+/** Tells how far a series of transactions has come, also if it fails or is stopped. @param {() => string} extent @param {AbortSignal} signal @param {() => Promise<void>} work */
+async function inBatches(extent, signal, work) {
+  try {
+    await work();
+    return `${extent()}.`;
+  } catch (error) {
+    if (signal.aborted && !(error instanceof ApiError && error.outcome === "unknown"))
+      throw new Error(`Stopped after ${extent()}.`);
+    if (error instanceof Error) error.message = `After ${extent()}: ${error.message}`;
+    throw error;
+  } finally {
+    noteWrite();
+  }
+}
+
+/** The seconds that a lease has left. Unknown if it has ended, or has keys that the user may not read. @param {string} id @param {AbortSignal} signal */
+const secondsOf = (id, signal) =>
+  send(calls.lease(id), { signal }).then(
+    ({ ttl }) => Math.max(1, ttl),
+    (error) => {
+      if (![403, 404].includes(error.status)) throw error;
+      return undefined;
+    },
+  );
+
+/** @param {Bytes} prefix */
+export function exportKeys(prefix) {
+  /** @type {import("../../ui/dialog.js").Action["run"]} */
+  const run = async (_, signal, progress) => {
+    /** @type {Map<string, number | undefined>} */
+    const leases = new Map();
+    /** @type {Blob[]} */
+    const parts = [];
+    let [keys, bytes] = [0, 0];
+    for await (const entries of pages(prefix, {}, true, signal)) {
+      for (const { lease } of entries)
+        if (lease && !leases.has(lease)) leases.set(lease, await secondsOf(lease, signal));
+      parts.push(new Blob(entries.map((it) => lineOf(it, leases.get(it.lease ?? "")))));
+      [keys, bytes] = [keys + entries.length, bytes + parts[parts.length - 1].size];
+      if (bytes > MAX_DOWNLOAD)
+        throw new Error(
+          `The export has more than ${size(MAX_DOWNLOAD)}, which is too much for a browser. Use the command.`,
+        );
+      progress(`${counted(keys, "key")} read`);
+    }
+    download("keys.ndjson", parts);
+    return `${counted(keys, "key")} exported, ${size(bytes)}.`;
+  };
+  withCount(
+    prefix,
+    (count) => `Downloads ${counted(count, "key")} with their values, as one revision has them.`,
+    (content) =>
+      ask({
+        title: "Export keys",
+        content,
+        calls: () => [calls.exportPrefix(prefix)],
+        submit: "Export",
+        run,
+        done: (text) => text,
+      }),
+  );
+}
+
+/** @param {import("./lines.js").Line[]} lines */
+function* batches(lines) {
+  for (let at = 0; at < lines.length; ) {
+    const first = at;
+    for (let bytes = 0; at < lines.length && at - first < BATCH_KEYS && bytes < BATCH_BYTES; at++)
+      bytes += lines[at].key.length + lines[at].value.length;
+    yield lines.slice(first, at);
+  }
+}
+
+/** @param {File} file */
+async function importFile(file) {
+  if (file.size > MAX_DOWNLOAD) {
+    tell(
+      "Import keys",
+      notice("warn", `The file has ${size(file.size)}, which is too much for a browser. Use the command.`),
+      commands([calls.importFile(file.name)]),
+    );
+    return;
+  }
+  const all = parseLines(await fromBlob(file));
+  const lines = all.filter((it) => it.ttl !== null);
+  const lacks = lines.map(({ key }) => forKey(key, "write")).find(Boolean);
+  if (lacks) throw new Error(`Nothing was imported: the file needs ${lacks}.`);
+  const examples = lines.slice(0, 5).map(({ key }) => h("li", "data", shown(key)));
+  ask({
+    title: "Import keys",
+    content: [
+      h(
+        "p",
+        "",
+        `${file.name} has ${counted(lines.length, "key")}. They keep their names, and replace keys that exist.`,
+      ),
+      h("ul", "keys", examples, lines.length > 5 && h("li", "hint", "…")),
+      all.length > lines.length &&
+        notice(
+          "warn",
+          `${counted(all.length - lines.length, "further key")} will be skipped: the end of their lease is unknown.`,
+        ),
+    ],
+    calls: () => [calls.importFile(file.name)],
+    submit: "Import",
+    isDangerous: true,
+    run(_, signal, progress) {
+      let written = 0;
+      const extent = () => `${digits(written)} of ${counted(lines.length, "key")} imported`;
+      return inBatches(extent, signal, async () => {
+        for (const batch of batches(lines)) {
+          signal.throwIfAborted();
+          await send(calls.putAll(batch));
+          written += batch.length;
+          progress(extent());
+        }
+      });
+    },
+    done: (text) => text,
+  });
+}
+
+export const importKeys = () =>
+  chooseFile((file) => importFile(file).catch((error) => tell("Import keys", problem(error))));
+
+/** @param {Bytes} prefix */
+export function copyKeys(prefix) {
+  const from = toText(prefix);
+  /** @param {Values} values */
+  const checked = ({ to }) => {
+    if (from === null) throw new Error("Only a prefix that is text can be copied.");
+    if (from.startsWith(to) || to.startsWith(from))
+      throw new Error("Choose a prefix that neither begins with this one nor is its beginning.");
+    const lacks = forPrefix(fromText(to), "read", "write");
+    if (lacks) throw new Error(`This needs ${lacks}.`);
+    return [calls.copyPrefix(from, to)];
+  };
+  /** @type {import("../../ui/dialog.js").Action["run"]} */
+  const run = ({ to }, signal, progress) => {
+    let [copied, skipped] = [0, 0];
+    const extent = () => `${counted(copied, "key")} copied, ${digits(skipped)} skipped because they exist`;
+    return inBatches(extent, signal, async () => {
+      for await (const entries of pages(prefix, { limit: BATCH_KEYS }, false, signal)) {
+        /** @type {TxnDone} */
+        const { results } = await send(
+          calls.createMissing(entries.map((it) => ({ ...it, key: fromText(to) + it.key.slice(prefix.length) }))),
+        );
+        const created = results.filter((it) => it.succeeded).length;
+        [copied, skipped] = [copied + created, skipped + entries.length - created];
+        progress(extent());
+      }
+    });
+  };
+  const fields = [{ name: "to", label: "New prefix", value: `${from?.replace(/\/$/, "")}-copy/`, required: true }];
+  withCount(
+    prefix,
+    (count) =>
+      `Copies ${counted(count, "key")} in batches, with their leases. Keys that exist at the new place are skipped.`,
+    (content) =>
+      ask({ title: "Copy keys", content, fields, calls: checked, submit: "Copy keys", run, done: (text) => text }),
+  );
+}
+
+/** @param {Bytes} prefix */
+export function deleteKeys(prefix) {
+  /** @param {TxnDone} answer */
+  const done = ({ results }) => {
+    noteWrite();
+    return `${counted(results[0].deleted ?? 0, "key")} deleted.`;
+  };
+  withCount(
+    prefix,
+    (count) => [
+      "Deletes ",
+      h("strong", "", counted(count, "key")),
+      ": all that begin with this prefix, in all its folders.",
+    ],
+    (content) =>
+      ask({
+        title: "Delete keys",
+        content,
+        calls: () => [calls.removePrefix(prefix)],
+        submit: "Delete keys",
+        isDangerous: true,
+        typed: shown(prefix),
+        done,
+      }),
+  );
+}

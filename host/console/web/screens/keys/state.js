@@ -1,0 +1,47 @@
+// What the parts of the screen of keys share.
+
+import { lacksMajority } from "../../lib/api.js";
+import { readable, shown, toText } from "../../lib/bytes.js";
+import { h } from "../../lib/dom.js";
+import { go, route } from "../../lib/route.js";
+import { button, problem } from "../../ui/parts.js";
+
+/** Bytes of a value that a list shows. */
+export const PREVIEW = 48;
+
+/**
+ * Fires `write` after a write of this page, `seen` when keys may have changed, `choice` when another key is chosen, and
+ * `read` with the chosen key whenever that is read.
+ */
+export const changes = new EventTarget();
+
+export function noteWrite() {
+  changes.dispatchEvent(new Event("write"));
+  changes.dispatchEvent(new Event("seen"));
+}
+
+export const isStale = () => Boolean(route().query.stale);
+
+/** The present place with some parameters changed. @param {Query} changed @returns {Query} */
+export function here(changed) {
+  const { prefix, search, in: within, key, tab, stale } = route().query;
+  return { prefix: prefix || undefined, search: search || undefined, in: within, key, tab, stale, ...changed };
+}
+
+/** The error of a read, with the way around it if there is one. @param {unknown} error @param {() => unknown} again */
+export function readProblem(error, again) {
+  const offer =
+    lacksMajority(error) && !isStale() && button("Show stale data", () => go("keys", here({ stale: true })));
+  return problem(error, offer, button("Try again", again));
+}
+
+/** A key in a list, without the prefix that all of them have. @param {Entry} entry @param {Bytes} prefix */
+export const keyRow = ({ key, value, size }, prefix) => [
+  h("span", "name", key === prefix ? h("em", "", "(the folder's own key)") : shown(key.slice(prefix.length))),
+  h(
+    "span",
+    "preview",
+    (toText(value) ?? readable(value.slice(0, PREVIEW))).slice(0, 4 * PREVIEW).replace(/\s+/g, " "),
+    size > value.length && "…",
+  ),
+];

@@ -1,0 +1,152 @@
+// What a state machine tells as it runs: its events, and its log on a node.
+
+import { ApiError, send } from "../../lib/api.js";
+import { either, keyOf, readable, shown } from "../../lib/bytes.js";
+import * as calls from "../../lib/calls.js";
+import { fill, h, patch, view } from "../../lib/dom.js";
+import { clock } from "../../lib/formats.js";
+import { monitor, onLook } from "../../lib/monitor.js";
+import { forRight } from "../../lib/rights.js";
+import { follow, link } from "../../lib/route.js";
+import { listen, PAUSE_MS } from "../../lib/streams.js";
+import { every, visible, wait } from "../../lib/time.js";
+import { asCommand, badge, empty, forbidden, loading, notice, problem, table, tabs } from "../../ui/parts.js";
+import { forCallers } from "./call.js";
+
+/** Rows that are kept, and the characters of each. */
+const [KEPT, MAX_TEXT] = [200, 1000];
+
+/** @param {string} text */
+const brief = (text) => h("code", "", text.slice(0, MAX_TEXT), text.length > MAX_TEXT && "…");
+
+/** @param {string} machine */
+const events = (machine) =>
+  view("stack", (signal) => {
+    const [trouble, gaps, content] = [h("div"), h("div"), h("div")];
+    /** Newest first. @type {(() => Child[])[]} */
+    let rows = [];
+    /** @type {string | undefined} */
+    let after;
+    let [fresh, isDrawn] = [0, false];
+    const noteGap = () =>
+      patch(
+        gaps,
+        notice("plain", "Some events are left out: there are more than a page can show. The command has them all."),
+      );
+    /** @param {import("../../lib/streams.js").Sent} sent */
+    const hear = ({ event, id, data }) => {
+      after = id ?? after;
+      patch(trouble);
+      if (event === "missed") noteGap();
+      if (event || !data) return event !== "failed";
+      const it = JSON.parse(data);
+      rows = [
+        () => [clock(it.time_ms), id, brief(shown(keyOf(it))), brief(readable(either(it.text, it.base64)))],
+        ...rows.slice(0, KEPT - 1),
+      ];
+      isDrawn = false;
+      return ++fresh < KEPT;
+    };
+    const keepListening = async () => {
+      while (await visible(signal)) {
+        await listen(calls.events(machine, after), signal, hear).catch((error) => {
+          if (error instanceof ApiError && error.code === "events_gone") fresh = KEPT;
+          else patch(trouble, problem(error));
+          return wait(signal, PAUSE_MS);
+        });
+        const isFlood = fresh >= KEPT;
+        if (isFlood) {
+          after = undefined;
+          noteGap();
+        }
+        await wait(signal, isFlood ? PAUSE_MS : 200);
+      }
+    };
+    every(signal, 250, () => {
+      if (fresh < KEPT || after === undefined) fresh = 0;
+      if (isDrawn) return;
+      isDrawn = true;
+      const none = empty("Listening", h("p", "", "Events appear here as commands emit them, the newest first."));
+      patch(
+        content,
+        rows.length
+          ? table(
+              "Events",
+              ["Time", "Id", "Key", "Data"],
+              rows.map((row) => row()),
+            )
+          : none,
+      );
+    });
+    keepListening();
+    return [trouble, gaps, content, asCommand(calls.events(machine))];
+  });
+
+/** @param {string} machine */
+export const eventsTab = (machine) => forCallers(machine, () => events(machine));
+
+/** @type {Record<string, Tone>} */
+const LEVELS = { error: "bad", warn: "warn" };
+
+/** @param {string} machine @param {number} node */
+const logOf = (machine, node) =>
+  view("stack", (signal) => {
+    const [trouble, content] = [h("div"), h("div", "", loading())];
+    /** @type {{ id: number, time_ms: number, level: string, text: string }[]} */
+    let messages = [];
+    every(signal, PAUSE_MS, async () => {
+      try {
+        messages = [...messages, ...(await send(calls.log(machine, node, messages.at(-1)?.id), { signal }))].slice(
+          -KEPT,
+        );
+        const rows = messages
+          .map((it) => [clock(it.time_ms), badge(LEVELS[it.level] ?? "plain", it.level), brief(it.text)])
+          .reverse();
+        patch(trouble);
+        patch(
+          content,
+          rows.length
+            ? table("Log", ["Time", "Level", "Message"], rows)
+            : empty(
+                "Nothing logged",
+                h("p", "", `What the module logs on node ${node} appears here, also the text of a panic.`),
+              ),
+        );
+      } catch (error) {
+        patch(trouble, problem(error));
+        if (!messages.length) patch(content);
+      }
+    });
+    return [trouble, content, asCommand(calls.log(machine, node))];
+  });
+
+/** @param {string} machine */
+export const logTab = (machine) =>
+  view("stack", (signal) => {
+    const lacks = forRight("modules");
+    if (lacks) return forbidden(lacks, "read the log");
+    const [choice, content] = [h("div", "pills"), h("div")];
+    let [wanted, chosen] = [0, 0];
+    const show = () => {
+      const node = wanted || monitor.own;
+      patch(
+        choice,
+        tabs(
+          "Nodes",
+          monitor.nodes.map(({ id }) => [
+            `Node ${id}`,
+            link("machines", { name: machine, tab: "log", node: id }),
+            id === node,
+          ]),
+        ),
+      );
+      if (node && node !== chosen) fill(content, logOf(machine, node));
+      chosen = node ?? 0;
+    };
+    follow(signal, ["node"], ({ node }) => {
+      wanted = Number(node) || 0;
+      show();
+    });
+    onLook(signal, show);
+    return [choice, content];
+  });

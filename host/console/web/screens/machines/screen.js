@@ -1,0 +1,181 @@
+// State machines: the list on the left, one of them on the right.
+
+import { send } from "../../lib/api.js";
+import { toText } from "../../lib/bytes.js";
+import * as calls from "../../lib/calls.js";
+import { chooseFile, fill, h, patch, view } from "../../lib/dom.js";
+import { size } from "../../lib/formats.js";
+import { look, machines, monitor, onLook } from "../../lib/monitor.js";
+import { forRight } from "../../lib/rights.js";
+import { follow, go, link } from "../../lib/route.js";
+import { ask } from "../../ui/dialog.js";
+import { badge, button, empty, facts, loading, notice, tabs } from "../../ui/parts.js";
+import { callTab } from "./call.js";
+import { eventsTab, logTab } from "./feeds.js";
+import { shipTab } from "./ship.js";
+import { moduleName, versionsTab } from "./versions.js";
+
+/** @type {[id: string, title: string, build: (machine: string) => HTMLElement][]} */
+const TABS = [
+  ["versions", "Versions", versionsTab],
+  ["ship", "Ship", shipTab],
+  ["call", "Commands and queries", callTab],
+  ["events", "Events", eventsTab],
+  ["log", "Log", logTab],
+];
+
+/** @param {Fsm[]} nodes */
+function stateOf(nodes) {
+  if (nodes.some((it) => it.quarantine)) return badge("bad", "Quarantined");
+  if (nodes.some((it) => it.loading)) return badge("warn", "Loading");
+  return nodes.some((it) => it.warnings.length) ? badge("warn", "Warning") : badge("good", "Running");
+}
+
+/** @param {Fsm[]} nodes */
+const moduleOf = ([{ name, version }]) => (name ? `${name} ${version}` : "no module");
+
+/** @param {string} [chosen] A module that was just uploaded. */
+async function add(chosen) {
+  /** @type {Module[]} */
+  const modules = await send(calls.modules()).catch(() => []);
+  /** @param {File} file */
+  const upload = (file) => {
+    dialog.close();
+    ask({
+      title: `Upload ${file.name}`,
+      calls: () => [calls.upload(file)],
+      submit: "Upload",
+      done: ({ module }) => add(module),
+    });
+  };
+  const dialog = ask({
+    title: "Add a state machine",
+    content: h(
+      "div",
+      "bar spread",
+      h("p", "", "It starts with an empty state, beside the keys."),
+      button("Upload a module", () => chooseFile(upload)),
+    ),
+    fields: [
+      { name: "name", label: "Name", required: true, hint: "Letters, digits, and - _ ." },
+      {
+        name: "module",
+        label: "Module",
+        required: true,
+        value: chosen,
+        options: modules.map((it) => [it.module, `${moduleName(it)} (${it.module.slice(0, 12)})`]),
+      },
+      {
+        name: "memory",
+        label: "Memory limit in MiB",
+        hint: "Leave it empty for an eighth of what the smallest node can give.",
+      },
+    ],
+    calls: ({ name, module, memory }) => [calls.addMachine(name, module, memory)],
+    submit: "Add state machine",
+    async done(answer, { name }) {
+      await look();
+      go("machines", { name });
+      return [`${name} is running.`, ...(answer.warnings ?? [])].join(" ");
+    },
+  });
+}
+
+/** @param {string} name */
+function remove(name) {
+  ask({
+    title: `Remove ${name}`,
+    content: h(
+      "p",
+      "",
+      "This deletes its whole state on every node. Only a backup can bring it back. Its module stays.",
+    ),
+    calls: () => [calls.removeMachine(name)],
+    submit: "Remove state machine",
+    isDangerous: true,
+    typed: name,
+    async done() {
+      await look();
+      go("machines");
+      return `${name} is removed.`;
+    },
+  });
+}
+
+/** @param {string} name */
+const detail = (name) =>
+  view("stack", (signal) => {
+    const [summary, nav, content] = [h("div", "stack"), h("div"), h("div")];
+    onLook(signal, () => {
+      const nodes = machines().find(([known]) => known === name)?.[1];
+      for (const part of [nav, content]) part.hidden = !nodes && monitor.time > 0;
+      if (!nodes) return patch(summary, monitor.time ? empty("There is no such state machine") : loading());
+      const memory = `${size(Math.max(...nodes.map((it) => it.memory_bytes)))} of ${size(nodes[0].memory_limit_bytes)}`;
+      const warnings = new Set(nodes.flatMap((it) => [...it.warnings, it.quarantine ?? []].flat()));
+      patch(
+        summary,
+        facts([
+          ["State", stateOf(nodes)],
+          ["Module", moduleOf(nodes)],
+          ["Memory", memory],
+        ]),
+        [...warnings].map((it) => notice("warn", it)),
+      );
+    });
+    follow(signal, ["tab"], ({ tab }) => {
+      const [chosen, , build] = TABS.find(([id]) => id === tab) ?? TABS[0];
+      fill(
+        nav,
+        tabs(
+          "Views of the state machine",
+          TABS.map(([id, title]) => [title, link("machines", { name, tab: id }), id === chosen]),
+        ),
+      );
+      fill(content, build(name));
+    });
+    const removal =
+      name !== "main" && button("Remove", () => remove(name), { lacks: forRight("modules"), name: `Remove ${name}` });
+    return [
+      h("a", { class: "back", href: link("machines") }, "‹ All state machines"),
+      h("div", "bar spread", h("h2", "data", name), removal),
+      summary,
+      nav,
+      content,
+    ];
+  });
+
+export const machinesScreen = () =>
+  view("split slim", (signal, element) => {
+    const [cards, right] = [h("nav", { class: "cards", "aria-label": "State machines" }), h("div", "detail")];
+    let chosen = "";
+    /** @param {[string, Fsm[]]} machine */
+    const card = ([name, nodes]) =>
+      h(
+        "a",
+        { href: link("machines", { name }), "aria-current": name === chosen },
+        h("span", "bar spread", h("strong", "data", name), stateOf(nodes)),
+        h("span", "hint", moduleOf(nodes)),
+      );
+    const list = () => patch(cards, machines().map(card));
+    follow(signal, ["name"], ({ name }) => {
+      element.classList.toggle("chosen", Boolean(name));
+      const wanted = toText(name || "main") ?? "";
+      if (wanted !== chosen) fill(right, detail(wanted));
+      chosen = wanted;
+      list();
+    });
+    onLook(signal, list);
+    return [
+      h(
+        "div",
+        "list",
+        cards,
+        h(
+          "div",
+          "padded",
+          button("Add a state machine", () => add(), { lacks: forRight("modules") }),
+        ),
+      ),
+      right,
+    ];
+  });

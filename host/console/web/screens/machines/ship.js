@@ -1,0 +1,211 @@
+// From a file to the active module: upload, compile on each node, dry run, activate.
+
+import { send } from "../../lib/api.js";
+import * as calls from "../../lib/calls.js";
+import { chooseFile, fill, h, patch, view } from "../../lib/dom.js";
+import { counted, digits, size } from "../../lib/formats.js";
+import { forRight } from "../../lib/rights.js";
+import { follow, go } from "../../lib/route.js";
+import { visible, wait } from "../../lib/time.js";
+import { ask } from "../../ui/dialog.js";
+import {
+  asCommand,
+  badge,
+  button,
+  commands,
+  forbidden,
+  loadInto,
+  loading,
+  notice,
+  problem,
+  table,
+} from "../../ui/parts.js";
+import { afterSwitch, FORCE, moduleName, shortId } from "./versions.js";
+
+/** @param {string} title @param {Child[]} content */
+const step = (title, ...content) => h("li", "", h("h3", "", title), h("div", "stack", content));
+
+/** @param {string} machine */
+function dropZone(machine) {
+  const outcome = h("div", { class: "stack", "aria-live": "polite" });
+  /** @param {File} file */
+  const upload = async (file) => {
+    fill(outcome, loading(`Uploading and checking ${file.name}, ${size(file.size)}`));
+    try {
+      const { module } = await send(calls.upload(file));
+      fill(outcome, commands([calls.upload(file)]));
+      if (zone.isConnected) go("machines", { name: machine, tab: "ship", module });
+    } catch (error) {
+      fill(outcome, problem(error), commands([calls.upload(file)]));
+    }
+  };
+  /** @param {DragEvent} event */
+  const drag = (event) => {
+    event.preventDefault();
+    zone.classList.toggle("over", event.type === "dragover");
+    const file = event.type === "drop" && event.dataTransfer?.files[0];
+    if (file) upload(file);
+  };
+  const zone = h(
+    "div",
+    { class: "drop", dragover: drag, dragleave: drag, drop: drag },
+    h("p", "", "Drop a .wasm file here: a component, or what cargo builds. Nothing is activated yet."),
+    button("Choose a file", () => chooseFile(upload)),
+  );
+  return [zone, outcome];
+}
+
+/** @param {Overview["nodes"][0]} node @param {string} module */
+function compileState({ id, reachable, ready, compiling, failed }, module) {
+  /** @type {[Tone, string]} */
+  let state = ["plain", "waiting for it"];
+  if (!reachable) state = ["bad", "no answer"];
+  else if (ready.includes(module)) state = ["good", "compiled"];
+  else if (failed[module]) state = ["bad", `failed: ${failed[module]}`];
+  else if (compiling.includes(module)) state = ["warn", "compiling"];
+  return badge(state[0], `Node ${id}: ${state[1]}`);
+}
+
+/** The node writes bytes that are no text as `\xNN`. @param {string} text */
+const result = (text) =>
+  /^\\x\w\w/.test(text) ? ["accepted, with a binary answer ", h("code", "hint", text)] : h("code", "", text);
+
+/** @param {DryRun} tried @returns {Child} */
+function findings({ accepted, reason, state_bytes: bytes, elapsed_ms: ms, state_changed: changed, replay }) {
+  if (!accepted) return notice("bad", h("strong", "", "It does not take over the state: "), reason);
+  const warnings = [
+    changed &&
+      "It writes another state than it has read, under the same schema. If a type has changed, raise the schema and convert the state.",
+    replay?.state_differs && "The same commands lead to another state, under the same schema.",
+    replay?.refusals_change_state && "Commands that it refuses change its state, and that is not undone.",
+    replay?.reason && `Not all commands were tried: ${replay.reason}`,
+  ];
+  const { commands: count = 0, differences = 0, first = [] } = replay ?? {};
+  const rows = first.map((it) => [it.index, it.what, result(it.old), result(it.new)]);
+  return [
+    h(
+      "p",
+      "",
+      badge("good", "Accepted"),
+      ` It takes over the state of ${size(bytes)} in ${digits(ms)} ms. Writes wait about that long at the switch.`,
+    ),
+    count === 0 && h("p", "hint", "The log has no recent commands to compare."),
+    count > 0 &&
+      h(
+        "p",
+        "",
+        differences ? badge("warn", counted(differences, "difference")) : badge("good", "No difference"),
+        ` in the last ${counted(count, "command")}, run by both modules on a copy.`,
+      ),
+    differences > 0 && table("Differences", ["#Log entry", "Part", "Active module", "New module"], rows),
+    differences > first.length && h("p", "hint", `and ${digits(differences - first.length)} more`),
+    warnings.map((it) => it && notice("warn", it)),
+  ];
+}
+
+/** `seen` is what the dry run has compared with. @param {string} machine @param {Module} module @param {Overview} seen */
+function activate(machine, module, seen) {
+  /** @type {[string, string][]} */
+  const options = [
+    ["state", "The present state"],
+    ["snapshot", "The last snapshot and the commands since, if the active module is broken"],
+    ["reset", machine === "main" ? "An empty state: all keys are gone" : "An empty state"],
+  ];
+  const old = seen.active ? `${seen.active.name} ${seen.active.version}` : "no module";
+  ask({
+    title: `Activate ${moduleName(module)}`,
+    content: h(
+      "p",
+      "",
+      `It replaces ${old} in ${machine}, on every node at the same log entry. If another module was activated meanwhile, nothing happens.`,
+    ),
+    fields: [{ name: "start", label: "It starts with", options }, ...(seen.previous?.last_copy ? [FORCE] : [])],
+    calls: (values) => [calls.activate(machine, module.module, seen.active?.module, values)],
+    submit: "Activate",
+    typed: ({ start }) => (start === "reset" ? machine : ""),
+    done: (switched) =>
+      afterSwitch(moduleName(module), switched).finally(() => go("machines", { name: machine, tab: "versions" })),
+  });
+}
+
+/** @param {string} machine @param {string} id */
+const steps = (machine, id) =>
+  view("", (signal) => {
+    const [title, nodes, tried, last] = [
+      h("p"),
+      h("div", { class: "bar", role: "status" }, loading()),
+      h("div", "stack", h("p", "hint", "Waits for a node that has compiled it.")),
+      h("div"),
+    ];
+    /** @type {Module} */
+    let module = { module: id, size: 0, description: null };
+    const dryRun = async () => {
+      /** @type {Overview} */
+      const seen = await send(calls.overview(machine), { signal });
+      const found = await send(calls.dryRun(machine, id), { signal }).then(findings, problem);
+      const isActive = seen.active?.module === id;
+      fill(
+        last,
+        isActive
+          ? h("p", "", "This module is active already.")
+          : button("Activate…", () => activate(machine, module, seen), { kind: "primary" }),
+      );
+      return [
+        found,
+        h(
+          "div",
+          "",
+          button("Run it again", () => loadInto(tried, signal, dryRun)),
+        ),
+      ];
+    };
+    const watchNodes = async () => {
+      for (
+        let hasTried = false, isDone = false;
+        !isDone && (await visible(signal));
+        await wait(signal, hasTried ? 1000 : 300)
+      ) {
+        try {
+          /** @type {[Overview, Module[]]} */
+          const [overview, modules] = await Promise.all([
+            send(calls.overview(machine), { signal }),
+            send(calls.modules(), { signal }),
+          ]);
+          module = modules.find((it) => it.module === id) ?? module;
+          patch(
+            title,
+            module.size
+              ? [h("strong", "", moduleName(module)), " ", shortId(id), ` · ${size(module.size)}`]
+              : "The cluster has no module with this id.",
+          );
+          patch(
+            nodes,
+            overview.nodes.map((it) => compileState(it, id)),
+          );
+          isDone = module.description !== null && overview.nodes.every((it) => it.ready.includes(id));
+          if (module.description && !hasTried) loadInto(tried, signal, dryRun);
+          hasTried ||= module.description !== null;
+        } catch (error) {
+          patch(nodes, problem(error));
+        }
+      }
+    };
+    watchNodes();
+    return h(
+      "ol",
+      "steps",
+      step("Compile on each node", title, nodes),
+      step("Dry run", tried, asCommand(calls.dryRun(machine, id))),
+      step("Activate", last),
+    );
+  });
+
+/** @param {string} machine */
+export const shipTab = (machine) =>
+  view("stack", (signal) => {
+    const lacks = forRight("modules");
+    if (lacks) return forbidden(lacks, "ship modules");
+    const rest = h("div");
+    follow(signal, ["module"], ({ module }) => fill(rest, module && steps(machine, module)));
+    return [dropZone(machine), rest];
+  });

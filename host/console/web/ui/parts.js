@@ -1,0 +1,227 @@
+// Small pieces that all screens use.
+
+import { ApiError } from "../lib/api.js";
+import { fill, h } from "../lib/dom.js";
+import { commandLines } from "../lib/shell.js";
+
+/** Characters of a command that are shown. Copying takes all of them. */
+const MAX_COMMAND = 4000;
+
+/** Numbers the fields of forms, for their labels. */
+let fields = 0;
+
+const toasts = h("div", { class: "toasts", role: "status" });
+
+/** Tells what was done. @param {string} text */
+export function toast(text) {
+  const line = h("p", "", text);
+  if (!toasts.isConnected) document.body.append(toasts);
+  fill(toasts, line);
+  setTimeout(() => line.remove(), 6000);
+}
+
+/** A state, always with a word. @param {Tone} tone @param {Child} word */
+export const badge = (tone, word) => h("span", `badge ${tone}`, word);
+
+/** @param {Tone} tone @param {Child[]} content */
+export const notice = (tone, ...content) => h("div", `notice ${tone}`, content);
+
+export const loading = (what = "Loading") => h("p", "loading", `${what}…`);
+
+/**
+ * @param {string} label
+ * @param {() => unknown} act
+ * @param {{ kind?: string, lacks?: string | null, name?: string }} options `lacks` is a missing right, and `name` the label
+ * with what it is for.
+ */
+export function button(label, act, { kind, lacks, name } = {}) {
+  const reason = lacks ? `Needs ${lacks}` : null;
+  // Not `disabled`: then the keyboard could not reach the reason.
+  const click = () => (reason ? toast(reason) : act());
+  return h(
+    "button",
+    { type: "button", class: kind, "aria-label": name, "aria-disabled": Boolean(reason), title: reason, click },
+    label,
+  );
+}
+
+/** Something that was granted, with a button that takes it back. @param {string} text @param {string} name @param {() => unknown} remove */
+export const chip = (text, name, remove) => h("span", "chip", text, button("×", remove, { kind: "quiet", name }));
+
+/** @param {string} text @param {HTMLElement} near */
+async function copy(text, near) {
+  if (navigator.clipboard) return navigator.clipboard.writeText(text);
+  // Plain HTTP has no clipboard API.
+  const area = h("textarea", "hidden");
+  area.value = text;
+  near.after(area);
+  area.select();
+  const isCopied = document.execCommand("copy");
+  area.remove();
+  near.focus();
+  if (!isCopied) throw new Error("not copied");
+}
+
+/** Text with a button that copies it. @param {string} text @param {string} what */
+export function copyable(text, what) {
+  const act = async () => {
+    fill(
+      copier,
+      await copy(text, copier).then(
+        () => "Copied",
+        () => "Not copied",
+      ),
+    );
+    setTimeout(() => fill(copier, "Copy"), 2000);
+  };
+  const copier = button("Copy", act, { kind: "quiet", name: `Copy ${what}` });
+  const part = text.length > MAX_COMMAND ? `${text.slice(0, MAX_COMMAND)}… (Copy takes all of it)` : text;
+  return h("div", { class: "copyable", "data-what": what }, h("pre", { tabindex: 0 }, part), copier);
+}
+
+/** The command lines for some requests. @param {Call[]} calls */
+export function commands(calls) {
+  try {
+    const lines = calls.map(commandLines);
+    const curl = lines.map((it) => it.curl);
+    return [
+      copyable(lines.map((it) => it.rkv).join("\n"), "the rkv command"),
+      curl.includes(null)
+        ? h("p", "hint", "There is no single request for curl: this is a series of transactions.")
+        : copyable(curl.join("\n"), "the curl command"),
+    ];
+  } catch (error) {
+    return [h("p", "hint", error instanceof Error ? error.message : "")];
+  }
+}
+
+/** The same for what a screen shows, folded away. @param {Call[]} calls */
+export const asCommand = (...calls) => h("details", "commands", h("summary", "", "As a command"), commands(calls));
+
+/** @param {string} title @param {Child[]} content */
+export const empty = (title, ...content) => h("div", "empty", h("p", "title", title), content);
+
+/** @param {string} lacks @param {string} what */
+export const forbidden = (lacks, what) => empty(`You may not ${what}`, h("p", "", `That needs ${lacks}.`));
+
+/** What helps, for errors whose own text cannot know it. @type {Record<string, string>} */
+const HINTS = {
+  foreign_page:
+    "If a proxy is in between, it must pass the header Host on, with its port. For nginx: proxy_set_header Host $http_host;",
+  not_kv: "The state machine main has a module that is no key-value store.",
+};
+
+/** An error. One that leaves the outcome open is not shown as a failure. @param {unknown} error @param {Child[]} actions */
+export function problem(error, ...actions) {
+  const known =
+    error instanceof ApiError
+      ? error
+      : new ApiError({ detail: error instanceof Error ? error.message : String(error) });
+  /** @type {Record<string, string>} */
+  const titles = {
+    unknown: "The outcome is unknown: this may have taken effect, or may still do so.",
+    applied: "This has taken effect, but its answer is lost.",
+  };
+  const title = titles[known.outcome ?? ""];
+  const box = notice(
+    title ? "warn" : "bad",
+    title && h("p", "title", title),
+    h(
+      "p",
+      "",
+      known.message.replace(/^[a-z](?![\w-]*[_/.=])/, (letter) => letter.toUpperCase()),
+    ),
+    HINTS[known.code] && h("p", "", HINTS[known.code]),
+    known.requestId && h("p", "hint", `${known.code} · request ${known.requestId}`),
+    actions.length > 0 && h("div", "buttons", actions),
+  );
+  box.role = "alert";
+  return box;
+}
+
+/** @param {string} label @param {string[]} heads A `#` in front aligns a column as numbers. @param {Child[][]} rows */
+export function table(label, heads, rows) {
+  /** @param {number} column */
+  const kind = (column) => (heads[column].startsWith("#") ? "number" : heads[column] ? null : "actions");
+  const head = heads.map((text, at) =>
+    h("th", { scope: "col", class: kind(at) }, text.replace("#", "") || h("span", "hidden", "Actions")),
+  );
+  const body = rows.map((row) =>
+    h(
+      "tr",
+      "",
+      row.map((cell, at) => h("td", { class: kind(at), "data-head": heads[at].replace("#", "") }, h("div", "", cell))),
+    ),
+  );
+  return h("table", { "aria-label": label }, h("thead", "", h("tr", "", head)), h("tbody", "", body));
+}
+
+/** @param {string} label @param {[name: string, href: string, isChosen: boolean][]} links */
+export const tabs = (label, links) =>
+  h(
+    "nav",
+    { class: "tabs", "aria-label": label },
+    links.map(([name, href, isChosen]) => h("a", { href, "aria-current": isChosen && "page" }, name)),
+  );
+
+/** @param {[string, Child][]} pairs */
+export const facts = (pairs) =>
+  h(
+    "dl",
+    "facts",
+    pairs.map(([name, value]) => h("div", "", h("dt", "", name), h("dd", "", value))),
+  );
+
+/** @param {Field} field */
+export function input({ name, label, type = "text", options, value = "", hint, required }) {
+  const shared = {
+    name,
+    required,
+    spellcheck: "false",
+    autocapitalize: "off",
+    autocomplete: type === "password" ? "new-password" : "off",
+  };
+  const control = options
+    ? h(
+        "select",
+        { name, required },
+        options.map(([id, text]) => h("option", { value: id }, text)),
+      )
+    : type === "textarea"
+      ? h("textarea", { ...shared, rows: 6 })
+      : h("input", { ...shared, type });
+  // As a property, since an attribute would have invisible characters escaped.
+  if (control instanceof HTMLSelectElement)
+    for (const [at, [id]] of (options ?? []).entries()) control.options[at].value = id;
+  if (value && type !== "checkbox") control.value = value;
+  const id = `field-${++fields}`;
+  control.id = id;
+  if (hint) control.setAttribute("aria-describedby", `${id}-hint`);
+  const parts = [h("label", { for: id }, label), control];
+  return h(
+    "div",
+    `field ${type}`,
+    type === "checkbox" ? parts.reverse() : parts,
+    hint && h("p", { class: "hint", id: `${id}-hint` }, hint),
+  );
+}
+
+/** @param {HTMLFormElement} form @returns {Values} */
+export const valuesOf = (form) =>
+  Object.fromEntries([...new FormData(form)].map(([name, value]) => [name, String(value)]));
+
+/**
+ * Fills an element with what `load` makes, or with its error. Returns a function that does it again.
+ * @param {HTMLElement} element @param {AbortSignal} signal @param {() => Promise<Child>} load
+ */
+export function loadInto(element, signal, load) {
+  let newest = 0;
+  const reload = async () => {
+    const own = ++newest;
+    const content = await load().catch((error) => problem(error, button("Try again", reload)));
+    if (!signal.aborted && own === newest) fill(element, content);
+  };
+  fill(element, loading());
+  reload();
+  return reload;
+}

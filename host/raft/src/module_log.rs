@@ -1,0 +1,80 @@
+//! What a module has logged on any member. Each node has its own messages.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rkv_types::{MachineName, NodeId};
+use serde_json::Value;
+
+use super::consensus::Consensus;
+use super::peers::{ControlRequest, ControlResponse};
+
+/// Messages in one answer to a peer. JSON can take six bytes for each of a message's KiB, and a frame has 1 MiB.
+const PAGE: usize = 100;
+
+/// Answers that one request takes: all that a node keeps.
+const PAGES: usize = 10;
+
+const DEADLINE: Duration = Duration::from_secs(1);
+
+/// Why the messages of a node are not known.
+#[derive(Debug, thiserror::Error)]
+pub enum LogError {
+    /// There is no such member.
+    #[error("node {0} is no member")]
+    NoMember(NodeId),
+    /// It does not answer, or its version does not know the question.
+    #[error("node {0} has not sent its messages: {1}")]
+    NoAnswer(NodeId, String),
+}
+
+impl Consensus {
+    /// The first messages of a state machine on this node after the one with the id `after`, as JSON for a peer.
+    pub(crate) fn messages_for_peer(&self, machine: &MachineName, after: u64) -> Bytes {
+        let messages = self
+            .machine(machine)
+            .map(|it| it.fsm.registry().messages().after(after));
+        let mut messages = messages.unwrap_or_default();
+        messages.truncate(PAGE);
+        // Plain data: encoding it cannot fail.
+        serde_json::to_vec(&messages).unwrap_or_default().into()
+    }
+
+    /// The messages of a state machine on another member, after the one with the id `after`.
+    pub async fn messages_of(
+        &self,
+        id: NodeId,
+        machine: &MachineName,
+        mut after: u64,
+    ) -> Result<Vec<Value>, LogError> {
+        let node = self.node.view().membership().get_node(&id).cloned();
+        let lane = self
+            .node
+            .network
+            .control(id, &node.ok_or(LogError::NoMember(id))?);
+        let mut all = Vec::new();
+        for _ in 0..PAGES {
+            let machine = machine.clone();
+            let page = match lane
+                .call(ControlRequest::Messages { machine, after }, DEADLINE)
+                .await
+            {
+                Ok(ControlResponse::Messages(json)) => {
+                    serde_json::from_slice(&json).map_err(|error| error.to_string())
+                }
+                Ok(_) => Err("it sent an answer of the wrong kind".to_owned()),
+                Err(error) => Err(error.to_string()),
+            };
+            let page: Vec<Value> = page.map_err(|reason| LogError::NoAnswer(id, reason))?;
+            let last = page
+                .get(PAGE - 1)
+                .and_then(|message| message["id"].as_u64());
+            all.extend(page);
+            match last {
+                Some(last) => after = last,
+                None => break,
+            }
+        }
+        Ok(all)
+    }
+}

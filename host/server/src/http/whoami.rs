@@ -1,0 +1,95 @@
+//! `/whoami`: the caller and all its rights, so that a program need not try them out.
+
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use rkv_auth::{Permission, Role};
+use serde::Serialize;
+
+use super::Api;
+use super::json::Key;
+use super::problem::Problem;
+use super::users::{RIGHTS, access_of};
+
+#[derive(Serialize)]
+struct Me<'a> {
+    /// `None` while authentication is off.
+    user: Option<&'a str>,
+    /// Whether it may do everything.
+    root: bool,
+    roles: &'a [String],
+    rights: Vec<&'static str>,
+    /// The state machines that it may call without the right `call`.
+    machines: Vec<&'a str>,
+    keys: Vec<Range<'a>>,
+}
+
+/// Keys that may be read or written, as etcd writes a range.
+#[derive(Serialize)]
+struct Range<'a> {
+    access: &'static str,
+    #[serde(flatten)]
+    key: Key<'a>,
+    #[serde(flatten)]
+    end: End<'a>,
+}
+
+#[derive(Serialize)]
+enum End<'a> {
+    #[serde(rename = "range_end")]
+    Text(&'a str),
+    #[serde(rename = "range_end_base64")]
+    Base64(String),
+}
+
+impl<'a> From<&'a Permission> for Range<'a> {
+    fn from(permission: &'a Permission) -> Self {
+        let end = &permission.range_end;
+        Self {
+            access: access_of(permission),
+            key: permission.key.as_slice().into(),
+            end: str::from_utf8(end)
+                .map_or_else(|_| End::Base64(BASE64_STANDARD.encode(end)), End::Text),
+        }
+    }
+}
+
+pub(super) async fn whoami(api: Api) -> Result<Response, Problem> {
+    let auth = api.access.current().await;
+    let user = auth
+        .enabled
+        .then(|| api.kv.caller().user(&auth))
+        .transpose()?;
+    let root = user.is_none_or(|user| auth.is_root(user));
+    let roles: Vec<&Role> = user
+        .into_iter()
+        .flat_map(|user| auth.roles_of(user))
+        .collect();
+    let all = Permission {
+        kind: 2,
+        key: vec![0],
+        range_end: vec![0],
+    };
+    let permissions = roles.iter().flat_map(|role| &role.permissions);
+    let rights = RIGHTS
+        .into_iter()
+        .filter(|(_, right)| user.is_none_or(|user| auth.has_right(user, *right)));
+    let me = Me {
+        user,
+        root,
+        roles: user
+            .and_then(|user| auth.users.get(user))
+            .map_or(&[], |user| &user.roles),
+        rights: rights.map(|(name, _)| name).collect(),
+        machines: roles
+            .iter()
+            .flat_map(|role| &role.machines)
+            .map(String::as_str)
+            .collect(),
+        keys: match root {
+            true => vec![(&all).into()],
+            false => permissions.map(Into::into).collect(),
+        },
+    };
+    Ok(Json(me).into_response())
+}

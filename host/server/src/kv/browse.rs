@@ -1,0 +1,297 @@
+//! Folders and searches, for people who look around. Both leave out what the caller may not read.
+//!
+//! They read the present state piece by piece. To read one revision, each piece would go through all changes since.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use memchr::memmem;
+use rkv_kv_api::etcd::{KeyValue, RangeRequest, RangeResponse};
+use rkv_kv_api::{answer, prefix_end, query};
+use tokio::time::Instant;
+
+use super::{Consistency, Error, Range, Service, limited};
+
+/// How long a request reads before it answers with what it has.
+const TIME: Duration = Duration::from_secs(1);
+
+/// Entries in an answer: without a limit of the client's, and at most.
+const ENTRIES: u32 = 1_000;
+const MAX_ENTRIES: u32 = 10_000;
+
+/// The bytes of keys and values after which an answer takes no more.
+const ANSWER_BYTES: usize = 1 << 20;
+
+/// The most that one call into the module reads.
+const PIECE_KEYS: usize = 2_000;
+const PIECE_BYTES: u64 = 256 << 10;
+
+/// Where a search looks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Within {
+    Keys,
+    Values,
+    Both,
+}
+
+/// What a search looks for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Needle {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) within: Within,
+}
+
+/// A page of what was found.
+#[derive(Debug, Default)]
+pub(crate) struct Browsed {
+    /// Everything is of this revision or a later one.
+    pub(crate) revision: i64,
+    pub(crate) kvs: Vec<KeyValue>,
+    /// Each with its delimiter at the end.
+    pub(crate) folders: Vec<Vec<u8>>,
+    /// Keys that were looked at.
+    pub(crate) scanned: u64,
+    /// The `after` of the next request, unless the range has ended.
+    pub(crate) cursor: Option<Vec<u8>>,
+}
+
+/// The readable keys of a range that are left.
+struct Rest(VecDeque<(Vec<u8>, Vec<u8>)>);
+
+impl Rest {
+    fn request(&self, keys: usize, keys_only: bool) -> Option<rkv_kv_api::Query> {
+        let (key, range_end) = self.0.front().cloned()?;
+        let request = RangeRequest {
+            key,
+            range_end,
+            limit: keys.min(PIECE_KEYS) as i64,
+            keys_only,
+            no_count: true,
+            ..RangeRequest::default()
+        };
+        Some(limited(query::Kind::Range(request), PIECE_BYTES))
+    }
+
+    /// Leaves out the keys before `first`. As the end of a range, `\0` is behind all keys.
+    fn seek(&mut self, first: Vec<u8>) {
+        let is_passed = |end: &[u8]| first == [0] || (end != [0] && end <= &first[..]);
+        while self.0.pop_front_if(|(_, end)| is_passed(end)).is_some() {}
+        if let Some((key, _)) = self.0.front_mut().filter(|(key, _)| *key < first) {
+            *key = first;
+        }
+    }
+
+    /// Moves behind a piece, which was read from the first part.
+    fn pass(&mut self, piece: &RangeResponse) {
+        match piece.kvs.last().filter(|_| piece.more) {
+            Some(last) => self.seek([&last.key[..], &[0]].concat()),
+            None => drop(self.0.pop_front()),
+        }
+    }
+}
+
+/// An answer that is being filled.
+struct Filling {
+    browsed: Browsed,
+    entries_left: usize,
+    bytes_left: usize,
+    deadline: Instant,
+}
+
+impl Filling {
+    fn is_full(&self) -> bool {
+        self.entries_left == 0 || self.bytes_left == 0
+    }
+
+    fn take_room(&mut self, bytes: usize) {
+        self.entries_left -= 1;
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+    }
+
+    fn add(&mut self, kv: KeyValue) {
+        self.take_room(kv.key.len() + kv.value.len());
+        self.browsed.kvs.push(kv);
+    }
+
+    /// Whether to answer now. Never before a cursor can tell the client how to go on.
+    fn is_due(&self) -> bool {
+        self.is_full() || (self.browsed.cursor.is_some() && Instant::now() >= self.deadline)
+    }
+}
+
+/// The folder that a key is in, below a prefix.
+fn folder_of<'a>(key: &'a [u8], prefix: &[u8], delimiter: &[u8]) -> Option<&'a [u8]> {
+    let at = memmem::find(key.strip_prefix(prefix)?, delimiter)?;
+    Some(&key[..prefix.len() + at + delimiter.len()])
+}
+
+fn piece_of(answer: (i64, answer::Kind)) -> Result<RangeResponse, Error> {
+    match answer.1 {
+        answer::Kind::Range(piece) => Ok(piece),
+        _ => Err(Error::BrokenModule),
+    }
+}
+
+impl Service {
+    async fn begin_browsing(
+        &self,
+        range: &Range,
+        consistency: Consistency,
+    ) -> Result<(Rest, Filling), Error> {
+        // Waits for earlier writes and changes of rights. The state of this node never goes back.
+        let (revision, _) = self.status(consistency).await?;
+        let whole = Range {
+            after: None,
+            ..range.clone()
+        }
+        .request();
+        let mut rest = Rest(
+            self.readable_parts(whole.key, whole.range_end)
+                .await?
+                .into(),
+        );
+        if let Some(after) = range.after.as_ref().filter(|after| !after.is_empty()) {
+            rest.seek([&after[..], &[0]].concat());
+        }
+        let filling = Filling {
+            browsed: Browsed {
+                revision,
+                ..Browsed::default()
+            },
+            entries_left: range.limit.unwrap_or(ENTRIES).min(MAX_ENTRIES) as usize,
+            bytes_left: ANSWER_BYTES,
+            deadline: Instant::now() + TIME,
+        };
+        Ok((rest, filling))
+    }
+
+    /// The keys right below a prefix, and the folders of all others. A folder costs one seek, however many keys it has.
+    pub(crate) async fn folder(
+        &self,
+        range: &Range,
+        delimiter: &[u8],
+        consistency: Consistency,
+    ) -> Result<Browsed, Error> {
+        let (mut rest, mut page) = self.begin_browsing(range, consistency).await?;
+        let folder_of = |key: &[u8]| folder_of(key, &range.prefix, delimiter).map(<[u8]>::to_vec);
+        if let Some(folder) = range.after.as_deref().and_then(folder_of) {
+            rest.seek(prefix_end(&folder));
+        }
+        // Doubles while keys follow each other, so that no more is read in vain than is listed.
+        let mut keys = 1;
+        while let Some(query) = rest.request(keys, range.keys_only) {
+            let piece = piece_of(self.ask(query, Consistency::Stale).await?)?;
+            rest.pass(&piece);
+            keys = (keys * 2).min(PIECE_KEYS);
+            for kv in piece.kvs {
+                let folder = folder_of(&kv.key);
+                if folder.is_some() && folder == page.browsed.cursor {
+                    continue;
+                }
+                if page.is_due() {
+                    return Ok(page.browsed);
+                }
+                page.browsed.scanned += 1;
+                page.browsed.cursor = Some(folder.clone().unwrap_or_else(|| kv.key.clone()));
+                match folder {
+                    None => page.add(kv),
+                    Some(folder) => {
+                        rest.seek(prefix_end(&folder));
+                        page.take_room(folder.len());
+                        page.browsed.folders.push(folder);
+                        keys = 1;
+                    }
+                }
+            }
+        }
+        Ok(Browsed {
+            cursor: None,
+            ..page.browsed
+        })
+    }
+
+    /// The keys of a range that contain some bytes, or whose values do.
+    pub(crate) async fn search(
+        &self,
+        range: &Range,
+        needle: &Needle,
+        consistency: Consistency,
+    ) -> Result<Browsed, Error> {
+        let _permit = self.begin_scan()?;
+        let (mut rest, mut page) = self.begin_browsing(range, consistency).await?;
+        let finder = memmem::Finder::new(&needle.bytes);
+        let is_hit = |kv: &KeyValue| {
+            (needle.within != Within::Values && finder.find(&kv.key).is_some())
+                || (needle.within != Within::Keys && finder.find(&kv.value).is_some())
+        };
+        let keys_only = range.keys_only && needle.within == Within::Keys;
+        while let Some(query) = rest.request(PIECE_KEYS, keys_only) {
+            if page.is_due() {
+                return Ok(page.browsed);
+            }
+            let piece = piece_of(self.ask_in_turn(query).await?)?;
+            rest.pass(&piece);
+            for mut kv in piece.kvs {
+                if page.is_full() {
+                    return Ok(page.browsed);
+                }
+                page.browsed.scanned += 1;
+                if !is_hit(&kv) {
+                    page.browsed.cursor = Some(kv.key);
+                    continue;
+                }
+                page.browsed.cursor = Some(kv.key.clone());
+                if range.keys_only {
+                    kv.value = Vec::new();
+                }
+                page.add(kv);
+            }
+        }
+        Ok(Browsed {
+            cursor: None,
+            ..page.browsed
+        })
+    }
+
+    /// The number of keys in a range, and the revision at which there were so many.
+    pub(crate) async fn count(
+        &self,
+        range: &Range,
+        consistency: Consistency,
+    ) -> Result<(i64, i64), Error> {
+        let request = RangeRequest {
+            limit: 0,
+            count_only: true,
+            no_count: false,
+            ..range.request()
+        };
+        let (revision, response, _) = self.range(request, consistency).await?;
+        Ok((range.revision.unwrap_or(revision), response.count))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_ends_with_the_first_delimiter_after_the_prefix() {
+        assert_eq!(folder_of(b"a/b/c/d", b"a/", b"/"), Some(&b"a/b/"[..]));
+        assert_eq!(folder_of(b"a//", b"a/", b"/"), Some(&b"a//"[..]));
+        assert_eq!(folder_of(b"a::b::c", b"", b"::"), Some(&b"a::"[..]));
+        assert_eq!(folder_of(b"a/", b"a/", b"/"), None);
+        assert_eq!(folder_of(b"b/c/", b"a/", b"/"), None);
+    }
+
+    #[test]
+    fn a_seek_passes_whole_parts_and_never_goes_back() {
+        let part = |key: &[u8], end: &[u8]| (key.to_vec(), end.to_vec());
+        let mut rest = Rest([part(b"b", b"d"), part(b"f", b"h"), part(b"x", b"\0")].into());
+        for (first, front) in [(b"a", b"b"), (b"c", b"c"), (b"d", b"f"), (b"y", b"y")] {
+            rest.seek(first.to_vec());
+            assert_eq!(rest.0[0].0, front);
+        }
+        rest.seek(prefix_end(b"\xff"));
+        assert!(rest.0.is_empty());
+    }
+}

@@ -1,0 +1,68 @@
+//! Long reads give way to writes. A query holds the state machine while it runs, so they take turns, piece by piece.
+
+use std::time::Duration;
+
+use rkv_kv_api::{Query, answer};
+use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
+use tokio::time::{Instant, sleep_until};
+
+use super::{Consistency, Error, Service};
+
+/// Scans at once on a node.
+const MAX_SCANS: usize = 16;
+
+/// While keys are written, the pause after a piece is this many times what the piece took.
+const PAUSE_FACTOR: u32 = 16;
+
+/// A piece that took long has mostly waited, so the pause has a limit.
+const MAX_PAUSE: Duration = Duration::from_millis(100);
+
+/// The scans of a node.
+#[derive(Debug)]
+pub(super) struct Scans {
+    permits: Semaphore,
+    turn: Mutex<Turn>,
+}
+
+#[derive(Debug)]
+struct Turn {
+    begins: Instant,
+    /// That of the store at the last piece.
+    revision: i64,
+}
+
+impl Default for Scans {
+    fn default() -> Self {
+        Self {
+            permits: Semaphore::new(MAX_SCANS),
+            turn: Mutex::new(Turn {
+                begins: Instant::now(),
+                revision: 0,
+            }),
+        }
+    }
+}
+
+impl Service {
+    /// The permit for a scan.
+    pub(super) fn begin_scan(&self) -> Result<SemaphorePermit<'_>, Error> {
+        let permit = self.scans.permits.try_acquire();
+        permit.map_err(|_| Error::TooManyScans { limit: MAX_SCANS })
+    }
+
+    /// Reads a piece from this node's state, when it is the turn of this scan.
+    pub(super) async fn ask_in_turn(&self, query: Query) -> Result<(i64, answer::Kind), Error> {
+        let mut turn = self.scans.turn.lock().await;
+        if turn.begins > Instant::now() {
+            sleep_until(turn.begins).await;
+        }
+        // A query may run on this thread, which has other requests to serve.
+        tokio::task::yield_now().await;
+        let began = Instant::now();
+        let (revision, answer) = self.ask(query, Consistency::Stale).await?;
+        if std::mem::replace(&mut turn.revision, revision) != revision {
+            turn.begins = Instant::now() + (began.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE);
+        }
+        Ok((revision, answer))
+    }
+}

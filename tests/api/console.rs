@@ -1,0 +1,133 @@
+//! What a node does for the console. `tests/console` has the page itself.
+
+use reqwest::Method;
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Cluster, SteadyCluster, guest};
+use serde_json::Value;
+
+use crate::users::secured;
+
+const BROWSER: &[(&str, &str)] = &[("accept", "text/html,*/*"), ("sec-fetch-site", "none")];
+
+#[tokio::test]
+async fn a_browser_is_led_to_the_console_and_runs_nothing_else() {
+    let steady = SteadyCluster::start().await;
+    let node = steady.leader();
+    let open = async |path| node.send_with(Method::GET, path, BROWSER, "").await;
+    for path in ["/", "/console"] {
+        assert_eq!(open(path).await.expect(303).header("location"), "console/");
+    }
+    assert!(node.get("/").await.expect(200).text().contains("/console/"));
+    let page = open("/console/").await.expect(200);
+    assert!(
+        page.header("content-security-policy")
+            .starts_with("default-src 'none';")
+    );
+    let known = [("if-none-match", page.header("etag"))];
+    node.send_with(Method::GET, "/console/", &known, "")
+        .await
+        .expect(304);
+    open("/console/lib/api.js").await.expect(200);
+    open("/console/%2e%2e%2fCargo.toml").await.problem(404);
+
+    node.put("console-page", "<script>alert(1)</script>").await;
+    let value = open("/keys/console-page").await.expect(200);
+    assert_eq!(value.header("content-security-policy"), "sandbox");
+    assert_eq!(value.header("x-content-type-options"), "nosniff");
+}
+
+#[tokio::test]
+async fn the_console_can_be_turned_off() {
+    let cluster = Cluster::start_with(1, &["--no-console"]).await;
+    let node = cluster.client(1);
+    for path in ["/console", "/console/", "/console/main.js"] {
+        assert_eq!(node.get(path).await.problem(404).code, "no_such_route");
+    }
+    let welcome = node
+        .send_with(Method::GET, "/", BROWSER, "")
+        .await
+        .expect(200);
+    assert!(!welcome.text().contains("console"));
+}
+
+#[tokio::test]
+async fn a_script_is_not_offered_the_dialog_of_the_browser() {
+    let cluster = secured().await;
+    let node = cluster.client(2);
+    let script = [("x-requested-with", "anything")];
+    let refused = node.send_with(Method::GET, "/whoami", &script, "").await;
+    assert_eq!(refused.expect(401).header("www-authenticate"), "Bearer");
+    assert!(
+        node.get("/whoami")
+            .await
+            .header("www-authenticate")
+            .starts_with("Basic")
+    );
+}
+
+#[tokio::test]
+async fn one_node_tells_the_checks_requests_and_log_of_another() {
+    let mut cluster = Cluster::start(3).await;
+    let (asked, other) = (cluster.client(1), cluster.client(2));
+    asked
+        .add_machine("faulty", guest("rkv-faulty").into(), "")
+        .await;
+    let of_other = async || {
+        let all: Value = asked.get("/stats?scope=cluster").await.expect(200).json();
+        all["nodes"][1]["stats"].clone()
+    };
+    let count = |stats: &Value| {
+        stats["server"]["requests"]["count"]
+            .as_u64()
+            .expect("a count")
+    };
+    let before = of_other().await;
+    assert!(
+        before["resources"]["disk_free_bytes"].as_u64() > Some(0),
+        "{before}"
+    );
+    assert!(
+        before["checks"].get("disk").is_some_and(Value::is_null),
+        "{before}"
+    );
+    other.get("/readyz").await;
+    // More than one answer of a peer has. Only the node that is asked runs a query.
+    for _ in 0..120 {
+        other
+            .post("/machines/faulty/query", "panic")
+            .await
+            .problem(422);
+    }
+    assert_eq!(count(&of_other().await), count(&before) + 120);
+    let own: Vec<Value> = other.get("/machines/faulty/log").await.expect(200).json();
+    let fetched: Vec<Value> = asked
+        .get("/machines/faulty/log?node=2")
+        .await
+        .expect(200)
+        .json();
+    assert!(
+        own.len() >= 120 && fetched == own,
+        "{} of {}",
+        fetched.len(),
+        own.len()
+    );
+    assert_eq!(asked.get("/machines/faulty/log?node=1").await.text(), "[]");
+    assert_eq!(
+        asked.get("/fsm/log?node=9").await.problem(404).code,
+        "no_such_node"
+    );
+
+    cluster.kill_together(&[2, 3]);
+    assert_eq!(
+        asked.get("/fsm/log?node=2").await.problem(409).code,
+        "unreachable"
+    );
+    until("it tells its failed check", TIMEOUT, async || {
+        let all: Value = asked.get("/stats?scope=cluster").await.expect(200).json();
+        check(
+            all["nodes"][0]["stats"]["checks"]["quorum"].is_string(),
+            || all.to_string(),
+        )
+    })
+    .await;
+}
