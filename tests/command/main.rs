@@ -1,6 +1,7 @@
 //! `rkv`, as people and scripts use it.
 
 mod answers;
+mod browse;
 mod documents;
 mod promises;
 mod secrets;

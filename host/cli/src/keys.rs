@@ -12,6 +12,7 @@ use serde_json::json;
 
 use crate::Outcome;
 use crate::args::Put;
+use crate::browse::{item, line};
 use crate::output::{Output, applied, confirm, shown};
 
 /// Keys that are deleted in one transaction.
@@ -65,6 +66,7 @@ pub(crate) async fn put(client: &Client, output: Output, put: Put) -> anyhow::Re
     let step = match (put.ttl, put.lease) {
         (Some(ttl), _) => Step::put_for(&put.key, value, ttl),
         (None, Some(lease)) => Step::put_with(&put.key, value, lease),
+        (None, None) if put.keep_lease => Step::put_keeping_lease(&put.key, value),
         (None, None) => Step::put(&put.key, value),
     };
     let txn = Txn {
@@ -135,22 +137,6 @@ pub(crate) async fn delete(
     Ok(Outcome::Done)
 }
 
-pub(crate) async fn list(
-    client: &Client,
-    output: Output,
-    prefix: &str,
-    values: bool,
-) -> anyhow::Result<Outcome> {
-    let mut listing = client.listing(prefix).await?;
-    while let Some(kv) = listing.next().await? {
-        output.print(&kv, |kv| match values {
-            true => format!("{}\t{}", shown(&kv.key), shown(&kv.value)),
-            false => shown(&kv.key),
-        })?;
-    }
-    Ok(Outcome::Done)
-}
-
 pub(crate) async fn add(
     client: &Client,
     output: Output,
@@ -167,11 +153,15 @@ pub(crate) async fn watch(
     client: &Client,
     output: Output,
     prefix: &str,
+    values: bool,
 ) -> anyhow::Result<Outcome> {
-    let mut watch = client.watch(prefix);
+    let mut watch = match values {
+        true => client.watch(prefix),
+        false => client.watch_names(prefix),
+    };
     let put = |kv: KeyValue| {
-        output.print(&json!({ "type": "put", "item": kv }), |_| {
-            format!("put\t{}\t{}", shown(&kv.key), shown(&kv.value))
+        output.print(&json!({ "type": "put", "item": item(&kv, values) }), |_| {
+            format!("put\t{}", line(&kv, values))
         })
     };
     loop {

@@ -9,7 +9,18 @@ use crate::output::{Output, shown};
 
 pub(crate) async fn run(client: &Client, output: Output, lease: Lease) -> anyhow::Result<Outcome> {
     match lease {
-        Lease::Ls => {
+        Lease::Ls { details: true } => {
+            let mut page = client.leases(None).await?;
+            while let Some(last) = page.last() {
+                for lease in &page {
+                    output.print(lease, |it| {
+                        format!("{}\t{} s\t{} s\t{}", it.id, it.ttl, it.granted_ttl, it.keys)
+                    })?;
+                }
+                page = client.leases(Some(last.id)).await?;
+            }
+        }
+        Lease::Ls { details: false } => {
             for id in client.get_json::<Vec<String>>("/leases").await? {
                 output.print(&json!({ "id": id }), |_| id.clone())?;
             }

@@ -75,9 +75,9 @@ pub(crate) async fn run(client: &Client, output: Output, fsm: Fsm) -> anyhow::Re
             return Ok(Outcome::Ended(code));
         }
         Fsm::Ship(arguments) => ship::run(client, output, arguments).await?,
-        Fsm::Log { follow, on } => {
+        Fsm::Log { follow, node, on } => {
             let client = client.machine(&context::machine(on));
-            while_read(log(&client, output, follow)).await?;
+            while_read(log(&client, output, node, follow)).await?;
         }
         Fsm::Call { command, file, on } => {
             let command = message(command, file)?;
@@ -109,10 +109,19 @@ fn message(argument: Option<String>, file: Option<PathBuf>) -> anyhow::Result<Ve
 }
 
 /// Prints what the module has logged.
-async fn log(client: &Client, output: Output, follow: bool) -> anyhow::Result<()> {
+async fn log(
+    client: &Client,
+    output: Output,
+    node: Option<u64>,
+    follow: bool,
+) -> anyhow::Result<()> {
     let mut last = 0;
     loop {
-        for message in client.messages(last).await? {
+        let messages = match node {
+            Some(node) => client.messages_of(node, last).await?,
+            None => client.messages(last).await?,
+        };
+        for message in messages {
             last = message.id;
             output.print(&message, |message| {
                 let seconds = message.time_ms / 1_000;

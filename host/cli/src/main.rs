@@ -11,8 +11,10 @@ macro_rules! eprintln {
 mod args;
 mod author;
 mod bench;
+mod browse;
 mod ca;
 mod certificate;
+mod checks;
 mod cluster;
 mod component;
 mod connection;
@@ -153,9 +155,14 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Del { keys, prefix, yes } => {
             keys::delete(&client, output, keys, prefix, yes).await
         }
-        Command::Ls { prefix, values } => keys::list(&client, output, &prefix, values).await,
+        Command::Ls(list) => browse::list(&client, output, list).await,
+        Command::Find(find) => browse::find(&client, output, find).await,
+        Command::History { key } => browse::history(&client, output, &key).await,
+        Command::Cp { from, to } => browse::copy(&client, output, &from, &to).await,
         Command::Incr { key, by } => keys::add(&client, output, &key, by).await,
-        Command::Watch { prefix } => while_read(keys::watch(&client, output, &prefix)).await,
+        Command::Watch { prefix, names } => {
+            while_read(keys::watch(&client, output, &prefix, !names)).await
+        }
         Command::Txn { file } => keys::txn(&client, output, &file).await,
         Command::Lock(hold) | Command::Elect(hold) => held::run(&client, hold).await,
         Command::Lease(lease) => lease::run(&client, output, lease).await,
@@ -164,7 +171,9 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Import {
             from: Some(node), ..
         } => transfer::copy(&client, output, &connection, &node).await,
-        Command::Status => cluster::status(&client, output).await,
+        Command::Status { checks: false } => cluster::status(&client, output).await,
+        Command::Status { checks: true } => checks::run(&client, output).await,
+        Command::Whoami => users::whoami(&client, output).await,
         Command::Top { every, times } => while_read(top::run(&client, output, every, times)).await,
         Command::Bench(bench) => bench::run(&client, output, bench).await,
         Command::Node(node) => cluster::node(&client, output, node).await,

@@ -46,20 +46,20 @@ impl Range {
         self.key == key && self.range_end == String::from_utf8_lossy(&end)
     }
 
-    /// The range as `rkv role grant` takes it, if it is a key or a prefix.
     fn text(&self) -> String {
-        let (key, end) = (self.key.as_bytes(), self.range_end.as_bytes());
-        let is_prefix = match end {
-            [] => return format!("{} {}", self.access, shown(key)),
-            [0] if key == [0] => return format!("{} *", self.access),
-            end => key
-                .split_last()
-                .is_some_and(|(last, rest)| end == [rest, &[last.wrapping_add(1)]].concat()),
-        };
-        match is_prefix {
-            true => format!("{} {}*", self.access, shown(key)),
-            false => format!("{} {}..{}", self.access, shown(key), shown(end)),
-        }
+        let keys = keys_of(self.key.as_bytes(), self.range_end.as_bytes());
+        format!("{} {keys}", self.access)
+    }
+}
+
+/// A range as `rkv role grant` takes it, if it is a key or a prefix.
+pub(crate) fn keys_of(key: &[u8], end: &[u8]) -> String {
+    let follows = |(last, rest): (&u8, &[u8])| end == [rest, &[last.wrapping_add(1)]].concat();
+    match end {
+        [] => shown(key),
+        [0] if key == [0] => "*".to_owned(),
+        _ if key.split_last().is_some_and(follows) => format!("{}*", shown(key)),
+        _ => format!("{}..{}", shown(key), shown(end)),
     }
 }
 

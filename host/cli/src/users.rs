@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, bail};
 use rkv_client::Client;
 use rkv_client::keys::encoded;
+use rkv_client::status::Me;
 use serde::{Deserialize, Serialize};
 
 use crate::args::{NewUser, Switch, Token, User};
@@ -73,6 +74,37 @@ pub(crate) async fn log_in(
     let answer = client.api("POST", "/login", login.to_string()).await?;
     let token: NewToken = serde_json::from_slice(&answer.body)?;
     output.print(&token, |token| token.token.clone())?;
+    Ok(Outcome::Done)
+}
+
+pub(crate) async fn whoami(client: &Client, output: Output) -> anyhow::Result<Outcome> {
+    let json: serde_json::Value = client.get_json("/whoami").await?;
+    let me = Me::deserialize(&json)?;
+    let mut lines = vec![match &me.user {
+        Some(user) => shown(user.as_bytes()),
+        None => "nobody: authentication is off".to_owned(),
+    }];
+    lines.extend(
+        me.roles
+            .iter()
+            .map(|it| format!("role\t{}", shown(it.as_bytes()))),
+    );
+    if me.root {
+        lines.push("may do everything".to_owned());
+    } else {
+        lines.extend(
+            me.keys
+                .iter()
+                .map(|it| format!("{}\t{}", it.access, roles::keys_of(&it.key, &it.range_end))),
+        );
+        lines.extend(me.rights.iter().map(|it| shown(it.as_bytes())));
+        lines.extend(
+            me.machines
+                .iter()
+                .map(|it| format!("call\t{}", shown(it.as_bytes()))),
+        );
+    }
+    output.print(&json, |_| lines.join("\n"))?;
     Ok(Outcome::Done)
 }
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use http::header;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde::{Deserialize, Serialize};
 
 use crate::answer::Answer;
@@ -24,7 +24,11 @@ const PATH: &AsciiSet = &NON_ALPHANUMERIC
 
 /// Text for the path or the query of [`Client::api`].
 pub fn encoded(text: &str) -> String {
-    utf8_percent_encode(text, PATH).to_string()
+    encoded_bytes(text.as_bytes())
+}
+
+pub(crate) fn encoded_bytes(bytes: &[u8]) -> String {
+    percent_encode(bytes, PATH).to_string()
 }
 
 /// What must hold before a transaction, or else nothing of it is done.
@@ -101,6 +105,20 @@ pub struct Put {
     ttl: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     lease: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    keep_lease: bool,
+}
+
+impl Put {
+    fn new(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
+        Self {
+            key: key.as_ref().into(),
+            value: value.as_ref().into(),
+            ttl: None,
+            lease: None,
+            keep_lease: false,
+        }
+    }
 }
 
 /// A key.
@@ -121,32 +139,31 @@ pub struct Add {
 impl Step {
     /// Sets a key.
     pub fn put(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
-        Self::Put(Put {
-            key: key.as_ref().into(),
-            value: value.as_ref().into(),
-            ttl: None,
-            lease: None,
-        })
+        Self::Put(Put::new(key, value))
     }
 
     /// Sets a key that is deleted after `ttl` unless it is written again. Whole seconds, rounded up.
     pub fn put_for(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Self {
         let seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
         Self::Put(Put {
-            key: key.as_ref().into(),
-            value: value.as_ref().into(),
             ttl: Some(seconds.max(1)),
-            lease: None,
+            ..Put::new(key, value)
         })
     }
 
     /// Sets a key that is deleted with a lease.
     pub fn put_with(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, lease: i64) -> Self {
         Self::Put(Put {
-            key: key.as_ref().into(),
-            value: value.as_ref().into(),
-            ttl: None,
             lease: Some(lease.to_string()),
+            ..Put::new(key, value)
+        })
+    }
+
+    /// Sets a key that exists, and keeps its lease or its time to live.
+    pub fn put_keeping_lease(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
+        Self::Put(Put {
+            keep_lease: true,
+            ..Put::new(key, value)
         })
     }
 

@@ -7,12 +7,12 @@
 use std::time::{Duration, Instant};
 
 use http::Method;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use crate::call::Repeat;
-use crate::json::from_text;
+use crate::json::{as_text, from_text};
 pub use crate::lock::Lock;
 use crate::renewal::Renewal;
 use crate::transport::Call;
@@ -27,6 +27,21 @@ pub struct Granted {
     /// How long it lasts after each renewal. The store rounds up to whole seconds.
     #[serde(deserialize_with = "seconds")]
     pub ttl: Duration,
+}
+
+/// A lease in the list of all.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Listed {
+    /// Its id.
+    #[serde(serialize_with = "as_text", deserialize_with = "from_text")]
+    pub id: i64,
+    /// The seconds that are left.
+    pub ttl: i64,
+    /// The seconds that it has after a renewal.
+    pub granted_ttl: i64,
+    /// The number of its keys.
+    pub keys: u64,
 }
 
 fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
@@ -148,6 +163,22 @@ impl Client {
             answer => answer,
         };
         answer?.json()
+    }
+
+    /// The next leases in the order of their ids, from the first or after one. None after the last.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn leases(&self, after: Option<i64>) -> Result<Vec<Listed>, Error> {
+        #[derive(Deserialize)]
+        struct Page {
+            items: Vec<Listed>,
+        }
+        let after = after.map(|id| format!("&after={id}")).unwrap_or_default();
+        Ok(self
+            .get_json::<Page>(&format!("/leases?details=true{after}"))
+            .await?
+            .items)
     }
 
     /// Gives a lease its whole time again.

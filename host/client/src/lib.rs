@@ -10,6 +10,7 @@
 //! A client for several nodes refuses to work if they belong to two clusters.
 //!
 //! - [`keys`]: read, write, compare and set, lists, transactions
+//! - [`browse`]: folders, searches, counts, and the history of a key
 //! - [`watch`]: changes of keys, and events of a state machine, without a gap
 //! - [`lease`]: leases that renew themselves, locks and elections
 //! - [`machine`]: commands and queries, modules and dry runs
@@ -17,8 +18,10 @@
 //! - [`machines`]: several state machines in one cluster
 //! - [`worker`]: work on its events that goes on where it has stopped
 //! - [`cluster`]: members, health, backups, upgrades
+//! - [`status`]: the checks and figures of all nodes, and the caller's rights
 
 mod answer;
+pub mod browse;
 mod call;
 pub mod cluster;
 mod error;
@@ -34,6 +37,7 @@ mod nodes;
 mod one_cluster;
 mod renewal;
 mod sse;
+pub mod status;
 pub mod switch;
 mod transport;
 mod trust;

@@ -219,6 +219,15 @@ impl Client {
         self.get_json(&target).await
     }
 
+    /// As [`Self::messages`], of the member with this id.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn messages_of(&self, node: u64, after: u64) -> Result<Vec<Message>, Error> {
+        self.get_json(&self.route(&format!("log?after={after}&node={node}")))
+            .await
+    }
+
     /// Tries whether a module can take over the present state, on a copy.
     ///
     /// # Errors

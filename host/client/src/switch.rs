@@ -1,5 +1,6 @@
 //! Replacing the module of a state machine, and going back.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use http::{Method, StatusCode};
@@ -88,6 +89,23 @@ pub struct Overview {
     pub history: Vec<Activation>,
     /// The state from before the last activation, if it was kept.
     pub previous: Option<Kept>,
+    /// How far each member is with the uploaded modules.
+    pub nodes: Vec<Compiled>,
+}
+
+/// The modules on one node, by their sha256.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Compiled {
+    /// The node.
+    pub id: u64,
+    /// Those that it has compiled.
+    pub ready: Vec<String>,
+    /// Those that it is compiling.
+    pub compiling: Vec<String>,
+    /// Those that it could not compile, with the reason.
+    pub failed: BTreeMap<String, String>,
 }
 
 /// A module that is or was active.

@@ -310,6 +310,13 @@ impl Client {
         }
     }
 
+    /// As [`Self::watch`], with empty values: for large ones that are not needed.
+    pub fn watch_names(&self, prefix: &str) -> Watch {
+        let mut watch = self.watch(prefix);
+        watch.stream.target += "&values=false";
+        watch
+    }
+
     /// Keeps a copy of all keys with a prefix.
     ///
     /// # Errors

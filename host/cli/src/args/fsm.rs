@@ -89,6 +89,9 @@ pub(crate) enum Fsm {
         /// Go on with new messages
         #[arg(short, long)]
         follow: bool,
+        /// The id of the node [default: the one that answers]
+        #[arg(long, value_name = "ID")]
+        node: Option<u64>,
         #[command(flatten)]
         on: On,
     },

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Subcommand;
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Subcommand, ValueEnum};
 
 use super::duration;
 
@@ -22,12 +23,57 @@ pub(crate) struct Put {
     /// Delete the key when this lease ends
     #[arg(long, value_name = "ID", conflicts_with = "ttl")]
     pub(crate) lease: Option<i64>,
+    /// Keep the lease or the time to live that the key has. It must exist
+    #[arg(long, conflicts_with_all = ["ttl", "lease", "if_absent"])]
+    pub(crate) keep_lease: bool,
     /// Only if the key has this revision
     #[arg(long, value_name = "REVISION")]
     pub(crate) if_revision: Option<i64>,
     /// Only if there is no such key
     #[arg(long, conflicts_with = "if_revision")]
     pub(crate) if_absent: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct List {
+    /// Only keys that begin with this
+    #[arg(default_value = "")]
+    pub(crate) prefix: String,
+    /// Print the values, too
+    #[arg(long)]
+    pub(crate) values: bool,
+    /// Print one line for all keys that have the same text up to the next `/`
+    #[arg(long)]
+    pub(crate) folders: bool,
+    /// Print only how many there are
+    #[arg(long, conflicts_with_all = ["values", "folders"])]
+    pub(crate) count: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Find {
+    /// Upper and lower case differ
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) text: String,
+    /// Only keys that begin with this
+    #[arg(default_value = "")]
+    pub(crate) prefix: String,
+    /// Where to look
+    #[arg(long = "in", value_enum, default_value_t = Within::Keys)]
+    pub(crate) within: Within,
+    /// Print the values, too
+    #[arg(long)]
+    pub(crate) values: bool,
+    /// Print at most so many bytes of each value
+    #[arg(long, value_name = "BYTES")]
+    pub(crate) preview: Option<usize>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum Within {
+    Keys,
+    Values,
+    Both,
 }
 
 #[derive(Debug, clap::Args)]
@@ -52,7 +98,11 @@ pub(crate) struct Hold {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Lease {
     /// List the ids of all leases
-    Ls,
+    Ls {
+        /// Also print the seconds that are left, those after a renewal, and the number of keys
+        #[arg(long)]
+        details: bool,
+    },
     /// Create a lease, and print its id. It ends unless it is renewed in time
     New {
         /// How long it lasts after each renewal, such as 30s

@@ -15,7 +15,7 @@ use clap_complete::Shell;
 
 pub(crate) use ca::Ca;
 pub(crate) use fsm::{Fsm, Machine, On, Replace, Room, Ship};
-pub(crate) use keys::{Bench, Hold, Lease, Put};
+pub(crate) use keys::{Bench, Find, Hold, Lease, List, Put, Within};
 pub(crate) use users::{Grant, NewUser, Role, Switch, Token, User};
 
 /// Works with the keys, the members and the state machine of an rkv cluster.
@@ -120,13 +120,24 @@ pub(crate) enum Command {
         yes: bool,
     },
     /// List keys
-    Ls {
-        /// Only keys that begin with this
-        #[arg(default_value = "")]
-        prefix: String,
-        /// Print the values, too
-        #[arg(long)]
-        values: bool,
+    Ls(List),
+    /// List the keys whose names or values contain a text
+    ///
+    /// The node searches, and leaves out what you may not read. Exits with 3 if nothing is found.
+    Find(Find),
+    /// Print the versions and deletions of a key, newest first, as far as the store remembers them
+    History {
+        /// The key. Exits with 3 if nothing is known of it
+        key: String,
+    },
+    /// Copy all keys with one prefix to another
+    ///
+    /// A copy has the lease of its original. Keys that exist are skipped, so a copy that broke off can be repeated.
+    Cp {
+        /// The beginning of the keys
+        from: String,
+        /// What takes its place in the copies
+        to: String,
     },
     /// Add to the number that a key has, and print the sum
     Incr {
@@ -141,6 +152,9 @@ pub(crate) enum Command {
         /// Only keys that begin with this
         #[arg(default_value = "")]
         prefix: String,
+        /// Leave the values out
+        #[arg(long)]
+        names: bool,
     },
     /// Do several things at once if conditions hold
     ///
@@ -183,7 +197,11 @@ pub(crate) enum Command {
         from: Option<String>,
     },
     /// Show the nodes, the state machines, and what is wrong with them
-    Status,
+    Status {
+        /// Show the checks, memory, disk and requests of each node instead, and the modules that it has not compiled
+        #[arg(long)]
+        checks: bool,
+    },
     /// Show what each node does, again and again
     Top {
         /// The pause between two views
@@ -230,6 +248,8 @@ pub(crate) enum Command {
         /// The name of the user [default: that of --user]
         user: Option<String>,
     },
+    /// Print as whom the cluster takes you, and what you may do
+    Whoami,
     /// List, add and change users
     #[command(subcommand)]
     User(User),

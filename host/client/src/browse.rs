@@ -1,0 +1,213 @@
+//! Looking around in many keys: folders, searches, counts, the history of a key, and copies.
+//!
+//! Folders and searches leave out the keys that the user may not read.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::call::Repeat;
+use crate::json::{KeyValue, RawKey};
+use crate::keys::{Condition, Step, Txn, encoded_bytes, to_json};
+use crate::transport::Call;
+use crate::{Client, Error};
+
+/// Where a search looks.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Within {
+    /// In the names of keys.
+    #[default]
+    Keys,
+    /// In their values.
+    Values,
+    /// In either.
+    Both,
+}
+
+/// Which keys are wanted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Query(String);
+
+impl Query {
+    /// All keys with a prefix and their values, up to `limit` at a time. The user must be allowed to read all of them.
+    pub fn page(prefix: impl AsRef<[u8]>, limit: u32) -> Self {
+        Self(String::new())
+            .with("prefix", prefix)
+            .with("limit", limit.to_string())
+            .values()
+    }
+
+    /// The keys right below a prefix. Those with a further `delimiter` are summed up in folders.
+    pub fn folder(prefix: impl AsRef<[u8]>, delimiter: impl AsRef<[u8]>) -> Self {
+        Self(String::new())
+            .with("prefix", prefix)
+            .with("delimiter", delimiter)
+    }
+
+    /// The keys with a prefix in which the node finds `text`. Upper and lower case differ.
+    pub fn search(prefix: impl AsRef<[u8]>, text: impl AsRef<[u8]>, within: Within) -> Self {
+        let within = match within {
+            Within::Keys => "keys",
+            Within::Values => "values",
+            Within::Both => "both",
+        };
+        Self(String::new())
+            .with("prefix", prefix)
+            .with("search", text)
+            .with("in", within)
+    }
+
+    /// With their values. Otherwise those are empty.
+    #[must_use]
+    pub fn values(self) -> Self {
+        self.with("values", "true")
+    }
+
+    /// With at most so many bytes of each value.
+    #[must_use]
+    pub fn preview(self, bytes: usize) -> Self {
+        self.with("preview", bytes.to_string())
+    }
+
+    fn with(self, name: &str, value: impl AsRef<[u8]>) -> Self {
+        Self(format!(
+            "{}{name}={}&",
+            self.0,
+            encoded_bytes(value.as_ref())
+        ))
+    }
+}
+
+/// A part of what a [`Query`] finds. It can be empty although more follows.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Page {
+    /// Each with the delimiter at its end, in order.
+    pub folders: Vec<Vec<u8>>,
+    /// In order.
+    pub items: Vec<KeyValue>,
+    /// The keys that a search has looked at.
+    pub scanned: u64,
+    /// Where the next page begins. `None` after the last one.
+    pub cursor: Option<Vec<u8>>,
+}
+
+/// What a revision has done to a key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum Version {
+    /// It has set the key.
+    Put(KeyValue),
+    /// It has deleted the key.
+    Delete {
+        /// The revision.
+        revision: i64,
+    },
+}
+
+impl Version {
+    /// The revision.
+    pub fn revision(&self) -> i64 {
+        match self {
+            Self::Put(kv) => kv.revision,
+            Self::Delete { revision } => *revision,
+        }
+    }
+}
+
+/// A part of the history of a key.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct History {
+    /// Newest first.
+    pub changes: Vec<Version>,
+    /// Whether the store has older ones.
+    pub more: bool,
+    /// The store has forgotten the changes before this revision.
+    pub oldest_revision: i64,
+}
+
+impl Client {
+    /// A page of a folder or a search, from the start or from the [`cursor`](Page::cursor) of the one before.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn browse(&self, query: &Query, cursor: Option<&[u8]>) -> Result<Page, Error> {
+        #[derive(Default, Deserialize)]
+        #[serde(default)]
+        struct Raw {
+            folders: Vec<RawKey>,
+            items: Vec<KeyValue>,
+            scanned: u64,
+            more: bool,
+            cursor: Option<RawKey>,
+        }
+        let Query(query) = query.clone().with("after", cursor.unwrap_or_default());
+        let raw: Raw = self.get_json(&format!("/keys?{query}")).await?;
+        let last = || {
+            raw.items
+                .last()
+                .filter(|_| raw.more)
+                .map(|kv| kv.key.clone())
+        };
+        Ok(Page {
+            cursor: raw.cursor.map(Into::into).or_else(last),
+            folders: raw.folders.into_iter().map(Into::into).collect(),
+            items: raw.items,
+            scanned: raw.scanned,
+        })
+    }
+
+    /// The number of keys with a prefix.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn count(&self, prefix: impl AsRef<[u8]>) -> Result<u64, Error> {
+        #[derive(Deserialize)]
+        struct Counted {
+            count: u64,
+        }
+        let target = format!("/keys?count=true&prefix={}", encoded_bytes(prefix.as_ref()));
+        Ok(self.get_json::<Counted>(&target).await?.count)
+    }
+
+    /// The newest versions and deletions of a key, or those before a revision.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn history(
+        &self,
+        key: impl AsRef<[u8]>,
+        before: Option<i64>,
+    ) -> Result<History, Error> {
+        let (key, before) = (encoded_bytes(key.as_ref()), before.unwrap_or(i64::MAX));
+        self.get_json(&format!("/history/changes?key={key}&before={before}"))
+            .await
+    }
+
+    /// Creates those of up to 100 keys that do not exist, with their values and leases. Returns how many it has created.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn create_missing(&self, keys: &[KeyValue]) -> Result<usize, Error> {
+        let unless_there = |kv: &KeyValue| {
+            let txn = Txn {
+                conditions: vec![Condition::exists(&kv.key, false)],
+                then: vec![Step::put_with(&kv.key, &kv.value, kv.lease)],
+                otherwise: Vec::new(),
+            };
+            json!({ "txn": txn })
+        };
+        #[derive(Deserialize)]
+        struct Inner {
+            succeeded: bool,
+        }
+        #[derive(Deserialize)]
+        struct Outer {
+            results: Vec<Inner>,
+        }
+        let then: Vec<Value> = keys.iter().map(unless_there).collect();
+        let call = Call::post("/txn", to_json(&json!({ "then": then }))).once();
+        let done: Outer = self.call(call, Repeat::Safe).await?.json()?;
+        Ok(done.results.iter().filter(|it| it.succeeded).count())
+    }
+}

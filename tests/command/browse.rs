@@ -1,0 +1,84 @@
+//! Folders, searches, histories and copies.
+
+use super::*;
+
+#[tokio::test]
+async fn keys_are_listed_found_and_traced() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    for (key, value) in [
+        ("app/db/host", "db.internal"),
+        ("app/log", "info"),
+        ("app/log", "debug"),
+        ("top", "db"),
+    ] {
+        said(&nodes, &["put", key, value], 0).await;
+    }
+    said(&nodes, &["del", "app/log"], 0).await;
+    said(&nodes, &["put", "app/name", "shop"], 0).await;
+    let cases: [(&[&str], i32, &str); 9] = [
+        (&["ls", "--folders"], 0, "app/\ntop"),
+        (
+            &["ls", "app/", "--folders", "--values"],
+            0,
+            "app/db/\napp/name\tshop",
+        ),
+        (&["ls", "app/", "--count"], 0, "2"),
+        (&["find", "db"], 0, "app/db/host"),
+        (
+            &["find", "db", "--in", "values", "--preview", "4"],
+            0,
+            "app/db/host\tdb.i\ntop\tdb",
+        ),
+        (&["find", "db", "top"], 3, ""),
+        (
+            &["history", "app/log"],
+            0,
+            "6\tdelete\n4\tput\tdebug\n3\tput\tinfo",
+        ),
+        (&["history", "never"], 3, ""),
+        (
+            &["whoami"],
+            0,
+            "nobody: authentication is off\nmay do everything",
+        ),
+    ];
+    for (arguments, code, expected) in cases {
+        assert_eq!(
+            said(&nodes, arguments, code).await.trim_end(),
+            expected,
+            "{arguments:?}"
+        );
+    }
+    let found = said(&nodes, &["find", "top", "-o", "json"], 0).await;
+    assert!(!found.contains("value"), "it was not read: {found}");
+    let checks = said(&nodes, &["status", "--checks"], 0).await;
+    assert!(
+        checks.starts_with("1\tall checks pass\n") && checks.contains("MiB free"),
+        "{checks}"
+    );
+}
+
+#[tokio::test]
+async fn a_copy_keeps_leases_skips_what_exists_and_can_be_repeated() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let folder = TempDir::new().expect("a folder");
+    let script = r#"
+        seq 250 | sed 's/.*/{"key":"old\/&","value":"&"}/' | rkv import > /dev/null
+        lease=$(rkv lease new 1h)
+        rkv put old/7 leased --lease $lease > /dev/null
+        rkv put old/7 still --keep-lease > /dev/null
+        rkv put new/9 mine > /dev/null
+        rkv cp old/ new/
+        rkv cp old/ new/
+        rkv get new/9; rkv get new/7; echo
+        rkv lease ls --details | cut -f 3,4
+        rkv cp old/ old/x 2> /dev/null || echo $?"#;
+    let expected = "249 keys copied, 1 skipped because they exist\n0 keys copied, 250 skipped because they exist\n\
+                    minestill\n3600 s\t2\n2\n";
+    assert_eq!(
+        run_program(shell(&nodes, script, folder.path())).await,
+        expected
+    );
+}
