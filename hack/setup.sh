@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs missing tools for building rkv. Prints nothing if there is nothing to do.
-# Usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --nginx | --lint | --kubernetes | --bench]
+# Usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --nginx | --lint | --console | --kubernetes | --bench]
 # --all installs what `hack/test.sh --all` needs, and lists it first.
 # --guests installs tools for hack/guests.sh: state machines in C and Python.
 # --metrics installs Prometheus for tests, without starting it.
@@ -8,6 +8,7 @@
 # --patroni installs PostgreSQL and Patroni for hack/patroni.py, without starting them.
 # --nginx installs nginx for tests, without starting it.
 # --lint installs what .ci/run needs: the checkers of scripts, and a C++ compiler for hack/fuzz.
+# --console installs what hack/console.sh needs: a browser with Playwright, TypeScript and biome.
 # --kubernetes installs what hack/kubernetes.sh needs: Go and tools for source packages.
 # --bench installs what hack/bench.sh needs: the load generator, etcd, NATS and ZooKeeper.
 set -euo pipefail
@@ -198,6 +199,7 @@ install_all() {
     [[ -z $missing ]] || fail "programs of these packages are still not on the PATH:"$'
 '"$missing"
   fi
+  install_console
   docker info >/dev/null 2>&1 || fail "no Docker engine answers. Install and start one yourself: it is a service"
   [[ $EUID -eq 0 ]] || fail "tests that fill a disk, limit memory or read packets need root"
 }
@@ -212,6 +214,26 @@ install_lint() {
     say "ruff and mypy: installing with pip"
     python3 -m venv "$place"
     "$place/bin/pip" --quiet --disable-pip-version-check install "ruff==0.14.*" "mypy==1.18.*"
+  fi
+}
+
+install_console() {
+  local tools=${XDG_DATA_HOME:-$HOME/.local/share}/rkv
+  has chromium || apt_install "a browser" chromium fonts-dejavu-core
+  if [[ ! -x $tools/console/bin/pytest ]]; then
+    install_python
+    say "Playwright, pytest and axe: installing with pip"
+    python3 -m venv "$tools/console"
+    "$tools/console/bin/pip" --quiet --disable-pip-version-check install \
+      "playwright==1.*" "axe-playwright-python==0.1.*" "pytest==9.*"
+  fi
+  if [[ -x $tools/web/bin/biome ]]; then
+    return
+  elif has micromamba; then
+    say "TypeScript and biome: installing from conda-forge"
+    micromamba create --quiet --yes --prefix "$tools/web" --override-channels --channel conda-forge typescript=5.9 biome=2.4
+  elif ! has tsc; then
+    apt_install "TypeScript" node-typescript
   fi
 }
 
@@ -252,10 +274,11 @@ case "$*" in
 --patroni) install_patroni ;;
 --nginx) install_nginx ;;
 --lint) install_lint ;;
+--console) install_console ;;
 --kubernetes) install_kubernetes ;;
 --bench) install_bench ;;
 *)
-  echo "usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --nginx | --lint | --kubernetes | --bench]" >&2
+  echo "usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --nginx | --lint | --console | --kubernetes | --bench]" >&2
   exit 2
   ;;
 esac

@@ -32,6 +32,7 @@ EOF
 print_help() {
     cat <<EOF
 
+  http://$(http_addr 1)/console/                                 the console, in a browser
   curl -L -X POST 'http://$(http_addr 1)/keys/hello?val=world'   write; -L follows the redirect to the leader
   curl http://$(http_addr 2)/keys/hello                          read, from any node
   curl http://$(http_addr 3)/servers                             the members
@@ -52,6 +53,7 @@ print_help_containers() {
   ${compose[*]} exec node-1 rkv put hello world             write, as the user root
   docker cp "\$(${compose[*]} ps -q node-1)":/data/client .   get the CA, and the certificate of root
   curl --cacert client/ca.crt --cert client/root.crt --key client/root.key https://node-2.localhost:10004/keys/hello
+  https://node-1.localhost:10002/console/                   the console. The password of root is in client/root.password
 
 EOF
     echo "Logs: ${compose[*]} logs. Stop and keep the data: ${compose[*]} stop."

@@ -107,7 +107,7 @@ faults() { "$target/debug/rkv-robustness" --seed "$SEED" "$@"; }
 left_to_all() {
     grep -rhoP --include='*.rs' '^\s*#\[ignore = "needs \K[^"]+' tests host fsm-guest hack | sort | uniq -c |
         sed -E 's/^ *1 /      1 test that needs /; t; s/([0-9]) /\1 tests that need /'
-    printf '        %s\n' "three minutes of faults, with a full disk" "the deliberate bugs" "etcd's own tests" \
+    printf '        %s\n' "the console in a browser" "three minutes of faults, with a full disk" "the deliberate bugs" "etcd's own tests" \
         "upgrades from ${RELEASED[*]}"
 }
 
@@ -138,6 +138,7 @@ phase Tests tests
 [[ -z $suite${chosen[*]} ]] || exit 0
 phase "Doc tests" doc_tests
 if $all; then
+    phase Console hack/console.sh test -s
     phase Faults faults --minutes 3
     phase "Deliberate bugs" faults --mutations
     phase "etcd's own tests" hack/etcd_tests.py "$target/debug/rkvd"

@@ -1,0 +1,32 @@
+#!/usr/bin/env bash
+# Checks the web console. Needs `hack/setup.sh --console`.
+# Usage: hack/console.sh lint | format | test [OPTION OF PYTEST...] | measure FOLDER
+# `test` uses what `hack/test.sh --build` has built. `-m smoke` chooses the tests of the gate, and `-s` shows the times.
+# `measure` prints the times of the console, and what it costs writers. FOLDER has release builds of rkvd and rkv.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+tools=${XDG_DATA_HOME:-$HOME/.local/share}/rkv
+# conda-forge's tsc finds its files by this variable.
+export CONDA_PREFIX=$tools/web PATH=$tools/web/bin:$PATH
+
+case ${1:-} in
+lint)
+    tsc --project host/console
+    if command -v biome >/dev/null; then
+        (cd host/console && biome ci --error-on-warnings --colors=off)
+    else
+        echo "console: biome is missing, so only the types were checked. It comes from conda-forge, with micromamba" >&2
+    fi
+    ;;
+format) cd host/console && biome check --write ;;
+test) "$tools/console/bin/python" -B -m pytest tests/console "${@:2}" ;;
+measure)
+    RKVD=$(realpath "${2:?measure needs the folder with rkvd and rkv}")/rkvd "$tools/console/bin/python" -B -m pytest -q -s \
+        tests/console/{test_faults.py,measure_load.py} -k 'million or loss_of_the_leader or five_tabs'
+    ;;
+*)
+    echo "usage: hack/console.sh lint | format | test [OPTION OF PYTEST...] | measure FOLDER" >&2
+    exit 2
+    ;;
+esac
