@@ -74,6 +74,7 @@ type Stats = {
   version: string;
   state: string;
   term: number;
+  time_ms?: number;
   log_version: number;
   newest_log_version: number;
   committed_index: number | null;
@@ -107,7 +108,11 @@ type Overview = {
   nodes: { id: number; reachable: boolean; ready: string[]; compiling: string[]; failed: Record<string, string> }[];
 };
 
-type Module = { module: string; size: number; description: { name: string; version: string } | null };
+type Module = {
+  module: string;
+  size: number;
+  description: { name: string; version: string; protocols: string[] } | null;
+};
 
 type DryRun = {
   accepted: boolean;

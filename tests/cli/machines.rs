@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
-use rkv_tests::command_line::{addresses, command, run, said};
+use rkv_tests::command_line::{addresses, command, run, said, warned};
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Cluster, Process, guest, rkvd, run_program};
 use serde_json::Value;
@@ -25,17 +25,6 @@ async fn machines(nodes: &[SocketAddr]) -> Vec<Value> {
     let lines = said(nodes, &["machine", "ls", "-o", "json"], 0).await;
     let lines = lines.lines().map(serde_json::from_str);
     lines.collect::<Result<_, _>>().expect("JSON")
-}
-
-/// Why the program has refused something. Fails unless it ends with this code.
-async fn refused(nodes: &[SocketAddr], arguments: &[&str], code: i32) -> String {
-    let output = run(nodes, arguments, b"").await;
-    assert_eq!(
-        output.status.code(),
-        Some(code),
-        "{arguments:?}: {output:?}"
-    );
-    String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 #[tokio::test]
@@ -59,7 +48,7 @@ async fn a_state_machine_comes_and_goes_beside_the_keys() {
     query.env("RKV_MACHINE", "jobs");
     let queues = run_program(query).await;
     assert!(queues.contains(r#""ready":1"#), "{queues}");
-    let query_main = refused(&nodes, &["fsm", "query", QUEUES], 1).await;
+    let query_main = warned(&nodes, &["fsm", "query", QUEUES], 1).await;
     assert!(!query_main.contains("ready"), "{query_main}");
     let listed = machines(&nodes).await;
     let names = listed.iter().map(|it| (&it["machine"], &it["name"]));
@@ -72,9 +61,9 @@ async fn a_state_machine_comes_and_goes_beside_the_keys() {
     assert_eq!(listed[1]["module"], id);
 
     said(&nodes, &["machine", "rm", "jobs"], 0).await;
-    let gone = refused(&nodes, &call, 1).await;
+    let gone = warned(&nodes, &call, 1).await;
     assert!(gone.contains("no state machine `jobs`"), "{gone}");
-    refused(&nodes, &["machine", "rm", "jobs"], 1).await;
+    warned(&nodes, &["machine", "rm", "jobs"], 1).await;
     assert_eq!(machines(&nodes).await.len(), 1);
     // Its state is gone, and its module is not.
     said(&nodes, &["machine", "add", "jobs", id], 0).await;
@@ -110,7 +99,7 @@ async fn a_module_is_shipped_to_one_state_machine() {
         hint.contains("--reset") && hint.contains(way_back),
         "{hint}"
     );
-    let other = refused(&nodes, &["machine", "add", "jobs", &ledger], 1).await;
+    let other = warned(&nodes, &["machine", "add", "jobs", &ledger], 1).await;
     assert!(other.contains("/machines/jobs/activate"), "{other}");
 
     let reset = ship(&ledger, &["--reset"]).await;
@@ -170,7 +159,7 @@ async fn what_a_command_cannot_use_is_refused() {
         &["fsm", "query", "q", "--machine", ""],
         &["machine", "add", "jobs"],
     ] {
-        refused(&nodes, wrong, 2).await;
+        warned(&nodes, wrong, 2).await;
     }
     let no_module = "0".repeat(64);
     for (wrong, reason) in [
@@ -186,7 +175,7 @@ async fn what_a_command_cannot_use_is_refused() {
         (&["machine", "add", "jobs", &no_module], &no_module),
         (&["machine", "rm", "main"], "every cluster has"),
     ] {
-        let error = refused(&nodes, wrong, 1).await;
+        let error = warned(&nodes, wrong, 1).await;
         assert!(error.contains(reason), "{wrong:?}: {error}");
     }
     assert_eq!(machines(&nodes).await.len(), 1);
@@ -216,7 +205,7 @@ async fn a_role_may_call_one_state_machine() {
             2,
         ),
     ] {
-        refused(&nodes, wrong, code).await;
+        warned(&nodes, wrong, code).await;
     }
     for (user, role) in [("root", "root"), ("shop", "app")] {
         let mut add = command(&nodes, &["user", "add", user, "--role", role]);
@@ -244,7 +233,7 @@ async fn a_core_module_that_is_cut_off_is_refused_by_its_name() {
     fs::write(&file, b"\0asm\x01\0\0\0\x01\x7f").expect("writes");
     let file = file.to_str().expect("a path");
     let nodes = addresses(&cluster);
-    let reason = refused(&nodes, &["machine", "add", "jobs", file], 1).await;
+    let reason = warned(&nodes, &["machine", "add", "jobs", file], 1).await;
     assert!(
         reason.contains(&format!("cannot make a component of {file}")),
         "{reason}"

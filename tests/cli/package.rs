@@ -124,20 +124,16 @@ async fn the_package_runs_in_an_empty_root() {
     assert_eq!(rkv(&["get", "a"]).await, "1");
     stop(node).await;
 
-    // That such a folder builds is a test of the command line: there is no compiler here.
+    // There is no compiler here. A test of the command line builds the folder that `rkv` makes outside.
     rkv(&["fsm", "new", "/jobs"]).await;
-    let manifest = fs::read_to_string(root.join("jobs/Cargo.toml")).expect("a manifest");
-    let mut paths = manifest
-        .split("path = \"")
-        .skip(1)
-        .filter_map(|rest| rest.split('"').next());
-    assert!(
-        paths.any(
-            |path| root.join("jobs").join(path).join("Cargo.toml").is_file()
-                && !path.starts_with('/')
-        ),
-        "{manifest}"
-    );
+    let outside = TempDir::new().expect("a folder");
+    let mut new = Command::new(rkvd().with_file_name("rkv"));
+    new.args(["fsm", "new"]).arg(outside.path().join("jobs"));
+    run_program(new).await;
+    let mut diff = Command::new("diff");
+    diff.arg("-r")
+        .args([root.join("jobs"), outside.path().join("jobs")]);
+    run_program(diff).await;
 
     let mut purge = Command::new("dpkg");
     purge.arg("--root").arg(&root).args(["--purge", "rkv"]);

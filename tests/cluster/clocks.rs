@@ -240,4 +240,21 @@ async fn one_clock_that_is_ahead_deletes_no_token() {
     clock.shell(&cluster, &login).await.expect("a login");
     let listed = clock.shell(&cluster, "rkv token ls").await.expect("a list");
     assert!(listed.contains("deploy"), "{listed}");
+    let status = clock.shell(&cluster, "rkv status").await.expect("a status");
+    assert!(
+        status.contains("the clock of node 3 is 120 minutes ahead"),
+        "{status}"
+    );
+
+    // Its token would be valid for that long on the others.
+    wrong.set(200 * DAY);
+    let password = fs::read_to_string(cluster.data_dir(1).join("client/root.password"));
+    let login = serde_json::json!({ "user": "root", "password": password.expect("a file").trim() });
+    until("it makes no token", TIMEOUT, async || {
+        let answer = clock
+            .shell(&cluster, &format!("curl -sk {node}/login -d '{login}'"))
+            .await?;
+        check(answer.contains("wrong_clock"), || answer)
+    })
+    .await;
 }

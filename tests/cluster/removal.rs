@@ -139,7 +139,18 @@ async fn assert_reports_removal(cluster: &Cluster, id: u64) {
     assert!(problem.detail.contains("new --id"), "{problem:?}");
     let ready = node.get("/readyz").await.expect(503);
     assert!(ready.text().contains("[-]voter failed: node"), "{ready}");
-    for outdated in ["/servers", "/stats?scope=cluster", "/fsm", "/ca.crt"] {
+    for outdated in [
+        "/servers",
+        "/stats?scope=cluster",
+        "/fsm",
+        "/fsm/modules",
+        "/ca.crt",
+        "/auth",
+        "/users",
+        "/roles",
+        "/tokens",
+        "/whoami",
+    ] {
         assert_eq!(node.get(outdated).await.problem(503).code, "removed");
     }
     // A restart would not help.

@@ -18,22 +18,11 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::{env, fs};
 
-use rkv_tests::command_line::{addresses, command, run, said};
+use rkv_tests::command_line::{addresses, command, run, said, warned};
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Cluster, Process, guest, rkvd, run_program};
 use serde_json::Value;
 use tempfile::TempDir;
-
-/// What the program says on standard error. Fails unless it ends with this code.
-async fn warned(nodes: &[SocketAddr], arguments: &[&str], code: i32) -> String {
-    let output = run(nodes, arguments, b"").await;
-    assert_eq!(
-        output.status.code(),
-        Some(code),
-        "{arguments:?}: {output:?}"
-    );
-    String::from_utf8_lossy(&output.stderr).into_owned()
-}
 
 /// The flags for root, in the folder `client` of a secure node.
 const ROOT_FILES: [&str; 6] = [

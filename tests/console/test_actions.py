@@ -155,7 +155,7 @@ def test_state_machines(cluster, console, ways):
     cluster.rkv("fsm", "call", "--machine", "counter", "add")
     show("versions")
     console.click("Roll back")
-    expect(console.dialog).to_contain_text("drops 1 command since")
+    expect(console.dialog).to_contain_text("drops 1 command since the switch")
     ways.finish(state="previous", typed="counter")
     assert (machine(), cluster.rkv("fsm", "query", "--machine", "counter", "get")) == (first, "1")
 

@@ -54,6 +54,13 @@ def test_values_survive_a_save(cluster, console):
     assert console.download(lambda: console.click("Download")) == after
 
 
+def test_the_diff_of_a_long_line_shows_the_change(cluster, console):
+    cluster.put({"key": "a" * 50_000 + "b" * 50_000})
+    edit(console, cluster, "key", lambda text: text.replace("ab", "a!b"))
+    console.click("Review and save")
+    expect(console.dialog.locator(".added")).to_have_text(f"+ …{'a' * 60}!{'b' * 60}…")
+
+
 def test_an_edit_outlasts_a_visit_to_another_screen(cluster, console):
     cluster.put({"key": "a"})
     edit(console, cluster, "key", lambda _: "unsaved")

@@ -104,6 +104,49 @@ def test_an_activation_does_not_replace_one_that_came_after_its_dry_run(cluster,
     expect(console.dialog.get_by_role("alert")).to_contain_text("was expected to be active")
 
 
+def test_the_last_copy_of_a_state_is_deleted_only_on_demand(cluster, console):
+    cluster.put({"precious": "x"})
+    store = cluster.api("GET", "/fsm")["active"]["module"]
+    cluster.rkv("fsm", "ship", module("rkv-quota"), "--reset", "--unchecked", "--yes")
+    for query, button, choice in [
+        ({"tab": "ship", "module": store}, "Activate…", {}),
+        ({}, "Roll back", {"state": "migrate"}),
+    ]:
+        console.open(cluster, "machines", name="main", **query)
+        console.click(button)
+        default = console.dialog.locator("select").input_value()
+        console.fill(**choice, typed="main")
+        console.dialog.locator("[type=submit]").click()
+        expect(console.dialog.get_by_role("alert")).to_contain_text("would delete the kept state")
+    console.fill(state=default)
+    console.submit()
+    assert cluster.value("precious") == b"x"
+
+
+def test_keys_are_not_called_live_without_a_majority(cluster, console):
+    cluster.put({"key": "x"})
+    page = console.open(cluster, "keys")
+    expect(page.get_by_text("Live")).to_be_visible()
+    for node in [node for node in cluster.processes if cluster.url(node) not in page.url]:
+        cluster.kill(node)
+    expect(page.get_by_text(" s old")).to_be_visible()
+    expect(page.get_by_role("button", name="Show stale data")).to_be_visible()
+
+
+def test_a_list_opens_at_its_key_and_stays_there_while_keys_above_change(cluster, console):
+    cluster.put({f"k{at:04}": "x" for at in range(3000)})
+    page = console.open(cluster, "keys", key="k2500")
+    expect(console.row("k2500")).to_be_in_viewport()
+    place = console.row("k2500").bounding_box()
+    for change, count in [
+        (lambda: cluster.rkv("del", "--yes", "--prefix", "k0"), "2,000"),
+        (lambda: cluster.put({f"a{at}": "x" for at in range(1500)}), "3,500"),
+    ]:
+        change()
+        expect(page.get_by_text(f"{count} keys")).to_be_visible()
+        assert console.row("k2500").bounding_box() == place
+
+
 def fill_with_a_million(cluster):
     def write(batch):
         pairs = {f"users/{at // 10_000:02}/{at:07}": "value" for at in range(batch * 100, batch * 100 + 100)}

@@ -60,3 +60,14 @@ pub async fn said(nodes: &[SocketAddr], arguments: &[&str], code: i32) -> String
     );
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
+
+/// What the program says on standard error. Fails unless it ends with this code.
+pub async fn warned(nodes: &[SocketAddr], arguments: &[&str], code: i32) -> String {
+    let output = run(nodes, arguments, b"").await;
+    assert_eq!(
+        output.status.code(),
+        Some(code),
+        "{arguments:?}: {output:?}"
+    );
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}

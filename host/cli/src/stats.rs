@@ -33,6 +33,8 @@ pub(crate) struct Stats {
     pub(crate) fsm: Fsm,
     machines: BTreeMap<String, Fsm>,
     warnings: Vec<String>,
+    #[serde(skip_serializing)]
+    time_ms: Option<i64>,
     log_version: u32,
     newest_log_version: u32,
 }
@@ -105,9 +107,28 @@ impl Cluster {
         most.into_iter().map(usage).collect()
     }
 
+    /// The clocks that differ from the middle one by a minute or more.
+    fn wrong_clocks(&self) -> impl Iterator<Item = String> {
+        let times = self
+            .answering()
+            .filter_map(|(id, stats)| Some((stats.time_ms?, id)));
+        let mut times: Vec<(i64, u64)> = times.collect();
+        times.sort_unstable();
+        let middle = times
+            .get(times.len().saturating_sub(1) / 2)
+            .map_or(0, |it| it.0);
+        times.into_iter().filter_map(move |(time, id)| {
+            let side = if time > middle { "ahead" } else { "behind" };
+            let ms = time.abs_diff(middle);
+            (ms >= 60_000).then(|| {
+                format!("the clock of node {id} is {} minutes {side}: tokens and certificates expire by it", (ms + 30_000) / 60_000)
+            })
+        })
+    }
+
     /// What is wrong with any state machine or node. What several nodes say of a machine is there once.
     pub(crate) fn warnings(&self) -> BTreeSet<String> {
-        let mut all = BTreeSet::new();
+        let mut all: BTreeSet<String> = self.wrong_clocks().collect();
         for (id, stats) in self.answering() {
             for (name, fsm) in stats.machines() {
                 all.extend(fsm.warnings.iter().map(|warning| match name {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use rkv_client::Client;
 use rkv_client::keys::encoded;
 use rkv_client::status::Me;
@@ -20,6 +20,11 @@ pub(crate) async fn send(
     path: &str,
     body: &str,
 ) -> anyhow::Result<()> {
+    // Names are encoded, so each slash is one of the route.
+    ensure!(
+        !path.ends_with('/') && !path.contains("//"),
+        "a name is empty"
+    );
     client.api(method, path, body.to_owned()).await?;
     Ok(())
 }

@@ -12,7 +12,7 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::{HttpConnector, HttpInfo, capture_connection};
 use hyper_util::client::legacy::{Client as HttpClient, Error as HttpError};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use rustls::AlertDescription;
+use rustls::{AlertDescription, CertificateError};
 
 use crate::Error;
 use crate::answer::{Answer, Limit, nothing_within};
@@ -310,6 +310,11 @@ fn causes(error: &Cause) -> impl Iterator<Item = &Cause> {
 /// With TLS 1.3 the client hears of its own only after it has sent the request. The node has not read that.
 fn distrust(error: &rustls::Error) -> Option<String> {
     let what = match error {
+        rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
+            return Some(format!(
+                "{error}: this client does not have the CA of the node, or has it from before a rotation"
+            ));
+        }
         rustls::Error::InvalidCertificate(_) => return Some(error.to_string()),
         rustls::Error::AlertReceived(alert) => match alert {
             AlertDescription::CertificateExpired => "has expired, or is not valid yet",

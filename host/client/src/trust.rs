@@ -32,7 +32,7 @@ pub(crate) struct Own {
 impl Own {
     /// Reads a certificate and its key, both in PEM format.
     pub(crate) fn pem(certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
-        let refuse = |error: pem::Error| Error::Certificate(error.to_string());
+        let refuse = |error: pem::Error| Error::Certificate(malformed(&error));
         let (certificate, key) = (without_marks(certificate), without_marks(key));
         if key.contains("BEGIN ENCRYPTED PRIVATE KEY") || key.contains("Proc-Type: 4,ENCRYPTED") {
             let reason = "its key is encrypted: `openssl pkey -in FILE -out NEW` writes it without a passphrase";
@@ -44,6 +44,25 @@ impl Own {
             chain: chain.map_err(refuse)?,
             key: PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(refuse)?,
         })
+    }
+}
+
+fn malformed(error: &pem::Error) -> String {
+    match error {
+        pem::Error::MissingSectionEnd { .. } => "the line with END is missing".to_owned(),
+        pem::Error::NoItemsFound => "there is no key in PEM format".to_owned(),
+        error => error.to_string(),
+    }
+}
+
+/// Adds the files to an error about their content.
+fn found_in(paths: &[&Path]) -> impl Fn(Error) -> Error {
+    let names: Vec<String> = paths.iter().map(|it| it.display().to_string()).collect();
+    let names = names.join(", ");
+    move |error| match error {
+        Error::Ca(reason) => Error::Ca(format!("{names}: {reason}")),
+        Error::Certificate(reason) => Error::Certificate(format!("{names}: {reason}")),
+        error => error,
     }
 }
 
@@ -79,7 +98,7 @@ impl Roots {
         let refuse = |reason: String| Error::Ca(reason);
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(without_marks(text).as_bytes()) {
-            let certificate = certificate.map_err(|error| refuse(error.to_string()))?;
+            let certificate = certificate.map_err(|error| refuse(malformed(&error)))?;
             let added = roots.add(certificate);
             added.map_err(|error| refuse(error.to_string()))?;
         }
@@ -116,7 +135,7 @@ impl Trust {
     /// The same with the CA certificates in a file.
     pub(crate) fn with_roots_file(self, path: &Path) -> Result<Self, Error> {
         Ok(Self {
-            roots: Roots::pem(&read(path).map_err(Error::Ca)?)?,
+            roots: Roots::pem(&read(path).map_err(Error::Ca)?).map_err(found_in(&[path]))?,
             // A pipe can be read only once.
             roots_file: path.is_file().then(|| path.to_owned()),
             ..self
@@ -128,11 +147,13 @@ impl Trust {
         let [certificate, key] = paths.map(|path| read(path).map_err(Error::Certificate));
         let are_files = paths.iter().all(|path| path.is_file());
         let trust = Self {
-            own: Some(Arc::new(Own::pem(&certificate?, &key?)?)),
+            own: Some(Arc::new(
+                Own::pem(&certificate?, &key?).map_err(found_in(&paths))?,
+            )),
             own_files: are_files.then(|| paths.map(Path::to_owned)),
             ..self
         };
-        trust.config().map(|_| trust)
+        trust.config().map(|_| trust).map_err(found_in(&paths))
     }
 
     /// The same with what its files have now, if that is usable and something else. Files that are being replaced may not

@@ -28,10 +28,16 @@ const FULL: &str = "full";
 /// Clients of each machine.
 const CLIENTS: usize = 8;
 
+/// What each client sends at least. With fewer, one stall of the whole host would fail most of a machine's commands.
+const MIN_COMMANDS: usize = 8;
+
 /// Between two requests of a client.
 const PAUSE: Duration = Duration::from_millis(50);
 
 const SECOND: Duration = Duration::from_secs(1);
+
+/// That of a command, or why it has none.
+type Response = Result<String, String>;
 
 impl Nemesis {
     /// Adds six machines to the keys, the ledger, the queue and [`TROUBLED`], makes trouble, and removes them. Expects that
@@ -63,8 +69,13 @@ impl Nemesis {
         };
         let writes = async {
             let mut writes = Vec::new();
-            while Instant::now() < end {
-                writes.push(self.write_probe().await);
+            while Instant::now() < end || writes.len() < MIN_COMMANDS {
+                let is_done = self.write_probe().await;
+                writes.push(
+                    is_done
+                        .then(String::new)
+                        .ok_or("no write in time".to_owned()),
+                );
                 sleep(PAUSE).await;
             }
             writes
@@ -77,10 +88,10 @@ impl Nemesis {
             send(&client, FULL, &["eat"], end),
             activations,
         );
-        self.expect_most("main", writes.into_iter());
+        self.expect_most("main", &writes);
         self.expect_distinct(SWITCHED, &switched);
         for (name, counts) in COUNTERS.into_iter().zip(counters) {
-            self.expect_most(name, counts.iter().map(Option::is_some));
+            self.expect_most(name, &counts);
             self.expect_distinct(name, &counts);
         }
 
@@ -91,17 +102,17 @@ impl Nemesis {
         true
     }
 
-    fn expect_most(&self, machine: &str, succeeded: impl ExactSizeIterator<Item = bool>) {
-        let all = succeeded.len();
-        let failed = succeeded.filter(|succeeded| !succeeded).count();
+    fn expect_most(&self, machine: &str, results: &[Response]) {
+        let failures: Vec<&String> = results.iter().filter_map(|it| it.as_ref().err()).collect();
+        let (failed, all) = (failures.len(), results.len());
         if 2 * failed > all {
             self.run.violation(format!(
-                "machines in trouble have stopped {machine}: {failed} of {all} commands failed"
+                "machines in trouble have stopped {machine}: {failed} of {all} commands failed, the first with: {}", failures[0]
             ));
         }
     }
 
-    fn expect_distinct(&self, machine: &str, counts: &[Option<String>]) {
+    fn expect_distinct(&self, machine: &str, counts: &[Response]) {
         let mut seen = BTreeSet::new();
         if let Some(count) = counts.iter().flatten().find(|count| !seen.insert(*count)) {
             self.run
@@ -110,26 +121,25 @@ impl Nemesis {
     }
 }
 
-/// Lets the clients of a machine send these commands in turn. Returns the responses, `None` for a command that failed.
+/// Lets the clients of a machine send these commands in turn.
 async fn send(
     client: &Client,
     machine: &str,
     commands: &[&'static str],
     end: Instant,
-) -> Vec<Option<String>> {
+) -> Vec<Response> {
     let target = format!("/machines/{machine}/apply");
     let clients = (0..CLIENTS).map(async |number| {
         let mut responses = Vec::new();
-        while Instant::now() < end {
+        while Instant::now() < end || responses.len() < MIN_COMMANDS {
             let command = commands[(number + responses.len()) % commands.len()];
             let answer = client.try_follow(Method::POST, &target, command).await;
             let is_done = Outcome::of(&answer) == Outcome::Acknowledged;
-            responses.push(
-                answer
-                    .ok()
-                    .filter(|_| is_done)
-                    .map(|it| it.text().to_owned()),
-            );
+            responses.push(match answer {
+                Ok(answer) if is_done => Ok(answer.text().to_owned()),
+                Ok(answer) => Err(answer.to_string()),
+                Err(error) => Err(error.to_string()),
+            });
             sleep(PAUSE).await;
         }
         responses

@@ -78,8 +78,9 @@ customElements.define("rkv-view", View);
 
 /** @param {string} className @param {(signal: AbortSignal, element: HTMLElement) => Child} build */
 export function view(className, build) {
-  const element = new View();
-  return equip(element, { class: className || null }, [build(element.life.signal, element)]);
+  const element = equip(new View(), { class: className || null }, []);
+  fill(element, build(element.life.signal, element));
+  return element;
 }
 
 /** Offers a file for download. @param {string} name @param {BlobPart[]} parts */

@@ -62,6 +62,14 @@ function findingsOf(stats) {
       remedy: "Make room: a node stops when its disk is full.",
     });
   }
+  const times = answering()
+    .flatMap((it) => it.time_ms ?? [])
+    .sort((a, b) => a - b);
+  const skew = stats.time_ms ? (stats.time_ms - times[(times.length - 1) >> 1]) / 1000 : 0;
+  if (Math.abs(skew) >= 60) {
+    const what = `Its clock is ${duration(Math.abs(skew))} ${skew > 0 ? "ahead" : "behind"}.`;
+    found.push({ tone: "warn", what, remedy: "Set it: tokens and certificates expire by it." });
+  }
   if (
     answering().every((it) => it.log_version < it.newest_log_version) &&
     answering().length === monitor.nodes.length

@@ -27,6 +27,9 @@ const channel = new BroadcastChannel(NAME);
 /** Kept, in memory only, until a majority can make a token. @type {{ user: string, password: string } | null} */
 let pending = null;
 
+/** The token of a sign-out that the cluster has not confirmed. The user's next sign-in revokes it. @type {{ user: string, name: string } | null} */
+let unrevoked = null;
+
 /** @returns {Token | null} */
 const stored = () => JSON.parse(sessionStorage.getItem(NAME) ?? "null");
 
@@ -121,8 +124,9 @@ export async function signOut() {
       { ...calls.revokeToken(user, name), seconds: 4 },
       { authorization: identity.authorization, retries: 1 },
     ).catch((error) => {
-      if (!isRefusal(error))
-        notice += ` The cluster has not confirmed that the token ${name} is revoked. It expires within 8 hours.`;
+      if (isRefusal(error)) return;
+      unrevoked = { user, name };
+      notice += ` The cluster has not confirmed that the token ${name} is revoked. It expires within 8 hours.`;
     });
   }
   channel.postMessage({ end: notice });
@@ -156,4 +160,10 @@ export async function refresh() {
   // An error shows in the requests of the screen, too.
   if (token && waiting === pending) await share(token).catch(() => {});
   else if (session.me) await identify().catch(() => {});
+  if (unrevoked && unrevoked.user === session.me?.user && stored()) {
+    const status = await send(calls.revokeToken(unrevoked.user, unrevoked.name), { retries: 0 }).catch(
+      (error) => error.status,
+    );
+    if (status === null || status === 404) unrevoked = null;
+  }
 }

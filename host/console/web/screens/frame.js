@@ -27,7 +27,7 @@ const SCREENS = [
   ["backup", "Backup", backupScreen],
 ];
 
-const RIGHTS_MS = 10_000;
+const RIGHTS_MS = 5000;
 
 /** @param {Me} me */
 function showRights(me) {

@@ -85,6 +85,8 @@ export function ask(action) {
         close();
         if (told) toast(told);
       } catch (error) {
+        // What `calls` has thrown stands there already.
+        if (!left) fill(lines);
         // A request that was sent goes on after its dialog is closed.
         if (signal.aborted) tell(action.title, problem(error));
         else fill(outcome, problem(error));

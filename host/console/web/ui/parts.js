@@ -108,6 +108,9 @@ export const forbidden = (lacks, what) => empty(`You may not ${what}`, h("p", ""
 const HINTS = {
   foreign_page:
     "If a proxy is in between, it must pass the header Host on, with its port. For nginx: proxy_set_header Host $http_host;",
+  no_quorum: "If this lasts, the screen Cluster tells which nodes are missing.",
+  no_leader: "If this lasts, the screen Cluster tells which nodes are missing.",
+  permission_denied: "Your name in the top bar shows your rights.",
   not_kv: "The state machine main has a module that is no key-value store.",
 };
 

@@ -49,6 +49,29 @@ export class Rows extends HTMLElement {
     this.resizes.disconnect();
   }
 
+  /** The index of the first visible row. */
+  get top() {
+    return Math.floor(this.scrollTop / HEIGHT);
+  }
+
+  /** Follows the visible rows, after so many were added above them. @param {number} rows */
+  shift(rows) {
+    const top = this.scrollTop + rows * HEIGHT;
+    this.inner.style.height = `${this.source.length() * HEIGHT}px`;
+    if (rows) this.scrollTop = top;
+    this.active += rows;
+    this.draw();
+  }
+
+  /** Moves the keyboard to a row, and scrolls to it. @param {number} index */
+  reveal(index) {
+    this.inner.style.height = `${this.source.length() * HEIGHT}px`;
+    this.active = Math.max(0, Math.min(this.source.length() - 1, index));
+    const top = this.active * HEIGHT;
+    this.scrollTop = Math.max(top + HEIGHT - this.clientHeight, Math.min(this.scrollTop, top));
+    this.draw();
+  }
+
   /** The index after the last row that is drawn. */
   get end() {
     return Math.ceil((this.scrollTop + this.clientHeight) / HEIGHT) + SPARE;
@@ -56,7 +79,7 @@ export class Rows extends HTMLElement {
 
   draw() {
     const length = this.source.length();
-    const [first, end] = [Math.max(0, Math.floor(this.scrollTop / HEIGHT) - SPARE), Math.min(length, this.end)];
+    const [first, end] = [Math.max(0, this.top - SPARE), Math.min(length, this.end)];
     this.active = Math.max(0, Math.min(this.active, length - 1));
     this.inner.style.height = `${length * HEIGHT}px`;
     this.inner.style.paddingTop = `${first * HEIGHT}px`;
@@ -84,13 +107,8 @@ export class Rows extends HTMLElement {
       event.key
     ];
     if (event.altKey || event.ctrlKey || event.metaKey) return;
-    if (step !== undefined) {
-      this.active = Math.max(0, Math.min(this.source.length() - 1, this.active + step));
-      const top = this.active * HEIGHT;
-      this.scrollTop = Math.max(top + HEIGHT - this.clientHeight, Math.min(this.scrollTop, top));
-      this.draw();
-    } else if (["Enter", " ", "ArrowRight"].includes(event.key) && this.source.length())
-      this.source.choose(this.active);
+    if (step !== undefined) this.reveal(this.active + step);
+    else if (["Enter", " ", "ArrowRight"].includes(event.key) && this.source.length()) this.source.choose(this.active);
     else if (["ArrowLeft", "Backspace"].includes(event.key)) this.source.leave?.();
     else return;
     event.preventDefault();

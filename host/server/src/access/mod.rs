@@ -45,9 +45,16 @@ pub(crate) enum AccessError {
     /// [`AuthError::Invalid`], whose text is etcd's and names no cause.
     #[error("{}: {}", AuthError::Invalid, .0)]
     Invalid(&'static str),
+    #[error(
+        "the clock of this node is more than a day ahead of most others, so it makes no token that expires"
+    )]
+    WrongClock,
     #[error(transparent)]
     Propose(ProposeError),
 }
+
+/// How far the clock of a node may be ahead, in ms: its tokens last that much too long. Certificates allow the same.
+const CLOCK_ERROR_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// The only reason for which a change of this kind is invalid.
 fn why_invalid(kind: &Kind) -> &'static str {
@@ -220,12 +227,20 @@ impl Access {
         token: Token,
         client: ClientCommand,
     ) -> Result<String, AccessError> {
+        let agreed_ms = self.consensus.status.time_of_majority().await;
+        let now_ms = clock::now_ms();
+        if token.expires_ms > 0
+            && agreed_ms.is_some_and(|agreed| now_ms.saturating_sub(agreed) > CLOCK_ERROR_MS)
+        {
+            return Err(AccessError::WrongClock);
+        }
         let secret = new_secret::<32>()?;
         let (user, digest) = (token.user.clone(), digest(&secret));
         let new = Kind::AddToken(NewToken {
             digest: digest.clone(),
             token: Some(token),
-            now_ms: self.time_to_forget().await,
+            // Tokens that have expired by this time are deleted for good, so one clock is not enough.
+            now_ms: agreed_ms.unwrap_or(0).min(now_ms),
         });
         self.change(new, client).await?;
         let auth = self.auth();
@@ -243,19 +258,6 @@ impl Access {
             return Err(Refused::Unknown.into());
         }
         Ok(secret)
-    }
-
-    /// The time by which expired tokens are deleted. That cannot be undone, so for a named one the clock of this node is
-    /// not enough. A client whose login is gone logs in again.
-    async fn time_to_forget(&self) -> u64 {
-        let (auth, now_ms) = (self.auth(), clock::now_ms());
-        let tokens = auth.tokens.values();
-        let expired = tokens.filter(|it| !it.name.is_empty() && !it.is_valid(now_ms));
-        let Some(first_end) = expired.map(|it| it.expires_ms).min() else {
-            return now_ms;
-        };
-        let agreed = self.consensus.status.time_of_majority().await;
-        agreed.unwrap_or(first_end - 1).min(now_ms)
     }
 
     /// Adds a user. No certificate of an earlier one of that name is valid for it.

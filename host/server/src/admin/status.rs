@@ -86,9 +86,8 @@ impl Service {
     }
 
     /// The members, as this node sees them.
-    pub(crate) async fn servers(&self) -> Result<Vec<ServerStatus>, Error> {
-        self.expect_member()?;
-        Ok(self.consensus.status.servers().await)
+    pub(crate) async fn servers(&self) -> Vec<ServerStatus> {
+        self.consensus.status.servers().await
     }
 
     /// Fails on a node that was removed: what it knows of its cluster is outdated.

@@ -1,5 +1,7 @@
 //! Users, roles and logins.
 
+use std::sync::Arc;
+
 use rkv_auth::{AuthError, Kind, NewUser, ROOT, RoleOfUser, RolePermission};
 use rkv_etcd_api::server::auth_server::Auth;
 use rkv_etcd_api::server::*;
@@ -7,7 +9,7 @@ use rkv_kv_api::etcd::ResponseHeader;
 use tonic::{Request, Response, Status};
 
 use super::Etcd;
-use super::errors::{access_status, refused_access};
+use super::errors::{access_status, admin_status, refused_access};
 use crate::access::Refused;
 
 impl Etcd {
@@ -20,6 +22,12 @@ impl Etcd {
         let changed = self.shared.access.change(kind, client).await;
         changed.map_err(access_status)?;
         Ok(self.present().await)
+    }
+
+    /// Users and roles, unless this node was removed and will never learn the present ones.
+    async fn users(&self) -> Result<Arc<rkv_auth::Auth>, Status> {
+        self.shared.admin.expect_member().map_err(admin_status)?;
+        Ok(self.shared.access.current().await)
     }
 
     /// The hash of the password of a request, unless its user is to have none.
@@ -64,7 +72,7 @@ impl Auth for Etcd {
         &self,
         _: Request<AuthStatusRequest>,
     ) -> Result<Response<AuthStatusResponse>, Status> {
-        let auth = self.shared.access.current().await;
+        let auth = self.users().await?;
         Ok(Response::new(AuthStatusResponse {
             header: self.present().await,
             enabled: auth.enabled,
@@ -92,7 +100,7 @@ impl Auth for Etcd {
         &self,
         _: Request<AuthUserListRequest>,
     ) -> Result<Response<AuthUserListResponse>, Status> {
-        let auth = self.shared.access.current().await;
+        let auth = self.users().await?;
         Ok(Response::new(AuthUserListResponse {
             header: self.present().await,
             users: auth.users.keys().cloned().collect(),
@@ -103,7 +111,7 @@ impl Auth for Etcd {
         &self,
         _: Request<AuthRoleListRequest>,
     ) -> Result<Response<AuthRoleListResponse>, Status> {
-        let auth = self.shared.access.current().await;
+        let auth = self.users().await?;
         Ok(Response::new(AuthRoleListResponse {
             header: self.present().await,
             roles: auth.roles.keys().cloned().collect(),
@@ -138,7 +146,7 @@ impl Auth for Etcd {
         &self,
         request: Request<AuthUserGetRequest>,
     ) -> Result<Response<AuthUserGetResponse>, Status> {
-        let auth = self.shared.access.current().await;
+        let auth = self.users().await?;
         let name = request.into_inner().name;
         let caller = self.kv.caller();
         caller.expect_self(&auth, &name).map_err(refused_access)?;
@@ -206,7 +214,7 @@ impl Auth for Etcd {
         &self,
         request: Request<AuthRoleGetRequest>,
     ) -> Result<Response<AuthRoleGetResponse>, Status> {
-        let auth = self.shared.access.current().await;
+        let auth = self.users().await?;
         let role = request.into_inner().role;
         if auth.enabled {
             let caller = self.kv.caller().user(&auth).map_err(refused_access)?;

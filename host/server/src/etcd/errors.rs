@@ -71,6 +71,7 @@ pub(super) fn access_status(error: AccessError) -> Status {
     match error {
         AccessError::Refused(refused) => refused_access(refused),
         AccessError::WrongPassword => Status::invalid_argument(text),
+        AccessError::WrongClock => Status::unavailable(text),
         // Clients compare the text.
         AccessError::Invalid(_) => access_status(AuthError::Invalid.into()),
         AccessError::Auth(

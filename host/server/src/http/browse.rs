@@ -53,7 +53,11 @@ impl Form {
             };
             return Ok(Some(Self::Search(Needle { bytes, within })));
         }
-        parameters.exclude(&["in"], "a request without search")?;
+        if parameters.bytes("in").is_some() {
+            return Err(Problem::bad_request(
+                "in says where a search looks, and search is missing",
+            ));
+        }
         let Some(delimiter) = filled("delimiter")? else {
             return Ok(None);
         };

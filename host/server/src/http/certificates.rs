@@ -16,7 +16,6 @@ use super::tls::Tls;
 use crate::access::AccessError;
 
 pub(super) fn authorities(api: &Api) -> Result<Authorities, Problem> {
-    api.admin.expect_member()?;
     let auth = api.access.auth();
     let authorities = auth.authorities.clone();
     Ok(authorities.ok_or(AccessError::from(AuthError::NoAuthorities))?)

@@ -110,6 +110,10 @@ impl From<AccessError> for Problem {
         let status = match error {
             AccessError::Refused(refused) => return refused.into(),
             AccessError::Propose(error) => return error.into(),
+            AccessError::WrongClock => {
+                return Self::unavailable("wrong_clock", "The clock is wrong", detail)
+                    .not_applied();
+            }
             AccessError::WrongPassword => return Refused::Unknown.into(),
             AccessError::Auth(
                 AuthError::UnknownUser

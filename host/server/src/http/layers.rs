@@ -16,6 +16,7 @@ use super::routes;
 use super::tls::Tls;
 use super::{body, content};
 use crate::access::Access;
+use crate::admin;
 use crate::audit::{self, Notes};
 use rkv_metrics::HttpMetrics;
 use rkv_raft::RaftNode;
@@ -101,6 +102,13 @@ pub(super) async fn pass(
         _ => checked,
     };
     let checked = is_private.and(checked);
+    let member = gate
+        .node
+        .as_ref()
+        .filter(|_| route.is_some_and(|route| route.is_by_member));
+    let removal = member.and_then(|node| node.removal());
+    let checked = checked
+        .and_then(|()| removal.map_or(Ok(()), |reason| Err(admin::Error::Removed(reason).into())));
     let is_by_leader = route.is_some_and(|route| route.is_by_leader);
     let mut response = match checked {
         Ok(()) => match gate.node.as_ref().filter(|_| is_by_leader) {

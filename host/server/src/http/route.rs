@@ -39,6 +39,8 @@ pub(super) struct Route {
     pub(super) is_conditional: bool,
     /// Whether only the leader can carry it out. Other nodes pass such requests on.
     pub(super) is_by_leader: bool,
+    /// Whether it answers with what this node knows of its cluster, even without a leader. A removed node refuses it.
+    pub(super) is_by_member: bool,
 }
 
 impl Route {
@@ -57,6 +59,7 @@ impl Route {
             needs,
             is_conditional: false,
             is_by_leader: false,
+            is_by_member: false,
         }
     }
 
@@ -69,6 +72,12 @@ impl Route {
     /// Only the leader can carry it out.
     pub(super) fn by_leader(mut self) -> Self {
         self.is_by_leader = true;
+        self
+    }
+
+    /// A node that was removed refuses it.
+    pub(super) fn by_member(mut self) -> Self {
+        self.is_by_member = true;
         self
     }
 

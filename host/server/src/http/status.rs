@@ -42,8 +42,8 @@ pub(super) async fn health(
     })
 }
 
-pub(super) async fn servers(api: Api) -> Result<Json<Vec<ServerStatus>>, Problem> {
-    Ok(Json(api.admin.servers().await?))
+pub(super) async fn servers(api: Api) -> Json<Vec<ServerStatus>> {
+    Json(api.admin.servers().await)
 }
 
 pub(super) async fn state(api: Api) -> &'static str {

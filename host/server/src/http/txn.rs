@@ -305,6 +305,11 @@ impl TryFrom<Put> for PutRequest {
                 return Err(invalid(detail.to_owned()));
             }
         };
+        if put.keep_lease && (put.ttl.is_some() || put.lease.is_some()) {
+            return Err(invalid(
+                "a put with keep_lease has neither ttl nor lease".to_owned(),
+            ));
+        }
         let ttl = match put.ttl {
             None => 0,
             Some(ttl) => {

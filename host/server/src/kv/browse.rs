@@ -1,4 +1,4 @@
-//! Folders and searches, for people who look around. Both leave out what the caller may not read.
+//! Folders, searches and counts, for people who look around. The first two leave out what the caller may not read.
 //!
 //! They read the present state piece by piece. To read one revision, each piece would go through all changes since.
 
@@ -25,6 +25,7 @@ const ANSWER_BYTES: usize = 1 << 20;
 /// The most that one call into the module reads.
 const PIECE_KEYS: usize = 2_000;
 const PIECE_BYTES: u64 = 256 << 10;
+const COUNTED_KEYS: i64 = 20_000;
 
 /// Where a search looks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -183,6 +184,8 @@ impl Service {
             let piece = piece_of(self.ask(query, Consistency::Stale).await?)?;
             rest.pass(&piece);
             keys = (keys * 2).min(PIECE_KEYS);
+            // A query may run on this thread, which has other requests to serve.
+            tokio::task::yield_now().await;
             for kv in piece.kvs {
                 let folder = folder_of(&kv.key);
                 if folder.is_some() && folder == page.browsed.cursor {
@@ -253,20 +256,31 @@ impl Service {
         })
     }
 
-    /// The number of keys in a range, and the revision at which there were so many.
+    /// A revision, and the number of keys in a range. Those that are written after that revision may count or not.
     pub(crate) async fn count(
         &self,
         range: &Range,
         consistency: Consistency,
     ) -> Result<(i64, i64), Error> {
-        let request = RangeRequest {
+        let _permit = self.begin_scan()?;
+        let (revision, _) = self.status(consistency).await?;
+        let mut request = RangeRequest {
             limit: 0,
             count_only: true,
             no_count: false,
+            max_visited: COUNTED_KEYS,
             ..range.request()
         };
-        let (revision, response, _) = self.range(request, consistency).await?;
-        Ok((range.revision.unwrap_or(revision), response.count))
+        let mut count = 0;
+        while !request.key.is_empty() {
+            let piece = piece_of(
+                self.ask_in_turn(query::Kind::Range(request.clone()).into())
+                    .await?,
+            )?;
+            count += piece.count;
+            request.key = piece.next_key;
+        }
+        Ok((range.revision.unwrap_or(revision), count))
     }
 }
 

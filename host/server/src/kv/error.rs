@@ -30,7 +30,7 @@ pub(crate) enum Error {
     BrokenModule,
     #[error("too many clients wait for changes or events on this node: the limit is {limit}")]
     TooManyListeners { limit: usize },
-    #[error("too many searches and histories are being read on this node: the limit is {limit}")]
+    #[error("too many searches, counts and histories at once on this node: the limit is {limit}")]
     TooManyScans { limit: usize },
     #[error(transparent)]
     EventsGone(#[from] EventsGone),

@@ -169,7 +169,7 @@ export function editor(key, draft, onEnd) {
     h(
       "div",
       "bar",
-      button("Review and save", review, { kind: "primary" }),
+      button("Review and save", review, { kind: "primary", lacks: forKey(key, "read", "write") }),
       button("Discard", discard),
       indent,
       h("span", "hint", note, "Ctrl-Enter reviews."),

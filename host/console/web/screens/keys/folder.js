@@ -5,6 +5,8 @@ import { entryOf, folderOf, keyOf, shown } from "../../lib/bytes.js";
 import * as calls from "../../lib/calls.js";
 import { fill, h, patch, view } from "../../lib/dom.js";
 import { counted, duration } from "../../lib/formats.js";
+import { leader } from "../../lib/health.js";
+import { monitor } from "../../lib/monitor.js";
 import { forPrefix } from "../../lib/rights.js";
 import { go, route } from "../../lib/route.js";
 import { listen, PAUSE_MS } from "../../lib/streams.js";
@@ -16,18 +18,26 @@ import { changes, here, isStale, keyRow, PREVIEW, readProblem } from "./state.js
 /** Rows that are read beyond the visible ones. */
 const PAGE = 150;
 
+/** Further rows that are read to reach a key. */
+const MAX_SOUGHT = 10_000;
+
 /** The least time from a change to the next read. It doubles while changes keep coming. */
 const MIN_PAUSE_MS = 100;
 
 /** @typedef {{ key: Bytes, entry?: Entry }} Row A folder has no entry. */
 
-/** At least `wanted` rows after a cursor, unless there are fewer. @param {Bytes} prefix @param {Bytes | undefined} after @param {number} wanted @param {AbortSignal} signal */
-async function read(prefix, after, wanted, signal) {
+/**
+ * At least `wanted` rows after a cursor, unless there are fewer. If the key `anchor` comes soon after them, also a page
+ * from that on.
+ * @param {Bytes} prefix @param {Bytes | undefined} after @param {number} wanted @param {AbortSignal} signal @param {Bytes} anchor
+ */
+async function read(prefix, after, wanted, signal, anchor = "") {
   /** @type {Row[]} */
   const rows = [];
   let [cursor, revision] = [after, Infinity];
+  const seeks = () => anchor > (rows.at(-PAGE)?.key ?? "") && rows.length < wanted + MAX_SOUGHT;
   do {
-    const paging = { after: cursor, limit: Math.min(1000, wanted - rows.length), preview: PREVIEW };
+    const paging = { after: cursor, limit: rows.length ? 1000 : Math.min(1000, wanted), preview: PREVIEW };
     /** @type {Page} */
     const page = await send(calls.folder(prefix, paging, isStale()), { signal });
     const both = [
@@ -37,7 +47,7 @@ async function read(prefix, after, wanted, signal) {
     rows.push(...both.sort((a, b) => (a.key < b.key ? -1 : 1)));
     cursor = page.cursor && keyOf(page.cursor);
     revision = Math.min(revision, page.revision);
-  } while (cursor !== undefined && rows.length < wanted);
+  } while (cursor !== undefined && (rows.length < wanted || seeks()));
   return { rows, cursor, revision };
 }
 
@@ -50,6 +60,8 @@ async function changed(prefix, revision, signal) {
   const end = new AbortController();
   signal.addEventListener("abort", () => end.abort(), { signal: end.signal });
   changes.addEventListener("write", () => end.abort(), { signal: end.signal });
+  // A stream goes on for half a minute without a leader, and its silence means nothing then.
+  monitor.addEventListener("change", () => leader() || end.abort(), { signal: end.signal });
   if (signal.aborted) end.abort();
   const pause = () => wait(end.signal, PAUSE_MS);
   if (isStale() || forPrefix(prefix, "read")) await pause();
@@ -117,14 +129,20 @@ export const folderList = (prefix, takesFocus) =>
       showStatus(true);
     };
     const refresh = async () => {
-      known = await read(prefix, undefined, list.end + PAGE, signal);
+      // The list begins at the key that a link names. Later it stays at its first row, whatever happens above that.
+      const anchor = () => (readAt ? known.rows[list.top || -1]?.key : route().query.key) ?? "";
+      const fresh = await read(prefix, undefined, list.end + PAGE, signal, anchor());
+      const [key, isFirst] = [anchor(), !readAt];
+      const index = key ? fresh.rows.findIndex((it) => it.key >= key) : -1;
+      known = fresh;
       readAt = Date.now();
       fill(trouble);
       if (known.rows.length && !list.isConnected) {
         fill(body, list);
         if (takesFocus) list.focus();
       } else if (!known.rows.length && !body.querySelector(".empty")) fill(body, nothing(prefix));
-      list.draw();
+      if (index >= 0 && isFirst) list.reveal(index);
+      else list.shift(index < 0 ? 0 : index - list.top);
       showStatus(true);
       recount();
     };

@@ -9,6 +9,7 @@ import { forCalls } from "../../lib/rights.js";
 import { link } from "../../lib/route.js";
 import { commands, forbidden, input, loadInto, loading, notice, problem, valuesOf } from "../../ui/parts.js";
 import { valueView } from "../../ui/value.js";
+import { isStore } from "./versions.js";
 
 /** Builds a tab if the user may call the machine. @param {string} machine @param {(isStore: boolean) => Child} build */
 export const forCallers = (machine, build) =>
@@ -17,9 +18,8 @@ export const forCallers = (machine, build) =>
     loadInto(content, signal, async () => {
       /** @type {Overview} */
       const { active } = await send(calls.overview(machine), { signal });
-      const isStore = active?.protocols.includes("rkv:kv@2") ?? false;
-      const lacks = forCalls(machine, isStore);
-      return lacks ? forbidden(lacks, `call ${machine}`) : build(isStore);
+      const lacks = forCalls(machine, isStore(active));
+      return lacks ? forbidden(lacks, `call ${machine}`) : build(isStore(active));
     });
     return content;
   });
@@ -103,8 +103,8 @@ function form(machine) {
 
 /** @param {string} machine */
 export const callTab = (machine) =>
-  forCallers(machine, (isStore) => [
-    isStore &&
+  forCallers(machine, (hasKeys) => [
+    hasKeys &&
       machine === "main" &&
       notice(
         "plain",

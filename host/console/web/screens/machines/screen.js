@@ -106,9 +106,14 @@ function remove(name) {
 const detail = (name) =>
   view("stack", (signal) => {
     const [summary, nav, content] = [h("div", "stack"), h("div"), h("div")];
+    const removal = h(
+      "div",
+      "",
+      name !== "main" && button("Remove", () => remove(name), { lacks: forRight("modules"), name: `Remove ${name}` }),
+    );
     onLook(signal, () => {
       const nodes = machines().find(([known]) => known === name)?.[1];
-      for (const part of [nav, content]) part.hidden = !nodes && monitor.time > 0;
+      for (const part of [nav, content, removal]) part.hidden = !nodes && monitor.time > 0;
       if (!nodes) return patch(summary, monitor.time ? empty("There is no such state machine") : loading());
       const memory = `${size(Math.max(...nodes.map((it) => it.memory_bytes)))} of ${size(nodes[0].memory_limit_bytes)}`;
       const warnings = new Set(nodes.flatMap((it) => [...it.warnings, it.quarantine ?? []].flat()));
@@ -133,8 +138,6 @@ const detail = (name) =>
       );
       fill(content, build(name));
     });
-    const removal =
-      name !== "main" && button("Remove", () => remove(name), { lacks: forRight("modules"), name: `Remove ${name}` });
     return [
       h("a", { class: "back", href: link("machines") }, "‹ All state machines"),
       h("div", "bar spread", h("h2", "data", name), removal),

@@ -20,7 +20,7 @@ import {
   problem,
   table,
 } from "../../ui/parts.js";
-import { afterSwitch, FORCE, moduleName, shortId } from "./versions.js";
+import { afterSwitch, isStore, lastCopy, moduleName, shortId } from "./versions.js";
 
 /** @param {string} title @param {Child[]} content */
 const step = (title, ...content) => h("li", "", h("h3", "", title), h("div", "stack", content));
@@ -103,8 +103,8 @@ function findings({ accepted, reason, state_bytes: bytes, elapsed_ms: ms, state_
   ];
 }
 
-/** `seen` is what the dry run has compared with. @param {string} machine @param {Module} module @param {Overview} seen */
-function activate(machine, module, seen) {
+/** `seen` is what the dry run has compared with. @param {string} machine @param {Module} module @param {Overview} seen @param {DryRun | null} tried */
+function activate(machine, module, seen, tried) {
   /** @type {[string, string][]} */
   const options = [
     ["state", "The present state"],
@@ -112,17 +112,31 @@ function activate(machine, module, seen) {
     ["reset", machine === "main" ? "An empty state: all keys are gone" : "An empty state"],
   ];
   const old = seen.active ? `${seen.active.name} ${seen.active.version}` : "no module";
+  const kept = lastCopy(seen.previous);
+  const losesStore = machine === "main" && isStore(seen.active) && !isStore(module.description);
   ask({
     title: `Activate ${moduleName(module)}`,
-    content: h(
-      "p",
-      "",
-      `It replaces ${old} in ${machine}, on every node at the same log entry. If another module was activated meanwhile, nothing happens.`,
-    ),
-    fields: [{ name: "start", label: "It starts with", options }, ...(seen.previous?.last_copy ? [FORCE] : [])],
-    calls: (values) => [calls.activate(machine, module.module, seen.active?.module, values)],
+    content: [
+      h(
+        "p",
+        "",
+        `It replaces ${old} in ${machine}, on every node at the same log entry. If another module was activated meanwhile, nothing happens.`,
+      ),
+      tried?.accepted === false && notice("warn", "The dry run has shown that it cannot take over the present state."),
+      losesStore &&
+        notice(
+          "warn",
+          "It is no key-value store, so requests for keys will fail. To run it beside the keys, add a state machine instead.",
+        ),
+      kept.warning,
+    ],
+    fields: [{ name: "start", label: "It starts with", options }, ...kept.fields],
+    calls(values) {
+      kept.expectConsent(values);
+      return [calls.activate(machine, module.module, seen.active?.module, values)];
+    },
     submit: "Activate",
-    typed: ({ start }) => (start === "reset" ? machine : ""),
+    typed: ({ start }) => (start === "reset" || kept.isLast ? machine : ""),
     done: (switched) =>
       afterSwitch(moduleName(module), switched).finally(() => go("machines", { name: machine, tab: "versions" })),
   });
@@ -142,13 +156,14 @@ const steps = (machine, id) =>
     const dryRun = async () => {
       /** @type {Overview} */
       const seen = await send(calls.overview(machine), { signal });
-      const found = await send(calls.dryRun(machine, id), { signal }).then(findings, problem);
+      const running = send(calls.dryRun(machine, id), { signal });
+      const [found, verdict] = await Promise.all([running.then(findings, problem), running.catch(() => null)]);
       const isActive = seen.active?.module === id;
       fill(
         last,
         isActive
           ? h("p", "", "This module is active already.")
-          : button("Activate…", () => activate(machine, module, seen), { kind: "primary" }),
+          : button("Activate…", () => activate(machine, module, seen, verdict), { kind: "primary" }),
       );
       return [
         found,

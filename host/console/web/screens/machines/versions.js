@@ -14,15 +14,37 @@ import { badge, button, loadInto, notice, problem, table } from "../../ui/parts.
 export const moduleName = ({ description }) =>
   description ? `${description.name} ${description.version}` : "not compiled yet";
 
+/** @param {{ protocols: string[] } | null} description */
+export const isStore = (description) => description?.protocols.includes("rkv:kv@2") ?? false;
+
 /** @param {string} id */
 export const shortId = (id) => h("code", { title: id }, id.slice(0, 12));
 
-/** @type {Field} */
-export const FORCE = {
-  name: "force",
-  label: "Drop the state that is kept for a rollback, although no other has its data",
-  type: "checkbox",
-};
+/**
+ * A switch keeps the present state for a rollback, and drops the one that was kept before. After a reset no other state has
+ * that data. The node drops it without asking, so the page has to ask.
+ * @param {Overview["previous"]} kept
+ */
+export function lastCopy(kept) {
+  const isLast = kept?.last_copy ?? false;
+  const text = `The kept state (${size(kept?.bytes ?? 0)}) has data that the present one lacks.`;
+  return {
+    isLast,
+    warning:
+      isLast &&
+      notice(
+        "warn",
+        h("strong", "", text),
+        " A rollback to the state from before the last switch brings it back. Any other switch deletes it for good.",
+      ),
+    /** @type {Field[]} */
+    fields: isLast ? [{ name: "force", label: "Delete the kept state for good", type: "checkbox" }] : [],
+    /** @param {Values} values */
+    expectConsent({ force }) {
+      if (isLast && !force) throw new Error("This would delete the kept state. Tick the box if you want that.");
+    },
+  };
+}
 
 /** What to tell after a switch. @param {string} name @param {{ dropped_commands: number, warnings?: string[] }} switched */
 export async function afterSwitch(name, { dropped_commands: dropped, warnings = [] }) {
@@ -42,23 +64,34 @@ async function rollBack(machine, onDone) {
   const before = history.at(-1);
   if (!active || !before) throw new Error("No module was active before this one.");
   const name = `${before.name} ${before.version}`;
+  const kept = lastCopy(previous);
   /** @type {[string, string][]} */
-  const options = [["migrate", "The present state: drops no command"]];
-  if (previous)
-    options.push(["previous", `The state that it had: drops ${counted(previous.commands_since, "command")} since`]);
+  const options = [["migrate", "The present state"]];
+  if (previous) options.push(["previous", "The state from before the last switch"]);
+  const hint = previous
+    ? `The earlier state drops ${counted(previous.commands_since, "command")} since the switch, and all further ones until you confirm.`
+    : "The state from before the last switch is no longer kept.";
   ask({
     title: `Roll back to ${name}`,
-    content: h(
-      "p",
-      "",
-      `It replaces ${active.name} ${active.version} on every node, unless another module is activated first.`,
-      !previous && " Its own state is no longer kept.",
-    ),
-    fields: [{ name: "state", label: "State", options }, ...(previous?.last_copy ? [FORCE] : [])],
-    calls: (values) => [calls.rollBack(machine, active.module, values)],
+    content: [
+      h(
+        "p",
+        "",
+        `It replaces ${active.name} ${active.version} on every node, unless another module is activated first.`,
+      ),
+      kept.warning,
+    ],
+    fields: [
+      { name: "state", label: "It continues with", options, hint, value: kept.isLast ? "previous" : "migrate" },
+      ...kept.fields,
+    ],
+    calls(values) {
+      if (values.state === "migrate") kept.expectConsent(values);
+      return [calls.rollBack(machine, active.module, values)];
+    },
     submit: "Roll back",
     isDangerous: true,
-    typed: ({ state }) => (state === "previous" ? machine : ""),
+    typed: ({ state }) => (state === "previous" || kept.isLast ? machine : ""),
     done: (switched) => afterSwitch(name, switched).finally(onDone),
   });
 }
