@@ -2,7 +2,7 @@
 # Checks the web console. Needs `hack/setup.sh --console`.
 # Usage: hack/console.sh lint | format | test [OPTION OF PYTEST...] | measure FOLDER
 # `test` uses what `hack/test.sh --build` has built. `-m smoke` chooses the tests of the gate, and `-s` shows the times.
-# `measure` prints the times of the console, and what it costs writers. FOLDER has release builds of rkvd and rkv.
+# `measure` prints the times of the console, and what it costs writers. It needs wrk, and a release build of rkvd in FOLDER.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -22,7 +22,7 @@ lint)
 format) cd host/console && biome check --write ;;
 test) "$tools/console/bin/python" -B -m pytest tests/console "${@:2}" ;;
 measure)
-    RKVD=$(realpath "${2:?measure needs the folder with rkvd and rkv}")/rkvd "$tools/console/bin/python" -B -m pytest -q -s \
+    RKVD=$(realpath "${2:?measure needs the folder with rkvd}")/rkvd "$tools/console/bin/python" -B -m pytest -q -s \
         tests/console/{test_faults.py,measure_load.py} -k 'million or loss_of_the_leader or five_tabs'
     ;;
 *)

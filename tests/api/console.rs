@@ -69,9 +69,7 @@ async fn a_script_is_not_offered_the_dialog_of_the_browser() {
 async fn one_node_tells_the_checks_requests_and_log_of_another() {
     let mut cluster = Cluster::start(3).await;
     let (asked, other) = (cluster.client(1), cluster.client(2));
-    asked
-        .add_machine("faulty", guest("rkv-faulty").into(), "")
-        .await;
+    asked.add_machine("faulty", guest("rkv-faulty"), "").await;
     let of_other = async || {
         let all: Value = asked.get("/stats?scope=cluster").await.expect(200).json();
         all["nodes"][1]["stats"].clone()

@@ -1,29 +1,40 @@
 """What the console costs writers: `hack/console.sh measure FOLDER`. It prints, and asserts nothing about time."""
 
+import contextlib
 import json
 import os
 import statistics
+from collections import Counter
 from pathlib import Path
 
 from playwright.sync_api import expect
 from test_faults import fill_with_a_million
 
 ROUNDS, SECONDS = 9, 5
+LOAD = Path(__file__).parents[2] / "hack/bench/load.lua"
+
+
+def cpu_seconds():
+    """Of all processes, by the name of their program."""
+    used = Counter()
+    for path in Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):
+            name, _, rest = path.read_text().partition("(")[2].rpartition(")")
+            used[name] += sum(map(int, rest.split()[11:13])) / os.sysconf("SC_CLK_TCK")
+    return used
 
 
 def test_writes_beside_a_search_and_five_tabs(cluster, consoles):
     fill_with_a_million(cluster)
 
-    def cpu_seconds():
-        stats = [
-            Path(f"/proc/{it.pid}/stat").read_text().rpartition(")")[2].split() for it in cluster.processes.values()
-        ]
-        return sum(int(fields[11]) + int(fields[12]) for fields in stats) / os.sysconf("SC_CLK_TCK")
-
     def write():
         before = cpu_seconds()
-        done = json.loads(cluster.rkv("-o", "json", "bench", "--clients", "64", "--time", f"{SECONDS}s"))
-        return done["per_second"], (cpu_seconds() - before) / done["requests"] * 1e6
+        load = f"wrk -t1 -c64 -d{SECONDS}s -s {LOAD} {cluster.url(cluster.leader())} -- rkv put 10000 1"
+        done = json.loads(cluster.shell(load).splitlines()[-1])
+        assert done["failed"] == 0, done
+        used = cpu_seconds() - before
+        browser = 100 * used["chromium"] / SECONDS / os.cpu_count()
+        return done["requests"] / done["micros"] * 1e6, used["rkvd"] / done["requests"] * 1e6, browser
 
     def beside_the_console():
         console = consoles()
@@ -33,7 +44,7 @@ def test_writes_beside_a_search_and_five_tabs(cluster, consoles):
             tab.goto(base + fragment)
             expect(tab.get_by_text("Healthy").first).to_be_visible()
         console.page.goto(base + "keys")
-        expect(console.row("users/")).to_be_visible()
+        expect(console.page.get_by_text("Live")).to_be_visible()
         # Begins a new search whenever one has ended.
         console.page.evaluate(
             """() => { let round = 0; setInterval(() => {
@@ -47,7 +58,8 @@ def test_writes_beside_a_search_and_five_tabs(cluster, consoles):
 
     rounds = [(write(), beside_the_console()) for _ in range(ROUNDS)]
     for name, measured in zip(["alone", "beside the console"], zip(*rounds, strict=True), strict=True):
-        rate, cpu = (statistics.median(column) for column in zip(*measured, strict=True))
+        rate, cpu, browser = (statistics.median(column) for column in zip(*measured, strict=True))
         print(f"\n{name:<20} {rate:8.0f} writes a second, {cpu:4.0f} us of the nodes' CPU time for each", end="")
+        print(f"; the browser takes {browser:.0f} % of the processors", end="")
     ratios = sorted(beside[0] / alone[0] for alone, beside in rounds)
     print(f"\nratio: median {statistics.median(ratios):.2f}, from {ratios[0]:.2f} to {ratios[-1]:.2f}")

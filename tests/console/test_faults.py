@@ -184,3 +184,5 @@ def test_a_million_keys(cluster, console):
     console.open(cluster, "keys", search="nowhere")
     console.click("Cancel")
     expect(page.get_by_role("button", name="Continue")).to_be_visible()
+    for route in held:
+        route.abort()

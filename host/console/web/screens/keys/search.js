@@ -30,8 +30,9 @@ export const searchList = (prefix, text, within) =>
     const show = () => {
       const extent =
         cursor === null ? counted(scanned, "key") : `${digits(scanned)}${total ? ` of ${digits(total)}` : ""} keys`;
+      // Never without a value: a browser would animate it, all the time.
       const progress =
-        running && h("progress", { "aria-label": "Search", max: total || null, value: total ? scanned : null });
+        running && h("progress", { "aria-label": "Search", max: total || 1, value: total ? scanned : 0 });
       const act = running ? button("Cancel", stop) : cursor !== null && button("Continue", resume);
       patch(
         status,
