@@ -25,11 +25,17 @@ export class ApiError extends Error {
   }
 }
 
-/** Whether an error means that the node cannot reach a majority. @param {unknown} error */
+/**
+ * Whether an error means that the node cannot reach a majority.
+ * @param {unknown} error
+ */
 export const lacksMajority = (error) =>
   error instanceof ApiError && ["no_leader", "no_quorum", "read_timeout", "catching_up"].includes(error.code);
 
-/** The path with its query, below `BASE`. @param {Call} call */
+/**
+ * The path with its query, below `BASE`.
+ * @param {Call} call
+ */
 export function target(call) {
   // Browsers resolve dots in a path, and proxies decode slashes, so the request could reach another route.
   const unfit = call.path.find((part) => /^\.{0,2}$|[/\\]/.test(part));
@@ -114,6 +120,9 @@ export async function request(call, read, { signal, authorization, retries = RET
   }
 }
 
-/** Sends a request, and returns its JSON if it has any. @param {Call} call @param {Options} [options] @returns {Promise<any>} */
+/**
+ * Sends a request, and returns its JSON if it has any.
+ * @param {Call} call @param {Options} [options] @returns {Promise<any>}
+ */
 export const send = (call, options) =>
   request(call, async (response) => JSON.parse((await response.text()) || "null"), options);

@@ -26,7 +26,10 @@ export const fromText = (text) => fromArray(new TextEncoder().encode(text));
 /** @param {Blob} blob @returns {Promise<Bytes>} */
 export const fromBlob = async (blob) => fromArray(new Uint8Array(await blob.arrayBuffer()));
 
-/** Null unless the bytes are UTF-8. @param {Bytes} bytes */
+/**
+ * Null unless the bytes are UTF-8.
+ * @param {Bytes} bytes
+ */
 export function toText(bytes) {
   try {
     return decoder.decode(toArray(bytes));
@@ -38,20 +41,32 @@ export function toText(bytes) {
 /** @param {string} byte */
 export const hexOf = (byte) => byte.charCodeAt(0).toString(16).padStart(2, "0");
 
-/** Writes invisible characters as JSON would. @param {string} text */
+/**
+ * Writes invisible characters as JSON would.
+ * @param {string} text
+ */
 export const escaped = (text) =>
   text.replace(INVISIBLE, (it) => (it === "\r" ? "\\r" : `\\u${it.charCodeAt(0).toString(16).padStart(4, "0")}`));
 
-/** Null unless the bytes are text that looks like what it is. @param {Bytes} bytes */
+/**
+ * Null unless the bytes are text that looks like what it is.
+ * @param {Bytes} bytes
+ */
 export function toPlain(bytes) {
   const text = toText(bytes);
   return text !== null && escaped(text) === text ? text : null;
 }
 
-/** Any bytes as text. @param {Bytes} bytes */
+/**
+ * Any bytes as text.
+ * @param {Bytes} bytes
+ */
 export const readable = (bytes) => escaped(toText(bytes) ?? bytes.replace(/[^ -~\n]/g, (it) => `\\x${hexOf(it)}`));
 
-/** A key in one line. No two keys look the same. @param {Bytes} key */
+/**
+ * A key in one line. No two keys look the same.
+ * @param {Bytes} key
+ */
 export const shown = (key) => readable(key.replaceAll("\\", "\\\\")).replaceAll("\n", "\\n").replaceAll("\t", "\\t");
 
 /** @param {string | undefined} text @param {string | undefined} base64 @returns {Bytes} */
@@ -75,13 +90,19 @@ export function entryOf(item) {
   };
 }
 
-/** The field of JSON with these bytes. @param {string} name @param {Bytes} bytes */
+/**
+ * The field of JSON with these bytes.
+ * @param {string} name @param {Bytes} bytes
+ */
 export function field(name, bytes) {
   const text = toPlain(bytes);
   return text === null ? { [`${name}_base64`]: btoa(bytes) } : { [name]: text };
 }
 
-/** For a query or the fragment. @param {Bytes} bytes */
+/**
+ * For a query or the fragment.
+ * @param {Bytes} bytes
+ */
 export const percent = (bytes) => bytes.replace(/[^\w.~/-]/g, (it) => `%${hexOf(it).toUpperCase()}`);
 
 /** @param {string} text @returns {Bytes} */
@@ -94,13 +115,19 @@ export function queryText(query) {
   return pairs.map(([name, value], at) => `${at ? "&" : "?"}${name}=${percent(String(value))}`).join("");
 }
 
-/** The first key after all with a prefix. `\0` stands for no end, as in etcd. @param {Bytes} prefix */
+/**
+ * The first key after all with a prefix. `\0` stands for no end, as in etcd.
+ * @param {Bytes} prefix
+ */
 export function prefixEnd(prefix) {
   const rest = prefix.replace(/\xff+$/, "");
   return rest ? rest.slice(0, -1) + String.fromCharCode(rest.charCodeAt(rest.length - 1) + 1) : "\0";
 }
 
-/** The folder that a key is in. @param {Bytes} key */
+/**
+ * The folder that a key is in.
+ * @param {Bytes} key
+ */
 export const folderOf = (key) => key.slice(0, key.lastIndexOf("/") + 1);
 
 /** 128 random bits. `crypto.randomUUID` is missing on plain HTTP. */

@@ -80,7 +80,10 @@ export const history = (key, paging, isStale) =>
 export const put = (key, value) =>
   txn({ then: [{ put: { ...field("key", key), value } }] }, ["put"], toPlain(key), value);
 
-/** Sets a key if it is still `base`, or still missing. Otherwise the answer has what it is. @param {Bytes} key @param {Bytes} value @param {Entry | null} base */
+/**
+ * Sets a key if it is still `base`, or still missing. Otherwise the answer has what it is.
+ * @param {Bytes} key @param {Bytes} value @param {Entry | null} base
+ */
 export function save(key, value, base, ttl = "") {
   const name = field("key", key);
   const write = {
@@ -107,7 +110,10 @@ export function save(key, value, base, ttl = "") {
 export const putAll = (keys) =>
   txn({ then: keys.map(({ key, value, ttl }) => ({ put: { ...field("key", key), ...field("value", value), ttl } })) });
 
-/** Each result tells whether its key was missing. @param {Entry[]} entries */
+/**
+ * Each result tells whether its key was missing.
+ * @param {Entry[]} entries
+ */
 export function createMissing(entries) {
   /** @param {Entry} entry */
   const create = ({ key, value, lease }) => ({
@@ -119,7 +125,10 @@ export function createMissing(entries) {
   return txn({ then: entries.map(create) });
 }
 
-/** Deletes a key if it has not changed. @param {Entry} entry */
+/**
+ * Deletes a key if it has not changed.
+ * @param {Entry} entry
+ */
 export const remove = ({ key, revision }) =>
   txn({ if: [{ ...field("key", key), revision }], then: [{ delete: field("key", key) }] });
 /** @param {Bytes} prefix */
@@ -154,7 +163,10 @@ export const endLease = (id) => ({ ...call("DELETE", ["leases", id], {}, ["lease
 
 // State machines
 
-/** Compiling and switching take as long as the module and its state need. @param {Call} slow */
+/**
+ * Compiling and switching take as long as the module and its state need.
+ * @param {Call} slow
+ */
 const patient = (slow) => ({ ...slow, seconds: 600 });
 
 /** @param {string} machine */

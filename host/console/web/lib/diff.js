@@ -11,7 +11,10 @@ const [LONG_LINE, AROUND] = [400, 60];
 
 /** @typedef {[" " | "-" | "+", string]} Line */
 
-/** Both values in the form that shows their difference best. @param {Bytes} before @param {Bytes} after */
+/**
+ * Both values in the form that shows their difference best.
+ * @param {Bytes} before @param {Bytes} after
+ */
 function texts(before, after) {
   const [old, now] = [toText(before), toText(after)];
   if (old === null || now === null) return [hexText(before), hexText(after)];
@@ -21,7 +24,10 @@ function texts(before, after) {
   return isPacked && oldJson && nowJson && oldJson !== nowJson ? [oldJson, nowJson] : [old, now];
 }
 
-/** Of two long lines, only the part around their difference. @param {Line[]} lines @returns {Line[]} */
+/**
+ * Of two long lines, only the part around their difference.
+ * @param {Line[]} lines @returns {Line[]}
+ */
 function focused(lines) {
   if (lines.length !== 2 || lines[0][0] === lines[1][0] || lines.every(([, text]) => text.length < LONG_LINE))
     return lines;
@@ -37,7 +43,10 @@ function focused(lines) {
   ]);
 }
 
-/** By the longest common subsequence. @param {string[]} old @param {string[]} now */
+/**
+ * By the longest common subsequence.
+ * @param {string[]} old @param {string[]} now
+ */
 function middle(old, now) {
   const width = now.length + 1;
   const common = new Uint16Array(old.length * now.length > MAX_CELLS ? 0 : (old.length + 1) * width);

@@ -2,7 +2,10 @@
 
 import { escaped } from "./bytes.js";
 
-/** Functions are listeners, as in `click: () => ...`. @typedef {Record<string, string | number | boolean | null | undefined | ((event: any) => unknown)>} Attributes */
+/**
+ * Functions are listeners, as in `click: () => ...`.
+ * @typedef {Record<string, string | number | boolean | null | undefined | ((event: any) => unknown)>} Attributes
+ */
 
 /** @param {Child} child @returns {Node[]} */
 function nodes(child) {
@@ -83,7 +86,10 @@ export function view(className, build) {
   return element;
 }
 
-/** Offers a file for download. @param {string} name @param {BlobPart[]} parts */
+/**
+ * Offers a file for download.
+ * @param {string} name @param {BlobPart[]} parts
+ */
 export function download(name, parts) {
   // With another type, a value could run as a page of this origin.
   const href = URL.createObjectURL(new Blob(parts, { type: "application/octet-stream" }));
@@ -91,7 +97,10 @@ export function download(name, parts) {
   setTimeout(() => URL.revokeObjectURL(href), 60_000);
 }
 
-/** Lets the user choose a file. @param {(file: File) => unknown} use */
+/**
+ * Lets the user choose a file.
+ * @param {(file: File) => unknown} use
+ */
 export function chooseFile(use) {
   /** @type {HTMLInputElement} */
   const input = h("input", { type: "file", change: () => input.files?.[0] && use(input.files[0]) });

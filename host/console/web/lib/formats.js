@@ -27,7 +27,10 @@ export function duration(seconds) {
 /** @param {number} ms Since 1970. */
 export const clock = (ms) => new Date(ms).toLocaleTimeString("en-GB");
 
-/** Indents an object or an array as text, so that numbers stay exact. Null for anything else. @param {string} text */
+/**
+ * Indents an object or an array as text, so that numbers stay exact. Null for anything else.
+ * @param {string} text
+ */
 export function indented(text) {
   try {
     if (typeof JSON.parse(text) !== "object") return null;
@@ -52,7 +55,10 @@ export function indented(text) {
   return lines.replace(/([{[])\n *\n *([}\]])/g, "$1$2");
 }
 
-/** Sixteen bytes to a line. @param {Bytes} bytes @returns {string[]} */
+/**
+ * Sixteen bytes to a line.
+ * @param {Bytes} bytes @returns {string[]}
+ */
 const linesOf = (bytes) => bytes.match(/.{1,16}/gs) ?? [];
 
 /** @param {Bytes} line */
@@ -61,7 +67,10 @@ const pairs = (line) => [...line].map(hexOf).join(" ");
 /** @param {Bytes} bytes */
 export const hexText = (bytes) => linesOf(bytes).map(pairs).join("\n");
 
-/** With offsets and characters. @param {Bytes} bytes */
+/**
+ * With offsets and characters.
+ * @param {Bytes} bytes
+ */
 export const hexDump = (bytes) =>
   linesOf(bytes)
     .map(

@@ -8,7 +8,10 @@ import { answering, machinesOf, monitor } from "./monitor.js";
 const MAJORITY =
   "Start the missing nodes, or repair the network between them. If they are lost for good, use rkvd recover.";
 
-/** For each check of `/readyz`. @type {Record<string, string>} */
+/**
+ * For each check of `/readyz`.
+ * @type {Record<string, string>}
+ */
 const REMEDIES = {
   running: "Read the node's log, repair the cause, and restart it.",
   fsm_thread: "Restart the node. Its log has the cause.",

@@ -7,11 +7,17 @@ import { every } from "./time.js";
 export const KEPT_MS = 15 * 60_000;
 const INTERVAL_MS = 2000;
 
-/** Rates are per second, `p99` is in ms, `lag` in log entries. @typedef {{ time: number, requests: number, errors: number, p99: number | null, lag: number }} Sample */
+/**
+ * Rates are per second, `p99` is in ms, `lag` in log entries.
+ * @typedef {{ time: number, requests: number, errors: number, p99: number | null, lag: number }} Sample
+ */
 
 /** Fires `change` after each attempt. */
 export const monitor = Object.assign(new EventTarget(), {
-  /** The node that serves the page. @type {number | null} */
+  /**
+   * The node that serves the page.
+   * @type {number | null}
+   */
   own: null,
   /** @type {NodeStats[]} */
   nodes: [],
@@ -19,7 +25,10 @@ export const monitor = Object.assign(new EventTarget(), {
   members: [],
   /** When `nodes` was last known, in ms since 1970. */
   time: 0,
-  /** Why the last attempt has failed. @type {unknown} */
+  /**
+   * Why the last attempt has failed.
+   * @type {unknown}
+   */
   error: null,
   /** @type {Sample[]} */
   samples: [],
@@ -28,13 +37,19 @@ export const monitor = Object.assign(new EventTarget(), {
 /** The nodes that answer. */
 export const answering = () => monitor.nodes.flatMap(({ stats }) => stats ?? []);
 
-/** The log entries that a node has yet to apply. @param {Stats} stats */
+/**
+ * The log entries that a node has yet to apply.
+ * @param {Stats} stats
+ */
 export function lagOf(stats) {
   const committed = Math.max(...answering().map((it) => it.committed_index ?? 0));
   return Math.max(0, committed - (stats.applied_index ?? 0));
 }
 
-/** Interpolated within its bucket. @param {number} count @param {[number, number][]} buckets */
+/**
+ * Interpolated within its bucket.
+ * @param {number} count @param {[number, number][]} buckets
+ */
 function p99(count, buckets) {
   let [lower, below] = [0, 0];
   for (const [bound, within] of buckets) {
@@ -92,13 +107,19 @@ export async function look(signal) {
 /** @param {AbortSignal} signal */
 export const watchCluster = (signal) => every(signal, INTERVAL_MS, () => look(signal));
 
-/** Calls `show` now and after each look. @param {AbortSignal} signal @param {() => void} show */
+/**
+ * Calls `show` now and after each look.
+ * @param {AbortSignal} signal @param {() => void} show
+ */
 export function onLook(signal, show) {
   monitor.addEventListener("change", show, { signal });
   show();
 }
 
-/** Each state machine on each node that answers, `main` first. @returns {[string, Fsm[]][]} */
+/**
+ * Each state machine on each node that answers, `main` first.
+ * @returns {[string, Fsm[]][]}
+ */
 export function machines() {
   /** @type {Map<string, Fsm[]>} */
   const all = new Map();

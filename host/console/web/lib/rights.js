@@ -48,13 +48,19 @@ export const forRight = (right) => (session.me?.rights.includes(right) ? null : 
 
 export const forRoot = () => (session.me?.root ? null : "the role root");
 
-/** Commands of the store would bypass the rights for keys. @param {string} machine @param {boolean} isStore */
+/**
+ * Commands of the store would bypass the rights for keys.
+ * @param {string} machine @param {boolean} isStore
+ */
 export function forCalls(machine, isStore) {
   if (machine === "main") return isStore ? forRoot() : forRight("call");
   return session.me?.machines.includes(machine) ? null : forRight("call");
 }
 
-/** A range as `rkv role grant` takes it, if it is a key or a prefix. @param {Permission} permission */
+/**
+ * A range as `rkv role grant` takes it, if it is a key or a prefix.
+ * @param {Permission} permission
+ */
 export function rangeText(permission) {
   const [key, end] = [keyOf(permission), endOf(permission)];
   if (!end) return shown(key);

@@ -8,13 +8,19 @@ import { wait } from "./time.js";
 /** A proxy may serve several clusters from one origin. */
 const NAME = `rkv-session ${BASE.pathname}`;
 
-/** `name` is missing for a token that the user has brought, which the console must not revoke. @typedef {{ token: string, name?: string }} Token */
+/**
+ * `name` is missing for a token that the user has brought, which the console must not revoke.
+ * @typedef {{ token: string, name?: string }} Token
+ */
 
 /** Fires `change` when the user or its rights are different, and `end` at a sign-out. */
 export const session = Object.assign(new EventTarget(), {
   /** @type {Me | null} */
   me: null,
-  /** Empty while authentication is off. @type {"" | "token" | "password" | "certificate"} */
+  /**
+   * Empty while authentication is off.
+   * @type {"" | "token" | "password" | "certificate"}
+   */
   by: "",
   /** Whether the cluster was founded with `--secure`. */
   isPermanent: false,
@@ -24,10 +30,16 @@ export const session = Object.assign(new EventTarget(), {
 
 const channel = new BroadcastChannel(NAME);
 
-/** Kept, in memory only, until a majority can make a token. @type {{ user: string, password: string } | null} */
+/**
+ * Kept, in memory only, until a majority can make a token.
+ * @type {{ user: string, password: string } | null}
+ */
 let pending = null;
 
-/** The token of a sign-out that the cluster has not confirmed. The user's next sign-in revokes it. @type {{ user: string, name: string } | null} */
+/**
+ * The token of a sign-out that the cluster has not confirmed. The user's next sign-in revokes it.
+ * @type {{ user: string, name: string } | null}
+ */
 let unrevoked = null;
 
 /** @returns {Token | null} */
@@ -74,7 +86,10 @@ async function identify() {
   }
 }
 
-/** A login lasts five minutes, so it is traded for a token of the console's own. @param {string} user @param {string} password */
+/**
+ * A login lasts five minutes, so it is traded for a token of the console's own.
+ * @param {string} user @param {string} password
+ */
 async function makeToken(user, password) {
   const login = await send(calls.logIn(user, password), { authorization: "", retries: 0 });
   const name = `console-${randomId().slice(0, 12)}`;

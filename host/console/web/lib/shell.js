@@ -11,10 +11,16 @@ const MAX_ARGUMENT = 100_000;
 export const quoted = (word) =>
   /^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 
-/** Text that a page can show and a shell can take, as it is. @param {string | null} word @returns {word is string} */
+/**
+ * Text that a page can show and a shell can take, as it is.
+ * @param {string | null} word @returns {word is string}
+ */
 const isFit = (word) => word !== null && word.length < MAX_ARGUMENT && escaped(word) === word;
 
-/** How a body gets into the commands. @param {Call["body"]} body */
+/**
+ * How a body gets into the commands.
+ * @param {Call["body"]} body
+ */
 function bodyOf(body) {
   if (body === undefined || body === "") return { pipe: "", curl: "", rkv: "" };
   if (body instanceof File) {
@@ -45,7 +51,8 @@ export function commandLines(call) {
   const { pipe, curl, rkv } = bodyOf(call.body);
   /** @param {string} line */
   const saved = (line) => (call.saveAs ? `(umask 077; ${line} > ${quoted(call.saveAs)})` : line);
-  const { words = [], args = [] } = call.rkv ?? {};
+  const words = call.rkv?.words ?? [];
+  const args = call.rkv?.args ?? [];
   const all = [...words, ...(args.some((it) => it?.startsWith("-")) ? ["--"] : []), ...args];
   const flags = [
     call.method === "GET" ? "" : ` -X ${call.method}`,

@@ -1,6 +1,9 @@
 // Waiting. Each wait also ends when its signal is aborted.
 
-/** Until one of these events, or until the time is over. @param {AbortSignal} signal @param {number} ms @param {[EventTarget, string][]} events */
+/**
+ * Until one of these events, or until the time is over.
+ * @param {AbortSignal} signal @param {number} ms @param {[EventTarget, string][]} events
+ */
 export function wait(signal, ms, events = []) {
   return new Promise((resolve) => {
     const over = new AbortController();
@@ -16,13 +19,19 @@ export function wait(signal, ms, events = []) {
   });
 }
 
-/** Whether to go on. A hidden tab waits here, so that it costs the node nothing. @param {AbortSignal} signal */
+/**
+ * Whether to go on. A hidden tab waits here, so that it costs the node nothing.
+ * @param {AbortSignal} signal
+ */
 export async function visible(signal) {
   while (document.hidden && !signal.aborted) await wait(signal, 60_000, [[document, "visibilitychange"]]);
   return !signal.aborted;
 }
 
-/** Does something now and then again and again. @param {AbortSignal} signal @param {number} ms @param {() => unknown} work */
+/**
+ * Does something now and then again and again.
+ * @param {AbortSignal} signal @param {number} ms @param {() => unknown} work
+ */
 export async function every(signal, ms, work) {
   for (let goesOn = true; goesOn; goesOn = await visible(signal)) {
     const began = performance.now();

@@ -10,7 +10,10 @@ import { open } from "../ui/dialog.js";
 
 /** @typedef {[text: string, href: string, kind: string]} Place */
 
-/** The folders and keys that begin with a text. @param {Bytes} prefix @param {AbortSignal} signal @returns {Promise<Place[]>} */
+/**
+ * The folders and keys that begin with a text.
+ * @param {Bytes} prefix @param {AbortSignal} signal @returns {Promise<Place[]>}
+ */
 async function completions(prefix, signal) {
   /** @type {Page | null} */
   const page = await send(calls.folder(prefix, { limit: 8 }, true), { signal, retries: 0 }).catch(() => null);

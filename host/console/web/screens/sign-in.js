@@ -42,7 +42,7 @@ function form(withToken, other) {
 export function signInScreen() {
   document.title = "Sign in · rkv";
   const place = h("div");
-  /** @param {boolean} withToken */
+  /** @param {boolean} withToken @returns {void} */
   const show = (withToken) =>
     fill(
       place,

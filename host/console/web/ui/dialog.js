@@ -18,7 +18,10 @@ export function open(title, build, kind = "") {
   return dialog;
 }
 
-/** A dialog that asks nothing. @param {string} title @param {Child[]} content */
+/**
+ * A dialog that asks nothing.
+ * @param {string} title @param {Child[]} content
+ */
 export const tell = (title, ...content) =>
   open(title, (close) => [content, h("div", "buttons", button("Close", close))]);
 
@@ -36,7 +39,10 @@ export const tell = (title, ...content) =>
  * @property {string} [kind]
  */
 
-/** Asks before an action, carries it out, and stays open with the error if that fails. @param {Action} action */
+/**
+ * Asks before an action, carries it out, and stays open with the error if that fails.
+ * @param {Action} action
+ */
 export function ask(action) {
   /** @param {() => void} close @param {AbortSignal} signal */
   const build = (close, signal) => {
@@ -44,7 +50,10 @@ export function ask(action) {
     const typed = input({ name: "typed", label: "" });
     const submit = h("button", { type: "submit", class: action.isDangerous ? "danger" : "primary" }, action.submit);
     const cancel = button("Cancel", close);
-    /** Kept while the values stay, so that a repetition has the same idempotency key and skips what is done. @type {Call[] | null} */
+    /**
+     * Kept while the values stay, so that a repetition has the same idempotency key and skips what is done.
+     * @type {Call[] | null}
+     */
     let left = null;
     let isBusy = false;
 
@@ -117,7 +126,10 @@ export function ask(action) {
   return dialog;
 }
 
-/** Shows a secret that cannot be read again. @param {string} title @param {string} secret @param {string} text */
+/**
+ * Shows a secret that cannot be read again.
+ * @param {string} title @param {string} secret @param {string} text
+ */
 export function showOnce(title, secret, text) {
   open(title, (close) => [
     h("p", "", text),

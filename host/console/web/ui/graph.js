@@ -6,7 +6,10 @@ import { digits, duration } from "../lib/formats.js";
 /** Samples further apart than this are not joined: the page was hidden, or the node did not answer. */
 const GAP_MS = 7000;
 
-/** The next of 1, 2, 5, 10, 20 ... @param {number} value */
+/**
+ * The next of 1, 2, 5, 10, 20 ...
+ * @param {number} value
+ */
 function roundUp(value) {
   const power = 10 ** Math.floor(Math.log10(value));
   return ([1, 2, 5].find((factor) => factor * power >= value) ?? 10) * power;

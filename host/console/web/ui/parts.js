@@ -12,7 +12,10 @@ let fields = 0;
 
 const toasts = h("div", { class: "toasts", role: "status" });
 
-/** Tells what was done. @param {string} text */
+/**
+ * Tells what was done.
+ * @param {string} text
+ */
 export function toast(text) {
   const line = h("p", "", text);
   if (!toasts.isConnected) document.body.append(toasts);
@@ -20,7 +23,10 @@ export function toast(text) {
   setTimeout(() => line.remove(), 6000);
 }
 
-/** A state, always with a word. @param {Tone} tone @param {Child} word */
+/**
+ * A state, always with a word.
+ * @param {Tone} tone @param {Child} word
+ */
 export const badge = (tone, word) => h("span", `badge ${tone}`, word);
 
 /** @param {Tone} tone @param {Child[]} content */
@@ -45,7 +51,10 @@ export function button(label, act, { kind, lacks, name } = {}) {
   );
 }
 
-/** Something that was granted, with a button that takes it back. @param {string} text @param {string} name @param {() => unknown} remove */
+/**
+ * Something that was granted, with a button that takes it back.
+ * @param {string} text @param {string} name @param {() => unknown} remove
+ */
 export const chip = (text, name, remove) => h("span", "chip", text, button("×", remove, { kind: "quiet", name }));
 
 /** @param {string} text @param {HTMLElement} near */
@@ -62,7 +71,10 @@ async function copy(text, near) {
   if (!isCopied) throw new Error("not copied");
 }
 
-/** Text with a button that copies it. @param {string} text @param {string} what */
+/**
+ * Text with a button that copies it.
+ * @param {string} text @param {string} what
+ */
 export function copyable(text, what) {
   const act = async () => {
     fill(
@@ -79,7 +91,10 @@ export function copyable(text, what) {
   return h("div", { class: "copyable", "data-what": what }, h("pre", { tabindex: 0 }, part), copier);
 }
 
-/** The command lines for some requests. @param {Call[]} calls */
+/**
+ * The command lines for some requests.
+ * @param {Call[]} calls
+ */
 export function commands(calls) {
   try {
     const lines = calls.map(commandLines);
@@ -95,7 +110,10 @@ export function commands(calls) {
   }
 }
 
-/** The same for what a screen shows, folded away. @param {Call[]} calls */
+/**
+ * The same for what a screen shows, folded away.
+ * @param {Call[]} calls
+ */
 export const asCommand = (...calls) => h("details", "commands", h("summary", "", "As a command"), commands(calls));
 
 /** @param {string} title @param {Child[]} content */
@@ -104,7 +122,10 @@ export const empty = (title, ...content) => h("div", "empty", h("p", "title", ti
 /** @param {string} lacks @param {string} what */
 export const forbidden = (lacks, what) => empty(`You may not ${what}`, h("p", "", `That needs ${lacks}.`));
 
-/** What helps, for errors whose own text cannot know it. @type {Record<string, string>} */
+/**
+ * What helps, for errors whose own text cannot know it.
+ * @type {Record<string, string>}
+ */
 const HINTS = {
   foreign_page:
     "If a proxy is in between, it must pass the header Host on, with its port. For nginx: proxy_set_header Host $http_host;",
@@ -114,7 +135,10 @@ const HINTS = {
   not_kv: "The state machine main has a module that is no key-value store.",
 };
 
-/** An error. One that leaves the outcome open is not shown as a failure. @param {unknown} error @param {Child[]} actions */
+/**
+ * An error. One that leaves the outcome open is not shown as a failure.
+ * @param {unknown} error @param {Child[]} actions
+ */
 export function problem(error, ...actions) {
   const known =
     error instanceof ApiError
@@ -138,7 +162,7 @@ export function problem(error, ...actions) {
     known.requestId && h("p", "hint", `${known.code} · request ${known.requestId}`),
     actions.length > 0 && h("div", "buttons", actions),
   );
-  box.role = "alert";
+  box.setAttribute("role", "alert");
   return box;
 }
 

@@ -54,8 +54,12 @@ export class Rows extends HTMLElement {
     return Math.floor(this.scrollTop / HEIGHT);
   }
 
-  /** Follows the visible rows, after so many were added above them. @param {number} rows */
+  /**
+   * Follows the visible rows, after so many were added above them.
+   * @param {number} rows
+   */
   shift(rows) {
+    /** @type {number} */
     const top = this.scrollTop + rows * HEIGHT;
     this.inner.style.height = `${this.source.length() * HEIGHT}px`;
     if (rows) this.scrollTop = top;
@@ -63,7 +67,10 @@ export class Rows extends HTMLElement {
     this.draw();
   }
 
-  /** Moves the keyboard to a row, and scrolls to it. @param {number} index */
+  /**
+   * Moves the keyboard to a row, and scrolls to it.
+   * @param {number} index
+   */
   reveal(index) {
     this.inner.style.height = `${this.source.length() * HEIGHT}px`;
     this.active = Math.max(0, Math.min(this.source.length() - 1, index));

@@ -11,10 +11,16 @@ const MAX_SHOWN = 256 << 10;
 /** Of a diff: unchanged lines around a change, and all lines. */
 const [CONTEXT, MAX_LINES] = [3, 400];
 
-/** Whether all lines end as on Windows. @param {string} text */
+/**
+ * Whether all lines end as on Windows.
+ * @param {string} text
+ */
 export const isCrlf = (text) => text.includes("\r\n") && !/[\r\n]/.test(text.replaceAll("\r\n", ""));
 
-/** Each returns null for bytes that it cannot show. @type {Record<string, (bytes: Bytes) => string | null>} */
+/**
+ * Each returns null for bytes that it cannot show.
+ * @type {Record<string, (bytes: Bytes) => string | null>}
+ */
 const FORMATS = {
   Text: (bytes) => readable(isCrlf(bytes) ? bytes.replaceAll("\r", "") : bytes),
   JSON: (bytes) => indented(toText(bytes) ?? ""),

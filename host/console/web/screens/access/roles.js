@@ -21,7 +21,10 @@ const RIGHTS = [
   ["modules", "modules: replace modules, which is as much as root"],
 ];
 
-/** A key, or a prefix with `*` after it. Null for another range, which only etcd's API can name. @param {Role["keys"][0]} range */
+/**
+ * A key, or a prefix with `*` after it. Null for another range, which only etcd's API can name.
+ * @param {Role["keys"][0]} range
+ */
 function keysOf({ key, range_end: end }) {
   if (key.includes("\ufffd")) return null;
   if (key === "\0" && end === "\0") return "*";

@@ -12,7 +12,10 @@ import { rolesTab } from "./roles.js";
 import { tokensTab } from "./tokens.js";
 import { usersTab } from "./users.js";
 
-/** `done` loads the tab again, and returns its text. @typedef {(done: (text: string) => Promise<string>) => Promise<Child>} Tab */
+/**
+ * `done` loads the tab again, and returns its text.
+ * @typedef {(done: (text: string) => Promise<string>) => Promise<Child>} Tab
+ */
 
 /** @type {[id: string, title: string, build: Tab][]} */
 const TABS = [

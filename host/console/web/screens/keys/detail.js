@@ -68,7 +68,10 @@ export const keyDetail = (key) =>
     const unreadable = forKey(key, "read");
     back.href = link("keys", here({ key: undefined, tab: undefined }));
     if (unreadable) return [head, forbidden(unreadable, "read this key")];
-    /** Undefined until it is read. @type {Entry | null | undefined} */
+    /**
+     * Undefined until it is read.
+     * @type {Entry | null | undefined}
+     */
     let entry;
     let [isEditing, isReading, isDue] = [false, false, false];
     const [choice, meanwhile] = [{}, h("div", { class: "stack", role: "status" })];

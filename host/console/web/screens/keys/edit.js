@@ -17,14 +17,20 @@ import { noteWrite } from "./state.js";
  * @typedef {{ base: Entry | null, text: string, form: "text" | "crlf" | "hex", origin?: Bytes }} Draft
  */
 
-/** Edits that are not saved, by key. They outlast a visit to another screen. @type {Map<Bytes, Draft>} */
+/**
+ * Edits that are not saved, by key. They outlast a visit to another screen.
+ * @type {Map<Bytes, Draft>}
+ */
 export const drafts = new Map();
 
 /** @param {Draft} draft */
 const bytesOf = ({ text, form }) =>
   form === "hex" ? parseHex(text) : fromText(form === "crlf" ? text.replaceAll("\n", "\r\n") : text);
 
-/** A text area turns each CR into LF, so only text with one kind of line end can be edited as text. @param {Bytes} value @returns {Omit<Draft, "base">} */
+/**
+ * A text area turns each CR into LF, so only text with one kind of line end can be edited as text.
+ * @param {Bytes} value @returns {Omit<Draft, "base">}
+ */
 function editable(value) {
   const text = toText(value);
   if (text !== null && !/[\0\r]/.test(text)) return { text, form: "text" };
@@ -103,7 +109,10 @@ function afterSave(answer, key, value, base) {
   return answer.succeeded ? `Saved as revision ${answer.revision}.` : undefined;
 }
 
-/** Shows what a save changes, and saves. @param {Bytes} key @param {Bytes} value @param {Entry | null} base */
+/**
+ * Shows what a save changes, and saves.
+ * @param {Bytes} key @param {Bytes} value @param {Entry | null} base
+ */
 export function reviewSave(key, value, base, { title = "Save this change" } = {}) {
   const condition = base ? `Only if it still has revision ${base.revision}.` : "Only if there is still no such key.";
   ask({
@@ -180,7 +189,10 @@ export function editor(key, draft, onEnd) {
 /** @param {Bytes} prefix */
 export function createKey(prefix) {
   const start = toText(prefix);
-  /** A prefix that is no text cannot be in the form. @param {Values} values */
+  /**
+   * A prefix that is no text cannot be in the form.
+   * @param {Values} values
+   */
   const keyIn = (values) => (start === null ? prefix : "") + fromText(values.key);
   ask({
     title: "New key",

@@ -2,7 +2,10 @@
 
 import { field, fromText, toText } from "../../lib/bytes.js";
 
-/** `ttl` is null for a key whose lease has an unknown end. @typedef {{ key: Bytes, value: Bytes, ttl?: number | null }} Line */
+/**
+ * `ttl` is null for a key whose lease has an unknown end.
+ * @typedef {{ key: Bytes, value: Bytes, ttl?: number | null }} Line
+ */
 
 /** Those that mean nothing in another cluster are read and ignored. */
 const FIELDS = ["key", "key_base64", "value", "value_base64", "ttl", "lease", "revision", "create_revision", "version"];
@@ -41,7 +44,10 @@ function parseLine(text) {
   return [{ key, value, ttl: object.ttl ?? (Number(object.lease ?? 0) ? null : undefined) }];
 }
 
-/** Reads a whole file, or fails with the line. Of two lines for one key the later counts. @param {Bytes} bytes */
+/**
+ * Reads a whole file, or fails with the line. Of two lines for one key the later counts.
+ * @param {Bytes} bytes
+ */
 export function parseLines(bytes) {
   /** @type {Map<Bytes, Line>} */
   const all = new Map();

@@ -25,7 +25,10 @@ async function withCount(prefix, sentence, next) {
   }
 }
 
-/** The keys of a prefix in pages. @param {Bytes} prefix @param {Query} paging @param {boolean} isOneRevision @param {AbortSignal} signal */
+/**
+ * The keys of a prefix in pages.
+ * @param {Bytes} prefix @param {Query} paging @param {boolean} isOneRevision @param {AbortSignal} signal
+ */
 async function* pages(prefix, paging, isOneRevision, signal) {
   for (let next = paging; ; ) {
     /** @type {Page} */
@@ -37,7 +40,10 @@ async function* pages(prefix, paging, isOneRevision, signal) {
   }
 }
 
-/** Tells how far a series of transactions has come, also if it fails or is stopped. @param {() => string} extent @param {AbortSignal} signal @param {() => Promise<void>} work */
+/**
+ * Tells how far a series of transactions has come, also if it fails or is stopped.
+ * @param {() => string} extent @param {AbortSignal} signal @param {() => Promise<void>} work
+ */
 async function inBatches(extent, signal, work) {
   try {
     await work();
@@ -52,7 +58,10 @@ async function inBatches(extent, signal, work) {
   }
 }
 
-/** The seconds that a lease has left. Unknown if it has ended, or has keys that the user may not read. @param {string} id @param {AbortSignal} signal */
+/**
+ * The seconds that a lease has left. Unknown if it has ended, or has keys that the user may not read.
+ * @param {string} id @param {AbortSignal} signal
+ */
 const secondsOf = (id, signal) =>
   send(calls.lease(id), { signal }).then(
     ({ ttl }) => Math.max(1, ttl),

@@ -20,7 +20,10 @@ export const searchList = (prefix, text, within) =>
   view("grow", (signal) => {
     /** @type {Entry[]} */
     const found = [];
-    /** Null at the end. @type {Bytes | undefined | null} */
+    /**
+     * Null at the end.
+     * @type {Bytes | undefined | null}
+     */
     let cursor;
     /** @type {AbortController | null} */
     let running = null;
@@ -92,7 +95,10 @@ export const searchList = (prefix, text, within) =>
       nearEnd: run,
     });
 
-    /** Results are not searched again, but the chosen key is shown as it is now. @param {Event} event */
+    /**
+     * Results are not searched again, but the chosen key is shown as it is now.
+     * @param {Event} event
+     */
     const update = (event) => {
       /** @type {{ key: Bytes, entry: Entry | null }} */
       const { key, entry } = /** @type {CustomEvent} */ (event).detail;

@@ -22,20 +22,29 @@ export function noteWrite() {
 
 export const isStale = () => Boolean(route().query.stale);
 
-/** The present place with some parameters changed. @param {Query} changed @returns {Query} */
+/**
+ * The present place with some parameters changed.
+ * @param {Query} changed @returns {Query}
+ */
 export function here(changed) {
   const { prefix, search, in: within, key, tab, stale } = route().query;
   return { prefix: prefix || undefined, search: search || undefined, in: within, key, tab, stale, ...changed };
 }
 
-/** The error of a read, with the way around it if there is one. @param {unknown} error @param {() => unknown} again */
+/**
+ * The error of a read, with the way around it if there is one.
+ * @param {unknown} error @param {() => unknown} again
+ */
 export function readProblem(error, again) {
   const offer =
     lacksMajority(error) && !isStale() && button("Show stale data", () => go("keys", here({ stale: true })));
   return problem(error, offer, button("Try again", again));
 }
 
-/** A key in a list, without the prefix that all of them have. @param {Entry} entry @param {Bytes} prefix */
+/**
+ * A key in a list, without the prefix that all of them have.
+ * @param {Entry} entry @param {Bytes} prefix
+ */
 export const keyRow = ({ key, value, size }, prefix) => [
   h("span", "name", key === prefix ? h("em", "", "(the folder's own key)") : shown(key.slice(prefix.length))),
   h(

@@ -11,7 +11,10 @@ import { commands, forbidden, input, loadInto, loading, notice, problem, valuesO
 import { valueView } from "../../ui/value.js";
 import { isStore } from "./versions.js";
 
-/** Builds a tab if the user may call the machine. @param {string} machine @param {(isStore: boolean) => Child} build */
+/**
+ * Builds a tab if the user may call the machine.
+ * @param {string} machine @param {(isStore: boolean) => Child} build
+ */
 export const forCallers = (machine, build) =>
   view("", (signal) => {
     const content = h("div", "stack");
@@ -27,7 +30,10 @@ export const forCallers = (machine, build) =>
 /** @param {string} machine */
 function form(machine) {
   const [lines, outcome] = [h("div", "commands"), h("div", { class: "stack", "aria-live": "polite" })];
-  /** A command of unknown outcome, which is sent again with the same idempotency key. @type {Call | null} */
+  /**
+   * A command of unknown outcome, which is sent again with the same idempotency key.
+   * @type {Call | null}
+   */
   let open = null;
   let isBusy = false;
   const build = () => {

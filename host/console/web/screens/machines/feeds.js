@@ -23,7 +23,10 @@ const brief = (text) => h("code", "", text.slice(0, MAX_TEXT), text.length > MAX
 const events = (machine) =>
   view("stack", (signal) => {
     const [trouble, gaps, content] = [h("div"), h("div"), h("div")];
-    /** Newest first. @type {(() => Child[])[]} */
+    /**
+     * Newest first.
+     * @type {(() => Child[])[]}
+     */
     let rows = [];
     /** @type {string | undefined} */
     let after;

@@ -66,7 +66,10 @@ function compileState({ id, reachable, ready, compiling, failed }, module) {
   return badge(state[0], `Node ${id}: ${state[1]}`);
 }
 
-/** The node writes bytes that are no text as `\xNN`. @param {string} text */
+/**
+ * The node writes bytes that are no text as `\xNN`.
+ * @param {string} text
+ */
 const result = (text) =>
   /^\\x\w\w/.test(text) ? ["accepted, with a binary answer ", h("code", "hint", text)] : h("code", "", text);
 
@@ -80,7 +83,8 @@ function findings({ accepted, reason, state_bytes: bytes, elapsed_ms: ms, state_
     replay?.refusals_change_state && "Commands that it refuses change its state, and that is not undone.",
     replay?.reason && `Not all commands were tried: ${replay.reason}`,
   ];
-  const { commands: count = 0, differences = 0, first = [] } = replay ?? {};
+  const { commands: count = 0, differences = 0 } = replay ?? {};
+  const first = replay?.first ?? [];
   const rows = first.map((it) => [it.index, it.what, result(it.old), result(it.new)]);
   return [
     h(
@@ -103,7 +107,10 @@ function findings({ accepted, reason, state_bytes: bytes, elapsed_ms: ms, state_
   ];
 }
 
-/** `seen` is what the dry run has compared with. @param {string} machine @param {Module} module @param {Overview} seen @param {DryRun | null} tried */
+/**
+ * `seen` is what the dry run has compared with.
+ * @param {string} machine @param {Module} module @param {Overview} seen @param {DryRun | null} tried
+ */
 function activate(machine, module, seen, tried) {
   /** @type {[string, string][]} */
   const options = [

@@ -46,7 +46,10 @@ export function lastCopy(kept) {
   };
 }
 
-/** What to tell after a switch. @param {string} name @param {{ dropped_commands: number, warnings?: string[] }} switched */
+/**
+ * What to tell after a switch.
+ * @param {string} name @param {{ dropped_commands: number, warnings?: string[] }} switched
+ */
 export async function afterSwitch(name, { dropped_commands: dropped, warnings = [] }) {
   await look();
   if (warnings.length)
@@ -57,7 +60,10 @@ export async function afterSwitch(name, { dropped_commands: dropped, warnings = 
   return `${name} is active.${dropped ? ` ${counted(dropped, "command")} dropped.` : ""}`;
 }
 
-/** Asks for the present numbers first: commands have come since the page was drawn. @param {string} machine @param {() => unknown} onDone */
+/**
+ * Asks for the present numbers first: commands have come since the page was drawn.
+ * @param {string} machine @param {() => unknown} onDone
+ */
 async function rollBack(machine, onDone) {
   /** @type {Overview} */
   const { active, history, previous } = await send(calls.overview(machine));
