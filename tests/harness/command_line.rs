@@ -52,22 +52,22 @@ pub async fn run(nodes: &[SocketAddr], arguments: &[&str], input: &[u8]) -> Outp
 ///
 /// If it ends with another code.
 pub async fn said(nodes: &[SocketAddr], arguments: &[&str], code: i32) -> String {
-    let output = run(nodes, arguments, b"").await;
-    assert_eq!(
-        output.status.code(),
-        Some(code),
-        "{arguments:?}: {output:?}"
-    );
+    let output = run_expecting(nodes, arguments, code).await;
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 /// What the program says on standard error. Fails unless it ends with this code.
 pub async fn warned(nodes: &[SocketAddr], arguments: &[&str], code: i32) -> String {
+    let output = run_expecting(nodes, arguments, code).await;
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+async fn run_expecting(nodes: &[SocketAddr], arguments: &[&str], code: i32) -> Output {
     let output = run(nodes, arguments, b"").await;
     assert_eq!(
         output.status.code(),
         Some(code),
         "{arguments:?}: {output:?}"
     );
-    String::from_utf8_lossy(&output.stderr).into_owned()
+    output
 }
