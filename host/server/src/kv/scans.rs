@@ -1,4 +1,5 @@
-//! Long reads give way to writes. A query holds the state machine while it runs, so they take turns, piece by piece.
+//! Throttles scans: searches, counts and key histories. A query blocks writes while it runs, so each scan reads in
+//! small pieces, and a node runs one piece at a time.
 
 use std::time::Duration;
 
