@@ -164,7 +164,7 @@ impl<M: JsonMachine> StateMachine for M {
     }
 }
 
-fn read<T: DeserializeOwned>(what: &str, json: &[u8]) -> Result<T, Failure> {
+pub(crate) fn read<T: DeserializeOwned>(what: &str, json: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(json).map_err(|error| {
         let reason = error.to_string();
         let line = reason

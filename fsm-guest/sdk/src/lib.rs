@@ -85,6 +85,7 @@
 //! - With the feature `serde`, `serde_state` takes snapshots of any serde type, and `json` provides
 //!   JSON commands.
 //! - For large states, write [`Records`] and use [`Chunks`] and [`Reassembly`].
+//! - A [`stored`] machine keeps its state in a map on the host's disk instead of its own memory.
 
 mod chunks;
 mod events;
@@ -102,6 +103,7 @@ mod located;
 pub mod log;
 #[cfg(feature = "serde")]
 pub mod serde_state;
+pub mod stored;
 pub mod testing;
 
 pub use bindings::rkv::fsm::types::{

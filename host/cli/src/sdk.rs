@@ -10,9 +10,10 @@ pub(crate) const PACKAGE: &str = "rkv-fsm-sdk";
 /// The SDK's own manifest inherits from rkv's workspace.
 const MANIFEST: &str = include_str!("../template/sdk.toml");
 const WIT: &str = include_str!("../../../wit/fsm.wit");
+const STORED_WIT: &str = include_str!("../../../wit/stored/stored.wit");
 
-/// Where the bindings look for the interface: in a checkout, and in the copy.
-const WIT_PLACES: (&str, &str) = ("path: \"../../wit\"", "path: \"wit\"");
+/// Where the bindings look for the interfaces: the beginning of the paths in a checkout, and in the copy.
+const WIT_PLACES: (&str, &str) = ("\"../../wit", "\"wit");
 
 macro_rules! sources {
     ($($name:literal),*) => {
@@ -32,6 +33,18 @@ const SOURCES: &[(&str, &str)] = sources![
     "log.rs",
     "machine.rs",
     "serde_state.rs",
+    "stored/bindings.rs",
+    "stored/export.rs",
+    "stored/imported.rs",
+    "stored/json.rs",
+    "stored/machine.rs",
+    "stored/map.rs",
+    "stored/migration.rs",
+    "stored/mod.rs",
+    "stored/native.rs",
+    "stored/scan.rs",
+    "stored/testing.rs",
+    "stored/transfer.rs",
     "testing/mod.rs",
     "testing/random.rs",
     "testing/replicate.rs",
@@ -48,6 +61,7 @@ pub(crate) fn write(folder: &Path) -> io::Result<()> {
     let manifest = MANIFEST.replace("0.0.0", env!("CARGO_PKG_VERSION"));
     write("Cargo.toml", &manifest)?;
     write("wit/fsm.wit", WIT)?;
+    write("wit/stored/stored.wit", STORED_WIT)?;
     let (checkout, copy) = WIT_PLACES;
     for (name, text) in SOURCES {
         write(&format!("src/{name}"), &text.replace(checkout, copy))?;
