@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use imbl::Vector;
-use rkv_kv_api::HistoryLimits;
 use rkv_kv_api::etcd::{Event, EventType, KeyValue};
+use rkv_kv_api::{Changes, ChangesAnswer, HistoryLimits, Refusal, RevisionEvents};
 
+use crate::data::{Read, Write};
 use crate::key::Key;
-use crate::record::{KeyRange, Record};
+use crate::key_range::KeyRange;
+use crate::record::Record;
 
 /// The history of a new store: enough for watches to resume after minutes of a busy cluster.
 pub(crate) const DEFAULT_LIMITS: HistoryLimits = HistoryLimits {
@@ -16,147 +17,181 @@ pub(crate) const DEFAULT_LIMITS: HistoryLimits = HistoryLimits {
 };
 
 /// A change of one key. A revision changes a key at most once.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Change {
+#[derive(Debug, Clone)]
+pub(crate) struct Change<R> {
     pub(crate) revision: u64,
     pub(crate) key: Key,
-    pub(crate) before: Option<Record>,
-    pub(crate) after: Option<Record>,
+    pub(crate) before: Option<R>,
+    pub(crate) after: Option<R>,
 }
 
-impl Change {
-    fn bytes(&self) -> u64 {
-        let value = self.after.as_ref().map_or(0, |record| record.value().len());
+impl<R: Record> Change<R> {
+    /// What it counts for the limit of the history.
+    pub(crate) fn bytes(&self) -> u64 {
+        let value = self.after.as_ref().map_or(0, R::value_len);
         (self.key.as_bytes().len() + value) as u64
     }
+}
 
-    pub(crate) fn to_event(&self, with_previous: bool) -> Event {
-        let key = self.key.as_bytes();
-        let (kind, kv) = match &self.after {
-            Some(record) => (EventType::Put, record.to_kv(key, false)),
-            None => {
-                let kv = KeyValue {
-                    key: key.to_vec(),
-                    mod_revision: self.revision as i64,
-                    ..KeyValue::default()
-                };
-                (EventType::Delete, kv)
-            }
-        };
-        let previous = self.before.as_ref().filter(|_| with_previous);
-        Event {
-            r#type: kind.into(),
-            kv: Some(kv),
-            prev_kv: previous.map(|record| record.to_kv(key, false)),
-        }
+/// An amount of history.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Size {
+    pub(crate) changes: u64,
+    pub(crate) bytes: u64,
+}
+
+impl Size {
+    fn is_within(self, limits: HistoryLimits) -> bool {
+        self.changes <= limits.changes && self.bytes <= limits.bytes
     }
 }
 
-/// All changes since a revision, in order.
-#[derive(Debug, Clone)]
-pub(crate) struct History {
-    changes: Vector<Change>,
-    /// Keys and values of `changes`.
-    bytes: u64,
-    /// The oldest revision that can be read, and whose changes are known.
-    first: u64,
-    limits: HistoryLimits,
-}
+impl std::ops::Sub for Size {
+    type Output = Self;
 
-impl History {
-    pub(crate) fn new(first: u64, limits: HistoryLimits) -> Self {
+    fn sub(self, other: Self) -> Self {
         Self {
-            changes: Vector::new(),
-            bytes: 0,
-            first,
-            limits,
+            changes: self.changes - other.changes,
+            bytes: self.bytes - other.bytes,
         }
     }
+}
 
-    pub(crate) fn first(&self) -> u64 {
-        self.first
-    }
+/// The first change that has at least this revision and this number. Numbers increase through the history.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Place {
+    pub(crate) revision: u64,
+    pub(crate) number: u64,
+}
 
-    pub(crate) fn limits(&self) -> HistoryLimits {
-        self.limits
-    }
-
-    pub(crate) fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    pub(crate) fn changes(&self) -> &Vector<Change> {
-        &self.changes
-    }
-
-    pub(crate) fn push(&mut self, change: Change) {
-        self.bytes += change.bytes();
-        self.changes.push_back(change);
-    }
-
-    pub(crate) fn set_limits(&mut self, limits: HistoryLimits) {
-        self.limits = limits;
-    }
-
-    /// Forgets the oldest revisions until the limits are kept. The newest revision stays.
-    pub(crate) fn trim(&mut self) {
-        while self.bytes > self.limits.bytes || self.changes.len() as u64 > self.limits.changes {
-            let (Some(oldest), Some(newest)) = (self.changes.front(), self.changes.back()) else {
-                return;
-            };
-            if oldest.revision == newest.revision {
-                return;
-            }
-            self.compact(oldest.revision + 1);
+impl Place {
+    pub(crate) fn start_of(revision: u64) -> Self {
+        Self {
+            revision,
+            number: 0,
         }
     }
+}
 
-    /// Forgets the changes before a revision.
-    pub(crate) fn compact(&mut self, revision: u64) {
-        while let Some(oldest) = self.changes.front()
-            && oldest.revision < revision
-        {
-            self.bytes -= oldest.bytes();
-            self.changes.pop_front();
+/// Checks a revision that is to be read. 0 and less stand for the present one.
+pub(crate) fn past_revision(data: &impl Read, revision: i64) -> Result<u64, Refusal> {
+    let head = data.head();
+    match u64::try_from(revision) {
+        Ok(0) | Err(_) => Ok(head.revision),
+        Ok(revision) if revision > head.revision => Err(Refusal::FutureRevision),
+        Ok(revision) if revision < head.first => Err(Refusal::Compacted),
+        Ok(revision) => Ok(revision),
+    }
+}
+
+/// Forgets the oldest revisions until the limits are kept. The newest revision stays.
+pub(crate) fn trim(data: &mut impl Write) {
+    let head = *data.head();
+    if data.counts().history.is_within(head.limits) {
+        return;
+    }
+    let mut cut = None;
+    let mut previous = None;
+    for (revision, rest) in data.revisions() {
+        cut = previous.map(|previous| (previous + 1, rest));
+        if rest.is_within(head.limits) || revision == head.revision {
+            break;
         }
-        self.first = revision;
+        previous = Some(revision);
     }
-
-    /// The changes after a revision, of which there are few.
-    pub(crate) fn newest_after(&self, revision: u64) -> impl Iterator<Item = &Change> {
-        let newest = self.changes.iter().rev();
-        let count = newest
-            .take_while(|change| change.revision > revision)
-            .count();
-        (self.changes.len() - count..self.changes.len()).map(|index| &self.changes[index])
+    if let Some((first, rest)) = cut {
+        data.trim_to(first, rest);
     }
+}
 
-    /// The changes from a revision on.
-    pub(crate) fn since(&self, revision: u64) -> impl Iterator<Item = &Change> {
-        let start = self.changes.binary_search_by(|change| {
-            // Never equal, so that the search ends at the first change of the revision.
-            match change.revision < revision {
-                true => std::cmp::Ordering::Less,
-                false => std::cmp::Ordering::Greater,
-            }
+/// A key that has changed after some revision.
+#[derive(Debug)]
+pub(crate) struct Changed<R> {
+    /// What it was at that revision.
+    pub(crate) then: Option<R>,
+    pub(crate) exists_now: bool,
+}
+
+/// The keys of a range that have changed after a revision.
+pub(crate) fn changed_after<D: Read>(
+    data: &D,
+    revision: u64,
+    range: KeyRange<'_>,
+) -> BTreeMap<Key, Changed<D::Record>> {
+    let mut keys = BTreeMap::new();
+    if revision == data.head().revision {
+        return keys;
+    }
+    for (_, change) in data.changes(Place::start_of(revision + 1), |key| range.contains(key)) {
+        let changed = keys.entry(change.key.clone()).or_insert_with(|| Changed {
+            then: change.before.clone(),
+            exists_now: false,
         });
-        let start = start.unwrap_or_else(|start| start);
-        (start..self.changes.len()).map(|index| &self.changes[index])
+        changed.exists_now = change.after.is_some();
     }
+    keys
+}
 
-    /// What the keys of a range that changed after a revision were at that revision.
-    pub(crate) fn before(
-        &self,
-        revision: u64,
-        range: KeyRange<'_>,
-    ) -> BTreeMap<&[u8], Option<&Record>> {
-        let mut records = BTreeMap::new();
-        for change in self.since(revision + 1) {
-            let key = change.key.as_bytes();
-            if range.contains(key) {
-                records.entry(key).or_insert(change.before.as_ref());
+/// The changes of a range, whole revisions at a time, up to about `max_bytes`.
+pub(crate) fn changes(
+    data: &impl Read,
+    request: &Changes,
+    max_bytes: usize,
+) -> Result<ChangesAnswer, Refusal> {
+    let range = KeyRange::new(&request.key, &request.range_end)?;
+    let from = u64::try_from(request.from_revision).unwrap_or_default();
+    if from < data.head().first {
+        return Err(Refusal::Compacted);
+    }
+    let mut revisions: Vec<RevisionEvents> = Vec::new();
+    let mut bytes = 0;
+    for (_, change) in data.changes(Place::start_of(from), |key| range.contains(key)) {
+        let revision = change.revision as i64;
+        if revisions
+            .last()
+            .is_none_or(|last| last.revision != revision)
+        {
+            if bytes >= max_bytes {
+                return Ok(ChangesAnswer {
+                    revisions,
+                    next_revision: revision,
+                });
             }
+            revisions.push(RevisionEvents {
+                revision,
+                events: Vec::new(),
+            });
         }
-        records
+        let event = to_event(data, &change, request.prev_kv);
+        let kvs = event.kv.iter().chain(&event.prev_kv);
+        bytes += kvs.map(|kv| kv.key.len() + kv.value.len()).sum::<usize>();
+        if let Some(last) = revisions.last_mut() {
+            last.events.push(event);
+        }
+    }
+    Ok(ChangesAnswer {
+        revisions,
+        next_revision: from.max(data.head().revision + 1) as i64,
+    })
+}
+
+fn to_event<D: Read>(data: &D, change: &Change<D::Record>, with_previous: bool) -> Event {
+    let key = change.key.as_bytes();
+    let (kind, kv) = match &change.after {
+        Some(record) => (EventType::Put, data.to_kv(key, record, false)),
+        None => {
+            let kv = KeyValue {
+                key: key.to_vec(),
+                mod_revision: change.revision as i64,
+                ..KeyValue::default()
+            };
+            (EventType::Delete, kv)
+        }
+    };
+    let previous = change.before.as_ref().filter(|_| with_previous);
+    Event {
+        r#type: kind.into(),
+        kv: Some(kv),
+        prev_kv: previous.map(|record| data.to_kv(key, record, false)),
     }
 }

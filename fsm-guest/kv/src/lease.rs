@@ -1,27 +1,20 @@
 //! Leases: keys that are deleted together when nobody renews the lease in time.
 
-use imbl::{OrdMap, OrdSet};
 use rkv_kv_api::Refusal;
+use rkv_kv_api::etcd::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse};
 
+use crate::commands::Step;
+use crate::data::{Read, Write};
 use crate::key::Key;
-use crate::store::Step;
 
-/// A lease and the keys that are attached to it.
-#[derive(Debug, Clone)]
+/// A lease, without its keys.
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct Lease {
     pub(crate) ttl_seconds: i64,
     /// In the cluster's steady time.
     pub(crate) deadline_ms: u64,
     /// Whether it was made for one key, and ends with that.
     pub(crate) is_of_key: bool,
-    pub(crate) keys: OrdSet<Key>,
-}
-
-/// All leases, and the order in which they end.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Leases {
-    by_id: OrdMap<i64, Lease>,
-    deadlines: OrdSet<(u64, i64)>,
 }
 
 fn deadline(now_ms: u64, ttl_seconds: i64) -> u64 {
@@ -29,101 +22,97 @@ fn deadline(now_ms: u64, ttl_seconds: i64) -> u64 {
     now_ms.saturating_add(ttl_ms)
 }
 
-impl Leases {
-    pub(crate) fn len(&self) -> usize {
-        self.by_id.len()
+/// Creates a lease, and returns its id. An id of 0 lets the store choose one.
+pub(crate) fn grant(
+    data: &mut impl Write,
+    step: Step,
+    id: i64,
+    ttl_seconds: i64,
+    is_of_key: bool,
+) -> Result<i64, Refusal> {
+    if ttl_seconds < 1 {
+        return Err(Refusal::Malformed);
     }
-
-    pub(crate) fn get(&self, id: i64) -> Option<&Lease> {
-        self.by_id.get(&id)
+    if ttl_seconds > Refusal::MAX_TTL_SECONDS {
+        return Err(Refusal::LeaseTtlTooLarge);
     }
+    let id = match id {
+        0 => free_id(data, step.seed),
+        id if data.lease(id).is_some() => return Err(Refusal::LeaseExists),
+        id => id,
+    };
+    let lease = Lease {
+        ttl_seconds,
+        deadline_ms: deadline(step.now_ms, ttl_seconds),
+        is_of_key,
+    };
+    data.insert_lease(id, lease);
+    Ok(id)
+}
 
-    pub(crate) fn iter_after(&self, id: i64) -> impl Iterator<Item = (&i64, &Lease)> {
-        use std::ops::Bound::{Excluded, Unbounded};
-        self.by_id.range((Excluded(id), Unbounded))
+/// A positive id that no lease has.
+fn free_id(data: &impl Read, seed: u64) -> i64 {
+    let mut id = (seed >> 1).max(1) as i64;
+    while data.lease(id).is_some() {
+        id = id.checked_add(1).unwrap_or(1);
     }
+    id
+}
 
-    /// The ids of all leases, in the order in which they end.
-    pub(crate) fn ids(&self) -> impl Iterator<Item = i64> {
-        self.deadlines.iter().map(|(_, id)| *id)
+/// Starts the TTL of a lease anew, and returns it in seconds.
+pub(crate) fn renew(data: &mut impl Write, now_ms: u64, id: i64) -> Option<i64> {
+    let lease = data.lease(id)?;
+    data.move_deadline(id, lease, deadline(now_ms, lease.ttl_seconds));
+    Some(lease.ttl_seconds)
+}
+
+/// Ends a lease. Deleting its keys is left to the caller.
+pub(crate) fn end(data: &mut impl Write, id: i64) -> Result<Vec<Key>, Refusal> {
+    let lease = data.lease(id).ok_or(Refusal::LeaseNotFound)?;
+    let keys = data.detach_all(id);
+    data.remove_lease(id, lease);
+    Ok(keys)
+}
+
+/// Moves a key from one lease to another. 0 is no lease.
+pub(crate) fn move_key(data: &mut impl Write, key: &Key, from: i64, to: i64) {
+    if from == to {
+        return;
     }
-
-    /// Creates a lease, and returns its id. An id of 0 lets the store choose one.
-    pub(crate) fn grant(
-        &mut self,
-        step: Step,
-        id: i64,
-        ttl_seconds: i64,
-        is_of_key: bool,
-    ) -> Result<i64, Refusal> {
-        if ttl_seconds < 1 {
-            return Err(Refusal::Malformed);
+    if from != 0 {
+        data.detach(from, key);
+        if let Some(lease) = data.lease(from)
+            && lease.is_of_key
+            && !data.has_lease_keys(from)
+        {
+            data.remove_lease(from, lease);
         }
-        if ttl_seconds > Refusal::MAX_TTL_SECONDS {
-            return Err(Refusal::LeaseTtlTooLarge);
-        }
-        if self.by_id.contains_key(&id) {
-            return Err(Refusal::LeaseExists);
-        }
-        let id = if id == 0 { self.free_id(step.seed) } else { id };
-        let lease = Lease {
-            ttl_seconds,
-            deadline_ms: deadline(step.now_ms, ttl_seconds),
-            is_of_key,
-            keys: OrdSet::new(),
+    }
+    if to != 0 {
+        data.attach(to, key);
+    }
+}
+
+pub(crate) fn time_to_live(
+    data: &impl Read,
+    now_ms: u64,
+    request: &LeaseTimeToLiveRequest,
+) -> LeaseTimeToLiveResponse {
+    let lease = data.lease(request.id);
+    let Some(lease) = lease.filter(|lease| lease.deadline_ms > now_ms) else {
+        return LeaseTimeToLiveResponse {
+            id: request.id,
+            ttl: -1,
+            ..LeaseTimeToLiveResponse::default()
         };
-        self.insert(id, lease);
-        Ok(id)
-    }
-
-    /// A positive id that no lease has.
-    fn free_id(&self, seed: u64) -> i64 {
-        let mut id = (seed >> 1).max(1) as i64;
-        while self.by_id.contains_key(&id) {
-            id = id.checked_add(1).unwrap_or(1);
-        }
-        id
-    }
-
-    pub(crate) fn insert(&mut self, id: i64, lease: Lease) {
-        self.deadlines.insert((lease.deadline_ms, id));
-        self.by_id.insert(id, lease);
-    }
-
-    /// Starts the TTL of a lease anew, and returns it in seconds.
-    pub(crate) fn renew(&mut self, now_ms: u64, id: i64) -> Option<i64> {
-        let lease = self.by_id.get_mut(&id)?;
-        self.deadlines.remove(&(lease.deadline_ms, id));
-        lease.deadline_ms = deadline(now_ms, lease.ttl_seconds);
-        self.deadlines.insert((lease.deadline_ms, id));
-        Some(lease.ttl_seconds)
-    }
-
-    /// Ends a lease. Its keys are left to the caller.
-    pub(crate) fn remove(&mut self, id: i64) -> Result<OrdSet<Key>, Refusal> {
-        let lease = self.by_id.remove(&id).ok_or(Refusal::LeaseNotFound)?;
-        self.deadlines.remove(&(lease.deadline_ms, id));
-        Ok(lease.keys)
-    }
-
-    /// The lease that ends next, and when.
-    pub(crate) fn next(&self) -> Option<(u64, i64)> {
-        self.deadlines.get_min().copied()
-    }
-
-    pub(crate) fn attach(&mut self, id: i64, key: &Key) {
-        if let Some(lease) = self.by_id.get_mut(&id) {
-            lease.keys.insert(key.clone());
-        }
-    }
-
-    pub(crate) fn detach(&mut self, id: i64, key: &Key) {
-        if let Some(lease) = self.by_id.get_mut(&id) {
-            lease.keys.remove(key);
-            if lease.is_of_key && lease.keys.is_empty() {
-                // It exists, so this is never refused.
-                let _ = self.remove(id);
-            }
-        }
+    };
+    let keys = request.keys.then(|| data.lease_keys(request.id));
+    let keys = keys.into_iter().flatten();
+    LeaseTimeToLiveResponse {
+        header: None,
+        id: request.id,
+        ttl: ((lease.deadline_ms - now_ms) / 1_000) as i64,
+        granted_ttl: lease.ttl_seconds,
+        keys: keys.map(|key| key.as_bytes().to_vec()).collect(),
     }
 }

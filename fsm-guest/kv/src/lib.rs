@@ -7,28 +7,34 @@
 //! - The **history** of the last revisions answers watches and reads of older states. It is limited.
 //! - Each change emits an **event** with its key and no data.
 //!
-//! The maps are persistent: a copy of the store costs nothing, so a transaction that is refused halfway is
-//! dropped with its copy, and a snapshot is read from a copy while commands go on.
+//! The rules exist once, over a trait of the data. [`Store`] has the data in the module's heap, and is what
+//! this package exports. [`StoredStore`] has them in the host's map, and `rkv-kv-stored` exports it.
 //!
 //! A state machine with rules of its own can contain a [`Store`] and pass commands on to it. It disables
 //! the feature `component`, because a component has only one state machine.
 
+mod commands;
+mod data;
+mod heap;
 mod history;
 mod key;
+mod key_range;
 mod lease;
-mod machine;
+mod protocol;
+mod queries;
 mod range;
 mod record;
 mod restore;
 mod snapshot;
-mod store;
+mod stored;
 mod txn;
+mod txn_check;
+mod writes;
 
+pub use heap::{Store, StoreRecords, StoreRestore};
 pub use key::Key;
-pub use machine::SCHEMA;
-pub use restore::StoreRestore;
-pub use snapshot::StoreRecords;
-pub use store::Store;
+pub use protocol::SCHEMA;
+pub use stored::{MapRestore, MapSnapshot, StoredStore};
 
 #[cfg(feature = "component")]
 rkv_fsm::export!(Store);

@@ -1,195 +1,103 @@
-//! Reading keys and changes.
+//! Reading keys.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::ops::Bound;
+use std::collections::BTreeMap;
 
+use rkv_kv_api::Refusal;
 use rkv_kv_api::etcd::{RangeRequest, RangeResponse, SortOrder, SortTarget};
-use rkv_kv_api::{Changes, ChangesAnswer, Refusal, RevisionEvents};
 
-use crate::Store;
+use crate::data::{Pair, Read};
+use crate::history::{self, Changed};
 use crate::key::Key;
-use crate::record::{KeyRange, Record};
+use crate::key_range::KeyRange;
+use crate::record::Record;
 
-type Item<'a> = (&'a [u8], &'a Record);
+/// About how many keys are read of a range without a limit.
+const EXPECTED_KEYS: usize = 64;
 
-/// A key, its value before, and its value after a change.
-type ValueChange<'a> = (&'a [u8], Option<&'a [u8]>, Option<&'a [u8]>);
+/// Keys that may gather beyond twice the limit, before those that cannot be in the response are dropped.
+const SORTED_AT_ONCE: usize = 16;
 
-// For state machines that contain a store.
-impl Store {
-    /// The revision of the store.
-    #[must_use]
-    pub fn revision(&self) -> u64 {
-        self.revision
-    }
-
-    /// The keys with a prefix and their values, in order.
-    pub fn with_prefix(&self, prefix: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
-        let keys = self
-            .keys
-            .range((Bound::Included(Key::from(prefix)), Bound::Unbounded));
-        let keys = keys.map(|(key, record)| (key.as_bytes(), record.value()));
-        keys.take_while(move |(key, _)| key.starts_with(prefix))
-    }
-
-    /// The changes after a revision. `None` if the history does not have all of them.
-    #[must_use]
-    pub fn changes_after(&self, revision: u64) -> Option<impl Iterator<Item = ValueChange<'_>>> {
-        fn value(record: &Option<Record>) -> Option<&[u8]> {
-            record.as_ref().map(|record| record.value())
+/// Reads a range. Without sorting, the response ends with `more` set when it has `max_bytes`.
+pub(crate) fn range<D: Read>(
+    data: &D,
+    request: &RangeRequest,
+    max_bytes: usize,
+) -> Result<RangeResponse, Refusal> {
+    let range = KeyRange::new(&request.key, &request.range_end)?;
+    let (order, target) = sorting(request)?;
+    let revision = history::past_revision(data, request.revision)?;
+    let view = View {
+        data,
+        range,
+        changed: history::changed_after(data, revision, range),
+    };
+    let limit = usize::try_from(request.limit)
+        .ok()
+        .filter(|&limit| limit > 0);
+    let mut page = Page {
+        data,
+        request,
+        left: limit.unwrap_or(usize::MAX),
+        bytes_left: max_bytes,
+        response: RangeResponse::default(),
+    };
+    let is_sorted = target == SortTarget::Key && order != SortOrder::Descend;
+    let mut sorter = Sorter {
+        data,
+        order,
+        target,
+        // One more shows that there are more.
+        kept: page.left.saturating_add(1),
+        items: Vec::new(),
+    };
+    let expected = match limit {
+        _ if request.count_only => 1,
+        Some(_) if is_sorted => sorter.kept,
+        _ => EXPECTED_KEYS,
+    };
+    let mut may_count = true;
+    for item in view.items(expected) {
+        let visited = page.response.count;
+        if request.max_visited > 0 && (visited == request.max_visited || page.is_full_for(&item)) {
+            page.response.next_key = item.0.into_owned();
+            break;
         }
-        let changes = self.history.since(revision + 1);
-        let changes = changes.map(|change| {
-            (
-                change.key.as_bytes(),
-                value(&change.before),
-                value(&change.after),
-            )
-        });
-        (revision + 1 >= self.history.first()).then_some(changes)
-    }
-}
-
-impl Store {
-    /// Reads a range. Without sorting, the response ends with `more` set when it has `max_bytes`.
-    pub(crate) fn range(
-        &self,
-        request: &RangeRequest,
-        max_bytes: usize,
-    ) -> Result<RangeResponse, Refusal> {
-        let range = KeyRange::new(&request.key, &request.range_end)?;
-        let (order, target) = sorting(request)?;
-        let revision = self.past_revision(request.revision)?;
-        let mut page = Page {
-            request,
-            left: usize::try_from(request.limit)
-                .ok()
-                .filter(|&limit| limit > 0)
-                .unwrap_or(usize::MAX),
-            bytes_left: max_bytes,
-            response: RangeResponse::default(),
-        };
-        let is_sorted = target == SortTarget::Key && order != SortOrder::Descend;
-        let mut to_sort = Vec::new();
-        for item in self.items(range, revision) {
-            if request.max_visited > 0
-                && (page.response.count == request.max_visited || page.is_full_for(item))
-            {
-                page.response.next_key = item.0.to_vec();
+        if request.count_only || !is_wanted(request, &*item.1) {
+        } else if is_sorted {
+            page.add(&item);
+            if page.response.more && request.no_count {
                 break;
             }
+        } else {
             page.response.count += 1;
-            if request.count_only || !is_wanted(request, item.1) {
-            } else if is_sorted {
-                page.add(item);
-                if page.response.more && request.no_count {
-                    break;
-                }
-            } else {
-                to_sort.push(item);
+            sorter.add(item);
+            continue;
+        }
+        if (request.count_only || page.response.more) && std::mem::take(&mut may_count) {
+            let allowed = match request.max_visited {
+                ..=0 => u64::MAX,
+                max => (max - visited) as u64,
+            };
+            if let Some(rest) = view.count_from(&item.0, allowed) {
+                page.response.count += rest as i64;
+                break;
             }
         }
-        if request.no_count {
-            page.response.count = 0;
-        }
-        // Stable, so equal ones stay in the order of their keys.
-        to_sort.sort_by(|left, right| match order {
-            SortOrder::Descend => compare(target, right, left),
-            SortOrder::None | SortOrder::Ascend => compare(target, left, right),
-        });
-        let wanted = to_sort.len().min(page.left);
-        to_sort.into_iter().for_each(|item| page.add(item));
-        if !is_sorted && page.response.kvs.len() < wanted {
-            // The client could not ask for the rest.
-            return Err(Refusal::AnswerTooLarge);
-        }
-        Ok(page.response)
+        page.response.count += 1;
     }
-
-    /// The keys of a range as they were at a revision, in order.
-    fn items<'a>(
-        &'a self,
-        range: KeyRange<'_>,
-        revision: u64,
-    ) -> Box<dyn Iterator<Item = Item<'a>> + 'a> {
-        fn item<'a>((key, record): (&'a Key, &'a Record)) -> Item<'a> {
-            (key.as_bytes(), record)
-        }
-        let is_present = revision == self.revision;
-        if let Some(key) = range.single().filter(|_| is_present) {
-            return Box::new(
-                self.keys
-                    .get_key_value(&Key::from(key))
-                    .map(item)
-                    .into_iter(),
-            );
-        }
-        let now = self.keys.range(range.bounds()).map(item);
-        if is_present {
-            return Box::new(now);
-        }
-        let changed = self.history.before(revision, range);
-        let then = changed
-            .iter()
-            .filter_map(|(key, record)| Some((*key, (*record)?)));
-        let mut then = then.collect::<Vec<Item<'a>>>().into_iter().peekable();
-        let mut now = now
-            .filter(move |(key, _)| !changed.contains_key(key))
-            .peekable();
-        Box::new(std::iter::from_fn(move || {
-            match (then.peek(), now.peek()) {
-                (Some(earlier), Some(later)) if earlier.0 < later.0 => then.next(),
-                (_, Some(_)) => now.next(),
-                (_, None) => then.next(),
-            }
-        }))
+    if request.no_count {
+        page.response.count = 0;
     }
-
-    /// The changes of a range, whole revisions at a time, up to about `max_bytes`.
-    pub(crate) fn changes(
-        &self,
-        request: &Changes,
-        max_bytes: usize,
-    ) -> Result<ChangesAnswer, Refusal> {
-        let range = KeyRange::new(&request.key, &request.range_end)?;
-        let from = u64::try_from(request.from_revision).unwrap_or_default();
-        if from < self.history.first() {
-            return Err(Refusal::Compacted);
-        }
-        let mut revisions: Vec<RevisionEvents> = Vec::new();
-        let mut bytes = 0;
-        for change in self.history.since(from) {
-            if !range.contains(change.key.as_bytes()) {
-                continue;
-            }
-            let revision = change.revision as i64;
-            if revisions
-                .last()
-                .is_none_or(|last| last.revision != revision)
-            {
-                if bytes >= max_bytes {
-                    return Ok(ChangesAnswer {
-                        revisions,
-                        next_revision: revision,
-                    });
-                }
-                revisions.push(RevisionEvents {
-                    revision,
-                    events: Vec::new(),
-                });
-            }
-            let event = change.to_event(request.prev_kv);
-            let kvs = event.kv.iter().chain(&event.prev_kv);
-            bytes += kvs.map(|kv| kv.key.len() + kv.value.len()).sum::<usize>();
-            if let Some(last) = revisions.last_mut() {
-                last.events.push(event);
-            }
-        }
-        Ok(ChangesAnswer {
-            revisions,
-            next_revision: from.max(self.revision + 1) as i64,
-        })
+    sorter.sort();
+    let wanted = sorter.items.len().min(page.left);
+    sorter.items.iter().for_each(|(item, _)| page.add(item));
+    if !is_sorted && page.response.kvs.len() < wanted {
+        // The client could not ask for the rest.
+        return Err(Refusal::AnswerTooLarge);
     }
+    Ok(page.response)
 }
 
 fn sorting(request: &RangeRequest) -> Result<(SortOrder, SortTarget), Refusal> {
@@ -204,8 +112,59 @@ pub(crate) fn check_range(request: &RangeRequest) -> Result<(), Refusal> {
     sorting(request).map(drop)
 }
 
+/// A range as it was at a revision.
+struct View<'a, D: Read> {
+    data: &'a D,
+    range: KeyRange<'a>,
+    /// Its keys that have changed since.
+    changed: BTreeMap<Key, Changed<D::Record>>,
+}
+
+impl<D: Read> View<'_, D> {
+    /// Its keys in order.
+    fn items(&self, expected: usize) -> Box<dyn Iterator<Item = Pair<'_, D::Record>> + '_> {
+        let now = self.range.pairs(self.data, expected);
+        if self.changed.is_empty() {
+            return Box::new(now);
+        }
+        let then = self.changed.iter().filter_map(|(key, changed)| {
+            Some((
+                Cow::Borrowed(key.as_bytes()),
+                Cow::Borrowed(changed.then.as_ref()?),
+            ))
+        });
+        let mut then = then.peekable();
+        let mut now = now
+            .filter(|(key, _)| !self.changed.contains_key(&Key::from(&**key)))
+            .peekable();
+        Box::new(std::iter::from_fn(move || {
+            match (then.peek(), now.peek()) {
+                (Some(earlier), Some(later)) if earlier.0 < later.0 => then.next(),
+                (_, Some(_)) => now.next(),
+                (_, None) => then.next(),
+            }
+        }))
+    }
+
+    /// The number of its keys from `start` on. `None` if there are more than `allowed`, or if the data has no
+    /// faster way than going through them.
+    fn count_from(&self, start: &[u8], allowed: u64) -> Option<u64> {
+        if self.range.single().is_some() {
+            return None;
+        }
+        // So many are too many, even if all changed keys are new.
+        let at_most = allowed.saturating_add(1 + self.changed.len() as u64);
+        let mut count = self.data.count(start, self.range.end(), at_most)?;
+        for (_, changed) in self.changed.range(Key::from(start)..) {
+            count = count + u64::from(changed.then.is_some()) - u64::from(changed.exists_now);
+        }
+        (count <= allowed).then_some(count)
+    }
+}
+
 /// A response that is being filled.
-struct Page<'a> {
+struct Page<'a, D> {
+    data: &'a D,
     request: &'a RangeRequest,
     /// Keys that still fit.
     left: usize,
@@ -213,24 +172,24 @@ struct Page<'a> {
     response: RangeResponse,
 }
 
-impl Page<'_> {
-    fn bytes(&self, (key, record): Item<'_>) -> usize {
+impl<D: Read> Page<'_, D> {
+    fn bytes(&self, (key, record): &Pair<'_, D::Record>) -> usize {
         match self.request.keys_only {
             true => key.len(),
-            false => key.len() + record.value().len(),
+            false => key.len() + record.value_len(),
         }
     }
 
     /// Whether another key would fit, but for its size.
-    fn is_full_for(&self, item: Item<'_>) -> bool {
-        let is_wanted = !self.request.count_only && is_wanted(self.request, item.1);
+    fn is_full_for(&self, item: &Pair<'_, D::Record>) -> bool {
+        let is_wanted = !self.request.count_only && is_wanted(self.request, &*item.1);
         is_wanted
             && self.left > 0
             && !self.response.kvs.is_empty()
             && self.bytes(item) > self.bytes_left
     }
 
-    fn add(&mut self, item: Item<'_>) {
+    fn add(&mut self, item: &Pair<'_, D::Record>) {
         let bytes = self.bytes(item);
         let ((key, record), keys_only) = (item, self.request.keys_only);
         let is_first = self.response.kvs.is_empty();
@@ -240,37 +199,80 @@ impl Page<'_> {
         }
         self.left -= 1;
         self.bytes_left = self.bytes_left.saturating_sub(bytes);
-        self.response.kvs.push(record.to_kv(key, keys_only));
+        self.response
+            .kvs
+            .push(self.data.to_kv(key, record, keys_only));
     }
 }
 
 /// Whether the revisions of a record are within the bounds of a request. 0 is no bound.
-fn is_wanted(request: &RangeRequest, record: &Record) -> bool {
+fn is_wanted(request: &RangeRequest, record: &impl Record) -> bool {
     let is_within = |revision: u64, min: i64, max: i64| {
         let revision = revision as i64;
         revision >= min && (max == 0 || revision <= max)
     };
-    let fields = record.fields();
+    let meta = record.meta();
     is_within(
-        fields.mod_revision,
+        meta.mod_revision,
         request.min_mod_revision,
         request.max_mod_revision,
     ) && is_within(
-        fields.create_revision,
+        meta.create_revision,
         request.min_create_revision,
         request.max_create_revision,
     )
 }
 
-fn compare(target: SortTarget, left: &Item<'_>, right: &Item<'_>) -> Ordering {
-    match target {
-        SortTarget::Key => left.0.cmp(right.0),
-        SortTarget::Version => left.1.fields().version.cmp(&right.1.fields().version),
-        SortTarget::Create => {
-            let created = |item: &Item<'_>| item.1.fields().create_revision;
-            created(left).cmp(&created(right))
+/// A key to be sorted, with its value if sorting needs that and it had to be loaded.
+type Sortable<'a, R> = (Pair<'a, R>, Option<Vec<u8>>);
+
+/// The first keys in another order than that of the keys.
+struct Sorter<'a, D: Read> {
+    data: &'a D,
+    order: SortOrder,
+    target: SortTarget,
+    /// How many are needed.
+    kept: usize,
+    items: Vec<Sortable<'a, D::Record>>,
+}
+
+impl<'a, D: Read> Sorter<'a, D> {
+    fn add(&mut self, item: Pair<'a, D::Record>) {
+        let loaded = match (self.target == SortTarget::Value).then(|| self.data.value(&item.1)) {
+            Some(Cow::Owned(value)) => Some(value),
+            _ => None,
+        };
+        self.items.push((item, loaded));
+        if self.items.len() > self.kept.saturating_mul(2).saturating_add(SORTED_AT_ONCE) {
+            self.sort();
         }
-        SortTarget::Mod => left.1.mod_revision().cmp(&right.1.mod_revision()),
-        SortTarget::Value => left.1.value().cmp(right.1.value()),
+    }
+
+    /// Stable, so equal ones stay in the order of their keys.
+    fn sort(&mut self) {
+        let mut items = std::mem::take(&mut self.items);
+        items.sort_by(|left, right| match self.order {
+            SortOrder::Descend => self.compare(right, left),
+            SortOrder::None | SortOrder::Ascend => self.compare(left, right),
+        });
+        items.truncate(self.kept);
+        self.items = items;
+    }
+
+    fn compare(&self, left: &Sortable<'_, D::Record>, right: &Sortable<'_, D::Record>) -> Ordering {
+        let meta = |((_, record), _): &Sortable<'_, D::Record>| record.meta();
+        match self.target {
+            SortTarget::Key => left.0.0.cmp(&right.0.0),
+            SortTarget::Version => meta(left).version.cmp(&meta(right).version),
+            SortTarget::Create => meta(left).create_revision.cmp(&meta(right).create_revision),
+            SortTarget::Mod => meta(left).mod_revision.cmp(&meta(right).mod_revision),
+            SortTarget::Value => self.value(left).cmp(&self.value(right)),
+        }
+    }
+
+    fn value<'b>(&self, ((_, record), loaded): &'b Sortable<'_, D::Record>) -> Cow<'b, [u8]> {
+        loaded
+            .as_deref()
+            .map_or_else(|| self.data.value(record), Cow::Borrowed)
     }
 }

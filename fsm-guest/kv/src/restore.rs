@@ -1,33 +1,45 @@
 //! Building a store from the bytes of a snapshot.
 
-use std::collections::BTreeMap;
-
-use imbl::OrdSet;
 use prost::encoding::{WireType, decode_key, decode_varint};
 use prost::{DecodeError, Message, decode_length_delimiter};
-use rkv_fsm::{Failure, Reassembly, Restore, failure};
+use rkv_fsm::{Failure, Reassembly, failure};
 
-use crate::Store;
-use crate::history::{Change, DEFAULT_LIMITS, History};
+use crate::data::{Head, Write};
+use crate::history::{Change, DEFAULT_LIMITS};
 use crate::key::Key;
 use crate::lease::Lease;
-use crate::record::{Fields, Record};
+use crate::record::Meta;
 use crate::snapshot::{End, Header, Item, Kind, StoredChange, StoredLease};
 
 /// The longest encoding of a length.
 const MAX_LENGTH_BYTES: usize = 10;
 
-/// A store that is being built from a snapshot.
+/// What a restore has to remember of earlier items. It grows with the state.
+pub(crate) trait Notes<D: Write> {
+    /// Attaches a key to a lease that does not exist yet: the leases follow all keys.
+    fn attach_early(&mut self, data: &mut D, lease: i64, key: &Key);
+
+    /// Remembers what a change has left under a key that changes again.
+    fn keep(&mut self, data: &mut D, key: &Key, record: &D::Record);
+
+    /// Returns and forgets that.
+    fn take(&mut self, data: &mut D, key: &Key) -> Option<D::Record>;
+}
+
+/// Reads a snapshot into empty data.
 #[derive(Debug, Default)]
-pub struct StoreRestore {
+pub(crate) struct Reader {
     bytes: Reassembly,
     builder: Builder,
 }
 
-impl Restore for StoreRestore {
-    type Machine = Store;
-
-    fn write(&mut self, chunk: &[u8]) -> Result<(), Failure> {
+impl Reader {
+    pub(crate) fn write<D: Write>(
+        &mut self,
+        data: &mut D,
+        notes: &mut impl Notes<D>,
+        chunk: &[u8],
+    ) -> Result<(), Failure> {
         let builder = &mut self.builder;
         self.bytes.feed(chunk, |bytes| {
             let length = match decode_length_delimiter(bytes) {
@@ -40,14 +52,15 @@ impl Restore for StoreRestore {
             let Some(item) = bytes.get(start..end) else {
                 return Ok(0);
             };
-            builder.add(item)?;
+            builder.add(data, notes, item)?;
             Ok(end)
         })
     }
 
-    fn finish(self) -> Result<Store, Failure> {
+    /// Checks that the snapshot is complete.
+    pub(crate) fn finish(&self) -> Result<(), Failure> {
         match self.builder.is_complete && self.bytes.is_empty() {
-            true => Ok(self.builder.store),
+            true => Ok(()),
             false => Err(bad("it is incomplete".to_owned())),
         }
     }
@@ -55,89 +68,114 @@ impl Restore for StoreRestore {
 
 #[derive(Debug, Default)]
 struct Builder {
-    store: Store,
     last_key: Option<Key>,
-    /// The keys that have a lease, with its id. Their leases follow all keys.
-    leased: Vec<(i64, Key)>,
-    /// What the changes so far have left under the keys that change again.
-    latest: BTreeMap<Key, Record>,
+    last_lease: Option<i64>,
+    /// The lowest revision that the next change may have.
+    last_revision: u64,
     has_header: bool,
     is_complete: bool,
 }
 
 impl Builder {
-    fn add(&mut self, item: &[u8]) -> Result<(), Failure> {
+    fn add<D: Write>(
+        &mut self,
+        data: &mut D,
+        notes: &mut impl Notes<D>,
+        item: &[u8],
+    ) -> Result<(), Failure> {
         if self.is_complete {
             return Err(bad("something follows its end".to_owned()));
         }
         if self.has_header
             && let Some(key) = key_of(item)?
         {
-            return self.add_key(key);
+            return self.add_key(data, notes, key);
         }
         match Item::decode(item).map_err(malformed)?.kind {
-            Some(Kind::Header(header)) if !self.has_header => self.begin(&header),
-            Some(Kind::Lease(lease)) if self.has_header => self.add_lease(&lease),
-            Some(Kind::Change(change)) if self.has_header => self.add_change(change)?,
-            Some(Kind::End(end)) if self.has_header => self.end(end)?,
+            Some(Kind::Header(header)) if !self.has_header => self.begin(data, &header),
+            Some(Kind::Lease(lease)) if self.has_header => self.add_lease(data, &lease)?,
+            Some(Kind::Change(change)) if self.has_header => {
+                self.add_change(data, notes, change)?
+            }
+            Some(Kind::End(end)) if self.has_header => self.end(data, end)?,
             _ => return Err(bad("an item is unknown or in the wrong place".to_owned())),
         }
         Ok(())
     }
 
-    fn begin(&mut self, header: &Header) {
+    fn begin(&mut self, data: &mut impl Write, header: &Header) {
         self.has_header = true;
-        self.store.revision = header.revision;
-        self.store.state_since = header.state_since;
-        let limits = header.limits.unwrap_or(DEFAULT_LIMITS);
-        self.store.history = History::new(header.first, limits);
+        self.last_revision = header.first;
+        *data.head_mut() = Head {
+            revision: header.revision,
+            state_since: header.state_since,
+            first: header.first,
+            limits: header.limits.unwrap_or(DEFAULT_LIMITS),
+        };
     }
 
-    fn add_key(&mut self, stored: &[u8]) -> Result<(), Failure> {
-        let (key, record) = key_and_record(stored)?;
+    fn add_key<D: Write>(
+        &mut self,
+        data: &mut D,
+        notes: &mut impl Notes<D>,
+        stored: &[u8],
+    ) -> Result<(), Failure> {
+        let (key, meta, value) = key_and_record(stored)?;
         let key = Key::from(key);
         if self.last_key.as_ref().is_some_and(|last| *last >= key) {
             return Err(bad("its keys are out of order".to_owned()));
         }
-        self.last_key = Some(key.clone());
-        if record.lease != 0 {
-            self.leased.push((record.lease, key.clone()));
+        if meta.lease != 0 {
+            notes.attach_early(data, meta.lease, &key);
         }
-        self.store.keys.insert(key, Record::new(record));
+        let record = data.new_record(meta, value);
+        data.set(&key, &record, true);
+        self.last_key = Some(key);
         Ok(())
     }
 
-    fn add_lease(&mut self, lease: &StoredLease) {
+    fn add_lease(&mut self, data: &mut impl Write, lease: &StoredLease) -> Result<(), Failure> {
+        if self.last_lease.replace(lease.id) >= Some(lease.id) {
+            return Err(bad("its leases are out of order".to_owned()));
+        }
         let restored = Lease {
             ttl_seconds: lease.ttl_seconds,
             deadline_ms: lease.deadline_ms,
             is_of_key: lease.is_of_key,
-            keys: OrdSet::new(),
         };
-        self.store.leases.insert(lease.id, restored);
+        data.insert_lease(lease.id, restored);
+        Ok(())
     }
 
-    fn add_change(&mut self, stored: StoredChange) -> Result<(), Failure> {
+    fn add_change<D: Write>(
+        &mut self,
+        data: &mut D,
+        notes: &mut impl Notes<D>,
+        stored: StoredChange,
+    ) -> Result<(), Failure> {
+        if !(self.last_revision..=data.head().revision).contains(&stored.revision) {
+            return Err(bad("its changes are out of order".to_owned()));
+        }
+        self.last_revision = stored.revision;
         let missing = || bad("a change refers to a state that is not there".to_owned());
         let key = Key::from(stored.key.as_slice());
         let before = match stored.before {
-            Some(record) => Some(record.into()),
-            None if stored.follows => Some(self.latest.remove(&key).ok_or_else(missing)?),
+            Some(record) => Some(data.new_record(record.meta(), &record.value)),
+            None if stored.follows => Some(notes.take(data, &key).ok_or_else(missing)?),
             None => None,
         };
         let after = match stored.after {
             Some(record) => {
-                let record = Record::from(record);
-                self.latest.insert(key.clone(), record.clone());
+                let record = data.new_record(record.meta(), &record.value);
+                notes.keep(data, &key, &record);
                 Some(record)
             }
             None if stored.is_current => {
-                let current = self.store.keys.get(&key);
-                Some(current.ok_or_else(missing)?.clone())
+                Some(data.get(&stored.key).ok_or_else(missing)?.into_owned())
             }
             None => None,
         };
-        self.store.history.push(Change {
+        data.push(Change {
             revision: stored.revision,
             key,
             before,
@@ -146,20 +184,11 @@ impl Builder {
         Ok(())
     }
 
-    fn end(&mut self, end: End) -> Result<(), Failure> {
-        let store = &mut self.store;
-        let found = End {
-            keys: store.keys.len() as u64,
-            leases: store.leases.len() as u64,
-            changes: store.history.changes().len() as u64,
-        };
+    fn end(&mut self, data: &impl Write, end: End) -> Result<(), Failure> {
+        let found = End::of(data);
         if found != end {
             return Err(bad(format!("it should have {end:?}, and has {found:?}")));
         }
-        for (lease, key) in self.leased.drain(..) {
-            store.leases.attach(lease, &key);
-        }
-        self.latest.clear();
         self.is_complete = true;
         Ok(())
     }
@@ -175,7 +204,7 @@ fn key_of(mut item: &[u8]) -> Result<Option<&[u8]>, Failure> {
 
 /// Decodes a [`StoredKey`](crate::snapshot::StoredKey) in place. A restart decodes all keys, and
 /// allocating their parts took a quarter of its time.
-fn key_and_record(mut stored: &[u8]) -> Result<(&[u8], Fields<'_>), Failure> {
+fn key_and_record(mut stored: &[u8]) -> Result<(&[u8], Meta, &[u8]), Failure> {
     let mut key = &[][..];
     let mut record = None;
     while !stored.is_empty() {
@@ -186,18 +215,19 @@ fn key_and_record(mut stored: &[u8]) -> Result<(&[u8], Fields<'_>), Failure> {
         }
     }
     let mut record = record.ok_or_else(|| bad("a key has no record".to_owned()))?;
-    let mut fields = Fields::default();
+    let mut meta = Meta::default();
+    let mut value = &[][..];
     while !record.is_empty() {
         match next_field(&mut record)? {
-            (1, Value::Bytes(value)) => fields.value = value,
-            (2, Value::Number(revision)) => fields.create_revision = revision,
-            (3, Value::Number(revision)) => fields.mod_revision = revision,
-            (4, Value::Number(version)) => fields.version = version,
-            (5, Value::Number(lease)) => fields.lease = lease as i64,
+            (1, Value::Bytes(bytes)) => value = bytes,
+            (2, Value::Number(revision)) => meta.create_revision = revision,
+            (3, Value::Number(revision)) => meta.mod_revision = revision,
+            (4, Value::Number(version)) => meta.version = version,
+            (5, Value::Number(lease)) => meta.lease = lease as i64,
             _ => {}
         }
     }
-    Ok((key, fields))
+    Ok((key, meta, value))
 }
 
 enum Value<'a> {

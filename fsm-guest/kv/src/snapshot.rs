@@ -1,17 +1,15 @@
 //! The bytes of a snapshot: length-delimited protobuf messages.
 //!
 //! A header, the keys in order, the leases in order, the history, and an end. A value is written once, where
-//! it is current or where it appears first in the history; [`StoreRestore`](crate::StoreRestore) puts the
+//! it is current or where it appears first in the history; [`restore`](crate::restore) puts the
 //! rest together. So equal states have equal bytes.
 
 use prost::{Message, Oneof};
-use rkv_fsm::Records;
 use rkv_kv_api::HistoryLimits;
 
-use crate::Store;
-use crate::history::Change;
-use crate::key::Key;
-use crate::record::{Fields, Record};
+use crate::data::Read;
+use crate::history::{Change, Place};
+use crate::record::{Meta, Record};
 
 /// One message of a snapshot.
 #[derive(Clone, PartialEq, Message)]
@@ -110,83 +108,99 @@ pub(crate) struct End {
     pub(crate) changes: u64,
 }
 
-impl From<&Record> for StoredRecord {
-    fn from(record: &Record) -> Self {
-        let fields = record.fields();
+impl StoredRecord {
+    fn of<D: Read>(data: &D, record: &D::Record) -> Self {
+        let meta = record.meta();
         Self {
-            value: fields.value.to_vec(),
-            create_revision: fields.create_revision,
-            mod_revision: fields.mod_revision,
-            version: fields.version,
-            lease: fields.lease,
+            value: data.value(record).into_owned(),
+            create_revision: meta.create_revision,
+            mod_revision: meta.mod_revision,
+            version: meta.version,
+            lease: meta.lease,
+        }
+    }
+
+    pub(crate) fn meta(&self) -> Meta {
+        Meta {
+            create_revision: self.create_revision,
+            mod_revision: self.mod_revision,
+            version: self.version,
+            lease: self.lease,
         }
     }
 }
 
-impl From<StoredRecord> for Record {
-    fn from(record: StoredRecord) -> Self {
-        Self::new(Fields {
-            create_revision: record.create_revision,
-            mod_revision: record.mod_revision,
-            version: record.version,
-            lease: record.lease,
-            value: &record.value,
-        })
+impl End {
+    pub(crate) fn of(data: &impl Read) -> Self {
+        let counts = data.counts();
+        Self {
+            keys: counts.keys,
+            leases: counts.leases,
+            changes: counts.history.changes,
+        }
     }
 }
 
-/// A frozen store, as the records of its snapshot.
-#[derive(Debug)]
-pub struct StoreRecords {
-    store: Store,
-    next: Next,
-}
+/// About the bytes of a small key in a snapshot.
+const BYTES_PER_KEY: usize = 128;
 
-#[derive(Debug)]
-enum Next {
+/// Writes the snapshot of data that does not change meanwhile: what comes next.
+#[derive(Debug, Default)]
+pub(crate) enum Writer {
+    #[default]
     Header,
-    /// The keys behind this one.
-    Keys(Option<Key>),
-    /// The leases behind this one.
+    /// The keys from this one on.
+    Keys(Vec<u8>),
+    /// The leases from this one on.
     Leases(i64),
-    /// The changes from this position on.
-    Changes(usize),
-    Nothing,
+    Changes(Place),
+    Done,
 }
 
-impl StoreRecords {
-    pub(crate) fn new(store: Store) -> Self {
-        Self {
-            store,
-            next: Next::Header,
+impl Writer {
+    /// Appends whole items until they have `wanted` bytes, or the snapshot ends.
+    pub(crate) fn append(&mut self, data: &impl Read, wanted: usize, out: &mut Vec<u8>) {
+        let goal = out.len().saturating_add(wanted);
+        while out.len() < goal && !self.is_done() {
+            *self = self.append_part(data, goal, out);
         }
+    }
+
+    pub(crate) fn is_done(&self) -> bool {
+        matches!(self, Self::Done)
     }
 
     /// Appends what comes next, up to a length of `out`. Returns what follows.
-    fn append_part(&self, goal: usize, out: &mut Vec<u8>) -> Next {
-        use std::ops::Bound::{Excluded, Unbounded};
-        let store = &self.store;
-        match &self.next {
-            Next::Header => {
-                put(out, Kind::Header(self.header()));
-                Next::Keys(None)
+    fn append_part(&self, data: &impl Read, goal: usize, out: &mut Vec<u8>) -> Self {
+        let head = data.head();
+        match self {
+            Self::Header => {
+                let header = Header {
+                    revision: head.revision,
+                    first: head.first,
+                    limits: Some(head.limits),
+                    state_since: head.state_since,
+                };
+                put(out, Kind::Header(header));
+                Self::Keys(Vec::new())
             }
-            Next::Keys(last) => {
-                let start = last.as_ref().map_or(Unbounded, Excluded);
-                for (key, record) in store.keys.range::<_, Key>((start, Unbounded)) {
-                    let stored = StoredKey {
-                        key: key.as_bytes().to_vec(),
-                        record: Some(record.into()),
-                    };
-                    put(out, Kind::Key(stored));
+            Self::Keys(start) => {
+                let expected = (goal - out.len()) / BYTES_PER_KEY;
+                for (key, record) in data.pairs(start, None, expected) {
+                    let key = key.into_owned();
                     if out.len() >= goal {
-                        return Next::Keys(Some(key.clone()));
+                        return Self::Keys(key);
                     }
+                    let record = Some(StoredRecord::of(data, &record));
+                    put(out, Kind::Key(StoredKey { key, record }));
                 }
-                Next::Leases(i64::MIN)
+                Self::Leases(i64::MIN)
             }
-            Next::Leases(last) => {
-                for (&id, lease) in store.leases.iter_after(*last) {
+            Self::Leases(start) => {
+                for (id, lease) in data.leases_from(*start) {
+                    if out.len() >= goal {
+                        return Self::Leases(id);
+                    }
                     let stored = StoredLease {
                         id,
                         ttl_seconds: lease.ttl_seconds,
@@ -194,71 +208,44 @@ impl StoreRecords {
                         is_of_key: lease.is_of_key,
                     };
                     put(out, Kind::Lease(stored));
-                    if out.len() >= goal {
-                        return Next::Leases(id);
-                    }
                 }
-                Next::Changes(0)
+                Self::Changes(Place::start_of(head.first))
             }
-            Next::Changes(start) => {
-                let changes = store.history.changes();
-                for index in *start..changes.len() {
-                    put(out, Kind::Change(self.change(&changes[index])));
+            Self::Changes(start) => {
+                let oldest = data.revisions().next();
+                let oldest = oldest.map_or(u64::MAX, |(revision, _)| revision);
+                for (number, change) in data.changes(*start, |_| true) {
                     if out.len() >= goal {
-                        return Next::Changes(index + 1);
+                        let revision = change.revision;
+                        return Self::Changes(Place { revision, number });
                     }
+                    put(out, Kind::Change(stored_change(data, oldest, &change)));
                 }
-                let end = End {
-                    keys: store.keys.len() as u64,
-                    leases: store.leases.len() as u64,
-                    changes: changes.len() as u64,
-                };
-                put(out, Kind::End(end));
-                Next::Nothing
+                put(out, Kind::End(End::of(data)));
+                Self::Done
             }
-            Next::Nothing => Next::Nothing,
-        }
-    }
-
-    fn header(&self) -> Header {
-        Header {
-            revision: self.store.revision,
-            first: self.store.history.first(),
-            limits: Some(self.store.history.limits()),
-            state_since: self.store.state_since,
-        }
-    }
-
-    fn change(&self, change: &Change) -> StoredChange {
-        let changes = self.store.history.changes();
-        let oldest = changes.front().map_or(u64::MAX, |change| change.revision);
-        let follows = |record: &&Record| record.mod_revision() >= oldest;
-        let current = self.store.keys.get(&change.key);
-        let is_current = |record: &&Record| {
-            current.is_some_and(|current| current.mod_revision() == record.mod_revision())
-        };
-        let (before, after) = (change.before.as_ref(), change.after.as_ref());
-        StoredChange {
-            revision: change.revision,
-            key: change.key.as_bytes().to_vec(),
-            follows: before.is_some_and(|record| follows(&record)),
-            before: before.filter(|record| !follows(record)).map(Into::into),
-            is_current: after.is_some_and(|record| is_current(&record)),
-            after: after.filter(|record| !is_current(record)).map(Into::into),
+            Self::Done => Self::Done,
         }
     }
 }
 
-impl Records for StoreRecords {
-    fn append(&mut self, wanted: usize, out: &mut Vec<u8>) {
-        let goal = out.len().saturating_add(wanted);
-        while out.len() < goal && !matches!(self.next, Next::Nothing) {
-            self.next = self.append_part(goal, out);
-        }
-        if matches!(self.next, Next::Nothing) {
-            // Frees what only the frozen version held, before the host drops the snapshot.
-            self.store = Store::default();
-        }
+/// `oldest` is the revision of the first change of the history.
+fn stored_change<D: Read>(data: &D, oldest: u64, change: &Change<D::Record>) -> StoredChange {
+    let revision = |record: &D::Record| record.meta().mod_revision;
+    let (before, after) = (change.before.as_ref(), change.after.as_ref());
+    let follows = before.is_some_and(|before| revision(before) >= oldest);
+    let is_current = after.is_some_and(|after| {
+        let current = data.get(change.key.as_bytes());
+        current.is_some_and(|current| revision(&current) == revision(after))
+    });
+    let stored = |record| StoredRecord::of(data, record);
+    StoredChange {
+        revision: change.revision,
+        key: change.key.as_bytes().to_vec(),
+        follows,
+        before: before.filter(|_| !follows).map(stored),
+        is_current,
+        after: after.filter(|_| !is_current).map(stored),
     }
 }
 

@@ -1,74 +1,141 @@
 //! Transactions.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::collections::VecDeque;
 
-use rkv_kv_api::Refusal;
 use rkv_kv_api::etcd::{
-    Compare, CompareResult, CompareTarget, Operand, Operation, Outcome, RequestOp, ResponseHeader,
-    ResponseOp, TxnRequest, TxnResponse,
+    Compare, CompareResult, CompareTarget, DeleteRangeRequest, DeleteRangeResponse, Operand,
+    Operation, Outcome, PutRequest, PutResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
+    TxnResponse,
 };
+use rkv_kv_api::{Add, Added, Refusal};
 
-use crate::Store;
-use crate::range::check_range;
-use crate::record::{KeyRange, Record};
-use crate::store::{MAX_ANSWER_BYTES, Step, check_put};
+use crate::commands::Step;
+use crate::data::{Read, Write};
+use crate::key_range::KeyRange;
+use crate::queries::MAX_ANSWER_BYTES;
+use crate::range::range;
+use crate::record::Record;
+use crate::txn_check::check;
+use crate::writes;
 
-impl Store {
-    /// Executes a transaction as a whole or not at all.
-    pub(crate) fn txn(&mut self, step: Step, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
-        check(request, Refusal::MAX_TXN_OPS)?;
-        // What is refused halfway is dropped with this copy.
-        let mut after = self.clone();
-        let mut execution = Execution {
-            before: self,
-            step,
-            bytes_left: MAX_ANSWER_BYTES,
-        };
-        let response = execution.run(&mut after, request)?;
-        *self = after;
-        Ok(response)
+/// A comparison of a range often fails at one of its first keys.
+const EXPECTED_COMPARED: usize = 4;
+
+/// Executes a transaction as a whole or not at all.
+pub(crate) fn execute(
+    data: &mut impl Write,
+    step: Step,
+    request: &TxnRequest,
+) -> Result<TxnResponse, Refusal> {
+    check(request)?;
+    let mut execution = Execution::new(data, request);
+    data.atomically(|data| execution.run(&mut Writing { data, step }, request))
+}
+
+/// Executes a transaction that only reads.
+pub(crate) fn read(data: &impl Read, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
+    check(request)?;
+    Execution::new(data, request).run(&mut Reading(data), request)
+}
+
+/// What the operations of a transaction work on.
+trait Target {
+    fn data(&self) -> &impl Read;
+    fn put(&mut self, request: &PutRequest) -> Result<PutResponse, Refusal>;
+    fn delete(&mut self, request: &DeleteRangeRequest) -> Result<DeleteRangeResponse, Refusal>;
+    fn add(&mut self, request: &Add) -> Result<Added, Refusal>;
+}
+
+struct Writing<'a, D> {
+    data: &'a mut D,
+    step: Step,
+}
+
+impl<D: Write> Target for Writing<'_, D> {
+    fn data(&self) -> &impl Read {
+        self.data
     }
 
-    /// Executes a transaction that only reads.
-    pub(crate) fn read_txn(&self, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
-        let mut copy = self.clone();
-        let step = Step {
-            revision: self.revision + 1,
-            now_ms: 0,
-            seed: 0,
-        };
-        let response = copy.txn(step, request)?;
-        if copy.revision == self.revision {
-            Ok(response)
-        } else {
-            Err(Refusal::Malformed)
-        }
+    fn put(&mut self, request: &PutRequest) -> Result<PutResponse, Refusal> {
+        writes::put(self.data, self.step, request)
+    }
+
+    fn delete(&mut self, request: &DeleteRangeRequest) -> Result<DeleteRangeResponse, Refusal> {
+        writes::delete(self.data, self.step, request)
+    }
+
+    fn add(&mut self, request: &Add) -> Result<Added, Refusal> {
+        writes::add(self.data, self.step, request)
     }
 }
 
-struct Execution<'a> {
-    /// The state that all comparisons see, also those of nested transactions.
-    before: &'a Store,
-    step: Step,
+/// Refuses what would change a key.
+struct Reading<'a, D>(&'a D);
+
+impl<D: Read> Target for Reading<'_, D> {
+    fn data(&self) -> &impl Read {
+        self.0
+    }
+
+    fn put(&mut self, _: &PutRequest) -> Result<PutResponse, Refusal> {
+        Err(Refusal::Malformed)
+    }
+
+    fn delete(&mut self, request: &DeleteRangeRequest) -> Result<DeleteRangeResponse, Refusal> {
+        let range = KeyRange::new(&request.key, &request.range_end)?;
+        match range.pairs(self.0, 1).next() {
+            Some(_) => Err(Refusal::Malformed),
+            None => Ok(DeleteRangeResponse::default()),
+        }
+    }
+
+    fn add(&mut self, _: &Add) -> Result<Added, Refusal> {
+        Err(Refusal::Malformed)
+    }
+}
+
+struct Execution {
+    /// Whether the comparisons hold, for each transaction in the order in which they run. All see the state
+    /// before the first write. An invalid one is only refused in its turn, after the operations before it.
+    decisions: VecDeque<Result<bool, Refusal>>,
     bytes_left: usize,
 }
 
-impl Execution<'_> {
-    fn run(&mut self, store: &mut Store, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
-        let mut succeeded = true;
-        for compare in &request.compare {
-            succeeded &= holds(self.before, compare)?;
-        }
-        let operations = if succeeded {
-            &request.success
-        } else {
-            &request.failure
+impl Execution {
+    fn new(data: &impl Read, request: &TxnRequest) -> Self {
+        let mut execution = Self {
+            decisions: VecDeque::new(),
+            bytes_left: MAX_ANSWER_BYTES,
         };
+        execution.decide(data, request);
+        execution
+    }
+
+    fn decide(&mut self, data: &impl Read, request: &TxnRequest) {
+        let mut compares = request.compare.iter();
+        let decision = compares.try_fold(true, |all, compare| Ok(all & holds(data, compare)?));
+        self.decisions.push_back(decision);
+        for operation in decision.map_or(&[][..], |succeeded| branch(request, succeeded)) {
+            if let Some(Operation::Txn(nested)) = &operation.request {
+                self.decide(data, nested);
+            }
+        }
+    }
+
+    fn run(
+        &mut self,
+        target: &mut impl Target,
+        request: &TxnRequest,
+    ) -> Result<TxnResponse, Refusal> {
+        let succeeded = self
+            .decisions
+            .pop_front()
+            .expect("each transaction that runs was decided")?;
+        let operations = branch(request, succeeded);
         let mut responses = Vec::with_capacity(operations.len());
         for operation in operations {
-            responses.push(self.operate(store, operation)?);
+            responses.push(self.operate(target, operation)?);
         }
         Ok(TxnResponse {
             header: None,
@@ -77,20 +144,24 @@ impl Execution<'_> {
         })
     }
 
-    fn operate(&mut self, store: &mut Store, operation: &RequestOp) -> Result<ResponseOp, Refusal> {
+    fn operate(
+        &mut self,
+        target: &mut impl Target,
+        operation: &RequestOp,
+    ) -> Result<ResponseOp, Refusal> {
         let request = operation.request.as_ref().ok_or(Refusal::KeyNotFound)?;
         let mut response = match request {
-            Operation::Range(request) => Outcome::Range(store.range(request, self.bytes_left)?),
-            Operation::Put(request) => Outcome::Put(store.put(self.step, request)?),
-            Operation::DeleteRange(request) => {
-                Outcome::DeleteRange(store.delete(self.step, request)?)
+            Operation::Range(request) => {
+                Outcome::Range(range(target.data(), request, self.bytes_left)?)
             }
-            Operation::Txn(request) => Outcome::Txn(self.run(store, request)?),
-            Operation::Add(request) => Outcome::Add(store.add(self.step, request)?),
+            Operation::Put(request) => Outcome::Put(target.put(request)?),
+            Operation::DeleteRange(request) => Outcome::DeleteRange(target.delete(request)?),
+            Operation::Txn(request) => Outcome::Txn(self.run(target, request)?),
+            Operation::Add(request) => Outcome::Add(target.add(request)?),
         };
         self.take_room(request, &response)?;
         let header = Some(ResponseHeader {
-            revision: store.revision as i64,
+            revision: target.data().head().revision as i64,
             ..ResponseHeader::default()
         });
         match &mut response {
@@ -131,12 +202,20 @@ impl Execution<'_> {
     }
 }
 
-fn holds(store: &Store, compare: &Compare) -> Result<bool, Refusal> {
+fn branch(request: &TxnRequest, succeeded: bool) -> &[RequestOp] {
+    if succeeded {
+        &request.success
+    } else {
+        &request.failure
+    }
+}
+
+fn holds<D: Read>(data: &D, compare: &Compare) -> Result<bool, Refusal> {
     let range = KeyRange::new(&compare.key, &compare.range_end)?;
     let result = CompareResult::try_from(compare.result).map_err(|_| Refusal::Malformed)?;
     let target = CompareTarget::try_from(compare.target).map_err(|_| Refusal::Malformed)?;
-    let holds = |record: Option<&Record>| {
-        let ordering = order(record, target, compare.target_union.as_ref());
+    let holds = |record: Option<&D::Record>| {
+        let ordering = order(data, record, target, compare.target_union.as_ref());
         ordering.is_some_and(|ordering| match result {
             CompareResult::Equal => ordering == Ordering::Equal,
             CompareResult::Greater => ordering == Ordering::Greater,
@@ -144,25 +223,23 @@ fn holds(store: &Store, compare: &Compare) -> Result<bool, Refusal> {
             CompareResult::NotEqual => ordering != Ordering::Equal,
         })
     };
-    let mut records = store
-        .keys
-        .range(range.bounds())
-        .map(|(_, record)| record)
-        .peekable();
+    let mut pairs = range.pairs(data, EXPECTED_COMPARED).peekable();
     // An empty range counts as one missing key.
-    if records.peek().is_none() {
+    if pairs.peek().is_none() {
         return Ok(holds(None));
     }
-    Ok(records.all(|record| holds(Some(record))))
+    Ok(pairs.all(|(_, record)| holds(Some(&record))))
 }
 
 /// The stored side of a comparison against the given one. `None`: a missing key has no value, so no
 /// comparison of it holds.
-fn order(
-    record: Option<&Record>,
+fn order<D: Read>(
+    data: &D,
+    record: Option<&D::Record>,
     target: CompareTarget,
     operand: Option<&Operand>,
 ) -> Option<Ordering> {
+    let meta = record.map(Record::meta);
     let number = |stored: Option<u64>, given: Option<&i64>| {
         Some((stored.unwrap_or_default() as i64).cmp(given.unwrap_or(&0)))
     };
@@ -172,28 +249,28 @@ fn order(
                 Operand::Version(given) => Some(given),
                 _ => None,
             });
-            number(record.map(|record| record.fields().version), given)
+            number(meta.map(|meta| meta.version), given)
         }
         (CompareTarget::Create, operand) => {
             let given = operand.and_then(|operand| match operand {
                 Operand::CreateRevision(given) => Some(given),
                 _ => None,
             });
-            number(record.map(|record| record.fields().create_revision), given)
+            number(meta.map(|meta| meta.create_revision), given)
         }
         (CompareTarget::Mod, operand) => {
             let given = operand.and_then(|operand| match operand {
                 Operand::ModRevision(given) => Some(given),
                 _ => None,
             });
-            number(record.map(Record::mod_revision), given)
+            number(meta.map(|meta| meta.mod_revision), given)
         }
         (CompareTarget::Lease, operand) => {
             let given = operand.and_then(|operand| match operand {
                 Operand::Lease(given) => Some(*given),
                 _ => None,
             });
-            let stored = record.map_or(0, Record::lease);
+            let stored = meta.map_or(0, |meta| meta.lease);
             Some(stored.cmp(&given.unwrap_or_default()))
         }
         (CompareTarget::Value, operand) => {
@@ -201,139 +278,7 @@ fn order(
                 Some(Operand::Value(given)) => &given[..],
                 _ => &[],
             };
-            record.map(|record| record.value().cmp(given))
+            record.map(|record| (*data.value(record)).cmp(given))
         }
-    }
-}
-
-/// Checks both branches before anything is compared: each operation by itself, their number, and that no key
-/// would be written twice. `max` is how many operations a list may have.
-fn check(request: &TxnRequest, max: usize) -> Result<(), Refusal> {
-    check_operations(request, max)?;
-    writes(&request.success)?;
-    writes(&request.failure)?;
-    Ok(())
-}
-
-fn check_operations(request: &TxnRequest, max: usize) -> Result<(), Refusal> {
-    let lengths = [
-        request.compare.len(),
-        request.success.len(),
-        request.failure.len(),
-    ];
-    let most = lengths.into_iter().max().unwrap_or_default();
-    let left = max.checked_sub(most).ok_or(Refusal::TooManyOps)?;
-    if request.compare.iter().any(|compare| compare.key.is_empty()) {
-        return Err(Refusal::KeyNotProvided);
-    }
-    for operation in request.success.iter().chain(&request.failure) {
-        match operation.request.as_ref().ok_or(Refusal::KeyNotFound)? {
-            Operation::Txn(request) => check_operations(request, left)?,
-            Operation::Range(request) => check_range(request)?,
-            Operation::Put(request) => check_put(request)?,
-            Operation::DeleteRange(request) if request.key.is_empty() => {
-                return Err(Refusal::KeyNotProvided);
-            }
-            Operation::DeleteRange(_) | Operation::Add(_) => {}
-        }
-    }
-    Ok(())
-}
-
-/// The keys that a list of operations may write.
-#[derive(Debug, Default)]
-struct Writes {
-    puts: BTreeSet<Vec<u8>>,
-    /// Deleted ranges that do not overlap: first key and end, which is missing where there is none.
-    deletes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-}
-
-fn writes(operations: &[RequestOp]) -> Result<Writes, Refusal> {
-    let mut all = Writes::default();
-    for operation in operations {
-        match operation.request.as_ref().ok_or(Refusal::KeyNotFound)? {
-            Operation::Range(_) => {}
-            Operation::Put(request) => all.put(&request.key)?,
-            Operation::Add(request) => all.put(&request.key)?,
-            Operation::DeleteRange(request) => {
-                let range = KeyRange::new(&request.key, &request.range_end)?;
-                let (start, end) = range.interval();
-                all.delete(start, end)?;
-            }
-            Operation::Txn(request) => {
-                // Only one of the branches is executed, so they may write the same keys.
-                let (mut nested, other) = (writes(&request.success)?, writes(&request.failure)?);
-                nested.puts.extend(other.puts);
-                for (start, end) in other.deletes {
-                    nested.join(start, end);
-                }
-                if nested.puts.iter().any(|key| all.has(key)) {
-                    return Err(Refusal::DuplicateKey);
-                }
-                for (start, end) in nested.deletes {
-                    all.delete(start, end)?;
-                }
-                all.puts.extend(nested.puts);
-            }
-        }
-    }
-    Ok(all)
-}
-
-impl Writes {
-    fn has(&self, key: &[u8]) -> bool {
-        let deleted = self
-            .deletes
-            .range::<[u8], _>((Bound::Unbounded, Bound::Included(key)))
-            .next_back();
-        let is_deleted =
-            deleted.is_some_and(|(_, end)| end.as_ref().is_none_or(|end| key < &end[..]));
-        is_deleted || self.puts.contains(key)
-    }
-
-    fn put(&mut self, key: &[u8]) -> Result<(), Refusal> {
-        if key.is_empty() {
-            return Err(Refusal::KeyNotProvided);
-        }
-        if self.has(key) {
-            return Err(Refusal::DuplicateKey);
-        }
-        self.puts.insert(key.to_vec());
-        Ok(())
-    }
-
-    fn delete(&mut self, start: Vec<u8>, end: Option<Vec<u8>>) -> Result<(), Refusal> {
-        let mut puts = self.puts.range(start.clone()..);
-        let is_put = puts
-            .next()
-            .is_some_and(|key| end.as_ref().is_none_or(|end| key < end));
-        if is_put {
-            return Err(Refusal::DuplicateKey);
-        }
-        self.join(start, end);
-        Ok(())
-    }
-
-    /// Adds a deleted range to those that overlap it.
-    fn join(&mut self, mut start: Vec<u8>, mut end: Option<Vec<u8>>) {
-        if end.as_ref().is_some_and(|end| *end <= start) {
-            return;
-        }
-        if let Some((first, its_end)) = self.deletes.range(..=start.clone()).next_back()
-            && its_end.as_ref().is_none_or(|its_end| *its_end >= start)
-        {
-            start = first.clone();
-        }
-        while let Some((next, its_end)) = self.deletes.range(start.clone()..).next()
-            && end.as_ref().is_none_or(|end| next <= end)
-        {
-            end = match (end, its_end) {
-                (Some(end), Some(its_end)) => Some(end.max(its_end.clone())),
-                _ => None,
-            };
-            let next = next.clone();
-            self.deletes.remove(&next);
-        }
-        self.deletes.insert(start, end);
     }
 }

@@ -127,10 +127,7 @@ fn a_restored_store_continues_like_the_original() {
             }
             let snapshot = client.snapshot();
             let chunk = random.below(200) as usize + 1;
-            let restored = Client {
-                store: Client::restored(&snapshot, chunk),
-                now_ms: client.now_ms,
-            };
+            let restored = client.restored(chunk);
             assert_eq!(restored.snapshot(), snapshot, "seed {seed}, round {round}");
             assert_eq!(restored.store.next_expiry(), client.store.next_expiry());
             // From here on the restored one is used, so that a difference would show later.
@@ -141,8 +138,9 @@ fn a_restored_store_continues_like_the_original() {
 
 #[test]
 fn a_damaged_snapshot_is_refused() {
-    use rkv_fsm::Restore;
-    use rkv_kv::StoreRestore;
+    use rkv_fsm::stored::testing::Host;
+    use rkv_fsm::{Restore, StateMachine, failure};
+    use rkv_kv::{Store, StoreRestore, StoredStore};
     let (mut client, mut random) = (Client::default(), Random::new(1));
     for _ in 0..100 {
         step(&mut client, &mut random);
@@ -155,5 +153,12 @@ fn a_damaged_snapshot_is_refused() {
             written.is_err() || restore.finish().is_err(),
             "{length} bytes"
         );
+        let stored = Host::<StoredStore>::restore(
+            &client.now(),
+            Store::describe(),
+            &snapshot[..length],
+            512,
+        );
+        assert_eq!(stored.unwrap_err().code, failure::BAD_SNAPSHOT);
     }
 }

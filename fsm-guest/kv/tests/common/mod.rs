@@ -1,10 +1,11 @@
-//! A client of a store in the same process.
+//! A client of both stores in the same process. Each of its calls checks that they agree.
 
 #![allow(dead_code, reason = "not every test uses all of it")]
 
 use prost::Message;
+use rkv_fsm::stored::testing::Host;
 use rkv_fsm::{Context, StateMachine, testing};
-use rkv_kv::{Store, StoreRestore};
+use rkv_kv::{Store, StoredStore};
 use rkv_kv_api::etcd::{
     CompactionRequest, DeleteRangeRequest, KeyValue, LeaseGrantRequest, Operation, PutRequest,
     RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
@@ -17,7 +18,9 @@ use rkv_kv_api::{
 #[derive(Default)]
 pub(crate) struct Client {
     pub(crate) store: Store,
+    pub(crate) stored: Host<StoredStore>,
     pub(crate) now_ms: u64,
+    pub(crate) state_since: u64,
 }
 
 pub(crate) fn operation(request: Operation) -> RequestOp {
@@ -71,28 +74,54 @@ pub(crate) fn key_value(
 }
 
 impl Client {
-    fn now(&self) -> Context {
+    pub(crate) fn now(&self) -> Context {
         Context {
             steady_ms: self.now_ms,
+            state_since: self.state_since,
             ..testing::context(self.now_ms)
         }
     }
 
+    fn apply(&mut self, command: Vec<u8>) -> Result<Vec<u8>, rkv_fsm::Failure> {
+        let now = self.now();
+        let outcome = testing::apply(&mut self.store, now.clone(), command.clone());
+        let stored = self.stored.apply(now, command.clone());
+        assert_eq!(stored, outcome, "{:?}", Command::decode(&command[..]));
+        // It is earlier while there is garbage.
+        let wake_ms = self.stored.wake_ms();
+        assert!(wake_ms == self.store.next_expiry() || wake_ms == Some(self.now_ms));
+        outcome.response
+    }
+
+    pub(crate) fn tick(&mut self) {
+        self.apply(Vec::new()).expect("a tick is never refused");
+    }
+
     pub(crate) fn run(&mut self, kind: command::Kind) -> Result<Reply, Refusal> {
         let command = Command { kind: Some(kind) }.encode_to_vec();
-        let now = self.now();
-        match testing::apply(&mut self.store, now, command).response {
+        match self.apply(command) {
             Ok(reply) => Ok(Reply::decode(&reply[..]).expect("a reply")),
             Err(failure) => Err(Refusal::from_code(failure.code).expect("a refusal")),
         }
     }
 
     pub(crate) fn ask(&self, kind: query::Kind) -> Result<answer::Kind, Refusal> {
+        self.ask_at_most(kind, 0)
+    }
+
+    pub(crate) fn ask_at_most(
+        &self,
+        kind: query::Kind,
+        max_bytes: u64,
+    ) -> Result<answer::Kind, Refusal> {
         let query = Query {
             kind: Some(kind),
-            max_bytes: 0,
+            max_bytes,
         };
-        match self.store.answer(&self.now(), &query.encode_to_vec()) {
+        let answer = self.store.answer(&self.now(), &query.encode_to_vec());
+        let stored = self.stored.query(&self.now(), query.encode_to_vec());
+        assert_eq!(stored, answer, "{query:?}");
+        match answer {
             Ok(answer) => {
                 let answer = Answer::decode(&answer[..]).expect("an answer");
                 Ok(answer.kind.expect("a kind"))
@@ -195,29 +224,26 @@ impl Client {
     }
 
     pub(crate) fn revision(&self) -> i64 {
-        let answer = self.store.answer(
-            &self.now(),
-            &Query {
-                kind: Some(query::Kind::Status(Default::default())),
-                max_bytes: 0,
-            }
-            .encode_to_vec(),
-        );
-        Answer::decode(&answer.expect("it is valid")[..])
-            .expect("an answer")
-            .revision
+        self.store.revision() as i64
     }
 
     pub(crate) fn snapshot(&self) -> Vec<u8> {
-        testing::read_all(&mut self.store.freeze(), 4_096)
+        let snapshot = testing::snapshot(&self.store, 4_096);
+        assert!(
+            self.stored.snapshot(100) == snapshot,
+            "the snapshots differ"
+        );
+        snapshot
     }
 
-    pub(crate) fn restored(snapshot: &[u8], chunk: usize) -> Store {
-        use rkv_fsm::Restore;
-        let mut restore = StoreRestore::default();
-        for chunk in snapshot.chunks(chunk) {
-            restore.write(chunk).expect("a snapshot");
+    /// Both stores, restored from their common snapshot.
+    pub(crate) fn restored(&self, chunk: usize) -> Self {
+        let snapshot = self.snapshot();
+        let stored = Host::restore(&self.now(), Store::describe(), &snapshot, chunk);
+        Self {
+            store: testing::restore(&snapshot, chunk).expect("a snapshot"),
+            stored: stored.expect("a snapshot"),
+            ..*self
         }
-        restore.finish().expect("a whole snapshot")
     }
 }

@@ -1,0 +1,161 @@
+//! What the rules of the store need of its data, which is in the module's heap or in the host's map.
+
+use std::borrow::Cow;
+
+use rkv_kv_api::etcd::KeyValue;
+use rkv_kv_api::{HistoryLimits, Refusal};
+
+use crate::history::{Change, DEFAULT_LIMITS, Place, Size};
+use crate::key::Key;
+use crate::lease::Lease;
+use crate::record::{Meta, Record};
+
+/// The revision of an empty store.
+const FIRST_REVISION: u64 = 1;
+
+/// The numbers of the whole store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Head {
+    pub(crate) revision: u64,
+    /// [`Context::state_since`](rkv_fsm::Context::state_since) of the newest command.
+    pub(crate) state_since: u64,
+    /// The oldest revision that can be read, and whose changes are known.
+    pub(crate) first: u64,
+    pub(crate) limits: HistoryLimits,
+}
+
+impl Default for Head {
+    fn default() -> Self {
+        Self {
+            revision: FIRST_REVISION,
+            state_since: 0,
+            first: FIRST_REVISION,
+            limits: DEFAULT_LIMITS,
+        }
+    }
+}
+
+/// How much the store has.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Counts {
+    pub(crate) keys: u64,
+    pub(crate) leases: u64,
+    pub(crate) history: Size,
+}
+
+/// A key and what is stored under it.
+pub(crate) type Pair<'a, R> = (Cow<'a, [u8]>, Cow<'a, R>);
+
+/// Data that can be read.
+pub(crate) trait Read {
+    type Record: Record;
+
+    fn head(&self) -> &Head;
+
+    fn counts(&self) -> Counts;
+
+    fn get(&self, key: &[u8]) -> Option<Cow<'_, Self::Record>>;
+
+    /// The value of a record. It may have to be loaded.
+    fn value<'a>(&self, record: &'a Self::Record) -> Cow<'a, [u8]>;
+
+    /// The keys from `start` to before `end`, in order. `expected` is about how many will be taken.
+    fn pairs<'a>(
+        &'a self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        expected: usize,
+    ) -> impl Iterator<Item = Pair<'a, Self::Record>> + use<'a, Self>;
+
+    /// The number of those keys, up to `at_most`. `None` if going through them is as fast.
+    fn count(&self, start: &[u8], end: Option<&[u8]>, at_most: u64) -> Option<u64>;
+
+    fn lease(&self, id: i64) -> Option<Lease>;
+
+    /// The leases from an id on, in the order of their ids.
+    fn leases_from(&self, id: i64) -> impl Iterator<Item = (i64, Lease)>;
+
+    /// The ids of all leases, in the order in which they end.
+    fn lease_ids(&self) -> impl Iterator<Item = i64>;
+
+    /// The keys that are attached to a lease, in order.
+    fn lease_keys(&self, id: i64) -> impl Iterator<Item = Key>;
+
+    fn has_lease_keys(&self, id: i64) -> bool;
+
+    /// The changes of the `wanted` keys from a place on, each with its number. The place is not before
+    /// [`Head::first`].
+    fn changes(
+        &self,
+        from: Place,
+        wanted: impl Fn(&[u8]) -> bool,
+    ) -> impl Iterator<Item = (u64, Cow<'_, Change<Self::Record>>)>;
+
+    /// The revisions of the history, each with the size of the history from there on.
+    fn revisions(&self) -> impl Iterator<Item = (u64, Size)>;
+
+    fn to_kv(&self, key: &[u8], record: &Self::Record, keys_only: bool) -> KeyValue {
+        let meta = record.meta();
+        KeyValue {
+            key: key.to_vec(),
+            create_revision: meta.create_revision as i64,
+            mod_revision: meta.mod_revision as i64,
+            version: meta.version as i64,
+            value: match keys_only {
+                true => Vec::new(),
+                false => self.value(record).into_owned(),
+            },
+            lease: meta.lease,
+        }
+    }
+}
+
+/// Data that can be changed. Each method changes one part: the rules keep the parts in step.
+pub(crate) trait Write: Read {
+    fn head_mut(&mut self) -> &mut Head;
+
+    /// Runs `change`. If that refuses, the caller refuses its whole command, and nothing has changed.
+    fn atomically<T>(
+        &mut self,
+        change: impl FnOnce(&mut Self) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal>;
+
+    /// Makes a record. Its value lasts until the change that replaces the record is forgotten.
+    fn new_record(&mut self, meta: Meta, value: &[u8]) -> Self::Record;
+
+    fn set(&mut self, key: &Key, record: &Self::Record, is_new: bool);
+
+    /// Removes a key that exists.
+    fn remove(&mut self, key: &Key);
+
+    /// Adds a lease that does not exist.
+    fn insert_lease(&mut self, id: i64, lease: Lease);
+
+    /// Changes when `lease`, which has this id, ends.
+    fn move_deadline(&mut self, id: i64, lease: Lease, deadline_ms: u64);
+
+    /// Removes `lease`, which has this id and no keys.
+    fn remove_lease(&mut self, id: i64, lease: Lease);
+
+    /// When the next lease ends, and its id.
+    fn next_deadline(&mut self) -> Option<(u64, i64)>;
+
+    fn attach(&mut self, id: i64, key: &Key);
+
+    fn detach(&mut self, id: i64, key: &Key);
+
+    /// Detaches all keys of a lease, and returns them in order.
+    fn detach_all(&mut self, id: i64) -> Vec<Key>;
+
+    /// Appends to the history.
+    fn push(&mut self, change: Change<Self::Record>);
+
+    /// Calls `visit` with the key of each change of the present call, which began at `revision`.
+    fn visit_changed(&mut self, revision: u64, visit: impl FnMut(&[u8]));
+
+    /// Forgets the changes before a revision, which becomes [`Head::first`].
+    fn compact(&mut self, first: u64);
+
+    /// As [`compact`](Self::compact), where the size of what stays is known.
+    fn trim_to(&mut self, first: u64, rest: Size);
+}

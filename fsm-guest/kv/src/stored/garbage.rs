@@ -1,0 +1,50 @@
+//! Deletes what the history has forgotten: its blocks, and the large values that their changes replaced.
+
+use rkv_fsm::stored::{Map, Span};
+
+use super::blocks::Block;
+use super::header::Header;
+use super::layout;
+use super::record::Value;
+use crate::history::{Place, Size};
+
+/// So much garbage gathers before it is deleted, so that many commands share one scan.
+const WORTHWHILE: Size = Size {
+    changes: 64,
+    bytes: 1 << 20,
+};
+
+const MAX_PAGE_BYTES: u32 = 1 << 20;
+
+/// Deletes garbage if there is enough: at least one block, and no further one after `budget`.
+pub(super) fn collect(map: &mut Map, header: &mut Header, budget: Size) {
+    let garbage = header.forgotten - header.clean;
+    header.is_collecting |=
+        garbage.changes >= WORTHWHILE.changes || garbage.bytes >= WORTHWHILE.bytes;
+    if !header.is_collecting {
+        return;
+    }
+    let end = Place::start_of(header.head.first);
+    let span = Span::between(layout::block(header.collected), layout::block(end));
+    let page = map.page(&span, false, budget.changes as u32, MAX_PAGE_BYTES);
+    let mut deleted = Size::default();
+    for pair in page.pairs {
+        if deleted.changes >= budget.changes || deleted.bytes >= budget.bytes {
+            return;
+        }
+        let mut block = Block::of_pair(pair);
+        while let Some(change) = block.take() {
+            deleted.changes += 1;
+            if let Some(Value::Apart { number, length }) = change.before.map(Value::of) {
+                map.delete(&layout::value(number));
+                deleted.bytes += length as u64;
+            }
+        }
+        map.delete(&layout::block(block.last));
+        header.collected = block.last;
+    }
+    if !page.more {
+        header.clean = header.forgotten;
+        header.is_collecting = false;
+    }
+}

@@ -1,0 +1,104 @@
+//! The one pair that each call reads: the version of the layout as a byte, and the numbers of the store.
+
+use prost::encoding::encode_varint;
+use rkv_kv_api::HistoryLimits;
+
+use super::layout::take_number;
+use crate::data::Head;
+use crate::history::{Place, Size};
+
+/// The version of the layout.
+pub(super) const LAYOUT: u8 = 1;
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Header {
+    pub(super) head: Head,
+    pub(super) keys: u64,
+    pub(super) leases: u64,
+    /// The number of the newest large value.
+    pub(super) last_value: u64,
+    /// All changes that this map has had. Their count is the number of the next one.
+    pub(super) pushed: Size,
+    /// Those of them before [`Head::first`].
+    pub(super) forgotten: Size,
+    /// What `forgotten` was when the map last had no garbage.
+    pub(super) clean: Size,
+    /// No block is before this place. Scans begin here, behind the deleted ones.
+    pub(super) collected: Place,
+    /// Whether garbage is being deleted, until none is left.
+    pub(super) is_collecting: bool,
+    /// When the next lease ends, and its id.
+    pub(super) next_deadline: Option<(u64, i64)>,
+}
+
+impl Header {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let (deadline_ms, lease) = self.next_deadline.unwrap_or_default();
+        let numbers = [
+            self.head.revision,
+            self.head.state_since,
+            self.head.first,
+            self.head.limits.changes,
+            self.head.limits.bytes,
+            self.keys,
+            self.leases,
+            self.last_value,
+            self.pushed.changes,
+            self.pushed.bytes,
+            self.forgotten.changes,
+            self.forgotten.bytes,
+            self.clean.changes,
+            self.clean.bytes,
+            self.collected.revision,
+            self.collected.number,
+            self.is_collecting.into(),
+            self.next_deadline.is_some().into(),
+            deadline_ms,
+            lease as u64,
+        ];
+        let mut bytes = Vec::with_capacity(96);
+        bytes.push(LAYOUT);
+        for number in numbers {
+            encode_varint(number, &mut bytes);
+        }
+        bytes
+    }
+
+    /// `None` if it has another layout.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut bytes = bytes.strip_prefix(&[LAYOUT])?;
+        let mut next = || take_number(&mut bytes);
+        Some(Self {
+            head: Head {
+                revision: next(),
+                state_since: next(),
+                first: next(),
+                limits: HistoryLimits {
+                    changes: next(),
+                    bytes: next(),
+                },
+            },
+            keys: next(),
+            leases: next(),
+            last_value: next(),
+            pushed: Size {
+                changes: next(),
+                bytes: next(),
+            },
+            forgotten: Size {
+                changes: next(),
+                bytes: next(),
+            },
+            clean: Size {
+                changes: next(),
+                bytes: next(),
+            },
+            collected: Place {
+                revision: next(),
+                number: next(),
+            },
+            is_collecting: next() != 0,
+            next_deadline: (next() != 0).then_some((next(), next() as i64)),
+        })
+    }
+}

@@ -1,0 +1,11 @@
+//! The store in the host's map. [`layout`] says what is where.
+
+mod blocks;
+mod data;
+mod garbage;
+mod header;
+mod layout;
+mod machine;
+mod record;
+
+pub use machine::{MapRestore, MapSnapshot, StoredStore};

@@ -1,0 +1,136 @@
+//! What only the store in the map has: calls of the host, garbage, and a layout.
+
+mod common;
+
+use common::Client;
+use rkv_fsm::stored::testing::Host;
+use rkv_fsm::stored::{Map, Span, StoredMachine};
+use rkv_fsm::{Context, Description, Events, Failure, failure, testing};
+use rkv_kv::StoredStore;
+use rkv_kv_api::etcd::{DeleteRangeRequest, LeaseRevokeRequest, PutRequest, RangeRequest};
+use rkv_kv_api::{HistoryLimits, PutAll, command};
+
+const MANY: u64 = 10_000;
+
+fn calls(client: &mut Client, run: impl FnOnce(&mut Client)) -> u64 {
+    let before = client.stored.calls();
+    run(client);
+    client.stored.calls() - before
+}
+
+fn fill(client: &mut Client, value_bytes: usize, lease: i64) {
+    let put = |number| PutRequest {
+        key: format!("k{number:05}").into(),
+        value: vec![b'v'; value_bytes],
+        lease,
+        ..PutRequest::default()
+    };
+    let puts = (0..MANY).map(put).collect();
+    client.run(command::Kind::PutAll(PutAll { puts })).unwrap();
+}
+
+fn delete_all(client: &mut Client) {
+    let all = DeleteRangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        prev_kv: false,
+    };
+    client.run(command::Kind::DeleteRange(all)).unwrap();
+}
+
+fn pairs(client: &Client) -> u64 {
+    client.stored.map().count(&Span::all(), u64::MAX)
+}
+
+#[test]
+fn a_put_and_a_get_take_few_calls() {
+    let mut client = Client::default();
+    let put = |client: &mut Client| assert!(client.put("a", "1") > 0);
+    assert_eq!(calls(&mut client, put), 5);
+    assert_eq!(calls(&mut client, |client| drop(client.get("a"))), 2);
+
+    let limits = HistoryLimits {
+        changes: 1,
+        bytes: 1_000,
+    };
+    client.run(command::Kind::LimitHistory(limits)).unwrap();
+    let in_full_history = calls(&mut client, |client| (0..640).for_each(|_| put(client)));
+    assert_eq!(in_full_history, 640 * 7 + 10);
+    assert_eq!(pairs(&client), 3);
+}
+
+#[test]
+fn keys_are_listed_and_counted_without_their_values() {
+    let mut client = Client::default();
+    fill(&mut client, 300, 0);
+    let request = RangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        limit: 500,
+        keys_only: true,
+        ..RangeRequest::default()
+    };
+    let list = |client: &mut Client| assert_eq!(client.range(request).unwrap().count, MANY as i64);
+    assert_eq!(calls(&mut client, list), 3);
+}
+
+#[test]
+fn many_keys_are_deleted_with_few_calls_for_each() {
+    let mut client = Client::default();
+    fill(&mut client, 8, 0);
+    assert!(calls(&mut client, delete_all) < MANY + MANY / 20);
+
+    client.grant(7, 10).unwrap();
+    fill(&mut client, 8, 7);
+    let revoke = command::Kind::Revoke(LeaseRevokeRequest { id: 7 });
+    assert!(calls(&mut client, |client| drop(client.run(revoke))) < 3 * MANY + MANY / 20);
+    assert_eq!(client.get("k09999"), None);
+    client.restored(1_000).snapshot();
+}
+
+#[test]
+fn garbage_is_deleted_in_steps_that_change_no_answer() {
+    let mut client = Client::default();
+    fill(&mut client, 300, 0);
+    delete_all(&mut client);
+    let revision = client.put("last", "");
+    client.compact(revision).unwrap();
+    assert!(pairs(&client) > MANY);
+    // Only a command or the end of a lease may take note of this.
+    client.state_since = 1_000;
+    let mut steps = 0;
+    while client.stored.wake_ms().is_some() {
+        client.tick();
+        client.snapshot();
+        steps += 1;
+    }
+    assert_eq!((steps, pairs(&client)), (5, 3));
+}
+
+/// A later version of the store, with another layout.
+struct Later;
+
+impl StoredMachine for Later {
+    fn describe() -> Description {
+        StoredStore::describe()
+    }
+
+    fn adopt(map: &mut Map, _: &Context, _: Option<&Description>) -> Result<(), Failure> {
+        map.set(b"H", &[2]);
+        Ok(())
+    }
+
+    fn apply(_: &mut Map, _: &Context, _: Vec<u8>, _: &mut Events) -> Result<Vec<u8>, Failure> {
+        Ok(Vec::new())
+    }
+
+    fn query(_: &Map, _: &Context, _: Vec<u8>) -> Result<Vec<u8>, Failure> {
+        Ok(Vec::new())
+    }
+}
+
+#[test]
+fn another_layout_is_not_adopted() {
+    let adopted = Host::<Later>::new().activate::<StoredStore>(&testing::context(1));
+    assert_eq!(adopted.unwrap_err().code, failure::FOREIGN_SNAPSHOT);
+}
