@@ -1,4 +1,4 @@
-//! Builds the bundled state machine (`fsm-guest/kv`) as a component, and writes it to
+//! Builds the bundled state machine (`fsm-guest/kv-stored`) as a component, and writes it to
 //! `OUT_DIR/kv.wasm`.
 //!
 //! `RKV_BUNDLED_FSM` is the path of another component to bundle, relative to the workspace.
@@ -15,11 +15,12 @@ const OVERRIDE: &str = "RKV_BUNDLED_FSM";
 const COMPONENT_MAGIC: &[u8] = b"\0asm\x0d\0\x01\0";
 
 /// The sources of the component, without tests.
-const SOURCES: [&str; 8] = [
+const SOURCES: [&str; 9] = [
     "Cargo.lock",
     "wit",
     "fsm-guest/kv/Cargo.toml",
     "fsm-guest/kv/src",
+    "fsm-guest/kv-stored",
     "fsm-guest/kv-api/Cargo.toml",
     "fsm-guest/kv-api/src",
     "fsm-guest/sdk/Cargo.toml",
@@ -56,9 +57,10 @@ fn bundle() -> Result<(), String> {
             }
             // OUT_DIR is {target}/{profile}/build/{package}/out, and another one for each profile and for clippy.
             let target = out_dir.ancestors().nth(4).unwrap_or(&out_dir);
-            rkv_guest_build::build(workspace, "rkv-kv", &target.join(SHARED_FOLDER)).map_err(
-                |error| format!("{error}\n{OVERRIDE} names a component to bundle instead"),
-            )?
+            rkv_guest_build::build(workspace, "rkv-kv-stored", &target.join(SHARED_FOLDER))
+                .map_err(|error| {
+                    format!("{error}\n{OVERRIDE} names a component to bundle instead")
+                })?
         }
     };
     let target = out_dir.join("kv.wasm");

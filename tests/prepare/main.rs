@@ -13,13 +13,14 @@ use rkv_tests::Cluster;
 use rkv_tests::wait::{check, until};
 use serde::Deserialize;
 
-const PACKAGES: [&str; 8] = [
+const PACKAGES: [&str; 9] = [
     "rkv-example-ledger",
     "rkv-example-lock",
     "rkv-example-queue",
     "rkv-example-rate-limiter",
     "rkv-faulty",
     "rkv-faulty-next",
+    "rkv-kv",
     "rkv-quota",
     "rkv-rows",
 ];

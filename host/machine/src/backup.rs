@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use crate::error::FsmError;
 use crate::head::{FsmState, Header};
 use crate::log::{ClusterState, MAIN, Step};
-use crate::snapshot::{Contents, Kind, TailWriter};
+use crate::snapshot::{Contents, Kind, MapName, TailWriter};
 use rkv_storage::{SnapshotFile, SnapshotStore, SnapshotWriter, StorageError};
 use rkv_types::{ClusterId, LogIndex, MachineName, NodeId, NodeInfo};
 use rkv_wire::{LogId, Proposal, SnapshotMeta, StoredMembership};
@@ -190,6 +190,30 @@ impl Backup {
             covered,
             cluster,
             heads,
+        })
+    }
+
+    /// The maps that it only names, as the snapshots in a data directory do.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn maps(&self) -> Result<Vec<MapName>, StorageError> {
+        self.contents.maps()
+    }
+
+    /// Fails if it cannot be restored without the data directory that it is from.
+    ///
+    /// # Errors
+    /// What to do instead.
+    pub fn expect_whole(&self) -> Result<(), BackupError> {
+        if self.maps()?.is_empty() {
+            return Ok(());
+        }
+        Err(BackupError::Parts {
+            path: self.file().path().display().to_string(),
+            reason: "it is a node's own snapshot, whose state is in that node's folder `maps`: restore a file of `rkv \
+                     backup`, or run `rkvd recover` on a copy of the whole data directory"
+                .to_owned(),
         })
     }
 

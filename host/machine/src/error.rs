@@ -2,6 +2,7 @@
 
 use std::io;
 
+use rkv_map::MapError;
 use rkv_state::StateError;
 use rkv_storage::StorageError;
 use rkv_types::{Crash, LogIndex, ModuleId, TrapKind};
@@ -62,7 +63,10 @@ pub enum FsmError {
     /// Reading or writing the disk failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// A saved state cannot be read.
+    /// The map of a stored machine is missing, or does not have what was written.
+    #[error("the state on this node's disk is damaged: {0}")]
+    Damaged(String),
+    /// A saved state cannot be read, or a map cannot be written.
     #[error(transparent)]
     Disk(io::Error),
     /// An entry that was applied before is missing from the log.
@@ -125,6 +129,7 @@ impl FsmError {
             | Self::NoModule { .. }
             | Self::Module { .. }
             | Self::Fault(_)
+            | Self::Damaged(_)
             | Self::Crashed(_)
             | Self::Restore { .. }
             | Self::Unreadable { .. }
@@ -142,8 +147,18 @@ impl From<StateError> for FsmError {
     fn from(error: StateError) -> Self {
         match error {
             StateError::Disk(error) => Self::Disk(error),
+            StateError::Map(error) => error.into(),
             StateError::Unwritable(kind) => Self::Snapshot(kind),
             StateError::Unreadable(_) | StateError::Node(_) => Self::Fault(error.to_string()),
+        }
+    }
+}
+
+impl From<MapError> for FsmError {
+    fn from(error: MapError) -> Self {
+        match error {
+            MapError::Damaged(reason) => Self::Damaged(reason),
+            MapError::Unwritable(_) => Self::Disk(io::Error::other(error)),
         }
     }
 }

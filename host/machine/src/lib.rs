@@ -44,14 +44,15 @@ pub use events::{
 pub use handle::FsmHandle;
 pub use head::{ActiveModule, FsmState, Header, MAX_KEYS, Previous};
 pub use log::ClusterState;
-pub use machine::{Answers, QueryError};
+pub use machine::{Answers, QueryError, head_of_map};
 pub use machines::{Cluster, Machines, Pace};
 pub use queue::Responder;
 pub use raft_state_machine::StateMachine;
 pub use registry::{NodeMemory, Registry};
-pub use snapshot::Stores;
-pub use status::FsmStatus;
+pub use snapshot::{MapName, Stores, maps_of};
+pub use status::{FsmStatus, MapStatus};
 pub use view::{Divergence, Quarantine, Subject, View};
 pub use writer::{Progress, Purpose, SnapshotJob};
 
+pub use rkv_map::Space;
 pub use rkv_wasm::Message;

@@ -7,6 +7,7 @@ use rkv_types::{Crash, LogIndex, Mark, ModuleId};
 use serde::{Deserialize, Serialize};
 
 use crate::handle::FsmHandle;
+use crate::view::View;
 
 /// Figures of the state machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +27,9 @@ pub struct FsmStatus {
     pub memory_limit_bytes: u64,
     /// Memory that this node has for a module, in bytes.
     pub memory_available_bytes: u64,
+    /// The map, if it is a stored machine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub map: Option<MapStatus>,
     /// Whether it restores its state, and serves nothing yet.
     pub loading: bool,
     /// Commands applied since this process started.
@@ -63,6 +67,48 @@ pub struct FsmStatus {
     pub fingerprint: ModuleId,
 }
 
+/// Figures of the map of a stored machine.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MapStatus {
+    /// The number of its pairs.
+    pub pairs: u64,
+    /// What they count as for the quota, in bytes.
+    pub used_bytes: u64,
+    /// The quota in bytes.
+    pub quota_bytes: u64,
+    /// What the state from before the last activation takes, if the map has that.
+    pub previous_bytes: Option<u64>,
+    /// What its file takes of this node's disk.
+    pub file_bytes: u64,
+    /// Memory of the cuts that are not in the file yet.
+    pub unflushed_bytes: u64,
+    /// Whether a flush waits for room on the disk.
+    pub waits_for_room: bool,
+    /// Flushes since this process opened the file.
+    pub flushes: u64,
+    /// Scrubs that have found nothing since then.
+    pub scrubs: u64,
+}
+
+impl MapStatus {
+    fn of(view: &View) -> Option<Self> {
+        let map = view.usage.map?;
+        let file = view.file.as_ref().map(|it| it.usage()).unwrap_or_default();
+        Some(Self {
+            pairs: map.pairs,
+            used_bytes: map.used_bytes,
+            quota_bytes: view.room().1,
+            previous_bytes: map.former_bytes,
+            file_bytes: file.file_bytes,
+            unflushed_bytes: file.waiting_bytes,
+            waits_for_room: file.waits_for_room,
+            flushes: file.flushes,
+            scrubs: file.scrubs,
+        })
+    }
+}
+
 impl FsmStatus {
     /// The present figures of a state machine.
     pub fn of(fsm: &FsmHandle) -> Self {
@@ -83,6 +129,7 @@ impl FsmStatus {
             memory_bytes: view.usage.memory_bytes,
             memory_limit_bytes: active.map_or(0, |active| active.limits.memory_bytes),
             memory_available_bytes: registry.memory().each,
+            map: MapStatus::of(&view),
             loading,
             commands: count(&counters.commands),
             batches: count(&counters.batches),

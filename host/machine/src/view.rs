@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use rkv_map::MapFile;
 use rkv_state::Usage;
 use rkv_types::{Crash, LogIndex, Mark, ModuleId, StateDigest};
 
 use crate::head::{ActiveModule, Previous};
 use crate::machine::Machine;
 
-/// Commands are refused above this share of the module's memory limit. The rest is for entries that are already
+/// Commands are refused above this share of the module's memory limit, or of its quota. The rest is for entries that are already
 /// in the log.
-const SOFT_MEMORY_PERCENT: u64 = 90;
+const SOFT_PERCENT: u64 = 90;
 
 /// Number of snapshots whose digest is remembered.
 const MAX_SNAPSHOT_DIGESTS: usize = 4;
@@ -80,6 +81,8 @@ pub struct View {
     pub(crate) proven_since: Option<LogIndex>,
     /// What the module uses, and when it wants to run next.
     pub usage: Usage,
+    /// The file of a stored machine.
+    pub file: Option<Arc<MapFile>>,
     /// Incremented whenever the state is replaced by that of a snapshot.
     pub(crate) loads: u64,
     /// The modules that are active, or needed for a rollback.
@@ -112,7 +115,7 @@ impl View {
             active: fsm.active.clone(),
             history: Arc::clone(&fsm.history),
             previous: fsm.previous.clone(),
-            has_previous: machine.previous().is_some(),
+            has_previous: machine.has_previous(),
             state_since: fsm.state_since,
             commands: fsm.commands,
             last_command_at: if fsm.commands == self.commands {
@@ -128,6 +131,7 @@ impl View {
             snapshot_fault: self.snapshot_fault.clone(),
             proven_since: self.proven_since,
             usage: machine.usage(),
+            file: machine.map().and_then(|map| map.file().cloned()),
             loads: machine.loads,
             needed: fsm.needed_modules(),
             halted: machine.halted().cloned(),
@@ -167,18 +171,29 @@ impl View {
         self.needed.contains(&Some(module))
     }
 
-    /// Memory above which commands should be refused, in bytes.
-    pub fn soft_memory_limit(&self) -> u64 {
-        let limit = self
-            .active
-            .as_ref()
-            .map(|active| active.limits.memory_bytes);
-        limit.unwrap_or(u64::MAX) / 100 * SOFT_MEMORY_PERCENT
+    /// Whether the active module is a stored machine.
+    pub fn is_stored(&self) -> bool {
+        let active = self.active.as_ref();
+        active.is_some_and(|active| active.description.stored)
     }
 
-    /// Whether commands that may need more memory are refused.
+    /// What the state uses and its limit, in bytes: of the quota for a stored machine, or else of memory.
+    pub fn room(&self) -> (u64, u64) {
+        match (&self.active, self.usage.map) {
+            (None, _) => (0, u64::MAX),
+            (Some(active), Some(map)) => (map.used_bytes, active.limits.quota_bytes),
+            (Some(active), None) => (self.usage.memory_bytes, active.limits.memory_bytes),
+        }
+    }
+
+    /// The use above which commands should be refused, in bytes.
+    pub fn soft_limit(&self) -> u64 {
+        self.room().1 / 100 * SOFT_PERCENT
+    }
+
+    /// Whether commands that may need more room are refused.
     pub fn is_full(&self) -> bool {
-        self.usage.memory_bytes > self.soft_memory_limit()
+        self.room().0 > self.soft_limit()
     }
 
     /// Whether the kept state has effects of commands that the present one lacks.
@@ -195,15 +210,20 @@ impl View {
                  still there: nothing ends or begins by time until a module is activated"
             )
         });
-        let full = self.active.as_ref().filter(|_| self.is_full()).map(|active| {
-            format!(
-                "memory: the module uses {} of {} MiB, so commands are refused, except deletes of keys: activate it \
-                 again with a higher memory_mb",
-                self.usage.memory_bytes >> 20,
-                active.limits.memory_bytes >> 20
-            )
+        let (used, limit) = (self.room().0 >> 20, self.room().1 >> 20);
+        let full = self.is_full().then(|| match self.is_stored() {
+            true => format!(
+                "quota: the state has {used} of {limit} MiB, so puts of keys and all that exceeds the quota are \
+                 refused: delete data, or activate the module again with a higher quota_mb"
+            ),
+            false => format!(
+                "memory: the module uses {used} of {limit} MiB, so commands are refused, except deletes of keys: \
+                 activate it again with a higher memory_mb"
+            ),
         });
-        let warnings = [timers, self.snapshot_fault.clone(), full];
+        let file = self.file.as_ref();
+        let damage = file.and_then(|file| Some(format!("disk: {}", file.check().err()?)));
+        let warnings = [timers, self.snapshot_fault.clone(), full, damage];
         warnings.into_iter().flatten().collect()
     }
 

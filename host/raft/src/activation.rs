@@ -54,6 +54,8 @@ pub struct ActivateRequest {
     pub memory_bytes: Option<u64>,
     /// Overrides the fuel limit.
     pub fuel_per_entry: Option<u64>,
+    /// Overrides the quota of a stored machine.
+    pub quota_bytes: Option<u64>,
     /// The state that it starts with.
     pub start: StartWith,
     /// Allows a higher memory limit than every member can provide, and discards a state that cannot be kept.
@@ -88,7 +90,10 @@ pub struct Activations {
 
 impl Activations {
     /// Makes a module the state machine, on every node at the same log index.
-    pub async fn activate(&self, request: ActivateRequest) -> Result<Switched, ModuleCallError> {
+    pub async fn activate(
+        &self,
+        mut request: ActivateRequest,
+    ) -> Result<Switched, ModuleCallError> {
         self.node.expect_leader()?;
         let module = request.module;
         let fsm = &self.fsm;
@@ -96,6 +101,10 @@ impl Activations {
             return Err(ModuleCallError::Unknown(module));
         }
         self.node.wait_for_machine(fsm).await?;
+        if request.start == StartWith::Snapshot && fsm.view().is_stored() {
+            // A stored machine is not asked for its state anyway.
+            request.start = StartWith::State;
+        }
         let is_first = request.start == StartWith::First;
         if is_first && let Some(quarantine) = fsm.quarantine() {
             // It may have a module that this node does not know of.
@@ -113,7 +122,9 @@ impl Activations {
         let voters = self.voters_ready_for(&request, fingerprint).await?;
         self.expect_no_state_lost(&request, &voters)?;
         let limits = self.limits_for(&request).await?;
-        self.expect_readable(&request, &limits).await?;
+        if limits.quota_bytes == 0 {
+            self.expect_readable(&request, &limits).await?;
+        }
         let mut turn = None;
         let state = match request.start {
             StartWith::State => StateSource::Migrate,
@@ -223,6 +234,7 @@ impl Activations {
             {
                 ". After `rkv upgrade finish`, a state gets more fuel and memory to be written and read"
             }
+            _ if is_due_to(TrapKind::OverQuota) => ". A higher quota_mb= gives it more room",
             _ if is_due_to(TrapKind::OutOfFuel) => ". A higher fuel= gives it more time",
             _ if is_due_to(TrapKind::OutOfMemory) => ". A higher memory_mb= gives it more room",
             // These texts have their own advice.
@@ -299,37 +311,6 @@ impl Activations {
         self.propose(activation).await
     }
 
-    /// The limits of the module. Its memory is limited to what every member can provide, unless forced. A machine beside
-    /// the main one begins with an eighth of that, so that some fit into a node.
-    async fn limits_for(&self, request: &ActivateRequest) -> Result<Limits, ModuleCallError> {
-        let active = self.fsm.active().map(|active| active.limits.clone());
-        let known = request.limits.clone().or(active);
-        let is_beside = known.is_none() && !self.fsm.name().is_main();
-        let mut limits = known.unwrap_or(Limits::DEFAULT);
-        if let Some(fuel) = request.fuel_per_entry {
-            limits.fuel_per_entry = fuel;
-        }
-        let members = self.status.cluster().await.into_iter();
-        let available = members
-            .filter_map(|node| Some((node.stats?.fsm.memory_available_bytes, node.id)))
-            .min();
-        let (available, smallest) = available.unwrap_or((u64::MAX, self.node.local.id));
-        match request.memory_bytes {
-            Some(wanted) if wanted > available && !request.force => {
-                return Err(ModuleCallError::Conflict(format!(
-                    "node {smallest} can give a module {} MiB of memory, and {} MiB were requested: lower \
-                     memory_mb, give the node more, or use force=true",
-                    available >> 20,
-                    wanted >> 20
-                )));
-            }
-            Some(wanted) => limits.memory_bytes = wanted,
-            None if is_beside => limits.memory_bytes = limits.memory_bytes.min(available / 8),
-            None => limits.memory_bytes = limits.memory_bytes.min(available),
-        }
-        Ok(limits)
-    }
-
     /// Activates the previous module again, with the current state, which it must be able to restore, or with
     /// the state that it had. With `expect`, a repetition of the request does not undo it.
     pub async fn roll_back(
@@ -358,6 +339,7 @@ impl Activations {
             limits: Some(before.limits),
             memory_bytes: None,
             fuel_per_entry: None,
+            quota_bytes: None,
             start,
             force,
         };

@@ -13,9 +13,9 @@ use super::node::RaftNode;
 use super::peers::{ForwardPool, Forwarder, Target};
 use super::propose_error::ProposeError;
 use super::steady_clock::{self, SteadyClock};
-use rkv_machine::FsmHandle;
+use rkv_machine::{FsmHandle, View};
 use rkv_types::clock::{self, Time};
-use rkv_types::failpoint;
+use rkv_types::{TrapKind, failpoint};
 use rkv_wire::{Command, Proposal, Reply};
 
 /// With the failpoint `quorum-not-awaited`, a command is acknowledged after this long without a commit.
@@ -210,9 +210,8 @@ impl Commands {
         {
             return Err(ProposeError::OtherProtocol(protocol.clone()));
         }
-        if view.is_full() && !command.is_small {
-            let (used, limit) = (view.usage.memory_bytes, view.soft_memory_limit());
-            return Err(ProposeError::Full { used, limit });
+        if !command.is_small {
+            self.expect_room(&view, command)?;
         }
         let time = self.time(view.steady_ms);
         let is_id_stored = command.is_id_from_client;
@@ -225,6 +224,22 @@ impl Commands {
             caller: command.caller.clone(),
             auth_revision: command.auth_revision,
         })
+    }
+
+    /// Fails if a command that can grow the state must not.
+    fn expect_room(&self, view: &View, command: &ClientCommand) -> Result<(), ProposeError> {
+        let (used, limit) = (view.room().0, view.soft_limit());
+        let reason = match (view.is_stored(), view.is_full()) {
+            (false, false) => None,
+            (false, true) => return Err(ProposeError::Full { used, limit }),
+            // The store's deletes first grow its history. Other commands may shrink a state, which only applying tells.
+            (true, true) if command.protocol.is_some() => Some(format!(
+                "the store has {used} bytes, more than 90 % of its quota: delete keys and compact the history, or \
+                 activate the module again with a higher quota_mb"
+            )),
+            (true, _) => self.node.disk_shortage(),
+        };
+        reason.map(ProposeError::NoRoom).map_or(Ok(()), Err)
     }
 
     /// Proposes an empty command.
@@ -252,6 +267,9 @@ fn response(reply: Reply) -> Result<Bytes, ProposeError> {
     match reply {
         Reply::Response(response) => Ok(response),
         Reply::Refused(failure) => Err(ProposeError::Refused(failure)),
+        Reply::Trapped(kind @ TrapKind::OverQuota) => Err(ProposeError::NoRoom(format!(
+            "{kind}: delete data, or activate the module again with a higher quota_mb"
+        ))),
         Reply::Trapped(kind) => Err(ProposeError::Trapped(kind)),
         Reply::NoModule => Err(ProposeError::NoModule),
         Reply::Rejected(reason) => Err(ProposeError::Rejected(reason)),

@@ -49,6 +49,7 @@ impl Consensus {
     pub fn new(parts: NodeParts, snapshot_deadline: Duration) -> Self {
         let node = Arc::new(RaftNode::new(parts));
         node.tasks.spawn("start", Arc::clone(&node).follow_start());
+        node.tasks.spawn("disks", Arc::clone(&node).watch_disks());
         let catch_up = CatchUp::start(&node);
         let leadership = LeadershipTransfer { node: node.clone() };
         let status = Status {

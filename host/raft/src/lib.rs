@@ -13,6 +13,7 @@
 //! ```
 
 mod activation;
+mod activation_limits;
 mod backup;
 mod batch;
 mod catch_up;
@@ -23,8 +24,10 @@ mod client_command;
 mod commands;
 mod consensus;
 mod contacts;
+mod copies;
 mod differences;
 mod digest_checker;
+mod disks;
 mod elections;
 mod health;
 mod hold_back;

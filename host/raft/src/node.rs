@@ -13,7 +13,7 @@ use tokio::sync::{MutexGuard, Semaphore, watch};
 use super::claims::Claims;
 use super::local::Local;
 use super::membership_error::MembershipError;
-use super::node_status::NodeStatus;
+use super::node_status::{NodeStatus, Receiving};
 use super::peers::{CallError, Network};
 use super::propose_error::ProposeError;
 use super::proposer::Proposer;
@@ -79,6 +79,9 @@ pub struct RaftNode {
     /// Whether enough voters refused this node for it to have been removed: see [`crate::removal`].
     pub(super) is_refused: AtomicBool,
     pub(super) claims: Claims,
+    /// See [`crate::disks`].
+    pub(super) disk_shortage: Mutex<Option<String>>,
+    pub(super) receiving: Mutex<Option<Receiving>>,
     has_caught_up: AtomicBool,
     has_joined: watch::Sender<bool>,
     proposer: Proposer,
@@ -108,6 +111,8 @@ impl RaftNode {
             quorum_deadline: parts.quorum_deadline,
             is_refused: AtomicBool::default(),
             claims: Claims::default(),
+            disk_shortage: Mutex::default(),
+            receiving: Mutex::default(),
             has_caught_up: AtomicBool::default(),
             has_joined: watch::Sender::new(parts.machines.dispatched().is_some()),
             machines: parts.machines,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use rkv_machine::FsmStatus;
+use rkv_machine::{FsmStatus, Space};
 use rkv_metrics::{Resources, Traffic};
 use rkv_storage::WriterStats;
 use rkv_types::{LogIndex, MachineName, NodeId};
@@ -100,10 +100,22 @@ pub struct NodeStatus {
     pub checks: BTreeMap<String, Option<String>>,
     /// The size of its newest snapshot.
     pub snapshot_bytes: Option<u64>,
+    /// The snapshot that it gets from a peer at present.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub receiving: Option<Receiving>,
     /// Its memory and its disk.
     pub resources: Option<Resources>,
     /// Its HTTP server.
     pub server: Option<Serving>,
+}
+
+/// How far a snapshot has arrived.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Receiving {
+    /// So far.
+    pub bytes: u64,
+    /// The size of the file.
+    pub total_bytes: u64,
 }
 
 /// What the HTTP server of a node adds to its status.
@@ -117,6 +129,15 @@ pub struct Serving {
 }
 
 impl NodeStatus {
+    /// The disk of its data directory.
+    pub(crate) fn disk(&self) -> Option<Space> {
+        let resources = self.resources.as_ref().filter(|it| it.disk_bytes > 0)?;
+        Some(Space {
+            total: resources.disk_bytes,
+            free: resources.disk_free_bytes,
+        })
+    }
+
     /// The state machine of that name.
     pub fn machine(&self, name: &MachineName) -> Option<&FsmStatus> {
         match name.beside_main() {

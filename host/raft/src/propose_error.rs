@@ -34,6 +34,9 @@ pub enum ProposeError {
         /// Bytes above which commands are refused.
         limit: u64,
     },
+    /// A stored machine is at its quota, or a disk is nearly full. The command had no effect.
+    #[error("{0}")]
+    NoRoom(String),
     /// The command may have been applied, or may be applied later.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),

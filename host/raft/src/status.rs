@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::contacts::Contacts;
+use super::disks;
 use super::health::Check;
 use super::measures::{self, lag};
 use super::node::RaftNode;
@@ -88,6 +89,7 @@ impl Status {
                 .map(|it| (it.name().to_owned(), self.check(*it).err()))
                 .collect(),
             snapshot_bytes: self.node.snapshots.sizes().pop(),
+            receiving: *self.node.receiving.lock(),
             resources: Some(Resources::of(self.node.snapshots.path())),
             server: self.server.get().map(|server| server.report()),
         }
@@ -105,6 +107,9 @@ impl Status {
                 .into_iter()
                 .chain(self.node.claim_warning()),
         );
+        let disk = self.node.disk().filter(|_| self.node.has_maps());
+        let shortage = disk.and_then(|disk| disks::shortage(self.node.local.id, disk));
+        warnings.extend(shortage.map(|reason| format!("disk: {reason}")));
         warnings
     }
 

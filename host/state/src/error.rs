@@ -2,8 +2,11 @@
 
 use std::io;
 
+use rkv_map::MapError;
 use rkv_types::{Failure, TrapKind};
-use rkv_wasm::Fault;
+use rkv_wasm::{Fault, Halt};
+
+use crate::Failed;
 
 /// Why a state cannot be opened, written or used.
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +22,10 @@ pub enum StateError {
     Node(Fault),
     /// A saved state or the commands after it cannot be read.
     #[error(transparent)]
-    Disk(#[from] io::Error),
+    Disk(io::Error),
+    /// The map of a stored machine is damaged, or cannot be written.
+    #[error(transparent)]
+    Map(#[from] MapError),
 }
 
 /// Why a module does not take a state. With the same limits, that is the same on every node.
@@ -47,7 +53,31 @@ impl Refusal {
     }
 }
 
+impl From<io::Error> for StateError {
+    /// The chunks of a saved state can come from a map.
+    fn from(error: io::Error) -> Self {
+        error.downcast().map_or_else(Self::Disk, Self::Map)
+    }
+}
+
 impl StateError {
+    /// Why a stored machine has not taken a state.
+    pub(crate) fn refused(failed: Failed) -> Self {
+        Self::Unreadable(match failed {
+            Failed::Refused(failure) => Refusal::Failure(failure),
+            Failed::Trapped(kind) => Refusal::Fault(Fault::Trap(kind)),
+        })
+    }
+
+    /// The end of an instance of a stored machine that is given a state, or that has not trapped.
+    pub(crate) fn halted(halt: Halt) -> Self {
+        match halt {
+            Halt::Trap(kind) => Self::refused(Failed::Trapped(kind)),
+            Halt::Map(error) => Self::Map(error),
+            Halt::Node(reason) => Self::Node(Fault::Node(reason)),
+        }
+    }
+
     /// A fault of an instance that is given a state.
     pub(crate) fn reading(fault: Fault) -> Self {
         match fault {

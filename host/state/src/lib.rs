@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! memory/   State for modules that keep it in their heap, with the recovery from traps
+//! stored/   State for modules that keep it in a map of the host, where each call is a transaction
 //! saved     the bytes of a state, wherever they are
 //! spool     bytes that need not survive the process
 //! ```
@@ -13,6 +14,8 @@ mod error;
 mod memory;
 mod saved;
 mod spool;
+mod stored;
+mod streak;
 
 use std::fmt::Debug;
 use std::path::Path;
@@ -20,17 +23,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use rkv_map::{Map, Maps, View};
 use rkv_types::{Failure, Limits, TrapKind};
 use rkv_wasm::{Context, Event, Module};
 
 pub use error::{Refusal, StateError};
 pub use memory::{Memory, Proof};
 pub use saved::{CHUNK_BYTES, Chunks, Saved};
+pub use stored::{FORMER_MS, Stored, Switch, frozen_map};
 
 /// A module with its state. After an error it must not be used.
 pub trait State: Debug + Send {
-    /// Applies commands in their order, and returns an outcome for each, up to the first that traps. That one is undone.
-    /// A command fails exactly when it fails alone, however commands are cut into runs.
+    /// Applies commands in their order, and returns an outcome for at least one, and for none after the first that traps.
+    /// That one is undone. A command fails exactly when it fails alone, however commands are cut into runs.
     fn apply(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError>;
 
     /// Answers queries of one caller. One that traps fails by itself.
@@ -49,6 +54,16 @@ pub trait State: Debug + Send {
 
     /// What it uses. Does not call the module.
     fn usage(&self) -> Usage;
+
+    /// Itself, if it is a stored machine.
+    fn stored(&mut self) -> Option<&mut Stored> {
+        None
+    }
+
+    /// The map of a stored machine.
+    fn map(&self) -> Option<&Map> {
+        None
+    }
 }
 
 /// A state as it was at one moment. Outlives its [`State`].
@@ -58,6 +73,11 @@ pub trait Frozen: Debug + Send {
 
     /// Tells that the snapshot is stored for good, so that what led to it can be forgotten.
     fn stored_as(&self, saved: Saved);
+
+    /// The map of a stored machine, whose pairs are the pieces.
+    fn map(&self) -> Option<View> {
+        None
+    }
 }
 
 /// What a [`Frozen`] state has next.
@@ -80,6 +100,8 @@ pub struct Setup {
     pub limits: Limits,
     /// A folder for files without a name. Without one, everything stays in memory.
     pub scratch: Option<Arc<Path>>,
+    /// Where a stored machine gets a map that lasts. Without them, it gets one in the scratch folder.
+    pub maps: Option<Maps>,
     /// The state machine, for log lines.
     pub machine: Option<Arc<str>>,
 }
@@ -97,8 +119,8 @@ pub enum Rules {
 /// Why a state is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Opening {
-    /// The module takes it over, if it can within its limits. That is the same on every node.
-    Activation(Rules),
+    /// The module takes it over, if it can within its limits, at this entry. That is the same on every node.
+    Activation(Rules, Context),
     /// The module has written it. No outcome depends on this, so it gets all the room that it needs.
     Resumption,
 }
@@ -109,7 +131,11 @@ pub fn open(
     saved: Option<Saved>,
     opening: Opening,
 ) -> Result<Box<dyn State>, StateError> {
-    Ok(Box::new(Memory::open(setup, saved, opening)?))
+    if setup.module.description().stored {
+        return Ok(Box::new(Stored::open(setup, saved, opening)?));
+    }
+    let saved = saved.map(|saved| stored::for_memory(saved, setup.limits.memory_bytes));
+    Ok(Box::new(Memory::open(setup, saved.transpose()?, opening)?))
 }
 
 /// A command with everything that its outcome may depend on besides the state.
@@ -159,4 +185,17 @@ pub struct Usage {
     pub rebuilds: u64,
     /// How long the last command took that had to be undone.
     pub recovery: Duration,
+    /// `None` for a memory machine.
+    pub map: Option<MapUsage>,
+}
+
+/// What the map of a stored machine has.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MapUsage {
+    /// The number of its pairs.
+    pub pairs: u64,
+    /// What they count as for the quota.
+    pub used_bytes: u64,
+    /// What the state from before the last activation takes, if the map has that.
+    pub former_bytes: Option<u64>,
 }

@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use rkv_map::{Export, View};
 use rkv_types::{Description, TrapKind};
 
 use crate::spool::Spool;
-use crate::{Frozen, Piece, StateError};
+use crate::{Frozen, Piece, Setup, StateError};
 
 /// The largest chunk of a snapshot, in bytes. Commands wait while the module writes one.
 pub const CHUNK_BYTES: u32 = 1 << 20;
@@ -20,7 +21,7 @@ pub type Chunks = Box<dyn Iterator<Item = io::Result<Bytes>> + Send>;
 
 type Source = Arc<dyn Fn() -> Chunks + Send + Sync>;
 
-/// The snapshot of a module. Can be read any number of times, and clones share it.
+/// The snapshot of a memory machine, or the pairs of a stored one. Can be read any number of times, and clones share it.
 #[derive(Clone)]
 pub struct Saved(Arc<Inner>);
 
@@ -28,6 +29,8 @@ struct Inner {
     description: Description,
     bytes: u64,
     source: Mutex<Source>,
+    /// While the chunks come from a map: that, and the module that has written it.
+    map: Mutex<Option<(View, Setup)>>,
     trap: Option<TrapKind>,
 }
 
@@ -42,8 +45,27 @@ impl Saved {
             description,
             bytes,
             source: Mutex::new(Arc::new(source)),
+            map: Mutex::default(),
             trap: None,
         }))
+    }
+
+    /// The pairs of a map, which the module of `writer` has written.
+    pub fn of_map(view: View, writer: Setup) -> Self {
+        let view = view.without_former();
+        let (bytes, source) = (Export::bytes_of(view.accounts()), view.clone());
+        let saved = Self::new(writer.module.description().clone(), bytes, move || {
+            let mut export = Export::new(source.clone());
+            let chunks = std::iter::from_fn(move || export.read(CHUNK_BYTES as usize).transpose());
+            Box::new(chunks.map(|chunk| chunk.map(Bytes::from).map_err(io::Error::other)))
+        });
+        *saved.0.map.lock() = Some((view, writer));
+        saved
+    }
+
+    /// The map that its chunks come from, if any, and the module that has written that.
+    pub fn map(&self) -> Option<(View, Setup)> {
+        self.0.map.lock().clone()
     }
 
     /// A snapshot that its module could not write.
@@ -76,6 +98,7 @@ impl Saved {
             description,
             bytes: spool.bytes(),
             source: Mutex::new(Arc::new(move || Box::new(spool.blocks()))),
+            map: Mutex::default(),
             trap,
         }))
     }
@@ -105,6 +128,7 @@ impl Saved {
     pub fn move_to(&self, copy: &Self) {
         let source = Arc::clone(&copy.0.source.lock());
         *self.0.source.lock() = source;
+        *self.0.map.lock() = None;
     }
 }
 

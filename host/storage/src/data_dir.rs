@@ -28,6 +28,7 @@ pub(super) const CRASHES: &str = "crashes";
 ///   *.tmp              a file that is being created
 ///   snapshots/         the newest snapshots (snapshot/store.rs)
 ///   modules/           modules, named by their sha256 (module_store.rs)
+///   maps/              the state of each stored machine (rkv-map)
 ///   machines/          a folder for each state machine beside the main one (machine_folders.rs)
 ///   cache/             compiled modules, may be deleted at any time
 /// ```
@@ -85,7 +86,7 @@ impl DataDir {
 
     /// Creates the folders that are missing.
     pub fn create_folders(&self) -> Result<(), StorageError> {
-        for folder in [self.snapshots(), self.modules(), self.cache()] {
+        for folder in [self.snapshots(), self.modules(), self.maps(), self.cache()] {
             create_private(&*self.files, &folder)?;
         }
         Ok(())
@@ -141,6 +142,11 @@ impl DataDir {
     /// The crash record of the main state machine.
     pub(super) fn crash_record(&self) -> PathBuf {
         self.path.join(CRASHES)
+    }
+
+    /// The folder of maps.
+    pub fn maps(&self) -> PathBuf {
+        self.path.join("maps")
     }
 
     /// The folder of snapshots.

@@ -14,13 +14,13 @@ use super::files::{Files, OsFiles, sync_parent};
 use super::identity::random_bytes;
 use super::new_database::NewDatabase;
 use super::schema::{
-    AUTHORITIES, IDENTITY, META, NEW_PASSWORD, SCHEMA, SCHEMA_OF_FORMAT_3, SCHEMA_VERSION,
-    decode_value, encode_value,
+    AUTHORITIES, IDENTITY, META, NEW_PASSWORD, SCHEMA, SCHEMA_OF_FORMAT_3, SCHEMA_OF_FORMAT_5,
+    SCHEMA_VERSION, decode_value, encode_value,
 };
 use super::{Identity, Origin, StorageError};
 use rkv_auth::{Authorities, NewUser};
 use rkv_types::{ClusterId, InstanceId, NodeId};
-use rkv_wire::Wire;
+use rkv_wire::{Wire, versions};
 
 const NO_NODE_ID: &str = "this data directory has no node id yet";
 
@@ -95,12 +95,12 @@ impl Database {
                 )?),
             };
             match version {
-                Some(SCHEMA_VERSION | SCHEMA_OF_FORMAT_3) => {}
+                Some(SCHEMA_VERSION..=SCHEMA_OF_FORMAT_5) => {}
                 Some(found) if found > SCHEMA_VERSION => {
                     return Err(StorageError::NewerFormat {
                         what: "the database node.redb".into(),
                         found,
-                        known: SCHEMA_OF_FORMAT_3,
+                        known: SCHEMA_OF_FORMAT_5,
                     });
                 }
                 Some(found) => {
@@ -121,13 +121,24 @@ impl Database {
         Ok(database)
     }
 
-    /// Makes builds from before log version 6 refuse this data directory. They would find no module in it, and a founder
-    /// would activate an empty store.
-    pub fn shut_out_older_builds(&self) -> Result<(), StorageError> {
+    /// Makes builds refuse this data directory that cannot read the snapshots of this log version. They would find no
+    /// module in it, and a founder would activate an empty store.
+    pub fn shut_out_older_builds(&self, log_version: u32) -> Result<(), StorageError> {
+        let schema = match log_version {
+            versions::HAS_MAPS.. => SCHEMA_OF_FORMAT_5,
+            versions::HAS_PARTS.. => SCHEMA_OF_FORMAT_3,
+            _ => return Ok(()),
+        };
         let transaction = self.begin_write()?;
-        open_meta(&transaction)?
-            .insert(SCHEMA, SCHEMA_OF_FORMAT_3.to_le_bytes().as_slice())
-            .map_err(StorageError::database("write the schema"))?;
+        {
+            let (mut meta, failed) = (open_meta(&transaction)?, "write the schema");
+            let found = meta.get(SCHEMA).map_err(StorageError::database(failed))?;
+            // A start passes through the versions of its log again.
+            let found = found.and_then(|it| it.value().try_into().ok().map(u32::from_le_bytes));
+            let schema = schema.max(found.unwrap_or_default()).to_le_bytes();
+            meta.insert(SCHEMA, schema.as_slice())
+                .map_err(StorageError::database(failed))?;
+        }
         transaction
             .commit()
             .map_err(StorageError::database("commit the schema"))
@@ -394,13 +405,19 @@ mod tests {
     #[test]
     fn a_database_that_older_builds_refuse_opens() {
         let (temp, database) = database();
-        database.shut_out_older_builds().unwrap();
         drop(database);
-        let database = Database::open(temp.path().join("node.redb")).unwrap();
-        let transaction = database.begin_write().unwrap();
-        let meta = open_meta(&transaction).unwrap();
-        // They know up to 4.
-        assert_eq!(meta.get(SCHEMA).unwrap().unwrap().value(), [5, 0, 0, 0]);
+        // Formats 1 and 2 know up to 4, formats 3 and 4 up to 5.
+        for (log_version, schema) in [(5, 4), (6, 5), (7, 5), (8, 6), (6, 6)] {
+            let open = || Database::open(temp.path().join("node.redb")).unwrap();
+            open().shut_out_older_builds(log_version).unwrap();
+            let database = open();
+            let transaction = database.begin_write().unwrap();
+            let meta = open_meta(&transaction).unwrap();
+            assert_eq!(
+                meta.get(SCHEMA).unwrap().unwrap().value(),
+                [schema, 0, 0, 0]
+            );
+        }
     }
 
     #[test]

@@ -103,6 +103,11 @@ impl Inspection {
         list(&self.dir.snapshots())
     }
 
+    /// The folder of maps.
+    pub fn maps(&self) -> PathBuf {
+        self.dir.maps()
+    }
+
     /// All files in the folder of modules.
     pub fn modules(&self) -> Result<Vec<PathBuf>, StorageError> {
         list(&self.dir.modules())

@@ -26,6 +26,8 @@ mod identity;
 mod inspection;
 mod log;
 mod machine_folders;
+#[cfg(test)]
+mod map_crash_tests;
 mod module_store;
 mod new_database;
 mod restoration;

@@ -30,6 +30,9 @@ pub(super) const SCHEMA_VERSION: u32 = 4;
 /// The same tables, in a data directory that builds of format 1 and 2 must not open.
 pub(super) const SCHEMA_OF_FORMAT_3: u32 = 5;
 
+/// The same again, in one that builds of format 3 and 4 must not open either.
+pub(super) const SCHEMA_OF_FORMAT_5: u32 = 6;
+
 const VALUE_FORMAT: u8 = 2;
 
 pub(super) fn encode_value(value: &impl Wire) -> Vec<u8> {

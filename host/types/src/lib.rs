@@ -72,6 +72,13 @@ pub struct Limits {
     /// The maximum fuel for one entry, about one per WebAssembly operator. A batch gets the fuel of
     /// one entry.
     pub fuel_per_entry: u64,
+    /// The size to which the map of a stored machine may grow, in bytes. 0 for a memory machine.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub quota_bytes: u64,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Limits {
@@ -80,6 +87,7 @@ impl Limits {
         memory_bytes: 4 << 30,
         table_elements: 100_000,
         fuel_per_entry: 10_000_000_000,
+        quota_bytes: 0,
     };
 }
 
@@ -96,6 +104,9 @@ pub struct Description {
     pub reads_schemas: Vec<u32>,
     /// The protocols that it supports, for example `rkv:kv@2`.
     pub protocols: Vec<String>,
+    /// Whether the host keeps its state (`rkv:stored`). The host adds this.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stored: bool,
 }
 
 /// An error that the module returned. Deterministic.
@@ -132,10 +143,16 @@ pub enum TrapKind {
     AnswerTooLarge = 10,
     /// The entry ended the process of every node that applied it.
     Crash = 8,
+    /// The call has grown the map of a stored machine beyond its quota.
+    OverQuota = 11,
+    /// The call has written, replaced and deleted too much of the map.
+    TooManyWrites = 12,
+    /// A query or a snapshot has tried to write the map.
+    ReadOnly = 13,
 }
 
 impl TrapKind {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 13] = [
         Self::Unreachable,
         Self::MemoryOutOfBounds,
         Self::Table,
@@ -146,6 +163,9 @@ impl TrapKind {
         Self::Crash,
         Self::ResultCount,
         Self::AnswerTooLarge,
+        Self::OverQuota,
+        Self::TooManyWrites,
+        Self::ReadOnly,
     ];
 
     /// The code on disk.
@@ -189,6 +209,9 @@ impl fmt::Display for TrapKind {
                 "the module broke the rkv:fsm interface: its results are larger than 64 MiB"
             }
             Self::Crash => "it ended the process of every node that ran it",
+            Self::OverQuota => "the state would grow beyond its quota",
+            Self::TooManyWrites => "the module wrote, replaced or deleted more than 1 GiB in one call",
+            Self::ReadOnly => "the module tried to write its state in a query or a snapshot",
         })
     }
 }

@@ -1,14 +1,17 @@
-//! Bindings for the interface `rkv:fsm`, generated from the WIT package, and the logging function
-//! that modules can import.
+//! Bindings for the interface `rkv:fsm`, generated from the WIT package, and what instances of all modules have in
+//! common: their start, and the logging function.
 
-use wasmtime::StoreContextMut;
-use wasmtime::component::{Linker, WasmStr};
+use wasmtime::component::{Instance, InstancePre, Linker, WasmStr};
+use wasmtime::{Store, StoreContextMut};
 
 use super::engine::INTERFACE;
+use super::instance::{CHUNK_FUEL, MAX_RESPONSE_BYTES};
 use super::limits::Limiter;
 use super::messages::Messages;
-use super::trap::shorten;
-use rkv_types::{Limits, ModuleId};
+use super::stored::Access;
+use super::trap::{Fault, shorten};
+use super::values::{Context, Event, Outcome};
+use rkv_types::{Description, Failure, Limits, ModuleId};
 
 mod generated {
     #![allow(
@@ -28,13 +31,19 @@ mod generated {
 pub(super) use generated::exports::rkv::fsm::state_machine::{
     DescriptionParam, DescriptionResult, Entry, Failure as RawFailure, Guest,
 };
-pub(super) use generated::rkv::fsm::types::{Context as RawContext, Outcome as RawOutcome};
+pub(super) use generated::rkv::fsm::types::{
+    Context as RawContext, Event as RawEvent, Outcome as RawOutcome,
+};
 pub(super) use generated::{Fsm, FsmPre};
 
 /// The number of messages that a module may log during one call. More are dropped.
 const MESSAGES_PER_CALL: u32 = 64;
 /// The maximum length of a message. Longer ones are truncated.
 const MESSAGE_BYTES: usize = 1 << 10;
+
+/// The maximum length of a failure's message, which is stored in the replicated state. Longer ones
+/// are truncated.
+const FAILURE_MESSAGE_BYTES: usize = 1 << 10;
 
 /// The names of the levels, from 1 on.
 const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
@@ -43,6 +52,8 @@ const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 #[derive(Debug)]
 pub(super) struct StoreData {
     pub(super) limiter: Limiter,
+    /// The map, during a call of a stored machine.
+    pub(super) access: Option<Box<Access>>,
     module: ModuleId,
     messages: Messages,
     messages_left: u32,
@@ -52,6 +63,7 @@ impl StoreData {
     pub(super) fn new(module: ModuleId, messages: Messages, limits: &Limits) -> Self {
         Self {
             limiter: Limiter::new(limits),
+            access: None,
             module,
             messages,
             messages_left: MESSAGES_PER_CALL,
@@ -97,5 +109,107 @@ fn log(store: &mut StoreContextMut<'_, StoreData>, level: u32, message: &WasmStr
         3 => tracing::info!(target: "rkv::module", %module, "{message}"),
         4 => tracing::debug!(target: "rkv::module", %module, "{message}"),
         _ => tracing::trace!(target: "rkv::module", %module, "{message}"),
+    }
+}
+
+/// Why an instance could not be created.
+pub(super) enum StartError {
+    Fault(Fault),
+    /// The exports have the wrong types. wasmtime only checks them in an instance.
+    WrongTypes(wasmtime::Error),
+}
+
+/// Instantiates a component within its limits.
+pub(super) fn start(
+    pre: &InstancePre<StoreData>,
+    module: ModuleId,
+    messages: &Messages,
+    limits: &Limits,
+) -> Result<(Store<StoreData>, Instance), StartError> {
+    let state = StoreData::new(module, messages.clone(), limits);
+    let mut store = Store::new(pre.engine(), state);
+    store.limiter(|state| &mut state.limiter);
+    store.set_hostcall_fuel(MAX_RESPONSE_BYTES);
+    // Not counted, because the fuel of instantiation depends on the platform. Still limited,
+    // because a start function could loop forever.
+    let instance = store
+        .set_fuel(CHUNK_FUEL)
+        .and_then(|()| pre.instantiate(&mut store));
+    let instance = instance.map_err(|error| {
+        // wasmtime has no error type for a memory that is too large from the start.
+        let refused = store.data().limiter.refused();
+        StartError::Fault(if refused {
+            Fault::Memory
+        } else {
+            Fault::classify(&error, false)
+        })
+    })?;
+    Ok((store, instance))
+}
+
+/// Lends a description to a call.
+pub(super) fn with_description<T>(
+    description: &Description,
+    call: impl FnOnce(DescriptionParam<'_>) -> T,
+) -> T {
+    let protocols: Vec<&str> = description.protocols.iter().map(String::as_str).collect();
+    call(DescriptionParam {
+        name: &description.name,
+        version: &description.version,
+        schema: description.schema,
+        reads_schemas: &description.reads_schemas,
+        protocols: &protocols,
+    })
+}
+
+impl From<DescriptionResult> for Description {
+    fn from(raw: DescriptionResult) -> Self {
+        Self {
+            name: raw.name,
+            version: raw.version,
+            schema: raw.schema,
+            reads_schemas: raw.reads_schemas,
+            protocols: raw.protocols,
+            stored: false,
+        }
+    }
+}
+
+impl From<Context> for RawContext<'_> {
+    fn from(context: Context) -> Self {
+        Self {
+            index: context.index,
+            term: context.term,
+            time_ms: context.time.wall_ms,
+            steady_ms: context.time.steady_ms,
+            state_since: context.state_since,
+            seed: context.seed,
+            caller: None,
+        }
+    }
+}
+
+impl From<RawEvent> for Event {
+    fn from(RawEvent { key, data }: RawEvent) -> Self {
+        Self { key, data }
+    }
+}
+
+impl From<RawOutcome> for Outcome {
+    fn from(raw: RawOutcome) -> Self {
+        Self {
+            response: raw.response.map_err(Failure::from),
+            events: raw.events.into_iter().map(Event::from).collect(),
+        }
+    }
+}
+
+impl From<RawFailure> for Failure {
+    fn from(raw: RawFailure) -> Self {
+        let message = shorten(&raw.message, FAILURE_MESSAGE_BYTES).to_owned();
+        Self {
+            code: raw.code,
+            message,
+        }
     }
 }

@@ -15,6 +15,7 @@ use super::instance;
 use super::limits::TABLES;
 use super::messages::Messages;
 use super::module::{Module, ModuleError};
+use super::stored;
 use super::thread::GUEST_STACK_BYTES;
 use rkv_types::ModuleId;
 
@@ -82,6 +83,7 @@ impl Engine {
         let wasmtime = wasmtime::Engine::new(config).map_err(setup_error)?;
         let mut linker = Linker::new(&wasmtime);
         bindings::add_imports(&mut linker).map_err(setup_error)?;
+        stored::add_imports(&mut linker).map_err(setup_error)?;
         let cache = match cache_dir {
             None => None,
             Some(path) => match CompiledCache::open(path.clone(), &wasmtime) {

@@ -4,12 +4,11 @@ use wasmtime::Store;
 use wasmtime::component::ResourceAny;
 
 use super::bindings::{
-    DescriptionParam, DescriptionResult, Entry, Fsm, FsmPre, Guest, RawContext, RawFailure,
-    RawOutcome, StoreData,
+    Entry, Fsm, FsmPre, Guest, RawContext, StartError, StoreData, start, with_description,
 };
 use super::messages::Messages;
-use super::trap::{Fault, shorten};
-use super::values::{ApplyEntry, Context, Event, Outcome};
+use super::trap::Fault;
+use super::values::{ApplyEntry, Context, Outcome};
 use rkv_types::{Description, Failure, Limits, ModuleId, TrapKind};
 
 /// The maximum size of the results of one call: all outcomes and events of a batch, all answers of
@@ -18,15 +17,11 @@ use rkv_types::{Description, Failure, Limits, ModuleId, TrapKind};
 pub const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// Fuel for `describe`, about 0.1 s.
-const DESCRIBE_FUEL: u64 = 100_000_000;
+pub(super) const DESCRIBE_FUEL: u64 = 100_000_000;
 
 /// The minimum fuel for steps of a snapshot or a restore. They must work even if the limit for
 /// entries is very low.
 pub(super) const CHUNK_FUEL: u64 = 10_000_000_000;
-
-/// The maximum length of a failure's message, which is stored in the replicated state. Longer ones
-/// are truncated.
-const FAILURE_MESSAGE_BYTES: usize = 1 << 10;
 
 /// An instance of a module, with its state.
 ///
@@ -92,13 +87,6 @@ pub struct Restore {
     resource: ResourceAny,
 }
 
-/// Why an instance could not be created.
-pub(super) enum StartError {
-    Fault(Fault),
-    /// The exports have the wrong types. wasmtime only checks them in an instance.
-    WrongTypes(wasmtime::Error),
-}
-
 impl Instance {
     pub(super) fn new(
         pre: &FsmPre<StoreData>,
@@ -107,24 +95,7 @@ impl Instance {
         limits: &Limits,
     ) -> Result<Self, StartError> {
         static SERIAL: AtomicU64 = AtomicU64::new(0);
-        let state = StoreData::new(module, messages.clone(), limits);
-        let mut store = Store::new(pre.engine(), state);
-        store.limiter(|state| &mut state.limiter);
-        store.set_hostcall_fuel(MAX_RESPONSE_BYTES);
-        // Not counted, because the fuel of instantiation depends on the platform. Still limited,
-        // because a start function could loop forever.
-        let instance = store
-            .set_fuel(CHUNK_FUEL)
-            .and_then(|()| pre.instance_pre().instantiate(&mut store));
-        let instance = instance.map_err(|error| {
-            // wasmtime has no error type for a memory that is too large from the start.
-            let refused = store.data().limiter.refused();
-            StartError::Fault(if refused {
-                Fault::Memory
-            } else {
-                Fault::classify(&error, false)
-            })
-        })?;
+        let (mut store, instance) = start(pre.instance_pre(), module, messages, limits)?;
         let fsm = Fsm::new(&mut store, &instance).map_err(StartError::WrongTypes)?;
         Ok(Self {
             live: Some(Live { store, fsm }),
@@ -149,7 +120,7 @@ impl Instance {
     /// Calls `describe`.
     pub fn describe(&mut self) -> Result<Description, Fault> {
         self.call(DESCRIBE_FUEL, |store, guest| guest.call_describe(store))
-            .map(description)
+            .map(Description::from)
     }
 
     /// Applies the commands of `batch` in order. Returns one result for each.
@@ -264,16 +235,10 @@ impl Instance {
     /// Starts replacing the state with a snapshot. `saved` describes the module that wrote it,
     /// which may be an older version or another module.
     pub fn begin_restore(&mut self, saved: &Description) -> Result<Restore, Fault> {
-        let protocols: Vec<&str> = saved.protocols.iter().map(String::as_str).collect();
-        let saved = DescriptionParam {
-            name: &saved.name,
-            version: &saved.version,
-            schema: saved.schema,
-            reads_schemas: &saved.reads_schemas,
-            protocols: &protocols,
-        };
         let resource = self.call(self.chunk_fuel(), |store, guest| {
-            guest.restore().call_constructor(store, saved)
+            with_description(saved, |saved| {
+                guest.restore().call_constructor(store, saved)
+            })
         })?;
         Ok(Restore {
             instance: self.serial,
@@ -402,54 +367,5 @@ impl Instance {
         self.memory_refused = self.memory_refused();
         self.live = None;
         fault
-    }
-}
-
-fn description(raw: DescriptionResult) -> Description {
-    Description {
-        name: raw.name,
-        version: raw.version,
-        schema: raw.schema,
-        reads_schemas: raw.reads_schemas,
-        protocols: raw.protocols,
-    }
-}
-
-impl From<Context> for RawContext<'_> {
-    fn from(context: Context) -> Self {
-        Self {
-            index: context.index,
-            term: context.term,
-            time_ms: context.time.wall_ms,
-            steady_ms: context.time.steady_ms,
-            state_since: context.state_since,
-            seed: context.seed,
-            caller: None,
-        }
-    }
-}
-
-impl From<RawOutcome> for Outcome {
-    fn from(raw: RawOutcome) -> Self {
-        let events = raw.events.into_iter();
-        Self {
-            response: raw.response.map_err(Failure::from),
-            events: events
-                .map(|event| Event {
-                    key: event.key,
-                    data: event.data,
-                })
-                .collect(),
-        }
-    }
-}
-
-impl From<RawFailure> for Failure {
-    fn from(raw: RawFailure) -> Self {
-        let message = shorten(&raw.message, FAILURE_MESSAGE_BYTES).to_owned();
-        Self {
-            code: raw.code,
-            message,
-        }
     }
 }

@@ -4,6 +4,7 @@
 //! ```text
 //! bytes --Engine::load--> Module --instantiate--> Instance --apply, query, snapshot, restore
 //!                       ModuleError                        Fault
+//!                              --instantiate_stored--> StoredInstance --adopt, apply, wake, query, on a map
 //! ```
 //!
 //! All nodes must compute the same state from the same log, whatever the module does. `engine.rs`
@@ -17,6 +18,7 @@ mod instance;
 mod limits;
 mod messages;
 mod module;
+mod stored;
 mod thread;
 mod trap;
 mod values;
@@ -25,6 +27,9 @@ pub use engine::{Engine, EngineError, INTERFACE, WASMTIME_VERSION};
 pub use instance::{Allowance, Instance, MAX_RESPONSE_BYTES, Restore, Snapshot};
 pub use messages::{Message, Messages};
 pub use module::{MAX_MODULE_BYTES, Module, ModuleError};
+pub use stored::{
+    Access, Called, Halt, Lent, MAX_WRITTEN_BYTES, STORED_INTERFACE, StoredInstance, Transferring,
+};
 pub use thread::{
     THREAD_STACK_BYTES, has_guest_stack, mark_guest_stack, on_guest_stack, with_guest_stack,
 };

@@ -23,6 +23,7 @@ pub(super) struct Limiter {
     table_limit: usize,
     table_elements: usize,
     refused: bool,
+    system_refused: bool,
 }
 
 impl Limiter {
@@ -33,6 +34,7 @@ impl Limiter {
             table_limit: usize::try_from(limits.table_elements).unwrap_or(usize::MAX),
             table_elements: 0,
             refused: false,
+            system_refused: false,
         }
     }
 
@@ -49,6 +51,11 @@ impl Limiter {
     /// Whether any request was refused, by these limits or by the system.
     pub(super) fn refused(&self) -> bool {
         self.refused
+    }
+
+    /// Whether the system has refused memory that these limits allow.
+    pub(super) fn system_refused(&self) -> bool {
+        self.system_refused
     }
 }
 
@@ -73,7 +80,7 @@ impl ResourceLimiter for Limiter {
     fn memory_grow_failed(&mut self, error: wasmtime::Error) -> Result<()> {
         let bytes = self.memory_bytes;
         tracing::error!(%error, bytes, "the system has no memory left for a module");
-        self.refused = true;
+        (self.refused, self.system_refused) = (true, true);
         Ok(())
     }
 
@@ -115,7 +122,7 @@ mod tests {
         Limiter::new(&Limits {
             memory_bytes: 100,
             table_elements: 10,
-            fuel_per_entry: 0,
+            ..Limits::DEFAULT
         })
     }
 

@@ -2,14 +2,15 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 use wasmparser::{Parser, Payload};
-use wasmtime::component::Component;
 use wasmtime::component::types::ComponentItem;
+use wasmtime::component::{Component, InstancePre};
 
-use super::bindings::{FsmPre, StoreData};
+use super::bindings::{FsmPre, StartError, StoreData};
 use super::engine::{Engine, INTERFACE};
-use super::instance::{Instance, StartError};
+use super::instance::Instance;
 use super::limits::{MEMORIES, TABLES};
 use super::messages::Messages;
+use super::stored::{Halt, STORED_INTERFACE, StoredInstance};
 use super::thread::with_guest_stack;
 use super::trap::{Fault, shorten};
 use rkv_types::{Description, Limits, ModuleId};
@@ -53,7 +54,13 @@ struct Shared {
     id: ModuleId,
     size: usize,
     description: Description,
-    pre: FsmPre<StoreData>,
+    pre: Pre,
+}
+
+/// A component with its imports, by the interface that it implements.
+enum Pre {
+    Memory(FsmPre<StoreData>),
+    Stored(InstancePre<StoreData>),
 }
 
 /// Why a module was refused. The messages tell the author how to fix it.
@@ -97,6 +104,9 @@ pub enum ModuleError {
     /// Implements another version of the interface, or with other types.
     #[error("the module does not fit {INTERFACE}: build it against that version ({0})")]
     WrongTypes(String),
+    /// Implements another version of `rkv:stored`, only a part of it, or with other types.
+    #[error("the module does not fit {STORED_INTERFACE}: build it against that version ({0})")]
+    WrongStoredTypes(String),
     /// Has too many memories or tables.
     #[error(
         "the module has {memories} memories and {tables} tables, more than {MEMORIES} and \
@@ -142,18 +152,22 @@ impl Module {
             });
         }
         check_header(wasm)?;
-        check_imports(wasm)?;
+        let is_stored =
+            names(wasm, Side::Exports).any(|name| name.starts_with("rkv:stored/machine@"));
+        check_imports(wasm, is_stored)?;
         let id = ModuleId(Sha256::digest(wasm).into());
         let component = engine
             .compile(id, wasm)
             .map_err(|error| ModuleError::Invalid(explain(&error)))?;
         check_resources(&component)?;
-        check_exports(engine, &component)?;
-        let pre = engine
-            .linker()
-            .instantiate_pre(&component)
-            .and_then(FsmPre::new)
-            .map_err(|error| ModuleError::WrongTypes(explain(&error)))?;
+        let pre = engine.linker().instantiate_pre(&component);
+        let pre = if is_stored {
+            Pre::Stored(pre.map_err(|error| ModuleError::WrongStoredTypes(explain(&error)))?)
+        } else {
+            check_exports(engine, &component)?;
+            let pre = pre.and_then(FsmPre::new);
+            Pre::Memory(pre.map_err(|error| ModuleError::WrongTypes(explain(&error)))?)
+        };
         let messages = engine.messages().clone();
         let description = describe(&pre, id, &messages)?;
         check_description(&description)?;
@@ -192,14 +206,32 @@ impl Module {
         &self.shared.description
     }
 
-    /// Creates an instance with an empty state. The calling thread needs a stack of
+    /// Creates an instance of a memory machine, with an empty state. The calling thread needs a stack of
     /// [`THREAD_STACK_BYTES`](super::THREAD_STACK_BYTES).
     pub fn instantiate(&self, limits: &Limits) -> Result<Instance, Fault> {
-        let Shared { pre, id, .. } = &*self.shared;
-        Instance::new(pre, *id, &self.messages, limits).map_err(|error| match error {
+        match &self.shared.pre {
+            Pre::Memory(pre) => Ok(Instance::new(pre, self.id(), &self.messages, limits)?),
+            Pre::Stored(_) => Err(Fault::Node("it is a stored machine".to_owned())),
+        }
+    }
+
+    /// The same for a stored machine.
+    pub fn instantiate_stored(&self, limits: &Limits) -> Result<StoredInstance, Halt> {
+        let Pre::Stored(pre) = &self.shared.pre else {
+            return Err(Halt::Node("it is a memory machine".to_owned()));
+        };
+        let instance = StoredInstance::new(pre, self.id(), &self.messages, limits);
+        Ok(instance.map_err(Fault::from)?)
+    }
+}
+
+impl From<StartError> for Fault {
+    /// Of a module whose types were checked.
+    fn from(error: StartError) -> Self {
+        match error {
             StartError::Fault(fault) => fault,
-            StartError::WrongTypes(error) => Fault::Node(format!("types changed: {error:#}")),
-        })
+            StartError::WrongTypes(error) => Self::Node(format!("types changed: {error:#}")),
+        }
     }
 }
 
@@ -224,10 +256,13 @@ fn check_header(wasm: &[u8]) -> Result<(), ModuleError> {
 /// Checks the imports before the component is compiled, which can take a minute.
 ///
 /// Those of `rkv:fsm` with a wrong version are reported by the linker later, and what cannot be parsed by the compiler.
-fn check_imports(wasm: &[u8]) -> Result<(), ModuleError> {
-    let ours = ["rkv:fsm/types@", "rkv:fsm/log@"];
-    let imports = imports(wasm);
-    let foreign = imports.filter(|name| !ours.iter().any(|ours| name.starts_with(ours)));
+fn check_imports(wasm: &[u8], is_stored: bool) -> Result<(), ModuleError> {
+    let is_ours = |name: &str| match name.split_once('@') {
+        Some(("rkv:fsm/types" | "rkv:fsm/log", _)) => true,
+        Some(("rkv:stored/state", _)) => is_stored,
+        _ => false,
+    };
+    let foreign = names(wasm, Side::Imports).filter(|name| !is_ours(name));
     let mut foreign: Vec<String> = foreign
         .map(|name| shorten(name, IMPORT_NAME_BYTES).to_owned())
         .collect();
@@ -242,23 +277,36 @@ fn check_imports(wasm: &[u8]) -> Result<(), ModuleError> {
     Err(ModuleError::ForeignImports(foreign))
 }
 
-/// The names that a component imports. Not what those inside of it import from each other.
-fn imports(wasm: &[u8]) -> impl Iterator<Item = &str> {
+#[derive(Clone, Copy)]
+enum Side {
+    Imports,
+    Exports,
+}
+
+/// The names that a component imports or exports. Not those between the components inside of it.
+fn names(wasm: &[u8], side: Side) -> impl Iterator<Item = &str> {
     let mut depth = 0;
     let payloads = Parser::new(0).parse_all(wasm).map_while(Result::ok);
-    let sections = payloads.filter_map(move |payload| {
-        match payload {
-            Payload::Version { .. } => depth += 1,
-            Payload::End(_) => depth -= 1,
-            Payload::ComponentImportSection(imports) if depth == 1 => return Some(imports),
+    payloads.flat_map(move |payload| {
+        match (payload, side) {
+            (Payload::Version { .. }, _) => depth += 1,
+            (Payload::End(_), _) => depth -= 1,
+            (Payload::ComponentImportSection(all), Side::Imports) if depth == 1 => {
+                return all
+                    .into_iter()
+                    .map_while(|it| Some(it.ok()?.name.name))
+                    .collect();
+            }
+            (Payload::ComponentExportSection(all), Side::Exports) if depth == 1 => {
+                return all
+                    .into_iter()
+                    .map_while(|it| Some(it.ok()?.name.name))
+                    .collect();
+            }
             _ => {}
         }
-        None
-    });
-    sections
-        .flatten()
-        .map_while(Result::ok)
-        .map(|import| import.name.name)
+        Vec::new()
+    })
 }
 
 fn check_exports(engine: &Engine, component: &Component) -> Result<(), ModuleError> {
@@ -306,18 +354,26 @@ fn check_resources(component: &Component) -> Result<(), ModuleError> {
 }
 
 /// Calls `describe` on a temporary instance with the default limits.
-fn describe(
-    pre: &FsmPre<StoreData>,
-    id: ModuleId,
-    messages: &Messages,
-) -> Result<Description, ModuleError> {
-    let described = with_guest_stack(|| {
-        let mut instance =
-            Instance::new(pre, id, messages, &Limits::DEFAULT).map_err(|error| match error {
-                StartError::Fault(fault) => fault.into(),
-                StartError::WrongTypes(error) => ModuleError::WrongTypes(explain(&error)),
-            })?;
-        instance.describe().map_err(ModuleError::from)
+fn describe(pre: &Pre, id: ModuleId, messages: &Messages) -> Result<Description, ModuleError> {
+    let failed = |error, wrong_types: fn(String) -> ModuleError| match error {
+        StartError::Fault(fault) => fault.into(),
+        StartError::WrongTypes(error) => wrong_types(explain(&error)),
+    };
+    let described = with_guest_stack(|| match pre {
+        Pre::Memory(pre) => {
+            let instance = Instance::new(pre, id, messages, &Limits::DEFAULT);
+            let mut instance = instance.map_err(|it| failed(it, ModuleError::WrongTypes))?;
+            Ok(instance.describe()?)
+        }
+        Pre::Stored(pre) => {
+            let instance = StoredInstance::new(pre, id, messages, &Limits::DEFAULT);
+            let mut instance = instance.map_err(|it| failed(it, ModuleError::WrongStoredTypes))?;
+            instance.describe().map_err(|halt| match halt {
+                Halt::Trap(kind) => ModuleError::Describe(Fault::Trap(kind)),
+                Halt::Map(error) => ModuleError::Node(error.to_string()),
+                Halt::Node(reason) => ModuleError::Node(reason),
+            })
+        }
     });
     described
         .unwrap_or_else(|error| Err(ModuleError::Node(format!("cannot start a thread: {error}"))))
@@ -340,6 +396,7 @@ fn check_description(description: &Description) -> Result<(), ModuleError> {
         schema: _,
         reads_schemas,
         protocols,
+        stored: _,
     } = description;
     let reason = if name.is_empty() || name.len() > MAX_NAME_BYTES {
         "the name must have 1 to 64 bytes"

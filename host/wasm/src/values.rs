@@ -4,7 +4,7 @@ use rkv_types::Failure;
 use rkv_types::clock::Time;
 
 /// What a state machine can use besides its state and the command.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Context {
     /// The index of the entry. For a query, of the last applied entry.
     pub index: u64,

@@ -165,6 +165,7 @@ impl From<&Limits> for schema::Limits {
             memory_bytes: limits.memory_bytes,
             table_elements: limits.table_elements,
             fuel_per_entry: limits.fuel_per_entry,
+            quota_bytes: limits.quota_bytes,
         }
     }
 }
@@ -175,6 +176,7 @@ impl From<schema::Limits> for Limits {
             memory_bytes: limits.memory_bytes,
             table_elements: limits.table_elements,
             fuel_per_entry: limits.fuel_per_entry,
+            quota_bytes: limits.quota_bytes,
         }
     }
 }

@@ -253,6 +253,8 @@ pub struct Limits {
     pub table_elements: u32,
     #[prost(uint64, tag = "3")]
     pub fuel_per_entry: u64,
+    #[prost(uint64, tag = "4")]
+    pub quota_bytes: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]

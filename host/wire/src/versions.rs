@@ -44,8 +44,11 @@ pub const HAS_PARTS: u32 = 6;
 /// used. It includes the one before, so it is not raised unasked either.
 pub const HAS_LIFETIMES: u32 = 7;
 
+/// The log version with stored machines. It includes the two before, so it is not raised unasked either.
+pub const HAS_MAPS: u32 = 8;
+
 /// The log version with which a cluster is founded.
-pub const FOUNDING_LOG: u32 = HAS_LIFETIMES;
+pub const FOUNDING_LOG: u32 = HAS_MAPS;
 
 /// The newest supported protocol version.
 pub fn newest_protocol() -> u32 {
@@ -54,7 +57,7 @@ pub fn newest_protocol() -> u32 {
 
 /// The newest supported log version.
 pub fn newest_log() -> u32 {
-    HAS_LIFETIMES + u32::from(is_next())
+    HAS_MAPS + u32::from(is_next())
 }
 
 /// Whether this build simulates the next release, for upgrade tests.

@@ -10,12 +10,14 @@ use std::time::{Duration, Instant};
 
 use rkv_state::{Opening, Proof, Refusal, Rules, Saved, Setup, StateError};
 use rkv_types::{Description, Limits, ModuleId};
+use rkv_wasm::Context;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::error::{FsmError, on_thread};
 use crate::handle::FsmHandle;
 use crate::log::rules_of;
+use crate::machine::Place;
 pub use comparison::{Comparison, Difference, Differing};
 
 /// A module as it would be activated.
@@ -27,6 +29,21 @@ pub struct Candidate {
     pub limits: Limits,
     /// That of the cluster, which decides the rules.
     pub log_version: u32,
+}
+
+impl Candidate {
+    /// What it runs with, beside the live module. A stored machine that has got no quota has no limit.
+    fn setup(&self, place: &Place) -> Result<Setup, FsmError> {
+        let mut setup = place.setup(self.module, &self.limits)?;
+        if setup.limits.quota_bytes == 0 {
+            setup.limits.quota_bytes = u64::MAX;
+        }
+        Ok(setup)
+    }
+
+    fn opening(&self, now: Context) -> Opening {
+        Opening::Activation(rules_of(self.log_version), now)
+    }
 }
 
 /// The result of a dry run.
@@ -66,13 +83,8 @@ impl FsmHandle {
     pub async fn dry_run_empty(&self, candidate: Candidate) -> Result<DryRun, FsmError> {
         let place = self.0.place.clone();
         on_thread(move || {
-            let setup = place.setup(candidate.module, &candidate.limits)?;
-            restore(
-                &setup,
-                None,
-                rules_of(candidate.log_version),
-                Instant::now(),
-            )
+            let opening = candidate.opening(Context::default());
+            restore(&candidate.setup(&place)?, None, opening, Instant::now())
         })
         .await
     }
@@ -83,22 +95,22 @@ impl FsmHandle {
     /// If this node cannot try it. A refusal by the module is part of the result.
     pub async fn dry_run(&self, candidate: Candidate) -> Result<DryRun, FsmError> {
         let place = self.0.place.clone();
-        let live = self.call(|machine| machine.freeze()?.fresh).await?.state;
+        let fresh = self.call(|machine| machine.freeze()?.fresh).await?;
         on_thread(move || {
-            let setup = place.setup(candidate.module, &candidate.limits)?;
-            let started = Instant::now();
-            let saved = live.map(|(live, mut frozen)| {
-                Saved::of(
+            let (setup, started) = (candidate.setup(&place)?, Instant::now());
+            let saved = fresh.state.map(|(live, mut frozen)| match frozen.map() {
+                Some(view) => Ok(Saved::of_map(view, live)),
+                None => Saved::of(
                     &mut *frozen,
                     live.module.description().clone(),
                     live.scratch,
-                )
+                ),
             });
             let saved = saved.transpose()?;
             if let Some(kind) = saved.as_ref().and_then(Saved::trap) {
                 return Err(FsmError::Snapshot(kind));
             }
-            restore(&setup, saved, rules_of(candidate.log_version), started)
+            restore(&setup, saved, candidate.opening(fresh.fsm.now()), started)
         })
         .await
     }
@@ -108,14 +120,14 @@ impl FsmHandle {
 fn restore(
     setup: &Setup,
     saved: Option<Saved>,
-    rules: Rules,
+    opening: Opening,
     started: Instant,
 ) -> Result<DryRun, FsmError> {
     let mut tried = DryRun {
         state_bytes: saved.as_ref().map_or(0, Saved::bytes),
         ..DryRun::default()
     };
-    match migrate(setup, saved.clone(), rules) {
+    match migrate(setup, saved.clone(), opening) {
         Ok((migrated, memory_bytes)) => {
             (tried.migrated_bytes, tried.memory_bytes) = (migrated.bytes(), memory_bytes);
             tried.state_changed = saved.map_or(Ok(false), |saved| differ(&saved, &migrated))?;
@@ -139,8 +151,12 @@ fn restore(
 }
 
 /// The module's own snapshot of a state, and its memory in bytes.
-fn migrate(setup: &Setup, saved: Option<Saved>, rules: Rules) -> Result<(Saved, u64), StateError> {
-    let mut state = rkv_state::open(setup.clone(), saved, Opening::Activation(rules))?;
+fn migrate(
+    setup: &Setup,
+    saved: Option<Saved>,
+    opening: Opening,
+) -> Result<(Saved, u64), StateError> {
+    let mut state = rkv_state::open(setup.clone(), saved, opening)?;
     let migrated = state.save(Rules::Roomy)?;
     match migrated.trap() {
         Some(kind) => Err(StateError::Unwritable(kind)),
@@ -149,6 +165,9 @@ fn migrate(setup: &Setup, saved: Option<Saved>, rules: Rules) -> Result<(Saved, 
 }
 
 fn read_back(setup: &Setup, saved: &Saved) -> Result<(), StateError> {
+    if saved.description().stored {
+        return Ok(());
+    }
     let mut proof = Proof::begin(setup)?;
     for chunk in saved.chunks() {
         proof.write(&chunk?)?;
@@ -165,7 +184,10 @@ fn refusal(error: StateError) -> Result<Refusal, FsmError> {
 
 /// Whether two complete snapshots of the same schema have other bytes.
 fn differ(left: &Saved, right: &Saved) -> Result<bool, StateError> {
-    let format = |writer: &Description| (writer.name.clone(), writer.schema);
+    if let (Some((left, _)), Some((right, _))) = (left.map(), right.map()) {
+        return Ok(left.accounts().live != right.accounts().live);
+    }
+    let format = |writer: &Description| (writer.name.clone(), writer.schema, writer.stored);
     let digest = |saved: &Saved| {
         let mut chunks = saved.chunks();
         let digest = chunks.try_fold(Sha256::new(), |it, chunk| chunk.map(|c| it.chain_update(c)));

@@ -53,10 +53,16 @@ impl Rehearsal {
         traps: BTreeMap<LogIndex, TrapKind>,
         deadline: Deadline,
     ) -> Result<Self, Stop> {
+        let active = start.fsm.active.as_ref().map(|active| active.module);
+        // A map is the module's own only after `adopt`, which may be the first that it sees of this state.
+        let opening = match setup.module.description().stored && active != Some(setup.module.id()) {
+            true => Opening::Activation(Rules::Roomy, start.fsm.now()),
+            false => Opening::Resumption,
+        };
         Ok(Self {
             at: start.clone(),
             player: Player {
-                state: rkv_state::open(setup, start.state.clone(), Opening::Resumption)?,
+                state: rkv_state::open(setup, start.state.clone(), opening)?,
                 ticks: BTreeSet::new(),
             },
             traps,

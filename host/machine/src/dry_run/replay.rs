@@ -68,7 +68,7 @@ fn compare(
     let mut deadly: BTreeMap<LogIndex, TrapKind> = source.traps.clone();
     deadly.retain(|_, kind| *kind == TrapKind::Crash);
     let new = || {
-        let setup = source.place.setup(candidate.module, &candidate.limits)?;
+        let setup = candidate.setup(&source.place)?;
         Rehearsal::new(&start, setup, deadly.clone(), Deadline::start())
     };
     let (most, mut records, mut refused) = (records.len(), records.iter(), BTreeSet::new());

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use rkv_map::{Map, View};
 use rkv_state::Saved;
 use rkv_types::{LogIndex, TrapKind};
 use rkv_wire::{Proposal, StateSource};
@@ -10,7 +11,7 @@ use rkv_wire::{Proposal, StateSource};
 use super::rehearsal::Rehearsal;
 use super::stop::{Deadline, Stop};
 use crate::head::{ActiveModule, FsmState};
-use crate::machine::{Machine, Place};
+use crate::machine::{Cuts, Machine, Place};
 use crate::snapshot::{Contents, Part, Script};
 
 /// What a replay needs of a live state machine, as of one moment.
@@ -21,6 +22,8 @@ pub(super) struct Source {
     pub(super) traps: BTreeMap<LogIndex, TrapKind>,
     fsm: FsmState,
     previous: Option<Saved>,
+    /// A stored machine at its last cut.
+    cut: Option<(View, Cuts)>,
 }
 
 impl Source {
@@ -32,6 +35,9 @@ impl Source {
             traps: machine.traps.first_traps(),
             fsm: machine.fsm.clone(),
             previous: machine.previous().cloned(),
+            cut: machine
+                .last_cut()
+                .map(|(cut, cuts)| (cut.view, cuts.clone())),
         })
     }
 }
@@ -50,6 +56,9 @@ impl Start {
     pub(super) fn find(source: &Source, wanted: u64) -> Result<Self, Stop> {
         let deadline = Deadline::start();
         let before = source.fsm.commands.saturating_sub(wanted);
+        if let Some((view, cuts)) = &source.cut {
+            return Self::at_cut(source, view, cuts, before)?.forward(source, before, deadline);
+        }
         // Newest first, down to the first that is old enough, or to the beginning of the log.
         let mut bases = Vec::new();
         for contents in source.place.shelf.all().map(Some).chain([None]) {
@@ -71,6 +80,33 @@ impl Start {
             }
         }
         Err(reason)
+    }
+
+    /// A map has no earlier state in a snapshot. It is taken back cut by cut, until no more than `before` commands are
+    /// before it.
+    fn at_cut(source: &Source, view: &View, cuts: &Cuts, before: u64) -> Result<Self, Stop> {
+        let (place, mut map) = (&source.place, Map::from(view.clone()));
+        let end = source.fsm.applied.map_or(0, |id| id.index + 1);
+        let script_after = |fsm: &FsmState| {
+            let base = place.shelf.base_for(place.since, fsm.applied)?;
+            let script =
+                base.map(|base| Script::open(&place.shelf, place.since, base.as_ref(), end));
+            Ok::<_, Stop>(script.transpose()?.map(|script| script.after(fsm.applied)))
+        };
+        let mut fsm = &cuts.last;
+        let mut script = script_after(fsm)?.ok_or(Stop::NoState(source.active.since))?;
+        for (earlier, undo, _) in cuts.earlier.iter().rev() {
+            let Some(longer) = script_after(earlier)?.filter(|_| fsm.commands > before) else {
+                break;
+            };
+            map.take_back(undo);
+            (fsm, script) = (earlier, longer);
+        }
+        Ok(Self {
+            script,
+            fsm: fsm.clone(),
+            state: Some(Saved::of_map(map.view(), place.setup_of(&source.active)?)),
+        })
     }
 
     fn at(

@@ -155,6 +155,26 @@ impl FsmHandle {
         self.0.place.shelf.parts_of(self.since())
     }
 
+    /// Whether a start would have to fill its map anew, or a snapshot still has a copy of its state.
+    pub fn awaits_snapshot(&self) -> bool {
+        let view = self.view();
+        let id = view.file.as_ref().and_then(|file| file.id());
+        let id = id.filter(|_| view.quarantine().is_none());
+        id.is_some_and(|id| !self.0.place.shelf.is_named(self.since(), id))
+    }
+
+    /// The present pairs of a stored machine, for a short look. `None` for a memory machine.
+    ///
+    /// # Errors
+    /// If this node has no state that it can use.
+    pub async fn map(&self) -> Result<Option<rkv_map::View>, FsmError> {
+        if let Some(quarantine) = self.quarantine() {
+            return Err(FsmError::Quarantined(quarantine.reason));
+        }
+        let view = |machine: &mut Machine| Ok(machine.map().map(|map| map.view()));
+        self.call(view).await
+    }
+
     /// The events that commands emitted.
     pub fn events(&self) -> &Events {
         &self.0.published.events

@@ -121,8 +121,10 @@ impl FsmHandle {
                 machine.load(Some(&contents), upto)?;
                 failpoint::crash_at("install-after");
             }
-            // Without a receiver, a later snapshot has taken its place.
-            Work::Freeze(answer) if !answer.is_closed() => {
+            // Without a receiver, a later snapshot has taken its place. Without an answer, the snapshot begins again.
+            Work::Freeze(answer)
+                if !answer.is_closed() && !machine.is_ahead_of(upto.map(|id| id.index)) =>
+            {
                 machine.advance(upto);
                 let _ = answer.send(machine.freeze()?);
             }

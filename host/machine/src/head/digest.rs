@@ -54,6 +54,14 @@ impl FsmState {
         self.digest = StateDigest(hash.finalize().into());
     }
 
+    /// Adds the sum of the pairs of a map, so that nodes also compare what no outcome has shown.
+    pub(crate) fn fold_map(&mut self, hash: u128) {
+        let hash = Sha256::new()
+            .chain_update(self.digest.0)
+            .chain_update(hash.to_le_bytes());
+        self.digest = StateDigest(hash.finalize().into());
+    }
+
     /// Restarts the digest at an activation from which nodes without a state can continue: their digest is not
     /// the one of the others.
     pub(crate) fn restart_digest(&mut self, index: LogIndex, module: ModuleId) {

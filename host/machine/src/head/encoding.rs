@@ -102,6 +102,8 @@ struct DescriptionMessage {
     reads_schemas: Vec<u32>,
     #[prost(string, repeated, tag = "5")]
     protocols: Vec<String>,
+    #[prost(bool, tag = "6")]
+    stored: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -114,6 +116,8 @@ struct PreviousMessage {
     bytes: u64,
     #[prost(uint64, tag = "4")]
     commands: u64,
+    #[prost(bool, tag = "5")]
+    is_in_map: bool,
 }
 
 impl Wire for Header {
@@ -239,6 +243,7 @@ impl From<&ActiveModule> for ActiveMessage {
             schema,
             reads_schemas,
             protocols,
+            stored,
         } = active.description.clone();
         Self {
             module: Bytes::copy_from_slice(&active.module.0),
@@ -248,6 +253,7 @@ impl From<&ActiveModule> for ActiveMessage {
                 schema,
                 reads_schemas,
                 protocols,
+                stored,
             }),
             limits: Some((&active.limits).into()),
             fingerprint: Bytes::copy_from_slice(&active.fingerprint),
@@ -270,6 +276,7 @@ impl TryFrom<ActiveMessage> for ActiveModule {
                 schema: description.schema,
                 reads_schemas: description.reads_schemas,
                 protocols: description.protocols,
+                stored: description.stored,
             },
             limits: limits.into(),
             fingerprint: array(&message.fingerprint, "a fingerprint")?,
@@ -285,6 +292,7 @@ impl From<&Previous> for PreviousMessage {
             until: previous.until,
             bytes: previous.bytes,
             commands: previous.commands,
+            is_in_map: previous.is_in_map,
         }
     }
 }
@@ -299,6 +307,7 @@ impl TryFrom<PreviousMessage> for Previous {
             until: message.until,
             bytes: message.bytes,
             commands: message.commands,
+            is_in_map: message.is_in_map,
         })
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use rkv_types::clock::Time;
 use rkv_types::{Description, Limits, LogIndex, Mark, ModuleId, StateDigest, UnknownFields};
+use rkv_wasm::Context;
 use rkv_wire::{Activation, LogId, StateSource};
 
 use super::replies::KnownReplies;
@@ -39,7 +40,7 @@ impl ActiveModule {
     }
 }
 
-/// The state that the last activation replaced. Snapshots have its bytes.
+/// The state that the last activation replaced. Snapshots have its bytes, unless it is in the map.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Previous {
     /// The module that the state belongs to.
@@ -50,6 +51,8 @@ pub struct Previous {
     pub bytes: u64,
     /// Value of [`FsmState::commands`] at that time.
     pub commands: u64,
+    /// Whether the map of a stored machine has it, as the old values of the keys that have changed since.
+    pub is_in_map: bool,
 }
 
 /// The host's part of the replicated state of one state machine.
@@ -106,6 +109,38 @@ impl FsmState {
     /// The log index of the last activation, 0 without a module.
     pub(crate) fn active_since(&self) -> LogIndex {
         self.active.as_ref().map_or(0, |active| active.since)
+    }
+
+    /// Whether the active module is a stored machine.
+    pub fn is_stored(&self) -> bool {
+        let active = self.active.as_ref();
+        active.is_some_and(|active| active.description.stored)
+    }
+
+    /// The first entry whose snapshot a replay can start from: none from before the present state, or of a stored machine.
+    pub(crate) fn first_base(&self) -> LogIndex {
+        let active = self.active.as_deref();
+        let successors = self.history.iter().skip(1).chain(active);
+        let after_stored = self.history.iter().zip(successors);
+        let after_stored = after_stored.filter(|(before, _)| before.description.stored);
+        after_stored.fold(self.state_since, |first, (_, next)| first.max(next.since))
+    }
+
+    /// The context of an activation that is only tried.
+    pub(crate) fn now(&self) -> Context {
+        let id = self.applied.unwrap_or(LogId::new_term_index(0, 0));
+        self.context(id, self.time, 0)
+    }
+
+    /// The context of an activation, once that has succeeded.
+    pub(crate) fn at_activation(&self, activation: &Activation, id: LogId, seed: u64) -> Context {
+        let mut now = self.context(id, self.time, seed);
+        now.time = self.time;
+        now.time.wall_ms = now.time.wall_ms.max(activation.time_ms);
+        if activation.state != StateSource::Migrate && self.active.is_some() {
+            now.state_since = id.index;
+        }
+        now
     }
 
     /// Makes a module the active one. `previous` is the state that it replaces, if that is kept.

@@ -188,6 +188,9 @@ impl Router {
                 let reason = format!("module {} was not uploaded", activation.module);
                 step.verdict = Some(Reply::Rejected(reason));
             }
+            Proposal::Activate(_) if cluster.log_version >= versions::HAS_MAPS => {
+                step.seed = self.seeds.at(id.index)?;
+            }
             // In tests this build can stand for the next one, which knows the entry.
             Proposal::Unknown if !versions::is_next() => {
                 step.log_version = step.log_version.max(versions::newest_log() + 1);

@@ -21,7 +21,7 @@ pub(crate) struct Step {
     pub(crate) log_version: u32,
     pub(crate) proposal: Option<Proposal>,
     pub(crate) verdict: Option<Reply>,
-    /// For a command.
+    /// For a command, and for `adopt` at an activation.
     pub(crate) seed: u64,
 }
 
@@ -40,6 +40,15 @@ impl Step {
 
     pub(crate) fn command(&self) -> Option<&Command> {
         self.proposal.as_ref()?.command()
+    }
+
+    /// Whether a stored machine is cut after it.
+    pub(crate) fn is_cut(&self) -> bool {
+        use Proposal::{Activate, Checkpoint, DropPrevious};
+        matches!(
+            self.proposal,
+            Some(Activate(_) | Checkpoint(_) | DropPrevious)
+        )
     }
 
     pub(crate) fn rules(&self) -> Rules {

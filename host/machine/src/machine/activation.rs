@@ -2,8 +2,9 @@
 
 use std::time::Instant;
 
-use rkv_state::{Opening, Rules, Saved, Setup, State, StateError};
+use rkv_state::{Opening, Saved, Setup, State, StateError, Switch};
 use rkv_types::{Failure, LogIndex, TrapKind, failpoint};
+use rkv_wasm::Context;
 use rkv_wire::{Activation, Reply, StateSource};
 
 use super::Machine;
@@ -12,8 +13,10 @@ use crate::head::{ActiveModule, KnownReplies, Previous};
 use crate::log::Step;
 
 /// A state that is ready to become the active one.
+#[derive(Default)]
 pub(super) struct Next {
-    pub(super) state: Box<dyn State>,
+    /// `None` if the present one goes on, as the new module has taken over its map.
+    pub(super) state: Option<Box<dyn State>>,
     /// The state that it replaces, if that is to be kept.
     pub(super) previous: Option<Saved>,
     /// Number of commands whose effect is missing from it.
@@ -36,20 +39,23 @@ impl From<FsmError> for NoSwitch {
     }
 }
 
+impl From<StateError> for NoSwitch {
+    fn from(error: StateError) -> Self {
+        match error {
+            StateError::Unreadable(refusal) => Self::Refused(refusal.failure()),
+            StateError::Unwritable(kind) => Self::Refused(unreadable(kind)),
+            error => Self::Node(error.into()),
+        }
+    }
+}
+
 impl Next {
     /// Gives a new module a state.
-    pub(super) fn open(setup: Setup, saved: Option<Saved>, rules: Rules) -> Result<Self, NoSwitch> {
-        match rkv_state::open(setup, saved, Opening::Activation(rules)) {
-            Ok(state) => Ok(Self {
-                state,
-                previous: None,
-                dropped: 0,
-                replies: None,
-            }),
-            Err(StateError::Unreadable(refusal)) => Err(NoSwitch::Refused(refusal.failure())),
-            Err(StateError::Unwritable(kind)) => Err(NoSwitch::Refused(unreadable(kind))),
-            Err(error) => Err(NoSwitch::Node(error.into())),
-        }
+    fn open(setup: Setup, saved: Option<Saved>, opening: Opening) -> Result<Self, NoSwitch> {
+        Ok(Self {
+            state: Some(rkv_state::open(setup, saved, opening)?),
+            ..Self::default()
+        })
     }
 }
 
@@ -73,7 +79,9 @@ impl Machine {
         failpoint::crash_at("activate-before");
         let (started, module) = (Instant::now(), activation.module);
         self.place.expect_engine(module, activation.fingerprint)?;
-        let setup = self.place.setup(module, &activation.limits)?;
+        let setup = self
+            .place
+            .lasting(self.place.setup(module, &activation.limits)?);
         let active = ActiveModule::new(activation, setup.module.description().clone(), index);
         let next = match self.prepare(activation, step, setup) {
             Ok(next) => next,
@@ -115,9 +123,12 @@ impl Machine {
             (StateSource::Previous, _) => Some(format!(
                 "no state of module {module} was kept from before the last activation"
             )),
-            (StateSource::Snapshot(base), _) if base < fsm.state_since => Some(format!(
+            (StateSource::Snapshot(_), _) if fsm.is_stored() => {
+                Some("a stored machine is not replayed from a snapshot".to_owned())
+            }
+            (StateSource::Snapshot(base), _) if base < fsm.first_base() => Some(format!(
                 "the snapshot at log index {base} is older than the present state, which began at {}",
-                fsm.state_since
+                fsm.first_base()
             )),
             _ => None,
         }
@@ -130,22 +141,26 @@ impl Machine {
         step: &Step,
         setup: Setup,
     ) -> Result<Next, NoSwitch> {
-        let rules = step.rules();
+        let now = self.fsm.at_activation(activation, step.id, step.seed);
+        if let Some(next) = self.hand_over_map(activation, now, &setup)? {
+            return Ok(next);
+        }
+        let opening = Opening::Activation(step.rules(), now);
         let mut next = match activation.state {
             StateSource::Snapshot(base) => return self.replay_from(base, activation, step, setup),
             StateSource::Migrate => {
                 let present = self.save(step)?;
-                let mut next = Next::open(setup, present.clone(), rules)?;
+                let mut next = Next::open(setup, present.clone(), opening)?;
                 next.previous = present.filter(|_| activation.keep_previous);
                 return Ok(next);
             }
-            StateSource::Reset => Next::open(setup, None, rules)?,
+            StateSource::Reset => Next::open(setup, None, opening)?,
             StateSource::Previous => {
                 let kept = self.fsm.previous.as_deref();
                 let (until, commands) =
                     kept.map_or((step.index(), 0), |it| (it.until, it.commands));
                 let saved = self.previous.clone().ok_or(FsmError::NoPrevious(until))?;
-                let mut next = Next::open(setup, Some(saved), rules)?;
+                let mut next = Next::open(setup, Some(saved), opening)?;
                 next.dropped = self.fsm.commands - commands;
                 next
             }
@@ -157,6 +172,33 @@ impl Machine {
             Some(kind) => Err(NoSwitch::Refused(not_kept(kind))),
             None => Ok(next),
         }
+    }
+
+    /// Lets a stored machine take over the map of another, if that has the state that it asks for.
+    fn hand_over_map(
+        &mut self,
+        activation: &Activation,
+        now: Context,
+        setup: &Setup,
+    ) -> Result<Option<Next>, NoSwitch> {
+        let kept = self.fsm.previous.as_deref().filter(|kept| kept.is_in_map);
+        let dropped = match (activation.state, kept) {
+            (StateSource::Migrate, _) if setup.module.description().stored => 0,
+            (StateSource::Previous, Some(kept)) => self.fsm.commands - kept.commands,
+            _ => return Ok(None),
+        };
+        let Some(stored) = self.state.as_mut().and_then(|state| state.stored()) else {
+            return Ok(None);
+        };
+        let how = Switch {
+            goes_back: activation.state == StateSource::Previous,
+            keeps: activation.keep_previous,
+        };
+        stored.switch(setup.clone(), now, how)?;
+        Ok(Some(Next {
+            dropped,
+            ..Next::default()
+        }))
     }
 
     /// The state of the active module, if there is one. A trap is recorded, so that a restart comes to the same outcome.
@@ -177,12 +219,15 @@ impl Machine {
 
     fn switch_to(&mut self, next: Next, active: ActiveModule, activation: &Activation) {
         let (fsm, index): (_, LogIndex) = (&mut self.fsm, active.since);
-        let kept = next.previous.as_ref().zip(fsm.active.as_deref());
-        let previous = kept.map(|(saved, old)| Previous {
+        let is_in_map = next.state.is_none() && activation.keep_previous;
+        let kept = fsm.active.as_deref();
+        let kept = kept.filter(|_| is_in_map || next.previous.is_some());
+        let previous = kept.map(|old| Previous {
             active: old.clone(),
             until: index,
-            bytes: saved.bytes(),
+            bytes: next.previous.as_ref().map_or(0, Saved::bytes),
             commands: fsm.commands,
+            is_in_map,
         });
         fsm.note_time_of(activation);
         fsm.activate(active, activation.state, previous);
@@ -197,7 +242,8 @@ impl Machine {
             // Nodes without a state can continue from here, but do not know the digest.
             fsm.restart_digest(index, activation.module);
         }
-        (self.state, self.previous) = (Some(next.state), next.previous);
+        self.state = next.state.or(self.state.take());
+        self.previous = next.previous;
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use rkv_map::Cut;
 use rkv_state::{Frozen, Saved, Setup};
 use rkv_types::{LogIndex, TrapKind};
 
@@ -27,6 +28,8 @@ pub(crate) struct Fresh {
     /// `None` without a module.
     pub(crate) state: Option<(Setup, Box<dyn Frozen>)>,
     pub(crate) previous: Option<Saved>,
+    /// The last cut of a stored machine, with the head there.
+    pub(crate) cut: Option<(Cut, FsmState)>,
 }
 
 impl Machine {
@@ -62,6 +65,7 @@ impl Machine {
             fsm: self.fsm.clone(),
             state,
             previous: self.previous.clone(),
+            cut: self.last_cut().map(|(cut, cuts)| (cut, cuts.last.clone())),
         })
     }
 }

@@ -42,7 +42,7 @@ impl Machine {
             },
             passed_activation: false,
         });
-        self.state = None;
+        (self.state, self.cuts) = (None, None);
         self.crashes.give_up();
     }
 
@@ -58,6 +58,10 @@ impl Machine {
             _ => Some(self.keep_books(step)),
         };
         self.advance(Some(step.id));
+        match self.cut() {
+            Err(error) if !error.is_fatal() => self.halt(error),
+            cut => cut?,
+        }
         let reason = || self.halted().map(|quarantine| quarantine.reason.clone());
         Ok(reply.unwrap_or_else(|| Reply::Unapplied(reason().unwrap_or_default())))
     }

@@ -1,13 +1,13 @@
 //! Replaces the state of a machine by that of a snapshot and the steps after it.
 
-use rkv_state::{Opening, Saved, State, StateError};
+use rkv_state::{Opening, Saved, StateError, Stored};
 use rkv_storage::{ANY_MODULE, PurgeFloor, SnapshotFile};
 use rkv_types::{LogIndex, TrapKind};
 use rkv_wire::{LogId, versions};
 
-use super::Machine;
+use super::{Cuts, Machine, head_of_map};
 use crate::error::FsmError;
-use crate::snapshot::{Contents, Part, Script};
+use crate::snapshot::{Contents, MapName, Part, Script};
 
 impl Machine {
     /// Takes the state after the entry `upto` from `base`, or from the beginning of the log.
@@ -21,12 +21,12 @@ impl Machine {
         let mut script = Script::open(&self.place.shelf, since, base, end)?;
         let part = base.map_or_else(|| Ok(Part::default()), |base| base.part(since))?;
         // First, so that there are not two heaps.
-        (self.state, self.halt) = (None, None);
+        (self.state, self.halt, self.cuts, self.resumed_at) = (None, None, None, None);
         (self.fsm, self.previous) = (part.fsm, part.previous);
         self.loads += 1;
         if let Some(base) = base {
-            match self.resume(base, script.log_version(), part.state) {
-                Ok(state) => self.state = state,
+            match self.resume(base, script.log_version(), part.state, part.map) {
+                Ok(()) => {}
                 Err(error) if error.is_fatal() => return Err(error),
                 Err(error) => self.halt(error),
             }
@@ -42,26 +42,55 @@ impl Machine {
     }
 
     fn resume(
-        &self,
+        &mut self,
         base: &Contents,
         log_version: u32,
         saved: Option<Saved>,
-    ) -> Result<Option<Box<dyn State>>, FsmError> {
+        map: Option<MapName>,
+    ) -> Result<(), FsmError> {
         if log_version > versions::newest_log() {
             let needed = log_version;
             return Err(FsmError::OldBuild { needed });
         }
+        if let Some(name) = map {
+            return self.resume_map(name);
+        }
         let Some(active) = &self.fsm.active else {
-            return Ok(None);
+            return Ok(());
         };
-        match rkv_state::open(self.place.setup_of(active)?, saved, Opening::Resumption) {
+        let setup = self.place.lasting(self.place.setup_of(active)?);
+        match rkv_state::open(setup, saved, Opening::Resumption) {
             Err(StateError::Unreadable(refusal)) => Err(FsmError::Restore {
                 module: active.module,
                 path: base.file.path().display().to_string(),
                 reason: refusal.failure().message,
             }),
-            opened => Ok(Some(opened?)),
+            opened => {
+                self.state = Some(opened?);
+                self.cut()
+            }
         }
+    }
+
+    /// Continues from the file that a snapshot names, which may have a later cut.
+    fn resume_map(&mut self, name: MapName) -> Result<(), FsmError> {
+        let (map, head) = self.place.shelf.stores.maps.resume(name.id)?;
+        let mut fsm = head_of_map(head)?;
+        name.expect_reached(&fsm)?;
+        let active = fsm.active.as_ref();
+        let active = active.ok_or_else(|| FsmError::Damaged("a map has no module".to_owned()))?;
+        let setup = self.place.lasting(self.place.setup_of(active)?);
+        // A whole state is kept only by the activation that makes a map, so the snapshot has it.
+        self.previous.take_if(|_| fsm.previous != self.fsm.previous);
+        self.resumed_at = fsm.applied.map(|id| id.index);
+        self.cuts = Some(Cuts {
+            last: fsm.clone(),
+            earlier: Default::default(),
+        });
+        fsm.applied = fsm.applied.max(self.fsm.applied);
+        self.fsm = fsm;
+        self.state = Some(Box::new(Stored::resume(setup, map)));
+        Ok(())
     }
 
     /// Builds the state again without an earlier entry, which has crashed every node.

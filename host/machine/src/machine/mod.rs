@@ -3,6 +3,7 @@
 //! After an error that is specific to this node it goes on without a state ([`halt`]).
 
 mod activation;
+mod cuts;
 mod frozen;
 mod halt;
 mod load;
@@ -11,11 +12,14 @@ mod replay;
 
 use std::sync::Arc;
 
+use rkv_map::Map;
 use rkv_state::{Saved, Setup, State, Usage};
 use rkv_storage::{ANY_MODULE, CrashRecord, StorageError, TrapLedger};
 use rkv_types::{Limits, LogIndex, MachineName, Mark, ModuleId, TrapKind, failpoint};
 use rkv_wire::{Checkpoint, LogId, Proposal, Reply, versions};
 
+pub(crate) use cuts::Cuts;
+pub use cuts::head_of_map;
 pub(crate) use frozen::{Fresh, FrozenMachine};
 use halt::Halt;
 pub use queries::{Answers, QueryError};
@@ -49,8 +53,15 @@ impl Place {
             module: stores.registry.load(module)?,
             limits: limits.clone(),
             scratch: Some(stores.snapshots.path().into()),
+            maps: None,
             machine: self.label().map(Arc::from),
         })
+    }
+
+    /// The same for the machine itself, whose map lasts.
+    fn lasting(&self, setup: Setup) -> Setup {
+        let maps = Some(self.shelf.stores.maps.clone());
+        Setup { maps, ..setup }
     }
 
     /// Fails unless this node has the engine that a module was activated for.
@@ -97,6 +108,10 @@ pub(crate) struct Machine {
     state: Option<Box<dyn State>>,
     /// The bytes of [`FsmState::previous`].
     previous: Option<Saved>,
+    /// `None` without a map.
+    cuts: Option<Cuts>,
+    /// The last step that the map had when it was opened.
+    resumed_at: Option<LogIndex>,
     halt: Option<Halt>,
     /// Incremented whenever the state is replaced by that of a snapshot.
     pub(crate) loads: u64,
@@ -115,6 +130,8 @@ impl Machine {
             fsm: FsmState::default(),
             state: None,
             previous: None,
+            cuts: None,
+            resumed_at: None,
             halt: None,
             loads: 0,
             leader_digests: Vec::new(),
@@ -139,6 +156,21 @@ impl Machine {
         self.previous.as_ref()
     }
 
+    /// Whether this node can return to the state from before the last activation.
+    pub(crate) fn has_previous(&self) -> bool {
+        self.previous.is_some() || self.fsm.previous.as_ref().is_some_and(|it| it.is_in_map)
+    }
+
+    /// The map of a stored machine.
+    pub(crate) fn map(&self) -> Option<&Map> {
+        self.state.as_ref()?.map()
+    }
+
+    /// Whether its map has steps after the entry `index`, which a node has only while it starts.
+    pub(crate) fn is_ahead_of(&self, index: Option<LogIndex>) -> bool {
+        self.resumed_at > index
+    }
+
     /// Notes that the entries up to `last` were applied, or are for other machines.
     pub(crate) fn advance(&mut self, last: Option<LogId>) {
         self.fsm.applied = self.fsm.applied.max(last);
@@ -148,6 +180,11 @@ impl Machine {
     pub(crate) fn apply(&mut self, steps: &[Step]) -> Result<Applied, FsmError> {
         let mut applied = Applied::default();
         applied.replies.reserve(steps.len());
+        let known = steps.partition_point(|step| Some(step.index()) <= self.resumed_at);
+        if !failpoint::is_armed("flushed-steps-applied-again") {
+            // Nobody waits for these: they were applied by an earlier process.
+            applied.replies.resize(known, Reply::Done);
+        }
         while let rest @ [first, ..] = &steps[applied.replies.len()..] {
             if let Some(Proposal::LeaveOut { index }) = first.proposal {
                 self.leave_out(index)?;
@@ -187,6 +224,15 @@ impl Machine {
         let last = steps[applied.replies.len() - before - 1].id;
         self.advance(Some(last));
         self.crashes.done(last.index + 1);
+        self.follow_map();
+        let is_due = |state: &mut Box<dyn State>| state.stored().is_some_and(|it| it.is_cut_due());
+        if first.is_cut() || self.state.as_mut().is_some_and(is_due) {
+            // Only an error that stops the node may follow steps that count.
+            match self.cut() {
+                Err(error) if !error.is_fatal() => self.halt(error),
+                cut => cut?,
+            }
+        }
         Ok(())
     }
 
@@ -225,7 +271,10 @@ impl Machine {
         applied.fuel += self.usage().fuel_burnt - fuel;
         for (step, one) in run.iter().zip(handled) {
             let index = step.index();
-            if let (Reply::Trapped(kind), true) = (&one.reply, one.was_executed) {
+            // A stored machine has to trap again after a restart: that replaces its instance, and what was due stays done.
+            if let (Reply::Trapped(kind), true) = (&one.reply, one.was_executed)
+                && !self.fsm.is_stored()
+            {
                 self.record_trap(since, index, *kind)?;
             }
             // The node that has proposed it logs the index with the id of the request.
@@ -248,6 +297,9 @@ impl Machine {
         };
         self.fsm.fold(step.index(), &reply, &[]);
         if let Some(Proposal::Checkpoint(checkpoint)) = &step.proposal {
+            if let Some(hash) = self.map().map(|map| map.accounts().live.hash) {
+                self.fsm.fold_map(hash);
+            }
             self.compare(checkpoint);
             self.fsm.remember_digest(step.index());
         }
@@ -259,7 +311,12 @@ impl Machine {
         match (&step.proposal, &step.verdict) {
             (_, Some(reply)) => return reply.clone(),
             (None, None) => self.fsm.set_back_at = step.index(),
-            (Some(Proposal::DropPrevious), _) => (self.fsm.previous, self.previous) = (None, None),
+            (Some(Proposal::DropPrevious), _) => {
+                (self.fsm.previous, self.previous) = (None, None);
+                if let Some(stored) = self.state.as_mut().and_then(|state| state.stored()) {
+                    stored.drop_former();
+                }
+            }
             (Some(Proposal::HoldClock { steady_ms }), _) => self.fsm.held_ms = Some(*steady_ms),
             (Some(Proposal::RemoveModule { module }), _)
                 if self.fsm.needed_modules().contains(&Some(*module)) =>

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use rkv_state::{Command, Outcome, Rules, Setup, StateError};
+use rkv_state::{Command, Opening, Outcome, Rules, Setup, StateError};
 use rkv_types::{LogIndex, TrapKind, failpoint};
 use rkv_wire::{Activation, Proposal, Reply, StateSource};
 
@@ -89,7 +89,11 @@ impl Machine {
     ) -> Result<Next, NoSwitch> {
         let (part, script) = open(&self.place, &self.fsm, (base, step.index()))?;
         let (mut fsm, rules) = (part.fsm, step.rules());
-        let mut next = Next::open(setup, part.state, rules)?;
+        let mut now = self.fsm.at_activation(activation, step.id, step.seed);
+        // The commands that follow are of that time, and of the state as it was.
+        (now.time, now.state_since) = (fsm.time, fsm.set_back_at);
+        let mut state = rkv_state::open(setup, part.state, Opening::Activation(rules, now))?;
+        let mut next = Next::default();
         // The clock of the module that trapped was held, not that of the new one.
         fsm.held_ms = None;
         let left_out = |command: &Step| {
@@ -99,7 +103,7 @@ impl Machine {
             (is_listed || has_trapped).then_some(Reply::Done)
         };
         for_each_run(script, |run| {
-            let handled = fsm.admit(run, rules, Some(&mut next.state), left_out)?;
+            let handled = fsm.admit(run, rules, Some(&mut state), left_out)?;
             if let Some(last) = handled.last().filter(|last| last.was_executed)
                 && matches!(last.reply, Reply::Trapped(_))
             {
@@ -109,7 +113,7 @@ impl Machine {
             }
             Ok(handled.len())
         })?;
-        next.replies = Some(fsm.replies);
+        (next.state, next.replies) = (Some(state), Some(fsm.replies));
         Ok(next)
     }
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use rkv_storage::{SnapshotFile, StorageError};
 use rkv_types::{LogIndex, ModuleId, failpoint};
-use rkv_wire::{Checkpoint, Entry, Proposal, Reply, proposal_of, versions};
+use rkv_wire::{Checkpoint, Entry, Proposal, Reply, proposal_of};
 use tokio::task::block_in_place;
 
 use super::{Dispatch, Machines, Pace, Shared, start};
@@ -165,10 +165,8 @@ impl Machines {
     }
 
     fn note_version(&self, cluster: &ClusterState) -> Result<(), StorageError> {
-        match cluster.log_version >= versions::HAS_PARTS {
-            true => self.0.shelf.stores.database.shut_out_older_builds(),
-            false => Ok(()),
-        }
+        let database = &self.0.shelf.stores.database;
+        database.shut_out_older_builds(cluster.log_version)
     }
 
     /// Compiles a module ahead of its activation.

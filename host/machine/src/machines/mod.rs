@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rkv_auth::Auth;
+use rkv_map::Maps;
 use rkv_storage::StorageError;
 use rkv_types::{LogIndex, MachineName, ModuleId, NodeId};
 use rkv_wire::{LogId, StoredMembership};
@@ -89,6 +90,7 @@ impl Machines {
     /// If the disk fails.
     pub fn open(stores: Stores, pace: Pace) -> Result<Self, StorageError> {
         let (shelf, neighbourhood) = (Shelf::new(stores), Arc::default());
+        shelf.retain_maps();
         let main = start(&shelf, pace, &neighbourhood, (MachineName::main(), MAIN))?;
         let dispatch = Dispatch {
             router: shelf.router(ClusterState::default()),
@@ -171,6 +173,11 @@ impl Machines {
         failure.map_or(Ok(()), |reason| Err(FsmError::Stopped(reason)))
     }
 
+    /// The maps of the stored machines.
+    pub fn maps(&self) -> &Maps {
+        &self.0.shelf.stores.maps
+    }
+
     pub(crate) fn shelf(&self) -> &Shelf {
         &self.0.shelf
     }
@@ -202,6 +209,7 @@ impl Machines {
 
     /// Ends all machines once their present calls have ended.
     pub async fn close(&self) {
+        self.maps().stop_waiting();
         for machine in self.all() {
             machine.close().await;
         }

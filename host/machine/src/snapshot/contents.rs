@@ -10,7 +10,7 @@ use rkv_storage::{Chunks, SnapshotFile, StorageError};
 use rkv_types::{Description, LogIndex, ModuleId};
 use rkv_wire::{LogId, Wire};
 
-use super::{Kind, Label, TailReader};
+use super::{Kind, Label, MapName, TailReader};
 use crate::head::{FsmState, Header};
 use crate::log::{ClusterState, MAIN};
 use crate::registry::Registry;
@@ -57,8 +57,9 @@ impl Section {
 #[derive(Debug, Default)]
 pub(crate) struct Part {
     pub(crate) fsm: FsmState,
-    /// `None` without a module.
+    /// `None` without a module, and if the next one has it.
     pub(crate) state: Option<Saved>,
+    pub(crate) map: Option<MapName>,
     /// `None` also if the node that wrote the file did not have it.
     pub(crate) previous: Option<Saved>,
 }
@@ -154,6 +155,14 @@ impl Contents {
         (!id.is_empty()).then(|| self.decode(id.into())).transpose()
     }
 
+    /// The same, or for a map that it names the entry of that cut. The machine has had no step in between.
+    pub(crate) fn last_step(&self, since: LogIndex) -> Result<Option<LogIndex>, StorageError> {
+        Ok(match self.section(since, Kind::Map) {
+            Some(section) => Some(self.map_name(section)?.cut),
+            None => self.part_at(since)?.map(|id| id.index),
+        })
+    }
+
     /// The state of a machine, without its tail. One that was added later has an empty state.
     pub(crate) fn part(&self, since: LogIndex) -> Result<Part, StorageError> {
         let mut fsm = match self.section(since, Kind::Head) {
@@ -163,15 +172,30 @@ impl Contents {
         };
         fsm.applied = self.part_at(since)?;
         let (active, kept) = (fsm.active.as_deref(), fsm.previous.as_deref());
-        let previous = kept.and_then(|kept| {
+        let previous = kept.filter(|kept| !kept.is_in_map).and_then(|kept| {
             let saved = self.saved(since, Kind::Previous, &kept.active.description);
             (saved.bytes() == kept.bytes).then_some(saved)
         });
+        let map = self.section(since, Kind::Map);
+        let map = map.map(|section| self.map_name(section)).transpose()?;
+        let active = active.filter(|_| map.is_none());
         Ok(Part {
+            map,
             state: active.map(|active| self.saved(since, Kind::State, &active.description)),
             previous,
             fsm,
         })
+    }
+
+    /// The maps of this node that it names.
+    pub(crate) fn maps(&self) -> Result<Vec<MapName>, StorageError> {
+        let sections = self.sections().filter(|it| it.label.kind == Kind::Map);
+        sections.map(|section| self.map_name(section)).collect()
+    }
+
+    fn map_name(&self, section: Section) -> Result<MapName, StorageError> {
+        let name = MapName::decode(&section.read_all()?);
+        name.ok_or_else(|| damaged(&self.file, "the name of a map cannot be read"))
     }
 
     /// A state that the module with this description has written. An empty one has no section.

@@ -1,6 +1,7 @@
 //! The one reader of the log: the steps of a state machine after its part of a snapshot, as it got them the first time.
 
 use rkv_types::LogIndex;
+use rkv_wire::LogId;
 
 use super::{Contents, Shelf, TailReader};
 use crate::error::FsmError;
@@ -18,6 +19,8 @@ pub(crate) struct Script {
     router: Router,
     /// Steps that were given back.
     unread: Vec<Step>,
+    /// The last entry that is left out.
+    after: Option<LogIndex>,
 }
 
 impl Script {
@@ -36,7 +39,15 @@ impl Script {
             tail: base.map(|base| base.tail(since)),
             router: shelf.router(cluster),
             unread: Vec::new(),
+            after: None,
         })
+    }
+
+    /// Leaves out the steps up to an entry.
+    #[must_use]
+    pub(crate) fn after(mut self, entry: Option<LogId>) -> Self {
+        self.after = entry.map(|id| id.index);
+        self
     }
 
     /// The log version of the cluster, as far as it has read.
@@ -58,6 +69,7 @@ impl Script {
                 None if next < self.end => steps = self.read(next)?,
                 None => return Ok(None),
             }
+            steps.retain(|step| Some(step.index()) > self.after);
         }
         Ok(Some(steps))
     }

@@ -4,7 +4,7 @@
 //! ```text
 //! Provenance               in a backup
 //! Module, Upload           for each module, and each unfinished upload
-//! Head, Previous, State    for each state machine, the main one first
+//! Head, Previous, State    for each state machine, the main one first. Map instead of State, in the node's own snapshots
 //! Behind, Tail, Module     after those of a machine that lags; the modules that only it still needs
 //! ```
 //!
@@ -23,6 +23,7 @@ const MACHINE: u8 = 6;
 const HEAD: u8 = 7;
 const BEHIND: u8 = 8;
 const TAIL: u8 = 9;
+const MAP: u8 = 10;
 
 /// What a section contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,8 +37,10 @@ pub(crate) enum Kind {
     Head,
     /// The state from before the last activation.
     Previous,
-    /// The snapshot of the active module.
+    /// The snapshot of a memory machine, or the pairs of a stored one.
     State,
+    /// Names the file of this node that has the pairs of a stored machine.
+    Map,
     /// The id of the last entry that head and state reflect, if that is not the one of the file. Empty before the first.
     Behind,
     /// The steps after that entry.
@@ -78,6 +81,7 @@ impl Label {
             Kind::State => (STATE, None),
             Kind::Behind => (BEHIND, None),
             Kind::Tail => (TAIL, None),
+            Kind::Map => (MAP, None),
         };
         chunk.push(tag);
         chunk.extend(module.iter().flat_map(|module| module.0));
@@ -108,6 +112,7 @@ impl Label {
             STATE => (Kind::State, rest),
             BEHIND => (Kind::Behind, rest),
             TAIL => (Kind::Tail, rest),
+            MAP => (Kind::Map, rest),
             _ => return None,
         };
         Some((Self { machine, kind }, bytes))
@@ -143,6 +148,7 @@ mod tests {
             Kind::State,
             Kind::Behind,
             Kind::Tail,
+            Kind::Map,
         ];
         for (kind, machine) in kinds
             .into_iter()

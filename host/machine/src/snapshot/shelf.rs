@@ -1,12 +1,15 @@
 //! What the state machines of a node are built from: its snapshots, its log and its modules.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use rkv_map::{MapId, Maps};
 use rkv_storage::{
     Database, LogStore, MachineFolders, PurgeFloor, SnapshotFile, SnapshotStore, StorageError,
 };
 use rkv_types::LogIndex;
+use rkv_wire::LogId;
 
 use super::{Contents, Kind};
 use crate::log::{ClusterState, Router, Seeds};
@@ -19,6 +22,8 @@ pub struct Stores {
     pub registry: Registry,
     /// The snapshots.
     pub snapshots: SnapshotStore,
+    /// The maps of stored machines.
+    pub maps: Maps,
     /// The log.
     pub log: LogStore,
     /// Has the id of the cluster, from which seeds are derived, and the commands that trapped.
@@ -105,6 +110,22 @@ impl Shelf {
         Ok(None)
     }
 
+    /// Where the steps of a machine after the entry `after` can be read: from a snapshot on, or from the beginning of the
+    /// log. `None` if they are gone.
+    pub(crate) fn base_for(
+        &self,
+        since: LogIndex,
+        after: Option<LogId>,
+    ) -> Result<Option<Option<Contents>>, StorageError> {
+        for contents in self.all() {
+            let contents = contents?;
+            if self.is_base(&contents) && contents.last_step(since)? <= after.map(|id| id.index) {
+                return Ok(Some(Some(contents)));
+            }
+        }
+        Ok(self.stores.log.continues(None).then_some(None))
+    }
+
     /// The entries after which the snapshots have the state of a machine, oldest first.
     pub(crate) fn parts_of(&self, since: LogIndex) -> Vec<LogIndex> {
         let part_at = |contents: Contents| Some(contents.part_at(since).ok()??.index);
@@ -135,6 +156,28 @@ impl Shelf {
             }
         }
         Some(lowest)
+    }
+
+    /// Deletes the maps that neither a snapshot nor a machine needs.
+    pub(crate) fn retain_maps(&self) {
+        let retain = || {
+            let mut named = BTreeSet::new();
+            for file in self.stores.snapshots.unverified() {
+                named.extend(self.contents(file)?.maps()?.iter().map(|name| name.id));
+            }
+            self.stores.maps.retain(&named)
+        };
+        if let Err(error) = retain() {
+            tracing::warn!(%error, "cannot delete the maps that are no longer needed");
+        }
+    }
+
+    /// Whether all snapshots of the node, and at least one, name this map for a machine or have no state of it.
+    pub(crate) fn is_named(&self, since: LogIndex, id: MapId) -> bool {
+        let names = |it: &Contents| it.maps().is_ok_and(|all| all.iter().any(|it| it.id == id));
+        let snapshots: Vec<Contents> = self.unverified().collect();
+        let has_state = |it: &Contents| it.section(since, Kind::State).is_some();
+        snapshots.last().is_some_and(names) && !snapshots.iter().any(has_state)
     }
 
     fn unverified(&self) -> impl Iterator<Item = Contents> {

@@ -1,5 +1,6 @@
 //! Writes snapshot files, a chunk at a time, while more entries are applied.
 
+mod behind;
 mod part;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -39,6 +40,8 @@ pub enum Purpose {
     Keep,
     /// A copy of the present state, which is deleted when its last reader closes it. A backup says where it is from.
     Copy(Option<Provenance>),
+    /// Such a copy for another node of the cluster, which has to start its stored machines at their last cuts.
+    Transfer,
 }
 
 /// How far a snapshot is.
@@ -116,7 +119,7 @@ impl Machines {
                 }
             };
             match frozen {
-                Some(frozen) => unwritten.push_back(PartWriter::new(machine, frozen)),
+                Some(frozen) => unwritten.push_back(PartWriter::new(machine, frozen, &purpose)),
                 None => is_outdated = true,
             }
         }
@@ -225,7 +228,9 @@ impl SnapshotJob {
         let header = Header { cluster, main }.to_wire();
         let writer = output.writer.insert(match self.purpose {
             Purpose::Keep => stores.snapshots.begin(meta, header)?,
-            Purpose::Copy(_) => stores.snapshots.begin_temporary(meta, header)?,
+            Purpose::Copy(_) | Purpose::Transfer => {
+                stores.snapshots.begin_temporary(meta, header)?
+            }
         });
         if let Purpose::Copy(Some(provenance)) = &self.purpose {
             Label::from(Kind::Provenance).write(writer, &provenance.to_wire())?;
@@ -263,6 +268,7 @@ impl SnapshotJob {
         for part in self.written.drain(..) {
             part.stored_in(&contents);
         }
+        shelf.retain_maps();
         let registry = &shelf.stores.registry;
         if let Err(error) = registry.retain(&self.output.modules, covered.index) {
             tracing::warn!(%error, "cannot delete a module that was removed");

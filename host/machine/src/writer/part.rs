@@ -1,22 +1,23 @@
 //! Writes the part of one state machine. If the machine cannot write its state or read that back, the part is its last good
 //! one with the steps since then. So it costs the others neither snapshots nor backups, and loses nothing itself.
 
-use std::collections::BTreeSet;
 use std::time::Instant;
 
-use rkv_state::{Piece, Proof, StateError};
+use rkv_map::Cut;
+use rkv_state::{Piece, Proof, StateError, frozen_map};
 use rkv_storage::WriterPosition;
-use rkv_types::{LogIndex, Mark, ModuleId, StateDigest, TrapKind, failpoint};
-use rkv_wire::{Proposal, Reply, StateSource, Wire, versions};
+use rkv_types::{LogIndex, Mark, ModuleId, StateDigest, failpoint};
+use rkv_wire::Wire;
 use sha2::{Digest, Sha256};
 
-use super::Output;
+use super::behind::{Behind, Maps};
+use super::{Output, Purpose};
 use crate::error::FsmError;
 use crate::handle::FsmHandle;
 use crate::head::FsmState;
 use crate::log::MAIN;
-use crate::machine::{Fresh, FrozenMachine, Place};
-use crate::snapshot::{Contents, Kind, Label, Script, TailWriter};
+use crate::machine::{Fresh, FrozenMachine};
+use crate::snapshot::{Contents, Kind, Label, MapName};
 
 /// States that take no more memory than this are always read back: about a second of work. A larger one is read back once
 /// for each activation.
@@ -33,6 +34,12 @@ pub(super) enum Stepped {
 pub(super) struct PartWriter {
     machine: FsmHandle,
     frozen: FrozenMachine,
+    /// Whether the node keeps the file, so that it can name a map.
+    is_kept: bool,
+    /// For a stored machine that is written as of its last cut: that.
+    cut: Option<Cut>,
+    /// Whether the machine has had steps since then.
+    has_tail: bool,
     /// `None` before the first step.
     writing: Option<Writing>,
 }
@@ -46,10 +53,22 @@ struct Writing {
 }
 
 impl PartWriter {
-    pub(super) fn new(machine: FsmHandle, frozen: FrozenMachine) -> Self {
+    pub(super) fn new(machine: FsmHandle, mut frozen: FrozenMachine, purpose: &Purpose) -> Self {
+        let (mut cut, mut has_tail) = (None, false);
+        // All nodes of a restored cluster start from the same file, so that need not be at a cut.
+        if let (Ok(fresh), Purpose::Keep | Purpose::Transfer) = (&mut frozen.fresh, purpose)
+            && let (Some((last, head)), Some((_, state))) = (fresh.cut.take(), &mut fresh.state)
+        {
+            has_tail = head.digest != fresh.fsm.digest;
+            (fresh.fsm, *state) = (head, frozen_map(last.view.clone()));
+            cut = Some(last);
+        }
         Self {
             machine,
             frozen,
+            is_kept: matches!(purpose, Purpose::Keep),
+            cut,
+            has_tail,
             writing: None,
         }
     }
@@ -69,10 +88,35 @@ impl PartWriter {
     }
 
     pub(super) fn step(&mut self, output: &mut Output) -> Result<Stepped, FsmError> {
-        let error = match self.write_fresh(output) {
-            Err(error) if !error.is_fatal() => error,
+        let stepped = match self.write_fresh(output) {
+            Ok(Stepped::Done) if self.has_tail => {
+                let cut = self.frozen.fresh.as_ref().ok().map(|fresh| &fresh.fsm);
+                self.behind()
+                    .write_tail(output, cut.unwrap_or(&FsmState::default()))
+            }
+            Err(error) if !error.is_fatal() => self.write_last_good(output, error),
             stepped => return stepped,
         };
+        match stepped {
+            // Newer snapshots have let the log be purged.
+            Err(FsmError::MissingEntry(_)) => Ok(Stepped::Outdated),
+            stepped => stepped,
+        }
+    }
+
+    fn behind(&self) -> Behind<'_> {
+        Behind {
+            place: &self.machine.0.place,
+            deadly: &self.frozen.deadly,
+        }
+    }
+
+    /// For a machine that cannot write its state, because of `error`.
+    fn write_last_good(
+        &mut self,
+        output: &mut Output,
+        error: FsmError,
+    ) -> Result<Stepped, FsmError> {
         if let FsmError::Snapshot(_) | FsmError::Unreadable { .. } | FsmError::Fault(_) = error {
             self.warn(&error, output.has_parts());
         }
@@ -84,12 +128,15 @@ impl PartWriter {
         }
         let machine = self.machine.0.place.label();
         tracing::warn!(machine, %error, "a snapshot has an earlier state of a machine, and the entries since");
-        self.frozen.fresh = Err(error);
-        match self.write_behind(output) {
-            // Newer snapshots have let the log be purged.
-            Err(FsmError::MissingEntry(_)) => Ok(Stepped::Outdated),
-            stepped => stepped,
-        }
+        let is_map_wrong =
+            matches!(error, FsmError::Damaged(_)) || self.machine.view().diverged().is_some();
+        let maps = match (self.is_kept, is_map_wrong) {
+            (true, _) => Maps::Named,
+            (false, false) => Maps::Copied,
+            (false, true) => Maps::Wrong(error.to_string()),
+        };
+        (self.frozen.fresh, self.has_tail) = (Err(error), false);
+        self.behind().write_last_good(output, maps)
     }
 
     /// Writes the next chunk of the frozen state.
@@ -119,9 +166,22 @@ impl PartWriter {
                 proof,
             });
             write_beside_state(fresh, output, label)?;
+            if let Some(cut) = self.cut.as_ref().filter(|_| self.is_kept)
+                && let (Some(id), Some(applied)) = (cut.flushed()?, fresh.fsm.applied)
+            {
+                let hash = cut.view.accounts().live.hash;
+                writing.digest.update(hash.to_le_bytes());
+                let name = MapName {
+                    id,
+                    cut: applied.index,
+                };
+                label(Kind::Map).write(output.writer()?, &name.encode())?;
+                return Ok(Stepped::Done);
+            }
             let is_proven = view.proven_since == Some(fresh.fsm.active_since());
             // Tests need what a build has written that did not read its snapshots.
             let is_trusted = is_proven && view.usage.memory_bytes > ALWAYS_READ_BYTES
+                || fresh.fsm.is_stored()
                 || failpoint::is_armed("snapshots-unread");
             if let Some((setup, _)) = fresh.state.as_ref().filter(|_| !is_trusted) {
                 let proof = Proof::begin(setup);
@@ -160,68 +220,6 @@ impl PartWriter {
         Ok(Stepped::Pending)
     }
 
-    /// Copies the part of the newest snapshot, and adds the steps since.
-    fn write_behind(&self, output: &mut Output) -> Result<Stepped, FsmError> {
-        let place = &self.machine.0.place;
-        let (since, upto) = (place.since, output.cluster.applied);
-        let label = |kind| Label {
-            machine: Some(since),
-            kind,
-        };
-        let end = upto.map_or(0, |id| id.index + 1);
-        let newest = place.shelf.newest()?;
-        if newest.as_ref().and_then(Contents::covered) > upto {
-            return Ok(Stepped::Outdated);
-        }
-        let base = base_of_replay(place, newest.as_ref(), end)?.or(newest);
-        let fsm = match &base {
-            Some(base) => base.part(since)?.fsm,
-            None => FsmState::default(),
-        };
-        let writer = output.writer()?;
-        label(Kind::Head).write(writer, &fsm.to_wire())?;
-        for kind in [Kind::Previous, Kind::State] {
-            let section = base.as_ref().and_then(|base| base.section(since, kind));
-            for piece in section.into_iter().flatten() {
-                label(kind).write(writer, &piece?)?;
-            }
-        }
-        let at = fsm.applied.map(|id| id.to_wire()).unwrap_or_default();
-        label(Kind::Behind).write(writer, &at)?;
-
-        let mut modules: BTreeSet<ModuleId> = fsm.active.iter().map(|it| it.module).collect();
-        let mut script = Script::open(&place.shelf, since, base.as_ref(), end)?;
-        let mut tail = TailWriter::new(writer, since);
-        while let Some(steps) = script.next()? {
-            for mut step in steps {
-                if step.log_version > versions::newest_log() {
-                    let needed = step.log_version;
-                    return Err(FsmError::OldBuild { needed });
-                }
-                if self.frozen.deadly.contains(&step.index()) {
-                    step.verdict.get_or_insert(Reply::Trapped(TrapKind::Crash));
-                }
-                if let (Some(Proposal::Activate(it)), None) = (&step.proposal, &step.verdict) {
-                    modules.insert(it.module);
-                }
-                tail.add(&step)?;
-            }
-        }
-        tail.finish()?;
-        let registry = &place.shelf.stores.registry;
-        for module in modules {
-            // The loss of that file may be why the machine has no state.
-            if let Some(base) = base.as_ref().filter(|_| !registry.has(module)) {
-                base.store_modules(registry)?;
-            }
-            if !registry.has(module) {
-                return Err(FsmError::NoModule { module });
-            }
-            output.add_module(registry, module)?;
-        }
-        Ok(Stepped::Done)
-    }
-
     /// Tells the machine that the node keeps the file.
     pub(super) fn stored_in(self, contents: &Contents) {
         let (Ok(fresh), Some(writing)) = (self.frozen.fresh, self.writing) else {
@@ -236,7 +234,7 @@ impl PartWriter {
         }
         let index: Option<LogIndex> = contents.covered().map(|id| id.index);
         let digest = StateDigest(writing.digest.finalize().into());
-        if let Some(index) = index {
+        if let Some(index) = index.filter(|_| !self.has_tail) {
             self.machine
                 .change_view(|view| view.add_snapshot(Mark { index, digest }));
         }
@@ -274,25 +272,6 @@ impl PartWriter {
     }
 }
 
-/// The snapshot from which an activation after `newest` starts, if the node has it. The part has to begin there.
-fn base_of_replay(
-    place: &Place,
-    newest: Option<&Contents>,
-    end: LogIndex,
-) -> Result<Option<Contents>, FsmError> {
-    let mut script = Script::open(&place.shelf, place.since, newest, end)?;
-    while let Some(steps) = script.next()? {
-        for step in steps {
-            if let Some(Proposal::Activate(activation)) = step.proposal
-                && let StateSource::Snapshot(base) = activation.state
-            {
-                return Ok(place.shelf.with_part_at(place.since, base)?);
-            }
-        }
-    }
-    Ok(None)
-}
-
 /// Writes the head, unless that is in the header, and the state from before the last activation.
 fn write_beside_state(
     fresh: &Fresh,
@@ -304,7 +283,7 @@ fn write_beside_state(
         label(Kind::Head).write(writer, &fresh.fsm.to_wire())?;
     }
     for chunk in fresh.previous.iter().flat_map(|saved| saved.chunks()) {
-        label(Kind::Previous).write(writer, &chunk.map_err(FsmError::Disk)?)?;
+        label(Kind::Previous).write(writer, &chunk.map_err(StateError::from)?)?;
     }
     Ok(())
 }

@@ -141,6 +141,7 @@ impl Node {
                 },
             ),
             snapshots: snapshots.clone(),
+            maps: store.maps.clone(),
             log: store.log.clone(),
             database: store.database.clone(),
             folders: MachineFolders::new(&store.dir, last),

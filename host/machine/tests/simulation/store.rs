@@ -2,8 +2,10 @@
 
 use std::fmt::Display;
 use std::path::Path;
+use std::sync::Arc;
 
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
+use rkv_map::{Flushing, Folder, Maps, OsFolder};
 use rkv_storage::{DataDir, Database, LogFile, LogLimits, LogStore, Origin, PurgeFloor, TestDisk};
 use rkv_types::{ClusterId, LogIndex, NodeId};
 use rkv_wire::{Entry, LogId, Vote};
@@ -30,6 +32,7 @@ pub(crate) struct Store {
     pub(crate) log: LogStore,
     pub(crate) database: Database,
     pub(crate) dir: DataDir,
+    pub(crate) maps: Maps,
     /// Only waits for the log's thread.
     runtime: Runtime,
 }
@@ -41,21 +44,23 @@ impl Store {
             database.create_identity(id, Origin::Join).map_err(text)?;
             database.adopt_cluster(CLUSTER).map_err(text)?;
         }
-        Self::new(dir, database, log)
+        Self::new(dir, database, log, disk.maps())
     }
 
     pub(crate) fn in_folder(path: &Path) -> Checked<Self> {
         let dir = DataDir::open(path).map_err(text)?;
         let database = Database::open(dir.database()).map_err(text)?;
         let log = LogFile::open(&dir, &database).map_err(text)?;
-        Self::new(dir, database, log)
+        let maps = Arc::new(OsFolder(dir.maps()));
+        Self::new(dir, database, log, maps)
     }
 
-    fn new(dir: DataDir, database: Database, log: LogFile) -> Checked<Self> {
+    fn new(dir: DataDir, database: Database, log: LogFile, maps: Arc<dyn Folder>) -> Checked<Self> {
         Ok(Self {
             log: LogStore::open(log, LIMITS).map_err(text)?,
             database,
             dir,
+            maps: Maps::new(maps, Flushing::ByHand),
             runtime: Builder::new_current_thread().build().map_err(text)?,
         })
     }

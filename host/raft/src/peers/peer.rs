@@ -26,7 +26,9 @@ use super::dial::{DialError, Target, dial};
 use super::handshake::Lane;
 use super::message::{ControlRequest, ControlResponse, Purpose, SnapshotOffer};
 use super::transfer;
+use crate::copies::Copies;
 use crate::local::Local;
+use rkv_machine::Machines;
 use rkv_metrics::{NetworkMetrics, RoundTrip};
 use rkv_storage::SnapshotFile;
 use rkv_types::{NodeId, NodeInfo};
@@ -42,12 +44,15 @@ pub struct Network {
     local: Arc<Local>,
     control: Arc<Mutex<HashMap<NodeId, Arc<ControlLane>>>>,
     metrics: NetworkMetrics,
+    /// Snapshots for peers.
+    pub copies: Copies,
 }
 
 impl Network {
     /// The connections of `local` to its peers.
-    pub fn new(local: Arc<Local>) -> Self {
+    pub fn new(local: Arc<Local>, machines: Machines) -> Self {
         Self {
+            copies: Copies::new(machines),
             local,
             control: Arc::default(),
             metrics: NetworkMetrics::default(),
@@ -86,17 +91,11 @@ impl Network {
         file: &SnapshotFile,
         deadline: Duration,
     ) -> io::Result<()> {
-        let target = Target::of(id, node);
-        let dialled = dial(&self.local, &target, Lane::Snapshot).await;
-        let (mut connection, _) = dialled.map_err(io::Error::other)?;
-        let offer = SnapshotOffer {
-            vote,
-            id: file.id(),
-            purpose: Purpose::Repair,
-        };
-        transfer::send(&mut connection, offer, file, deadline).await?;
-        self.metrics.snapshots_sent.inc();
-        Ok(())
+        let peer = self.client(id, node, Lane::Control);
+        let sent = peer
+            .send_snapshot(file, vote, Purpose::Repair, deadline)
+            .await;
+        sent.map(drop).map_err(io::Error::other)
     }
 
     fn client(&self, id: NodeId, node: &NodeInfo, streams_on: Lane) -> Peer {
@@ -108,6 +107,7 @@ impl Network {
             metrics: self.metrics.clone(),
             round_trip: self.metrics.round_trip(id),
             append: None,
+            copies: self.copies.clone(),
         }
     }
 }
@@ -132,12 +132,39 @@ pub struct Peer {
     /// The append lane for replication, the control lane for heartbeats.
     streams_on: Lane,
     metrics: NetworkMetrics,
+    copies: Copies,
     /// Times heartbeats.
     round_trip: RoundTrip,
     append: Option<AppendConnection>,
 }
 
 impl Peer {
+    /// Sends a snapshot that covers at least as much as this node's `own`. `deadline` is how long the peer may make no
+    /// progress.
+    async fn send_snapshot(
+        &self,
+        own: &SnapshotFile,
+        vote: Vote,
+        purpose: Purpose,
+        deadline: Duration,
+    ) -> Result<SnapshotResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let failed = |error: io::Error| NetworkError::new(&error);
+        if Copies::is_needed_for(own).await.map_err(failed)? {
+            // None is written for a peer that is down.
+            self.call(ControlRequest::Status, deadline, RPCTypes::InstallSnapshot)
+                .await?;
+        }
+        let mut sending = self.copies.complete(own).await.map_err(failed)?;
+        let dialled = dial(&self.local, &self.control.target(), Lane::Snapshot).await;
+        let (mut connection, _) = dialled.map_err(|error| unreachable_peer(&error))?;
+        let id = sending.file().id();
+        let offer = SnapshotOffer { vote, id, purpose };
+        let sent = transfer::send(&mut connection, offer, sending.file(), deadline).await;
+        sending.has_arrived = sent.is_ok();
+        self.metrics.snapshots_sent.inc_by(sent.is_ok().into());
+        Ok(sent.map_err(failed)?)
+    }
+
     async fn call(
         &self,
         request: ControlRequest,
@@ -272,21 +299,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let Some(file) = snapshot.snapshot else {
             return Err(NetworkError::from_string("there is no snapshot to send").into());
         };
-        let (mut connection, _) = dial(&self.local, &self.control.target(), Lane::Snapshot)
-            .await
-            .map_err(|error| unreachable_peer(&error))?;
-        let offer = SnapshotOffer {
-            vote,
-            id: file.id(),
-            purpose: Purpose::CatchUp,
-        };
-        let send = transfer::send(&mut connection, offer, &file, option.hard_ttl());
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            sent = send => {
-                self.metrics.snapshots_sent.inc_by(u64::from(sent.is_ok()));
-                sent.map_err(|error| NetworkError::new(&error).into())
-            }
+            sent = self.send_snapshot(&file, vote, Purpose::CatchUp, option.hard_ttl()) => Ok(sent?),
         }
     }
 

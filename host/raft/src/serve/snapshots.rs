@@ -8,12 +8,13 @@ use openraft::storage::Snapshot;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::consensus::Consensus;
+use crate::node_status::Receiving;
 use crate::peers::frame::{self, Connection, decode_message};
 use crate::peers::message::{Purpose, SnapshotOffer, SnapshotPart, SnapshotReply};
 use crate::peers::transfer::next_frame;
 use rkv_storage::{IncomingSnapshot, SnapshotId, SnapshotStore};
 use rkv_types::failpoint;
-use rkv_wire::TypeConfig;
+use rkv_wire::{SnapshotMeta, TypeConfig};
 
 /// How often the receiver reports that it is still verifying or installing. Every sender waits for longer.
 const INSTALLING_INTERVAL: Duration = Duration::from_millis(500);
@@ -36,11 +37,39 @@ where
         let reason = "the state of this node is correct again".to_owned();
         return frame::send(connection, &SnapshotReply::Failed(reason)).await;
     }
+    let covered = id.last_log_id.map(|id| id.index);
+    if offer.purpose == Purpose::CatchUp && covered <= consensus.node.machines.dispatched() {
+        // openraft checks the vote, and does not look at a snapshot that it has no use for.
+        let meta = SnapshotMeta {
+            last_log_id: id.last_log_id,
+            ..SnapshotMeta::default()
+        };
+        let snapshot = Snapshot {
+            meta,
+            snapshot: None,
+        };
+        let answer = consensus
+            .node
+            .raft
+            .install_full_snapshot(offer.vote, snapshot)
+            .await;
+        return frame::send(
+            connection,
+            &SnapshotReply::Installed(answer.map_err(io::Error::other)?),
+        )
+        .await;
+    }
     let incoming = open(&consensus.node.snapshots, id).await?;
     let offset = incoming.offset();
     tracing::info!(snapshot = %id, offset, size = id.size, "receiving a snapshot");
     frame::send(connection, &SnapshotReply::Resume(offset)).await?;
-    let incoming = receive_parts(connection, incoming).await?;
+    let show = |bytes| {
+        let total_bytes = id.size;
+        *consensus.node.receiving.lock() = Some(Receiving { bytes, total_bytes });
+    };
+    let incoming = receive_parts(connection, incoming, show).await;
+    *consensus.node.receiving.lock() = None;
+    let incoming = incoming?;
 
     let install = install(consensus, &offer, incoming);
     tokio::pin!(install);
@@ -75,11 +104,13 @@ async fn open(store: &SnapshotStore, id: SnapshotId) -> io::Result<IncomingSnaps
 async fn receive_parts<S>(
     connection: &mut Connection<S>,
     mut incoming: IncomingSnapshot,
+    show_progress: impl Fn(u64),
 ) -> io::Result<IncomingSnapshot>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     loop {
+        show_progress(incoming.offset());
         let frame = next_frame(connection, SENDER_DEADLINE).await?;
         failpoint::crash_at("snapshot-receive");
         let bytes = match decode_message(frame)? {

@@ -226,6 +226,7 @@ mod tests {
 
     fn description(protocols: &[&str]) -> Description {
         Description {
+            stored: false,
             name: "probe".to_owned(),
             version: String::new(),
             schema: 1,

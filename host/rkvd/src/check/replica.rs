@@ -69,6 +69,7 @@ impl<'a> Replica<'a> {
         let setup = Setup {
             module: module.clone(),
             limits: limits.clone(),
+            maps: None,
             scratch: None,
             machine: None,
         };

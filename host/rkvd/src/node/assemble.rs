@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 
 use crate::memory;
 use rkv_machine::{Machines, Pace, Registry, StateMachine, Stores};
+use rkv_map::{Flushing, Maps, OsFolder};
 use rkv_net::stream::NetStream;
 use rkv_net::tasks::Tasks;
 use rkv_net::tls::TlsError;
@@ -163,6 +164,7 @@ pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
     let stores = Stores {
         registry,
         snapshots: snapshots.clone(),
+        maps: Maps::new(Arc::new(OsFolder(data_dir.maps())), Flushing::Threads),
         log: log.clone(),
         database,
         folders: MachineFolders::new(&data_dir, last),
@@ -170,7 +172,7 @@ pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
     let machines = Machines::open(stores, Pace::Tasks)?;
 
     let tasks = Tasks::default();
-    let network = Network::new(Arc::clone(&local));
+    let network = Network::new(Arc::clone(&local), machines.clone());
     let state_machine = StateMachine(machines.clone());
     let raft = rkv_raft::start(config, network.clone(), log.clone(), state_machine).await;
     let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;

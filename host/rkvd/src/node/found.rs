@@ -129,6 +129,7 @@ async fn try_activate(
         limits: None,
         memory_bytes: None,
         fuel_per_entry: None,
+        quota_bytes: None,
         start: StartWith::First,
         force: false,
     };

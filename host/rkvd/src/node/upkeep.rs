@@ -6,6 +6,7 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::timeout;
 
+use rkv_machine::FsmHandle;
 use rkv_raft::{Consensus, Leadership};
 use rkv_types::config::SnapshotPolicy;
 use rkv_types::{LogIndex, NodeId};
@@ -13,6 +14,15 @@ use rkv_wire::StoredMembership;
 
 /// Interval of the checks in both tasks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Snapshots only name maps, and are small. The log grows to this share of the maps all the same, so that a node that was
+/// away for a while needs no copy of them.
+const MAP_SHARE: u64 = 4;
+const MAX_BYTES_FOR_MAPS: u64 = 256 << 20;
+
+/// A map of this size is filled in a moment, and so is one that has had this many entries.
+const QUICK_BYTES: u64 = 4 << 20;
+const QUICK_ENTRIES: u64 = 10_000;
 
 /// Updates the addresses of peers from the membership, and logs changes of the leader and the
 /// members.
@@ -118,7 +128,9 @@ pub(super) async fn take_snapshots(consensus: Arc<Consensus>, policy: SnapshotPo
             .any(|fsm| fsm.view().last_switch() > covered);
         // An activation that has failed leaves them held. The checkpoint waits for one that is under way.
         let is_held = consensus.node.machines.holds_snapshots();
-        if consensus.node.view().is_leader() && (switched || is_held || growth.is_due(&policy)) {
+        let is_copying = consensus.node.network.copies.tidy_up();
+        let is_due = |growth: Growth| growth.is_due(&policy) && !is_copying;
+        if consensus.node.view().is_leader() && (switched || is_held || is_due(growth)) {
             tried = applied;
             if let Err(error) = consensus.main.checkpoints.propose(true).await {
                 tracing::debug!(%error, "cannot propose a checkpoint");
@@ -128,7 +140,9 @@ pub(super) async fn take_snapshots(consensus: Arc<Consensus>, policy: SnapshotPo
         // that.
         let is_missing = due.has_changed().unwrap_or(false) || is_newer;
         let is_asked = is_missing && *due.borrow_and_update() > snapshot;
-        if is_asked || growth.half().is_due(&policy) {
+        let is_slow_to_start =
+            !is_copying && machines.iter().any(|fsm| growth.delays_start_of(fsm));
+        if is_asked || is_due(growth.half()) || is_slow_to_start {
             if consensus.node.raft.trigger().snapshot().await.is_err() {
                 return;
             }
@@ -146,7 +160,7 @@ pub(super) async fn take_snapshots(consensus: Arc<Consensus>, policy: SnapshotPo
 struct Growth {
     entries: u64,
     bytes: u64,
-    /// 0 if there is none.
+    /// 0 if there is none. With maps, at least their share.
     snapshot_bytes: u64,
 }
 
@@ -164,11 +178,20 @@ impl Growth {
             }
         };
         let sizes = consensus.node.snapshots.sizes();
+        let machines = consensus.node.machines.all().into_iter();
+        let maps = machines.filter_map(|fsm| Some(fsm.view().usage.map?.used_bytes));
+        let for_maps = (maps.sum::<u64>() / MAP_SHARE).min(MAX_BYTES_FOR_MAPS);
         Self {
             entries,
             bytes,
-            snapshot_bytes: sizes.last().copied().unwrap_or_default(),
+            snapshot_bytes: sizes.last().copied().unwrap_or_default().max(for_maps),
         }
+    }
+
+    /// Whether a machine has a map that a start would have to fill anew, and that would take a while.
+    fn delays_start_of(self, fsm: &FsmHandle) -> bool {
+        let is_large = fsm.view().room().0 >= QUICK_BYTES || self.entries >= QUICK_ENTRIES;
+        self.entries > 0 && is_large && fsm.awaits_snapshot()
     }
 
     fn is_due(self, policy: &SnapshotPolicy) -> bool {

@@ -1,11 +1,14 @@
 //! Computes the state of a node that does not run.
 
+use std::sync::Arc;
+
 use openraft::EntryPayload;
 use openraft::storage::RaftLogStorage;
 
 use super::error::RecoveryError;
 use crate::memory;
 use rkv_machine::{Backup, Machines, Pace, Purpose, Registry, Stores};
+use rkv_map::{Flushing, Maps, OsFolder};
 use rkv_storage::{
     DataDir, Database, LogFile, LogLimits, LogStore, MachineFolders, ModuleStore, SnapshotStore,
     StorageError,
@@ -42,6 +45,7 @@ impl Replica {
         let stores = Stores {
             registry,
             snapshots: snapshots.clone(),
+            maps: Maps::new(Arc::new(OsFolder(dir.maps())), Flushing::OnlyNew),
             log: log.clone(),
             database: database.clone(),
             folders: MachineFolders::new(dir, last),

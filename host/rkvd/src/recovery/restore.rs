@@ -16,7 +16,7 @@ use rkv_types::config;
 use rkv_types::failpoint;
 use rkv_types::{NodeId, NodeInfo};
 use rkv_wasm::Engine;
-use rkv_wire::{LogId, versions};
+use rkv_wire::LogId;
 
 /// Options of `rkvd restore`.
 #[derive(Debug, Clone, clap::Args)]
@@ -44,6 +44,7 @@ pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome
     let progress = Progress::bytes("reading", file.size() * (Backup::PASSES + 1));
     let backup = Backup::verify(file, |bytes| progress.advance(bytes));
     let backup = backup.map_err(RecoveryError::Backup)?;
+    backup.expect_whole().map_err(RecoveryError::Backup)?;
     progress.suspend(|| describe(&backup, out))?;
 
     let fingerprint = Engine::new(None)?.fingerprint();
@@ -66,10 +67,9 @@ pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome
         |bytes| progress.advance(bytes),
     )?;
     restoration.finish(&snapshot)?;
-    if backup.cluster().log_version >= versions::HAS_PARTS {
-        let data_dir = DataDir::open(&options.data_dir)?;
-        Database::open(data_dir.database())?.shut_out_older_builds()?;
-    }
+    let data_dir = DataDir::open(&options.data_dir)?;
+    Database::open(data_dir.database())?.shut_out_older_builds(backup.cluster().log_version)?;
+    drop(data_dir);
     drop(progress);
 
     let (id, dir) = (options.id, options.data_dir.display());

@@ -1,5 +1,6 @@
 //! `rkvd verify`: checks a data directory for damage.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -10,7 +11,8 @@ use super::Outcome;
 use super::error::RecoveryError;
 use super::report::{Fault, Findings};
 use crate::progress::Progress;
-use rkv_machine::{Backup, BackupError, FsmError};
+use rkv_machine::{Backup, BackupError, FsmError, MapName, head_of_map};
+use rkv_map::MapId;
 use rkv_storage::{Inspection, LogSummary};
 use rkv_types::ModuleId;
 use rkv_wire::LogId;
@@ -22,6 +24,8 @@ const REPLACE_NODE: &str = "remove this node from its cluster and replace it by 
                             --id and an empty --data-dir; if it is the last node, restore a backup";
 const SNAPSHOT: &str = "delete it if another snapshot is valid and reaches the first entry of the log; \
                         otherwise replace the node";
+const MAP: &str = "delete it and start the node: it takes the state from another node; if it is the last node, \
+                   restore a backup";
 const MODULE: &str = "delete it: the node restores it from its snapshot, its log or another node";
 
 /// Options of `rkvd verify`.
@@ -63,7 +67,12 @@ pub fn verify(options: &VerifyOptions, out: &mut impl Write) -> Result<Outcome, 
              Otherwise the disk has lost data that may have been acknowledged",
         )?;
     }
-    let covered = verify_snapshots(&inspection, &mut findings)?;
+    let mut maps = BTreeMap::new();
+    let covered = verify_snapshots(&inspection, &mut findings, &mut maps)?;
+    for named in maps.into_values() {
+        let path = inspection.maps().join(named.id.file_name());
+        findings.add(&name("maps", &path), map(&path, named), MAP)?;
+    }
     if covered.is_some() && log.as_ref().is_some_and(|log| log.last.is_none()) {
         let text = "it is empty, although there are snapshots".to_owned();
         findings.add("log.wal", Err(Fault::Damaged(text)), REPLACE_NODE)?;
@@ -128,16 +137,18 @@ fn describe_log(log: &LogSummary) -> Result<String, Fault> {
     ))
 }
 
-/// Returns the last entry that a valid snapshot covers.
+/// Returns the last entry that a valid snapshot covers. Adds the maps that those name, each with its latest cut.
 fn verify_snapshots(
     inspection: &Inspection,
     findings: &mut Findings<'_, impl Write>,
+    maps: &mut BTreeMap<MapId, MapName>,
 ) -> Result<Option<LogId>, RecoveryError> {
     let mut covered = None;
     for path in inspection.snapshots()? {
         let name = name("snapshots", &path);
         if has_extension(&path, "snap") {
-            let found = snapshot(&path, findings).map(|(last, text)| {
+            let found = snapshot(&path, findings).map(|(last, named, text)| {
+                maps.extend(named.into_iter().map(|name| (name.id, name)));
                 covered = covered.max(Some(last));
                 text
             });
@@ -151,7 +162,10 @@ fn verify_snapshots(
     Ok(covered)
 }
 
-fn snapshot(path: &Path, findings: &Findings<'_, impl Write>) -> Result<(LogId, String), Fault> {
+fn snapshot(
+    path: &Path,
+    findings: &Findings<'_, impl Write>,
+) -> Result<(LogId, Vec<MapName>, String), Fault> {
     let backup = Backup::open(path, |bytes| findings.advance(bytes));
     let backup = backup.map_err(|error| match error {
         BackupError::Fsm(FsmError::Storage(error)) => error.into(),
@@ -167,7 +181,24 @@ fn snapshot(path: &Path, findings: &Findings<'_, impl Write>) -> Result<(LogId, 
         "up to entry {}, {modules} modules, {bytes} bytes of state",
         last.index
     );
-    Ok((last, text))
+    Ok((last, backup.maps()?, text))
+}
+
+/// Checks every pair, and their sum.
+fn map(path: &Path, named: MapName) -> Result<String, Fault> {
+    let read = || {
+        let (view, head) = rkv_map::inspect(path, true)?;
+        let head = head_of_map(head)?;
+        named.expect_reached(&head)?;
+        let (live, last) = (view.accounts().live, head.applied.map_or(0, |id| id.index));
+        let module = head.active.as_ref().map_or("", |it| &it.description.name);
+        Ok(format!(
+            "up to entry {last}, {} pairs of {module}, {} bytes",
+            live.pairs,
+            live.used_bytes()
+        ))
+    };
+    read().map_err(|error: FsmError| Fault::Damaged(error.to_string()))
 }
 
 fn module(path: &Path, findings: &Findings<'_, impl Write>) -> Result<String, Fault> {

@@ -1,4 +1,4 @@
-//! The bundled key-value store, as a component.
+//! The key-value store that keeps its state in memory, as a component.
 
 use rkv_kv_api::command::Kind;
 use rkv_kv_api::etcd::PutRequest;
@@ -13,7 +13,7 @@ const BAD_SNAPSHOT: u32 = 4;
 
 /// A module and an instance of it, for `test` on a thread with enough stack.
 fn with_kv(test: impl FnOnce(&Module, &mut Instance) + Send) {
-    let module = load(rkv_bundled::KV);
+    let module = load(&rkv_guest_tools::guest("rkv-kv"));
     on_guest_stack(|| test(&module, &mut start(&module)));
 }
 
@@ -105,7 +105,7 @@ fn get(instance: &mut Instance, key: &str) -> Option<Vec<u8>> {
 
 #[test]
 fn it_speaks_the_protocol_of_the_key_routes() {
-    let module = load(rkv_bundled::KV);
+    let module = load(&rkv_guest_tools::guest("rkv-kv"));
     assert_eq!(module.description().name, "kv");
     assert_eq!(module.description().protocols, [PROTOCOL]);
 }

@@ -10,6 +10,7 @@ use crate::kit::{counter, load, on_guest_stack};
 
 /// Fuel for loops that end soon, and for the memory of what is restored.
 pub(crate) const LIMITS: Limits = Limits {
+    quota_bytes: 0,
     fuel_per_entry: 50_000_000,
     memory_bytes: 128 << 20,
     table_elements: 100,

@@ -32,7 +32,7 @@ pub(crate) fn examples() -> Vec<Subject> {
         commands,
     };
     vec![
-        subject("kv", rkv_bundled::KV.to_vec(), kv),
+        subject("kv", rkv_guest_tools::guest("rkv-kv"), kv),
         subject("quota", guests::quota(), kv),
         subject("ledger", guests::ledger(), ledger),
         subject("lock", guests::lock(), lock),

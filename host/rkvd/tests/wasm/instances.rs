@@ -195,6 +195,7 @@ fn a_restore_reports_what_the_module_finds_wrong() {
     let refuse = "(i32.store8 (local.get $area) (i32.const 1))
         (i32.store offset=4 (local.get $area) (i32.const 3))";
     let saved = Description {
+        stored: false,
         name: "another".to_owned(),
         version: "1".to_owned(),
         schema: 1,

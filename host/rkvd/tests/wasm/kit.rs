@@ -10,6 +10,7 @@ use wit_parser::Resolve;
 
 /// Limits under which endless loops end soon.
 pub(crate) const LIMITS: Limits = Limits {
+    quota_bytes: 0,
     memory_bytes: 128 << 20,
     table_elements: 100,
     fuel_per_entry: 1_000_000,

@@ -69,6 +69,7 @@ pub(super) fn activate_request(
         limits: None,
         memory_bytes: memory_mb.map(|mb| mb << 20),
         fuel_per_entry,
+        quota_bytes: number(parameters, "quota_mb")?.map(|mb| mb.saturating_mul(1 << 20)),
         start,
         force: parameters.force()?,
     })

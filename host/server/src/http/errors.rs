@@ -153,6 +153,10 @@ impl From<ProposeError> for Problem {
                 let status = StatusCode::INSUFFICIENT_STORAGE;
                 Self::new(status, "full", "The state machine is full", detail).limit(limit)
             }
+            ProposeError::NoRoom(_) => {
+                let status = StatusCode::INSUFFICIENT_STORAGE;
+                Self::new(status, "full", "The state machine is full", detail)
+            }
             ProposeError::Unknown(_) => {
                 let status = StatusCode::GATEWAY_TIMEOUT;
                 let title = "The outcome is unknown";

@@ -111,7 +111,7 @@ fn is_required(route: &Route, name: &str) -> bool {
 /// The type of a query parameter.
 fn schema(route: &Route, name: &str) -> Value {
     match name {
-        "limit" | "max_changes" | "max_bytes" | "memory_mb" | "fuel" => {
+        "limit" | "max_changes" | "max_bytes" | "memory_mb" | "quota_mb" | "fuel" => {
             json!({ "type": "integer", "minimum": 1 })
         }
         "preview" | "node" => json!({ "type": "integer", "minimum": 0 }),

@@ -94,10 +94,11 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         "state",
         "from",
         "memory_mb",
+        "quota_mb",
         "fuel",
         "force",
     ];
-    const ADD: Names = &["module", "memory_mb", "fuel", "force"];
+    const ADD: Names = &["module", "memory_mb", "quota_mb", "fuel", "force"];
     const RANGE: Names = &["key", "prefix", "access"];
     let routes = routes! {
         GET "/keys" KEYS, LIST => lists::list: "Lists keys or folders, with values on request; or searches, counts or watches them";

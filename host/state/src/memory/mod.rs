@@ -5,7 +5,6 @@
 
 mod calls;
 mod frozen;
-mod fuel_history;
 mod journal;
 mod past;
 mod room;
@@ -23,20 +22,23 @@ use rkv_wasm::{Context, Fault, Instance, Snapshot};
 
 pub use calls::Proof;
 use frozen::FrozenMemory;
-use fuel_history::FuelHistory;
 use past::Past;
 
+use crate::streak::Streak;
 use crate::{
     Command, Failed, Frozen, Opening, Outcome, Refusal, Response, Rules, Saved, Setup, State,
     StateError, Usage,
 };
+
+/// Fuel of a short call, which takes about a millisecond.
+const SHORT_FUEL: u64 = 1_000_000;
 
 /// A module that keeps its state in its heap.
 #[derive(Debug)]
 pub struct Memory {
     shared: Arc<Shared>,
     usage: Usage,
-    fuel: FuelHistory,
+    fuel: Streak,
     /// How many of the next commands are applied one at a time, because their run has faulted.
     singly: usize,
 }
@@ -61,7 +63,7 @@ impl Memory {
     pub fn open(setup: Setup, saved: Option<Saved>, opening: Opening) -> Result<Self, StateError> {
         let mut instance = match opening {
             Opening::Resumption => calls::instantiate(&setup, room::spare(&setup.limits))?,
-            Opening::Activation(rules) => {
+            Opening::Activation(rules, _) => {
                 let mut instance = calls::instantiate(&setup, room::limited(&setup.limits, rules))?;
                 let described = instance.describe().map_err(StateError::reading)?;
                 instance.ask_wake().map_err(StateError::reading)?;
@@ -89,7 +91,7 @@ impl Memory {
                 writes_apart: AtomicBool::default(),
                 setup,
             }),
-            fuel: FuelHistory::default(),
+            fuel: Streak::default(),
             singly: 0,
         })
     }
@@ -112,7 +114,7 @@ impl Memory {
         let before = instance.fuel_burnt();
         let result = call(&mut instance);
         let fuel = instance.fuel_burnt() - before;
-        self.fuel.record(fuel);
+        self.fuel.record(fuel <= SHORT_FUEL);
         self.usage.fuel_burnt += fuel;
         self.usage.memory_bytes = instance.memory_bytes();
         self.usage.wake_ms = instance.wake_ms();
@@ -152,7 +154,7 @@ impl Memory {
     fn replace(&mut self, instance: &mut Instance, new: Instance) {
         *instance = new;
         instance.allow(room::live(&self.shared.setup.limits));
-        self.fuel = FuelHistory::default();
+        self.fuel = Streak::default();
         self.usage.fuel_burnt += instance.fuel_burnt();
         self.usage.rebuilds += 1;
     }

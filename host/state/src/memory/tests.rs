@@ -28,10 +28,18 @@ fn with_rows(test: impl FnOnce(&Setup, Memory) + Send) {
             memory_bytes: 16 << 20,
             ..Limits::DEFAULT
         },
+        maps: None,
         scratch: None,
         machine: None,
     };
-    let empty = || Memory::open(setup.clone(), None, Opening::Activation(Rules::Roomy)).unwrap();
+    let empty = || {
+        Memory::open(
+            setup.clone(),
+            None,
+            Opening::Activation(Rules::Roomy, Default::default()),
+        )
+        .unwrap()
+    };
     with_guest_stack(|| test(&setup, empty())).unwrap();
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 
-use super::{TestBackend, TestFiles};
+use super::{TestBackend, TestFiles, TestFolder};
 use crate::files::{Files, publish};
 use crate::{DataDir, Database, LogFile, StorageError};
 
@@ -17,6 +17,7 @@ pub struct TestDisk {
     files: TestFiles,
     database: TestBackend,
     log: TestBackend,
+    maps: TestFolder,
 }
 
 impl Default for TestDisk {
@@ -25,6 +26,7 @@ impl Default for TestDisk {
             files: TestFiles::new(),
             database: TestBackend::default(),
             log: TestBackend::holding(rkv_wal::new_file([1; 16], EXTENT_BYTES)),
+            maps: TestFolder::default(),
         }
     }
 }
@@ -48,11 +50,17 @@ impl TestDisk {
         Ok((dir, database, LogFile::with_storage(self.log.clone())))
     }
 
+    /// The folder of maps, for the present process.
+    pub fn maps(&self) -> Arc<dyn rkv_map::Folder> {
+        Arc::new(self.maps.clone())
+    }
+
     /// Kills the process: what it has opened can write no more. The next one sees all writes, synced or not.
     pub fn kill(&mut self) {
         self.files = self.files.kill();
         self.database = self.database.kill();
         self.log = self.log.kill();
+        self.maps = self.maps.kill();
     }
 
     /// Kills the process, and keeps of what was not synced a part that depends on `seed`.
@@ -62,5 +70,6 @@ impl TestDisk {
         self.files = self.files.power_failure(rng);
         self.database = TestBackend::holding(self.database.power_failure(rng));
         self.log = TestBackend::holding(self.log.power_failure(rng));
+        self.maps = self.maps.power_failure(rng);
     }
 }

@@ -9,6 +9,7 @@ mod backend;
 #[cfg(feature = "testing")]
 mod disk;
 mod files;
+mod maps;
 #[cfg(test)]
 mod seeds;
 
@@ -16,6 +17,7 @@ pub(super) use backend::{Fault, TestBackend};
 #[cfg(feature = "testing")]
 pub use disk::TestDisk;
 pub(super) use files::TestFiles;
+pub(super) use maps::TestFolder;
 #[cfg(test)]
 pub(super) use seeds::seeds;
 

@@ -28,7 +28,7 @@ impl Wire for ClientCommand {
 struct OutcomeMessage {
     #[prost(
         oneof = "Outcome",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20"
     )]
     outcome: Option<Outcome>,
     /// With `NoModule`, which is what older builds take it for.
@@ -74,6 +74,8 @@ enum Outcome {
     RightsChanged(Nothing),
     #[prost(message, tag = "18")]
     TooManyKeys(Nothing),
+    #[prost(string, tag = "20")]
+    NoRoom(String),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -121,6 +123,7 @@ impl From<&ForwardedOutcome> for OutcomeMessage {
             Err(ProposeError::Quarantined(reason)) => Outcome::Quarantined(reason.clone()),
             Err(ProposeError::TooManyKeys) => Outcome::TooManyKeys(Nothing {}),
             Err(ProposeError::NoModule | ProposeError::Loading) => Outcome::NoModule(Nothing {}),
+            Err(ProposeError::NoRoom(reason)) => Outcome::NoRoom(reason.clone()),
             Err(ProposeError::Rejected(reason)) => Outcome::Rejected(reason.clone()),
             Err(ProposeError::OtherProtocol(protocol)) => Outcome::OtherProtocol(protocol.clone()),
             Err(ProposeError::AlreadyApplied { index }) => Outcome::AlreadyApplied(*index),
@@ -164,6 +167,7 @@ impl TryFrom<OutcomeMessage> for ForwardedOutcome {
             Outcome::TooManyKeys(Nothing {}) => ProposeError::TooManyKeys,
             Outcome::NoModule(Nothing {}) if message.is_loading => ProposeError::Loading,
             Outcome::NoModule(Nothing {}) => ProposeError::NoModule,
+            Outcome::NoRoom(reason) => ProposeError::NoRoom(reason),
             Outcome::Rejected(reason) => ProposeError::Rejected(reason),
             Outcome::OtherProtocol(protocol) => ProposeError::OtherProtocol(protocol),
             Outcome::AlreadyApplied(index) => ProposeError::AlreadyApplied { index },
@@ -194,6 +198,7 @@ mod tests {
             ProposeError::NoQuorum,
             ProposeError::Overloaded { limit: 7 },
             ProposeError::Full { used: 2, limit: 1 },
+            ProposeError::NoRoom("quota".to_owned()),
             ProposeError::Unknown(text()),
             ProposeError::Stopped(text()),
             ProposeError::Quarantined(text()),

@@ -1,0 +1,172 @@
+//! What is known of a map without reading it, and the parts of its key space.
+//!
+//! ```text
+//! 0, key               a pair of the module
+//! 1, activation, key   what the key was before that activation: 0 for nothing, or 1 and its value
+//! ```
+
+use twox_hash::XxHash3_128;
+
+pub(crate) const LIVE: u8 = 0;
+pub(crate) const FORMER: u8 = 1;
+
+/// What a pair counts as beside its key and its value, in bytes.
+const PAIR_BYTES: u64 = 32;
+
+/// The size at which a map gives up its former state, in bytes.
+pub const MAX_FORMER_BYTES: u64 = 256 << 20;
+
+/// The key of the module as the file has it.
+pub(crate) fn live_key(key: &[u8]) -> Vec<u8> {
+    [&[LIVE], key].concat()
+}
+
+/// The key under which a key of the module has its value from before the activation `since`.
+pub(crate) fn former_key(since: u64, key: &[u8]) -> Vec<u8> {
+    [&[FORMER], &since.to_be_bytes()[..], key].concat()
+}
+
+/// Finds accidents, not attacks. Nodes compare sums of it and files have a part of it, so it must not change.
+pub(crate) fn hash(key: &[u8], value: &[u8]) -> u128 {
+    let both = [key, value].map(|part| XxHash3_128::oneshot(part).to_le_bytes());
+    XxHash3_128::oneshot(both.as_flattened())
+}
+
+/// A sum over pairs, whatever their order.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Tally {
+    /// Their number.
+    pub pairs: u64,
+    /// Their keys, as the file has them, and their values.
+    pub(crate) bytes: u64,
+    /// The sum of their hashes.
+    pub hash: u128,
+}
+
+impl Tally {
+    /// What they count as for a quota, in bytes.
+    pub fn used_bytes(&self) -> u64 {
+        // The first byte of a key is ours.
+        self.bytes + (PAIR_BYTES - 1) * self.pairs
+    }
+
+    /// Wraps, since a damaged tree can show a pair that was never added.
+    pub(crate) fn replace(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
+        if let Some(old) = old {
+            self.pairs = self.pairs.wrapping_sub(1);
+            self.bytes = self.bytes.wrapping_sub((key.len() + old.len()) as u64);
+            self.hash = self.hash.wrapping_sub(hash(key, old));
+        }
+        if let Some(new) = new {
+            self.pairs = self.pairs.wrapping_add(1);
+            self.bytes = self.bytes.wrapping_add((key.len() + new.len()) as u64);
+            self.hash = self.hash.wrapping_add(hash(key, new));
+        }
+    }
+}
+
+/// The state from before an activation, kept as the first old value of each key that has changed since.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Former {
+    /// The log index of that activation.
+    pub since: u64,
+    /// The steady time of the first command after it, in ms.
+    pub(crate) steady_ms: Option<u64>,
+    pub(crate) wake_ms: Option<u64>,
+    /// Of the old values.
+    pub tally: Tally,
+}
+
+/// What a map has beside its pairs. Written, undone and copied with them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Accounts {
+    /// Of the module's pairs.
+    pub live: Tally,
+    /// When the module wants to run next, in steady time.
+    pub wake_ms: Option<u64>,
+    /// The steady time at which the module's clock stands still.
+    pub held_ms: Option<u64>,
+    /// The state to which the map can go back.
+    pub former: Option<Former>,
+}
+
+impl Accounts {
+    pub(crate) const BYTES: usize = 18 * 8;
+
+    /// Of all pairs that a copy has.
+    pub(crate) fn tallies(&self) -> [Tally; 2] {
+        [self.live, self.former.unwrap_or_default().tally]
+    }
+
+    /// Little-endian words. An optional number takes two.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let tally = |it: Tally| [it.pairs, it.bytes, it.hash as u64, (it.hash >> 64) as u64];
+        let option = |it: Option<u64>| [it.is_some().into(), it.unwrap_or_default()];
+        let former = self.former.unwrap_or_default();
+        let words = [
+            &tally(self.live)[..],
+            &option(self.wake_ms),
+            &option(self.held_ms),
+            &option(self.former.map(|it| it.since)),
+            &option(former.steady_ms),
+            &option(former.wake_ms),
+            &tally(former.tally),
+        ];
+        let words = words.concat().into_iter();
+        words.flat_map(u64::to_le_bytes).collect()
+    }
+
+    pub(crate) fn decode(bytes: &[u8; Self::BYTES]) -> Self {
+        let word = |at: usize| u64::from_le_bytes(bytes.as_chunks().0[at]);
+        let option = |at: usize| (word(at) != 0).then(|| word(at + 1));
+        let tally = |at: usize| Tally {
+            pairs: word(at),
+            bytes: word(at + 1),
+            hash: u128::from(word(at + 2)) | u128::from(word(at + 3)) << 64,
+        };
+        Self {
+            live: tally(0),
+            wake_ms: option(4),
+            held_ms: option(6),
+            former: option(8).map(|since| Former {
+                since,
+                steady_ms: option(10),
+                wake_ms: option(12),
+                tally: tally(14),
+            }),
+        }
+    }
+
+    /// The tally to which a key of the file belongs. `None` for what is left of an earlier former state.
+    pub(crate) fn tally_of(&mut self, key: &[u8]) -> Option<&mut Tally> {
+        match key.split_first()? {
+            (&LIVE, _) => Some(&mut self.live),
+            (&FORMER, rest) => {
+                let former = self.former.as_mut()?;
+                let is_its = rest.starts_with(&former.since.to_be_bytes());
+                is_its.then_some(&mut former.tally)
+            }
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_byte_cannot_move_from_the_key_to_the_value() {
+        assert_ne!(hash(b"ab", b"c"), hash(b"a", b"bc"));
+        assert_ne!(hash(b"a", b"b"), hash(b"b", b"a"));
+    }
+
+    #[test]
+    fn a_pair_counts_as_key_value_and_32_bytes() {
+        let mut tally = Tally::default();
+        tally.replace(&live_key(b"key"), None, Some(b"value"));
+        assert_eq!(tally.used_bytes(), 3 + 5 + 32);
+        tally.replace(&live_key(b"key"), Some(b"value"), None);
+        assert_eq!(tally, Tally::default());
+    }
+}

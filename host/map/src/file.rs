@@ -1,0 +1,404 @@
+//! The file of a map, and the cuts that wait for it.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::io;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::accounts::{FORMER, former_key};
+use crate::maps::Home;
+use crate::tree::{Reader, Tree};
+use crate::view::{Layer, merged};
+use crate::walk::{self, Walk};
+use crate::{Accounts, MapError, MapId, View};
+
+/// Writes wait while more than this is not flushed, in bytes of memory.
+const MAX_WAITING_BYTES: u64 = 128 << 20;
+
+/// Pairs of an earlier former state that one commit deletes.
+const GARBAGE_PAIRS: usize = 16_384;
+
+/// How often a file without cuts looks for other work.
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
+
+/// The first scrub of a process is early, for nodes that are restarted every day.
+const FIRST_SCRUB: Duration = Duration::from_secs(60 * 60);
+const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Returns what says how far a map is. Called by the flush, and may wait until all is durable that a restart from there
+/// needs.
+pub type Head = Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send>;
+
+/// A cut of a file, flushed or not.
+#[derive(Debug, Clone)]
+pub struct Cut {
+    /// The map at that cut.
+    pub view: View,
+    file: Arc<MapFile>,
+    number: u64,
+}
+
+impl Cut {
+    /// Waits until the file has this cut or a later one, and returns the name of the map.
+    pub fn flushed(&self) -> Result<Option<MapId>, MapError> {
+        self.file.flush_upto(self.number)?;
+        Ok(self.file.id())
+    }
+}
+
+/// What a map takes on this node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct FileUsage {
+    /// Of the disk.
+    pub file_bytes: u64,
+    /// Of memory, for cuts that are not flushed yet.
+    pub waiting_bytes: u64,
+    /// Whether a flush waits for room on the disk.
+    pub waits_for_room: bool,
+    /// Flushes since it was opened.
+    pub flushes: u64,
+    /// Scrubs that have ended since it was opened.
+    pub scrubs: u64,
+}
+
+/// The file of a map.
+pub struct MapFile {
+    /// `None` for a file without a name.
+    home: Option<Home>,
+    queue: Mutex<Queue>,
+    /// Locked while the file is written.
+    writing: Mutex<Writing>,
+    failure: OnceLock<MapError>,
+    wants_scrub: AtomicBool,
+    /// Wakes the thread, if there is one.
+    more: OnceLock<SyncSender<()>>,
+}
+
+struct Queue {
+    /// At the last cut. Has a layer for each that waits.
+    view: Arc<View>,
+    heads: VecDeque<Option<Head>>,
+    /// The number of cuts in the file.
+    flushed: u64,
+    usage: FileUsage,
+}
+
+struct Writing {
+    tree: Tree,
+    /// Those of the last flush.
+    accounts: Accounts,
+    may_have_garbage: bool,
+    walk: Option<Walk>,
+    next_scrub: Instant,
+}
+
+impl MapFile {
+    pub(crate) fn new(tree: Tree, home: Option<Home>) -> Result<Arc<Self>, MapError> {
+        let reader = tree.read()?;
+        let (accounts, _) = reader.head()?.unwrap_or_default();
+        let view = View {
+            tree: Some(Arc::new(reader)),
+            layers: Vec::new(),
+            accounts,
+        };
+        Ok(Arc::new(Self {
+            home,
+            queue: Mutex::new(Queue {
+                view: Arc::new(view),
+                heads: VecDeque::new(),
+                flushed: 0,
+                usage: FileUsage::default(),
+            }),
+            writing: Mutex::new(Writing {
+                tree,
+                accounts,
+                may_have_garbage: true,
+                walk: None,
+                next_scrub: Instant::now() + FIRST_SCRUB,
+            }),
+            failure: OnceLock::new(),
+            wants_scrub: AtomicBool::new(false),
+            more: OnceLock::new(),
+        }))
+    }
+
+    /// Starts a thread that does the work until the file is dropped.
+    pub(crate) fn work_in_background(self: &Arc<Self>) -> io::Result<()> {
+        let (more, news) = sync_channel(1);
+        let file = Arc::downgrade(self);
+        let thread = std::thread::Builder::new().name("rkv-flush".to_owned());
+        thread.spawn(move || serve(&file, &news))?;
+        self.more.get_or_init(|| more);
+        Ok(())
+    }
+
+    /// Its name, if it has one.
+    pub fn id(&self) -> Option<MapId> {
+        self.home.as_ref().map(|home| home.id)
+    }
+
+    /// Fails if a flush has failed, or damage was found in the background.
+    pub fn check(&self) -> Result<(), MapError> {
+        self.failure.get().cloned().map_or(Ok(()), Err)
+    }
+
+    /// What it takes.
+    pub fn usage(&self) -> FileUsage {
+        let usage = self.queue.lock().usage;
+        let is_waiting = |home: &Home| home.patience.is_waiting.load(Ordering::Relaxed);
+        FileUsage {
+            file_bytes: self.home.as_ref().map_or(0, Home::allocated),
+            waits_for_room: self.home.as_ref().is_some_and(is_waiting),
+            ..usage
+        }
+    }
+
+    /// Whether the next cut may have to wait.
+    pub fn is_behind(&self) -> bool {
+        self.queue.lock().usage.waiting_bytes > MAX_WAITING_BYTES / 2
+    }
+
+    /// Has the work compare all pairs with their checksums and their sum.
+    pub fn scrub(&self) {
+        self.wants_scrub.store(true, Ordering::Relaxed);
+        self.wake();
+    }
+
+    pub(crate) fn stop_waiting(&self) {
+        if let Some(home) = &self.home {
+            home.patience.waits.store(false, Ordering::Relaxed);
+        }
+    }
+
+    fn wake(&self) {
+        // If it is full, the thread has yet to look.
+        let _ = self.more.get().map(|more| more.try_send(()));
+    }
+
+    pub(crate) fn view(&self) -> Arc<View> {
+        Arc::clone(&self.queue.lock().view)
+    }
+
+    pub(crate) fn last_cut(self: &Arc<Self>) -> Cut {
+        let queue = self.queue.lock();
+        Cut {
+            view: View::clone(&queue.view),
+            file: Arc::clone(self),
+            number: queue.flushed + queue.heads.len() as u64,
+        }
+    }
+
+    /// Flushes all cuts so far, and returns the map and the head that the file has then.
+    pub(crate) fn settled(self: &Arc<Self>) -> Result<(View, Vec<u8>), MapError> {
+        self.last_cut().flushed()?;
+        let reader = self.writing.lock().tree.read()?;
+        view_of(reader)
+    }
+
+    pub(crate) fn add(
+        &self,
+        layer: Layer,
+        accounts: Accounts,
+        head: Option<Head>,
+    ) -> Result<(), MapError> {
+        let (is_behind, oldest) = {
+            let queue = &mut *self.queue.lock();
+            queue.usage.waiting_bytes += layer.bytes;
+            queue.heads.push_back(head);
+            let view = Arc::make_mut(&mut queue.view);
+            view.layers.push(Arc::new(layer));
+            view.accounts = accounts;
+            let is_behind = queue.usage.waiting_bytes > MAX_WAITING_BYTES;
+            (is_behind, queue.flushed + 1)
+        };
+        self.wake();
+        match is_behind {
+            true => self.flush_upto(oldest),
+            false => self.check(),
+        }
+    }
+
+    fn flush_upto(&self, number: u64) -> Result<(), MapError> {
+        let is_flushed = || self.queue.lock().flushed >= number;
+        if is_flushed() {
+            return self.check();
+        }
+        self.write(|writing| match is_flushed() {
+            true => Ok(()),
+            false => self.flush(writing).map(drop),
+        })
+    }
+
+    /// After an error the file is written no more.
+    fn write<T>(
+        &self,
+        work: impl FnOnce(&mut Writing) -> Result<T, MapError>,
+    ) -> Result<T, MapError> {
+        let mut writing = self.writing.lock();
+        self.check()?;
+        let result = work(&mut writing).inspect_err(|error| {
+            tracing::error!(map = ?self.id(), %error, "a map cannot be used any more");
+            self.failure.get_or_init(|| error.clone());
+        });
+        // Or the thread would take it again before those who wait for a flush.
+        parking_lot::MutexGuard::unlock_fair(writing);
+        result
+    }
+
+    /// Flushes what waits, and does a step of other work. Returns whether there was anything to do.
+    pub fn work(&self) -> Result<bool, MapError> {
+        self.write(|writing| {
+            let has_flushed = self.flush(writing)?;
+            Ok(self.collect_garbage(writing)? || self.walk(writing)? || has_flushed)
+        })
+    }
+
+    /// Writes all cuts that wait, in one transaction. Returns whether there were any.
+    fn flush(&self, writing: &mut Writing) -> Result<bool, MapError> {
+        let (view, head) = {
+            let mut queue = self.queue.lock();
+            let Some(head) = queue.heads.back_mut().map(Option::take) else {
+                return Ok(false);
+            };
+            (Arc::clone(&queue.view), head)
+        };
+        let head = head.map(|head| head()).transpose()?;
+        let writes = || {
+            let layers = view.layers.iter().map(|layer| &**layer);
+            merged(layers, (Unbounded, Unbounded), false)
+        };
+        if let (Some(walk), Some(before)) = (&mut writing.walk, &view.tree) {
+            walk.follow(before, writes())?;
+        }
+        writing.tree.commit(|writer| {
+            writes().try_for_each(|(key, value)| writer.write(key, value))?;
+            writer.set_head(head.as_deref().map(|head| (&view.accounts, head)))
+        })?;
+        let since = |accounts: &Accounts| accounts.former.map(|former| former.since);
+        // A former state may also have come and gone between two flushes.
+        writing.may_have_garbage |=
+            since(&writing.accounts) != since(&view.accounts) || view.accounts.former.is_none();
+        writing.accounts = view.accounts;
+        self.publish(writing, view.layers.len())?;
+        Ok(true)
+    }
+
+    /// Lets readers use the last commit, which has the oldest `layers`.
+    fn publish(&self, writing: &Writing, layers: usize) -> Result<(), MapError> {
+        let tree = Some(Arc::new(writing.tree.read()?));
+        // Freed after the lock is released.
+        let _old = {
+            let queue = &mut *self.queue.lock();
+            let view = View {
+                tree,
+                layers: queue.view.layers[layers..].to_vec(),
+                accounts: queue.view.accounts,
+            };
+            queue.usage.waiting_bytes = view.layers.iter().map(|layer| layer.bytes).sum();
+            queue.usage.flushes += u64::from(layers > 0);
+            queue.flushed += layers as u64;
+            let heads: Vec<_> = queue.heads.drain(..layers).collect();
+            (heads, std::mem::replace(&mut queue.view, Arc::new(view)))
+        };
+        Ok(())
+    }
+
+    /// Deletes some pairs of former states that were given up. Returns whether there were any.
+    fn collect_garbage(&self, writing: &mut Writing) -> Result<bool, MapError> {
+        if !writing.may_have_garbage {
+            return Ok(false);
+        }
+        let kept = writing.accounts.former;
+        let end = kept.map_or(vec![FORMER + 1], |former| former_key(former.since, &[]));
+        let (mut keys, bounds) = (Vec::new(), (Included(&[FORMER][..]), Excluded(&end[..])));
+        let reader = writing.tree.read()?;
+        writing.may_have_garbage = !reader.scan(bounds, false, |key, _| {
+            keys.push(key.to_vec());
+            keys.len() < GARBAGE_PAIRS
+        })?;
+        if keys.is_empty() {
+            return Ok(false);
+        }
+        let deletes = || keys.iter().map(|key| (&key[..], None));
+        if let Some(walk) = &mut writing.walk {
+            walk.follow(&reader, deletes())?;
+        }
+        drop(reader);
+        let tree = &writing.tree;
+        tree.commit(|writer| deletes().try_for_each(|(key, none)| writer.write(key, none)))?;
+        self.publish(writing, 0)?;
+        Ok(true)
+    }
+
+    /// Does a step of a scrub or of the copy that shrinks the file. Returns whether one is under way.
+    fn walk(&self, writing: &mut Writing) -> Result<bool, MapError> {
+        let Some(home) = &self.home else {
+            return Ok(false);
+        };
+        if writing.walk.is_none() {
+            let is_due = self.wants_scrub.swap(false, Ordering::Relaxed)
+                || Instant::now() >= writing.next_scrub;
+            let shrinks = walk::is_worth_shrinking(home, &writing.accounts);
+            writing.walk = (shrinks || is_due).then(|| Walk::begin(shrinks.then_some(home)));
+        }
+        let Some(walk) = &mut writing.walk else {
+            return Ok(false);
+        };
+        let reader = writing.tree.read()?;
+        if !walk.step(&reader)?
+            && let Some(walk) = writing.walk.take()
+        {
+            if let Some(copy) = walk.finish(&reader, &writing.accounts)? {
+                writing.tree = copy;
+                self.publish(writing, 0)?;
+            }
+            writing.next_scrub = Instant::now() + SCRUB_INTERVAL;
+            self.queue.lock().usage.scrubs += 1;
+        }
+        Ok(true)
+    }
+}
+
+/// The map and the head of a commit.
+pub(crate) fn view_of(reader: Reader) -> Result<(View, Vec<u8>), MapError> {
+    let unfinished = || MapError::damaged("it was never filled to its end");
+    let (accounts, head) = reader.head()?.ok_or_else(unfinished)?;
+    let view = View {
+        tree: Some(Arc::new(reader)),
+        layers: Vec::new(),
+        accounts,
+    };
+    Ok((view, head))
+}
+
+fn serve(file: &Weak<MapFile>, news: &Receiver<()>) {
+    let mut pause = Duration::ZERO;
+    while news.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected) {
+        let started = Instant::now();
+        pause = match file.upgrade().map(|file| file.work()) {
+            // Work that no cut waits for takes at most half of a processor.
+            Some(Ok(true)) => started.elapsed().min(IDLE_PAUSE),
+            Some(Ok(false)) => IDLE_PAUSE,
+            Some(Err(_)) | None => return,
+        };
+    }
+}
+
+impl Drop for MapFile {
+    /// redb writes when it closes the file.
+    fn drop(&mut self) {
+        self.stop_waiting();
+    }
+}
+
+impl fmt::Debug for MapFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("MapFile").field(&self.id()).finish()
+    }
+}

@@ -1,0 +1,320 @@
+//! The files of maps, on a disk that may be full.
+
+use std::fmt::Debug;
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use redb::StorageBackend;
+
+/// Bytes between two syncs. Otherwise the system would write a whole flush at its end, and commits of the log would wait.
+const SYNC_BYTES: u64 = 4 << 20;
+
+/// The pause before a full disk is tried again.
+const FULL_PAUSE: Duration = Duration::from_millis(200);
+
+/// The size of a disk and its room, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Space {
+    /// What it holds.
+    pub total: u64,
+    /// What is left of that.
+    pub free: u64,
+}
+
+impl Space {
+    /// The room below which nothing should grow but the log, in bytes.
+    pub fn reserve(&self) -> u64 {
+        (self.total / 8).min(512 << 20)
+    }
+
+    /// The room that a flush leaves to the log and the snapshots.
+    pub(crate) fn floor(&self) -> u64 {
+        self.reserve() / 4
+    }
+}
+
+/// Where maps have their files. Tests have one that fails.
+pub trait Folder: Debug + Send + Sync {
+    /// Creates an empty file, or empties one. Its name is durable on return.
+    fn create(&self, name: &str) -> io::Result<Box<dyn StorageBackend>>;
+    /// Opens a file.
+    fn open(&self, name: &str) -> io::Result<Box<dyn StorageBackend>>;
+    /// Replaces a file by another that is synced. Durable on return.
+    fn replace(&self, name: &str, by: &str) -> io::Result<()>;
+    /// Deletes a file.
+    fn remove(&self, name: &str) -> io::Result<()>;
+    /// The names of all files.
+    fn list(&self) -> io::Result<Vec<String>>;
+    /// What a file takes of the disk, in bytes. Files have holes, so that can be far less than its length.
+    fn allocated(&self, name: &str) -> io::Result<u64>;
+    /// The disk.
+    fn space(&self) -> io::Result<Space>;
+}
+
+/// An existing folder of the file system.
+#[derive(Debug)]
+pub struct OsFolder(pub PathBuf);
+
+impl OsFolder {
+    fn options() -> OpenOptions {
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).mode(0o600);
+        options
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        File::open(&self.0)?.sync_all()
+    }
+}
+
+impl Folder for OsFolder {
+    fn create(&self, name: &str) -> io::Result<Box<dyn StorageBackend>> {
+        let mut options = Self::options();
+        let file = options
+            .create(true)
+            .truncate(true)
+            .open(self.0.join(name))?;
+        self.sync()?;
+        Ok(Box::new(OsFile(file)))
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn StorageBackend>> {
+        let file = Self::options().open(self.0.join(name))?;
+        // An earlier process may have been killed before it synced the file, or its name.
+        file.sync_data()?;
+        self.sync()?;
+        Ok(Box::new(OsFile(file)))
+    }
+
+    #[allow(clippy::disallowed_methods, reason = "the sync follows")]
+    fn replace(&self, name: &str, by: &str) -> io::Result<()> {
+        fs::rename(self.0.join(by), self.0.join(name))?;
+        self.sync()
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        fs::remove_file(self.0.join(name))
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        let name = |entry: fs::DirEntry| entry.file_name().to_string_lossy().into_owned();
+        fs::read_dir(&self.0)?
+            .map(|entry| entry.map(name))
+            .collect()
+    }
+
+    fn allocated(&self, name: &str) -> io::Result<u64> {
+        Ok(fs::metadata(self.0.join(name))?.blocks() * 512)
+    }
+
+    fn space(&self) -> io::Result<Space> {
+        let disk = rustix::fs::statvfs(&self.0)?;
+        Ok(Space {
+            total: disk.f_blocks.saturating_mul(disk.f_frsize),
+            free: disk.f_bavail.saturating_mul(disk.f_frsize),
+        })
+    }
+}
+
+/// Needs no lock: the data directory has one.
+#[derive(Debug)]
+pub(crate) struct OsFile(pub(crate) File);
+
+impl StorageBackend for OsFile {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.0.read_exact_at(out, offset)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.set_len(len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.0.write_all_at(data, offset)
+    }
+}
+
+/// Whether a write that finds no room waits for it.
+#[derive(Debug, Default)]
+pub(crate) struct Patience {
+    pub(crate) waits: AtomicBool,
+    pub(crate) is_waiting: AtomicBool,
+    /// Set while the copy that shrinks the file is written. That gives up instead, so that it delays no flush.
+    pub(crate) is_copying: AtomicBool,
+}
+
+impl Patience {
+    fn has_some(&self) -> bool {
+        self.waits.load(Ordering::Relaxed) && !self.is_copying.load(Ordering::Relaxed)
+    }
+
+    /// Runs `work`, whose writes do not wait.
+    pub(crate) fn suspended<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.is_copying.store(true, Ordering::Relaxed);
+        let result = work();
+        self.is_copying.store(false, Ordering::Relaxed);
+        result
+    }
+}
+
+/// A file whose writes wait while the disk is full. redb would refuse reads, too, after an error.
+#[derive(Debug)]
+pub(crate) struct Patient {
+    file: Box<dyn StorageBackend>,
+    folder: Arc<dyn Folder>,
+    name: String,
+    patience: Arc<Patience>,
+    unsynced: AtomicU64,
+    /// What the file took of the disk at the last look.
+    allocated: AtomicU64,
+}
+
+impl Patient {
+    pub(crate) fn new(
+        file: Box<dyn StorageBackend>,
+        (folder, name): (&Arc<dyn Folder>, &str),
+        patience: &Arc<Patience>,
+    ) -> Self {
+        Self {
+            file,
+            allocated: folder.allocated(name).unwrap_or_default().into(),
+            folder: Arc::clone(folder),
+            name: name.to_owned(),
+            patience: Arc::clone(patience),
+            unsynced: AtomicU64::new(0),
+        }
+    }
+
+    fn with_room(&self, attempt: impl Fn() -> io::Result<()>) -> io::Result<()> {
+        let is_waiting = &self.patience.is_waiting;
+        let is_full = |error: &io::Error| {
+            use io::ErrorKind::{QuotaExceeded, StorageFull};
+            matches!(error.kind(), StorageFull | QuotaExceeded) && self.patience.has_some()
+        };
+        let mut result = attempt();
+        if result.as_ref().is_err_and(is_full) {
+            tracing::error!(file = self.name, "the disk is full: a flush waits for room");
+            is_waiting.store(true, Ordering::Relaxed);
+            while result.as_ref().is_err_and(is_full) {
+                std::thread::sleep(FULL_PAUSE);
+                result = attempt();
+            }
+            is_waiting.store(false, Ordering::Relaxed);
+        }
+        result
+    }
+
+    /// A file that grows leaves some room to the log, without which the node would stop.
+    fn leave_room(&self) -> io::Result<()> {
+        let allocated = self.folder.allocated(&self.name).unwrap_or_default();
+        if self.allocated.swap(allocated, Ordering::Relaxed) >= allocated {
+            return Ok(());
+        }
+        self.with_room(|| match self.folder.space()? {
+            space if space.free < space.floor() => Err(io::ErrorKind::StorageFull.into()),
+            _ => Ok(()),
+        })
+    }
+}
+
+impl StorageBackend for Patient {
+    fn len(&self) -> io::Result<u64> {
+        self.file.len()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.file.read(offset, out)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.with_room(|| self.file.set_len(len))
+    }
+
+    /// Never repeated: after a failure the system may have dropped the data, and would report success.
+    fn sync_data(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.with_room(|| self.file.write(offset, data))?;
+        let bytes = data.len() as u64;
+        if self.unsynced.fetch_add(bytes, Ordering::Relaxed) + bytes >= SYNC_BYTES {
+            self.unsynced.store(0, Ordering::Relaxed);
+            self.file.sync_data()?;
+            self.leave_room()?;
+        }
+        Ok(())
+    }
+}
+
+/// A file that stays as it is. redb writes when it opens and closes one, which is kept in memory.
+#[derive(Debug)]
+pub(crate) struct Untouched {
+    file: File,
+    file_bytes: u64,
+    len: AtomicU64,
+    writes: Mutex<Vec<(u64, Vec<u8>)>>,
+}
+
+impl Untouched {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        let file = File::open(path)?;
+        let file_bytes = file.metadata()?.len();
+        Ok(Self {
+            file,
+            file_bytes,
+            len: file_bytes.into(),
+            writes: Mutex::default(),
+        })
+    }
+}
+
+impl StorageBackend for Untouched {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.len.load(Ordering::Relaxed))
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let end = offset + out.len() as u64;
+        let stored = self.file_bytes.clamp(offset, end) - offset;
+        out.fill(0);
+        self.file
+            .read_exact_at(&mut out[..stored as usize], offset)?;
+        for (at, data) in self.writes.lock().iter() {
+            let (from, to) = (offset.max(*at), end.min(at + data.len() as u64));
+            if from < to {
+                let part = &data[(from - at) as usize..(to - at) as usize];
+                out[(from - offset) as usize..][..part.len()].copy_from_slice(part);
+            }
+        }
+        Ok(())
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.len.store(len, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.writes.lock().push((offset, data.to_vec()));
+        Ok(())
+    }
+}

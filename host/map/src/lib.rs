@@ -1,0 +1,41 @@
+//! The state of a stored machine: an ordered, transactional map in a redb file. Knows neither modules nor the log.
+//!
+//! ```text
+//! maps      the maps of a node
+//! map       a map that is written: undo, cuts, and what its keys were before an activation
+//! stream    a map as bytes, for backups and other nodes
+//! file      flushes what was cut, in the background
+//! walk      reads a whole file between flushes: the scrub, and the copy that shrinks it
+//! view      a map at one moment: layers in memory above the tree
+//! tree      redb
+//! folder    files, on a disk that may be full
+//! accounts  size and hash, and the parts of the key space
+//! ```
+//!
+//! Writes go to a layer in memory. A *cut* freezes that layer, and a flush writes it in one transaction, together with a
+//! *head* that says how far the map is. So a file always has the state of some cut, and the log is its write-ahead log.
+
+mod accounts;
+mod error;
+mod file;
+mod folder;
+mod map;
+mod maps;
+mod stream;
+#[cfg(test)]
+mod tests;
+mod tree;
+mod view;
+mod walk;
+
+pub use accounts::{Accounts, Former, MAX_FORMER_BYTES, Tally};
+pub use error::MapError;
+pub use file::{Cut, FileUsage, Head, MapFile};
+pub use folder::{Folder, OsFolder, Space};
+pub use map::{Map, Mark, Undo};
+pub use maps::{Flushing, MapId, Maps, inspect};
+pub use stream::{Export, Import};
+pub use view::{Span, View};
+
+/// A key or a value. Clones share it.
+pub type Data = std::sync::Arc<[u8]>;

@@ -1,0 +1,224 @@
+//! The maps of a node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::file::view_of;
+use crate::folder::{OsFile, Patience, Patient, Untouched};
+use crate::tree::Tree;
+use crate::walk::Walk;
+use crate::{Folder, Map, MapError, MapFile, Space, View};
+
+const EXTENSION: &str = "redb";
+
+/// The least time from one attempt to shrink a file to the next. Flushes may fill it again at once.
+const SHRINK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Names a map on one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MapId(pub u64);
+
+impl MapId {
+    /// The name of its file.
+    pub fn file_name(self) -> String {
+        format!("{self}.{EXTENSION}")
+    }
+}
+
+impl fmt::Display for MapId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// Who flushes the cuts of maps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Flushing {
+    /// Each file has a thread, which waits while the disk is full.
+    Threads,
+    /// Whoever waits for a cut, or calls [`Maps::work`].
+    ByHand,
+    /// As by hand, but the maps that exist are not written. For entries that may not be committed.
+    OnlyNew,
+}
+
+/// Where a map has its file.
+#[derive(Debug, Clone)]
+pub(crate) struct Home {
+    pub(crate) folder: Arc<dyn Folder>,
+    pub(crate) id: MapId,
+    pub(crate) patience: Arc<Patience>,
+    last_shrink: Arc<Mutex<Option<Instant>>>,
+}
+
+impl Home {
+    pub(crate) fn name(&self) -> String {
+        self.id.file_name()
+    }
+
+    pub(crate) fn name_of_copy(&self) -> String {
+        format!("{}.copy", self.id)
+    }
+
+    pub(crate) fn allocated(&self) -> u64 {
+        self.folder.allocated(&self.name()).unwrap_or_default()
+    }
+
+    pub(crate) fn create_copy(&self) -> io::Result<Patient> {
+        let file = self.folder.create(&self.name_of_copy())?;
+        Ok(Patient::new(
+            file,
+            (&self.folder, &self.name()),
+            &self.patience,
+        ))
+    }
+
+    pub(crate) fn may_shrink(&self) -> bool {
+        let last = *self.last_shrink.lock();
+        last.is_none_or(|last| last.elapsed() >= SHRINK_INTERVAL)
+    }
+
+    pub(crate) fn postpone_shrinking(&self) {
+        *self.last_shrink.lock() = Some(Instant::now());
+    }
+}
+
+/// The maps of a node. Clones share them.
+#[derive(Debug, Clone)]
+pub struct Maps {
+    folder: Arc<dyn Folder>,
+    flushing: Flushing,
+    open: Arc<Mutex<BTreeMap<MapId, Opened>>>,
+}
+
+/// A file stays open until [`Maps::retain`] deletes it: views outlive their map, and redb must not have it open twice.
+type Opened = Arc<MapFile>;
+
+impl Maps {
+    /// The maps in a folder.
+    pub fn new(folder: Arc<dyn Folder>, flushing: Flushing) -> Self {
+        Self {
+            folder,
+            flushing,
+            open: Arc::default(),
+        }
+    }
+
+    /// An empty map with a new file.
+    pub fn create(&self) -> Result<Map, MapError> {
+        // Not counted up: a snapshot may name a map whose file is lost.
+        let file = self.start(MapId(fastrand::u64(..)), true)?;
+        Ok(Map::of(file))
+    }
+
+    /// An empty map that ends with its process. Without a folder, it stays in memory.
+    pub fn scratch(folder: Option<&Path>) -> Result<Map, MapError> {
+        let Some(folder) = folder else {
+            return Ok(Map::default());
+        };
+        let tree = Tree::create(OsFile(tempfile::tempfile_in(folder)?))?;
+        Ok(Map::of(MapFile::new(tree, None)?))
+    }
+
+    /// A map at its last cut, and the head of that. Whoever has written it before must have ended.
+    pub fn resume(&self, id: MapId) -> Result<(Map, Vec<u8>), MapError> {
+        let file = self.start(id, false)?;
+        let (view, head) = file.settled()?;
+        match self.flushing {
+            Flushing::OnlyNew => Ok((view.into(), head)),
+            Flushing::Threads | Flushing::ByHand => Ok((Map::of(file), head)),
+        }
+    }
+
+    /// A map at one of its last cuts, and the head of that. It may be in use.
+    pub fn read(&self, id: MapId) -> Result<(View, Vec<u8>), MapError> {
+        self.start(id, false)?.settled()
+    }
+
+    fn start(&self, id: MapId, is_new: bool) -> Result<Arc<MapFile>, MapError> {
+        let mut open = self.open.lock();
+        if let Some(file) = open.get(&id) {
+            return Ok(Arc::clone(file));
+        }
+        let (name, patience) = (id.file_name(), Arc::<Patience>::default());
+        let patient = |file| Patient::new(file, (&self.folder, &name), &patience);
+        let tree = match is_new {
+            true => Tree::create(patient(self.folder.create(&name)?))?,
+            false => Tree::open(patient(self.folder.open(&name).map_err(missing(id))?))?,
+        };
+        let home = Home {
+            folder: Arc::clone(&self.folder),
+            id,
+            patience: Arc::clone(&patience),
+            last_shrink: Arc::default(),
+        };
+        let file = MapFile::new(tree, Some(home))?;
+        if self.flushing == Flushing::Threads {
+            patience.waits.store(true, Ordering::Relaxed);
+            file.work_in_background()?;
+        }
+        open.insert(id, Arc::clone(&file));
+        Ok(file)
+    }
+
+    fn all(&self) -> Vec<Arc<MapFile>> {
+        self.open.lock().values().cloned().collect()
+    }
+
+    /// Deletes the files of all maps that are neither `named` nor in use.
+    pub fn retain(&self, named: &BTreeSet<MapId>) -> io::Result<()> {
+        let mut open = self.open.lock();
+        let is_unused =
+            |id: &MapId, file: &mut Opened| !named.contains(id) && Arc::strong_count(file) == 1;
+        let unused: Vec<_> = open.extract_if(.., is_unused).collect();
+        let named = named.iter().map(|id| id.file_name());
+        let copies = open.keys().map(|id| format!("{id}.copy"));
+        let in_use = open.keys().map(|id| id.file_name());
+        let kept: BTreeSet<String> = named.chain(in_use).chain(copies).collect();
+        let mut names = self.folder.list()?;
+        drop(open);
+        drop(unused);
+        names.retain(|name| !kept.contains(name));
+        names.iter().try_for_each(|name| self.folder.remove(name))
+    }
+
+    /// Does a step of the work of each open map. Returns whether any had some.
+    pub fn work(&self) -> bool {
+        let worked = self.all().into_iter().map(|file| file.work());
+        worked.filter(|worked| matches!(worked, Ok(true))).count() > 0
+    }
+
+    /// The disk.
+    pub fn space(&self) -> io::Result<Space> {
+        self.folder.space()
+    }
+
+    /// Lets flushes fail that wait for room, so that the node can stop.
+    pub fn stop_waiting(&self) {
+        self.all().iter().for_each(|file| file.stop_waiting());
+    }
+}
+
+fn missing(id: MapId) -> impl Fn(io::Error) -> MapError {
+    move |error| MapError::damaged(format!("cannot open maps/{}: {error}", id.file_name()))
+}
+
+/// Reads a file that no node uses, and does not change it. Returns the map and its head. With `scrubs`, checks all pairs.
+pub fn inspect(path: &Path, scrubs: bool) -> Result<(View, Vec<u8>), MapError> {
+    let file = Untouched::open(path).map_err(MapError::damaged)?;
+    let tree = Tree::open(file)?;
+    let (view, head) = view_of(tree.read()?)?;
+    if scrubs {
+        let (mut walk, reader) = (Walk::default(), tree.read()?);
+        while walk.step(&reader)? {}
+        walk.finish(&reader, &view.accounts)?;
+    }
+    Ok((view, head))
+}

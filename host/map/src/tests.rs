@@ -1,0 +1,431 @@
+//! Maps against a `BTreeMap`, and with damaged files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use fastrand::Rng;
+use redb::StorageBackend;
+use tempfile::TempDir;
+
+use super::*;
+
+type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
+
+fn maps_in(folder: &TempDir, flushing: Flushing) -> Maps {
+    Maps::new(Arc::new(OsFolder(folder.path().into())), flushing)
+}
+
+fn head(byte: u8) -> Option<Head> {
+    Some(Box::new(move || Ok(vec![byte])))
+}
+
+fn id_of(map: &Map) -> MapId {
+    map.file().unwrap().id().unwrap()
+}
+
+fn flush(map: &mut Map) {
+    map.cut(head(0)).unwrap();
+    map.last_cut().unwrap().flushed().unwrap();
+}
+
+fn pairs_of(map: &Map) -> Pairs {
+    let mut pairs = Pairs::new();
+    let read = |key: &[u8], value: &[u8]| pairs.insert(key.into(), value.into()).is_none();
+    map.scan(Span::default(), read).unwrap();
+    pairs
+}
+
+fn copy_of(view: View, chunk_bytes: usize) -> Result<Map, MapError> {
+    let expected = Export::bytes_of(view.accounts());
+    let (mut export, mut import, mut bytes) = (Export::new(view), Import::new(Map::default()), 0);
+    while let Some(chunk) = export.read(chunk_bytes)? {
+        bytes += chunk.len() as u64;
+        import.write(&chunk)?;
+    }
+    assert_eq!(bytes, expected);
+    import.finish()
+}
+
+fn key(rng: &mut Rng) -> Vec<u8> {
+    (0..rng.usize(..4))
+        .map(|_| [0, 1, 7, 255][rng.usize(..4)])
+        .collect()
+}
+
+fn write(rng: &mut Rng, map: &mut Map, model: &mut Pairs) {
+    let key = key(rng);
+    let value = (rng.u8(..3) > 0).then(|| vec![rng.u8(..3); rng.usize(..3) * 40]);
+    let old = map.set(&key, value.as_deref()).unwrap();
+    let expected = match value {
+        Some(value) => model.insert(key, value),
+        None => model.remove(&key),
+    };
+    assert_eq!(old.as_deref(), expected.as_deref());
+}
+
+fn compare_a_scan(rng: &mut Rng, map: &Map, model: &Pairs) {
+    let (start, end) = (key(rng), rng.bool().then(|| key(rng)));
+    let (backwards, most) = (rng.bool(), rng.usize(1..30));
+    let is_within = |key: &Vec<u8>| *key >= start && end.as_ref().is_none_or(|end| key < end);
+    let mut expected: Vec<_> = model
+        .clone()
+        .into_iter()
+        .filter(|(key, _)| is_within(key))
+        .collect();
+    if backwards {
+        expected.reverse();
+    }
+    expected.truncate(most);
+    let (mut found, end) = (Vec::new(), end.as_deref());
+    let span = Span {
+        start: &start,
+        end,
+        backwards,
+    };
+    let read = |key: &[u8], value: &[u8]| {
+        found.push((key.to_vec(), value.to_vec()));
+        found.len() < most
+    };
+    map.scan(span, read).unwrap();
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn a_map_behaves_as_a_btree_map_through_undos_cuts_flushes_scrubs_and_restarts() {
+    for seed in 0..6 {
+        let (rng, folder) = (&mut Rng::with_seed(seed), TempDir::new().unwrap());
+        let mut maps = maps_in(&folder, Flushing::ByHand);
+        let (mut map, mut model) = (maps.create().unwrap(), Pairs::new());
+        let (mut former, mut scrubs): (Option<Pairs>, _) = (None, 0);
+        for step in 1..1_500 {
+            match rng.u8(..100) {
+                0..55 => write(rng, &mut map, &mut model),
+                55..70 => compare_a_scan(rng, &map, &model),
+                70..78 => {
+                    let (mark, accounts, mut undone) = (map.mark(), *map.accounts(), model.clone());
+                    (0..5).for_each(|_| write(rng, &mut map, &mut undone));
+                    map.wake_at(Some(step));
+                    map.undo(mark);
+                    assert_eq!(*map.accounts(), accounts);
+                }
+                78..86 => drop(map.cut(head(0)).unwrap()),
+                86..93 => {
+                    map.file().unwrap().scrub();
+                    map.file().unwrap().work().unwrap();
+                }
+                93..95 => {
+                    map.keep_former(step);
+                    former = Some(model.clone());
+                }
+                95..97 => {
+                    let Some(kept) = map.accounts().former else {
+                        continue;
+                    };
+                    map.keep_former(step);
+                    map.go_back(kept).unwrap();
+                    model = former.replace(model).unwrap();
+                }
+                97..99 => {
+                    let copy = copy_of(map.view(), rng.usize(1..300)).unwrap();
+                    assert_eq!(
+                        (pairs_of(&copy), copy.accounts()),
+                        (model.clone(), map.accounts())
+                    );
+                }
+                _ => {
+                    flush(&mut map);
+                    scrubs += map.file().unwrap().usage().scrubs;
+                    let id = id_of(&map);
+                    drop((map, maps));
+                    maps = maps_in(&folder, Flushing::ByHand);
+                    map = maps.resume(id).unwrap().0;
+                }
+            }
+        }
+        assert_eq!(pairs_of(&map), model, "seed {seed}");
+        assert!(scrubs > 3, "seed {seed}: only {scrubs} scrubs have ended");
+    }
+}
+
+#[test]
+fn the_hash_depends_on_the_pairs_and_not_on_their_history() {
+    let (mut one, mut other) = (Map::default(), Map::default());
+    for (key, value) in [(b"a", b"1"), (b"b", b"2")] {
+        one.set(key, Some(value)).unwrap();
+    }
+    for (key, value) in [(b"b", b"3"), (b"c", b"4"), (b"a", b"1"), (b"b", b"2")] {
+        other.set(key, Some(value)).unwrap();
+    }
+    assert_ne!(one.accounts().live, other.accounts().live);
+    other.set(b"c", None).unwrap();
+    assert_eq!(one.accounts().live, other.accounts().live);
+    // Nodes of different releases compare it.
+    assert_eq!(one.accounts().live.hash, 0);
+}
+
+#[test]
+fn a_former_state_ends_with_its_time_and_is_deleted_from_the_file() {
+    let folder = TempDir::new().unwrap();
+    let maps = maps_in(&folder, Flushing::ByHand);
+    let mut map = maps.create().unwrap();
+    map.keep_former(7);
+    map.set(b"key", Some(b"new")).unwrap();
+    flush(&mut map);
+    let keys_in_file = |map: &Map| {
+        let (all, mut keys) = (std::ops::Bound::Unbounded, 0);
+        let count = |_: &[u8], _: &[u8]| {
+            keys += 1;
+            true
+        };
+        map.view()
+            .scan_file(None, (all, all), false, count)
+            .unwrap();
+        keys
+    };
+    map.age_former(5_000, 100);
+    map.age_former(5_099, 100);
+    while maps.work() {}
+    assert_eq!(
+        (map.accounts().former.is_some(), keys_in_file(&map)),
+        (true, 2)
+    );
+    map.age_former(5_100, 100);
+    flush(&mut map);
+    while maps.work() {}
+    assert_eq!((map.accounts().former, keys_in_file(&map)), (None, 1));
+}
+
+/// A closed file with a thousand pairs.
+fn filled(folder: &TempDir) -> (MapId, PathBuf) {
+    let mut map = maps_in(folder, Flushing::ByHand).create().unwrap();
+    for number in 0..1_000 {
+        let (key, value) = (format!("key-{number:04}"), format!("value-{number:04}"));
+        map.set(key.as_bytes(), Some(value.as_bytes())).unwrap();
+    }
+    flush(&mut map);
+    (id_of(&map), folder.path().join(id_of(&map).file_name()))
+}
+
+/// Changes the last byte of each place that has `text`.
+fn damage(path: &PathBuf, text: &[u8]) {
+    let mut bytes = fs::read(path).unwrap();
+    let places = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text));
+    for at in places.collect::<Vec<_>>() {
+        bytes[at + text.len() - 1] ^= 0x40;
+    }
+    fs::write(path, bytes).unwrap();
+}
+
+#[test]
+fn a_damaged_pair_is_never_served() {
+    let folder = TempDir::new().unwrap();
+    let (id, path) = filled(&folder);
+    damage(&path, b"value-0500");
+    let (mut map, _) = maps_in(&folder, Flushing::ByHand).resume(id).unwrap();
+    assert_eq!(*map.get(b"key-0499").unwrap().unwrap(), *b"value-0499");
+    assert!(matches!(map.get(b"key-0500"), Err(MapError::Damaged(_))));
+    assert!(
+        map.scan(Span::default(), |_, value| value != b"value-050p")
+            .is_err()
+    );
+    assert!(copy_of(map.view(), 1 << 20).is_err());
+}
+
+#[test]
+fn the_scrub_finds_a_damaged_key_that_reads_take_for_missing() {
+    let folder = TempDir::new().unwrap();
+    let (id, path) = filled(&folder);
+    assert!(inspect(&path, true).is_ok());
+    damage(&path, b"key-0500");
+    let before = fs::read(&path).unwrap();
+    assert!(inspect(&path, false).is_ok() && inspect(&path, true).is_err());
+    assert!(
+        before == fs::read(&path).unwrap(),
+        "an inspection writes nothing"
+    );
+    let maps = maps_in(&folder, Flushing::ByHand);
+    let (mut map, _) = maps.resume(id).unwrap();
+    assert_eq!(map.get(b"key-0500").unwrap(), None);
+    map.file().unwrap().scrub();
+    while maps.work() {}
+    assert!(matches!(
+        map.file().unwrap().check(),
+        Err(MapError::Damaged(_))
+    ));
+}
+
+#[test]
+fn the_scrub_finds_a_pair_that_the_tree_has_lost() {
+    let folder = TempDir::new().unwrap();
+    let (_, path) = filled(&folder);
+    let file = fs::File::options()
+        .read(true)
+        .write(true)
+        .open(&path)
+        .unwrap();
+    let tree = tree::Tree::open(folder::OsFile(file)).unwrap();
+    tree.commit(|writer| writer.write(b"\0key-0500", None))
+        .unwrap();
+    drop(tree);
+    let error = inspect(&path, true).unwrap_err().to_string();
+    assert!(
+        error.contains("its 999 pairs do not have the sum of the 1000"),
+        "{error}"
+    );
+    assert!(copy_of(inspect(&path, false).unwrap().0, 1 << 20).is_err());
+}
+
+#[test]
+fn a_file_that_is_missing_empty_cut_short_or_unfinished_is_damaged() {
+    let folder = TempDir::new().unwrap();
+    let (id, path) = filled(&folder);
+    let whole = fs::read(&path).unwrap();
+    let is_damaged = |id| {
+        let resumed = maps_in(&folder, Flushing::ByHand).resume(id);
+        matches!(resumed, Err(MapError::Damaged(_)))
+    };
+    assert!(!is_damaged(id));
+    for content in [&[][..], &[7; 10_000], &whole[..100], &whole[..5_000]] {
+        fs::write(&path, content).unwrap();
+        assert!(is_damaged(id), "{} bytes", content.len());
+    }
+    fs::remove_file(&path).unwrap();
+    assert!(is_damaged(id));
+    let mut unfinished = maps_in(&folder, Flushing::ByHand).create().unwrap();
+    flush(&mut unfinished);
+    unfinished.cut(None).unwrap();
+    let id = unfinished.last_cut().unwrap().flushed().unwrap().unwrap();
+    drop(unfinished);
+    assert!(is_damaged(id));
+}
+
+#[test]
+fn damaged_copies_are_refused() {
+    let (rng, mut map) = (&mut Rng::with_seed(1), Map::default());
+    for number in 0..20_u8 {
+        map.set(&[number], Some(&[number; 3])).unwrap();
+    }
+    let whole = Export::new(map.view()).read(1 << 20).unwrap().unwrap();
+    let import = |bytes: &[u8]| {
+        let mut import = Import::new(Map::default());
+        import.write(bytes).and_then(|()| import.finish())
+    };
+    for at in 0..whole.len() {
+        assert!(import(&whole[..at]).is_err(), "cut at {at}");
+        let mut bytes = whole.clone();
+        bytes[at] ^= 1 << rng.u8(..8);
+        // The file around a copy has checksums, which cover its times too.
+        if let Ok(copy) = import(&bytes) {
+            assert_eq!(pairs_of(&copy), pairs_of(&map), "changed at {at}");
+        }
+    }
+}
+
+#[test]
+fn maps_are_deleted_once_they_are_neither_named_nor_used() {
+    let folder = TempDir::new().unwrap();
+    let maps = maps_in(&folder, Flushing::ByHand);
+    let [named, used, other] = [(); 3].map(|()| maps.create().unwrap());
+    let ids = [&named, &used].map(id_of);
+    drop((named, other));
+    maps.retain(&BTreeSet::from([ids[0]])).unwrap();
+    let left: BTreeSet<String> = OsFolder(folder.path().into())
+        .list()
+        .unwrap()
+        .into_iter()
+        .collect();
+    assert_eq!(left, ids.map(MapId::file_name).into());
+}
+
+#[test]
+fn entries_that_may_not_be_committed_do_not_reach_a_file() {
+    let folder = TempDir::new().unwrap();
+    let (id, path) = filled(&folder);
+    let maps = maps_in(&folder, Flushing::OnlyNew);
+    let (mut map, _) = maps.resume(id).unwrap();
+    map.set(b"later", Some(b"")).unwrap();
+    map.cut(head(9)).unwrap();
+    while maps.work() {}
+    assert!(map.get(b"later").unwrap().is_some());
+    drop((map, maps));
+    let (view, head) = inspect(&path, true).unwrap();
+    assert_eq!((view.accounts().live.pairs, head), (1_000, vec![0]));
+}
+
+/// A folder whose files find no room while a flag is set.
+#[derive(Debug)]
+struct Fillable<T>(T, Arc<AtomicBool>);
+
+impl Folder for Fillable<OsFolder> {
+    fn create(&self, name: &str) -> io::Result<Box<dyn StorageBackend>> {
+        Ok(Box::new(Fillable(self.0.create(name)?, self.1.clone())))
+    }
+    fn open(&self, name: &str) -> io::Result<Box<dyn StorageBackend>> {
+        self.0.open(name)
+    }
+    fn replace(&self, name: &str, by: &str) -> io::Result<()> {
+        self.0.replace(name, by)
+    }
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.0.remove(name)
+    }
+    fn list(&self) -> io::Result<Vec<String>> {
+        self.0.list()
+    }
+    fn allocated(&self, name: &str) -> io::Result<u64> {
+        self.0.allocated(name)
+    }
+    fn space(&self) -> io::Result<Space> {
+        self.0.space()
+    }
+}
+
+impl StorageBackend for Fillable<Box<dyn StorageBackend>> {
+    fn len(&self) -> io::Result<u64> {
+        self.0.len()
+    }
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.0.read(offset, out)
+    }
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.set_len(len)
+    }
+    fn sync_data(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        match self.1.load(Ordering::Relaxed) {
+            true => Err(io::ErrorKind::StorageFull.into()),
+            false => self.0.write(offset, data),
+        }
+    }
+}
+
+#[test]
+fn a_flush_waits_for_room_while_the_map_is_read_and_written() {
+    let (folder, is_full) = (TempDir::new().unwrap(), Arc::<AtomicBool>::default());
+    let fillable = Fillable(OsFolder(folder.path().into()), is_full.clone());
+    let maps = Maps::new(Arc::new(fillable), Flushing::Threads);
+    let mut map = maps.create().unwrap();
+    map.set(b"flushed", Some(b"1")).unwrap();
+    flush(&mut map);
+    for stops in [false, true] {
+        is_full.store(true, Ordering::Relaxed);
+        map.set(b"waits", Some(&[stops.into()])).unwrap();
+        map.cut(head(1)).unwrap();
+        while !map.file().unwrap().usage().waits_for_room {
+            std::thread::yield_now();
+        }
+        map.set(b"later", Some(b"3")).unwrap();
+        assert_eq!(pairs_of(&map).len(), 3);
+        match stops {
+            true => maps.stop_waiting(),
+            false => is_full.store(false, Ordering::Relaxed),
+        }
+        assert_eq!(map.last_cut().unwrap().flushed().is_err(), stops);
+    }
+}

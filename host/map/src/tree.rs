@@ -1,0 +1,225 @@
+//! The redb database of a map.
+//!
+//! ```text
+//! table  key              value
+//! pairs  see `accounts`   the value, then 4 bytes of the hash of the pair
+//! head   0, 1, 2...       pieces of: FORMAT, the accounts, the head, then 4 bytes of the hash of these
+//! ```
+//!
+//! redb checks no page when it reads, and may panic on a damaged one.
+
+use std::fmt;
+use std::ops::Bound;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use redb::{
+    Builder, Database, ReadOnlyTable, ReadableDatabase, ReadableTable, StorageBackend, Table,
+    TableDefinition,
+};
+
+use crate::accounts::hash;
+use crate::{Accounts, Data, MapError};
+
+type Bytes = &'static [u8];
+
+const PAIRS: TableDefinition<'_, Bytes, Bytes> = TableDefinition::new("pairs");
+const HEAD: TableDefinition<'_, u32, Bytes> = TableDefinition::new("head");
+
+const FORMAT: u8 = 1;
+
+/// redb rounds a large value up to a power of two.
+const HEAD_PIECE_BYTES: usize = (256 << 10) - 128;
+
+/// redb's cache for one map, in bytes. The system's page cache does the rest.
+const CACHE_BYTES: usize = 128 << 20;
+
+/// Keys of the file, from one bound to another.
+pub(crate) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+
+fn guarded<T>(work: impl FnOnce() -> Result<T, MapError>) -> Result<T, MapError> {
+    let unreadable = |_| Err(MapError::damaged("a page of its tree cannot be read"));
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(unreadable)
+}
+
+fn checksum(key: &[u8], value: &[u8]) -> [u8; 4] {
+    (hash(key, value) as u32).to_le_bytes()
+}
+
+fn checked<'a>(key: &[u8], stored: &'a [u8]) -> Result<&'a [u8], MapError> {
+    match stored.split_last_chunk() {
+        Some((value, found)) if *found == checksum(key, value) => Ok(value),
+        _ => Err(MapError::damaged("a pair does not match its checksum")),
+    }
+}
+
+/// An open database. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Tree(Arc<Database>);
+
+impl Tree {
+    /// Makes a database in an empty file.
+    pub(crate) fn create(file: impl StorageBackend) -> Result<Self, MapError> {
+        let tree = Self::with(file)?;
+        tree.commit(|writer| writer.set_head(None))?;
+        Ok(tree)
+    }
+
+    pub(crate) fn open(file: impl StorageBackend) -> Result<Self, MapError> {
+        match file.len()? {
+            0 => Err(MapError::damaged("its file is empty")),
+            _ => Self::with(file),
+        }
+    }
+
+    fn with(file: impl StorageBackend) -> Result<Self, MapError> {
+        guarded(|| {
+            let mut builder = Builder::new();
+            let builder = builder.set_cache_size(CACHE_BYTES);
+            // That would read the whole file.
+            let opened = builder
+                .set_check_integrity_on_open(false)
+                .create_with_backend(file);
+            Ok(Self(Arc::new(opened.map_err(MapError::writing)?)))
+        })
+    }
+
+    /// The last commit. The file cannot reuse what later ones replace until this is dropped.
+    pub(crate) fn read(&self) -> Result<Reader, MapError> {
+        guarded(|| {
+            let transaction = self.0.begin_read().map_err(MapError::damaged)?;
+            Ok(Reader {
+                pairs: transaction.open_table(PAIRS).map_err(MapError::damaged)?,
+                head: transaction.open_table(HEAD).map_err(MapError::damaged)?,
+                _tree: self.clone(),
+            })
+        })
+    }
+
+    /// Writes all or nothing, durably.
+    pub(crate) fn commit(
+        &self,
+        write: impl FnOnce(&mut Writer<'_>) -> Result<(), MapError>,
+    ) -> Result<(), MapError> {
+        guarded(|| {
+            let mut transaction = self.0.begin_write().map_err(MapError::writing)?;
+            // Otherwise a start after a crash would read the whole file.
+            transaction.set_quick_repair(true);
+            write(&mut Writer {
+                pairs: transaction.open_table(PAIRS).map_err(MapError::writing)?,
+                head: transaction.open_table(HEAD).map_err(MapError::writing)?,
+                buffer: Vec::new(),
+            })?;
+            transaction.commit().map_err(MapError::writing)
+        })
+    }
+}
+
+/// One commit of a tree.
+pub(crate) struct Reader {
+    pairs: ReadOnlyTable<Bytes, Bytes>,
+    head: ReadOnlyTable<u32, Bytes>,
+    /// Reads fail once the database is closed.
+    _tree: Tree,
+}
+
+impl Reader {
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Data>, MapError> {
+        guarded(|| match self.pairs.get(key).map_err(MapError::damaged)? {
+            Some(stored) => Ok(Some(checked(key, stored.value())?.into())),
+            None => Ok(None),
+        })
+    }
+
+    /// Calls `visit` with pairs for as long as it returns true. Returns whether it always has.
+    pub(crate) fn scan(
+        &self,
+        bounds: Bounds<'_>,
+        backwards: bool,
+        mut visit: impl FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<bool, MapError> {
+        guarded(|| {
+            let range = ReadableTable::range::<&[u8]>(&self.pairs, bounds);
+            let mut range = range.map_err(MapError::damaged)?;
+            while let Some(pair) = if backwards {
+                range.next_back()
+            } else {
+                range.next()
+            } {
+                let (key, stored) = pair.map_err(MapError::damaged)?;
+                if !visit(key.value(), checked(key.value(), stored.value())?) {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        })
+    }
+
+    /// What the last flush has said of the pairs. `None` while the map is being filled.
+    pub(crate) fn head(&self) -> Result<Option<(Accounts, Vec<u8>)>, MapError> {
+        let mut stored = Vec::new();
+        guarded(|| {
+            for piece in self.head.iter().map_err(MapError::damaged)? {
+                stored.extend_from_slice(piece.map_err(MapError::damaged)?.1.value());
+            }
+            Ok(())
+        })?;
+        if stored.is_empty() {
+            return Ok(None);
+        }
+        let whole = checked(&[], &stored)?.strip_prefix(&[FORMAT]);
+        let parts = whole.and_then(<[u8]>::split_first_chunk);
+        let (accounts, head) = parts.ok_or_else(|| MapError::damaged("its format is unknown"))?;
+        Ok(Some((Accounts::decode(accounts), head.to_vec())))
+    }
+}
+
+/// A commit in the making.
+pub(crate) struct Writer<'a> {
+    pairs: Table<'a, Bytes, Bytes>,
+    head: Table<'a, u32, Bytes>,
+    buffer: Vec<u8>,
+}
+
+impl Writer<'_> {
+    /// Sets or deletes a key.
+    pub(crate) fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), MapError> {
+        let written = match value {
+            Some(value) => {
+                self.buffer.clear();
+                self.buffer.extend_from_slice(value);
+                self.buffer.extend(checksum(key, value));
+                self.pairs.insert(key, self.buffer.as_slice())
+            }
+            None => self.pairs.remove(key),
+        };
+        written.map(drop).map_err(MapError::writing)
+    }
+
+    pub(crate) fn set_head(&mut self, head: Option<(&Accounts, &[u8])>) -> Result<(), MapError> {
+        let cleared = self.head.retain(|_, _| false);
+        cleared.map_err(MapError::writing)?;
+        let Some((accounts, head)) = head else {
+            return Ok(());
+        };
+        let mut stored = [&[FORMAT], &accounts.encode()[..], head].concat();
+        stored.extend(checksum(&[], &stored));
+        for (number, piece) in (0..).zip(stored.chunks(HEAD_PIECE_BYTES)) {
+            let written = self.head.insert(number, piece);
+            written.map_err(MapError::writing)?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Tree {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Tree")
+    }
+}
+
+impl fmt::Debug for Reader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Reader")
+    }
+}

@@ -1,0 +1,157 @@
+//! Reads a whole file in the order of its keys, a piece between two flushes, and checks it against its accounts. What a
+//! flush changes in the part that was read is taken into account. A walk that copies what it reads shrinks the file.
+
+use std::ops::Bound::{Included, Unbounded};
+
+use crate::accounts::LIVE;
+use crate::maps::Home;
+use crate::tree::{Reader, Tree, Writer};
+use crate::view::Write;
+use crate::{Accounts, MapError, Tally};
+
+/// What one step reads, in bytes.
+const PIECE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 4 << 20 };
+
+/// A file is shrunk if it has more than this many times its data, and more than flushes need for their pages.
+const MAX_FACTOR: u64 = 3;
+const FLUSH_BYTES: u64 = 256 << 20;
+
+/// Whether a copy would be much smaller than the file, and the disk has room for it.
+pub(crate) fn is_worth_shrinking(home: &Home, accounts: &Accounts) -> bool {
+    let data: u64 = accounts.tallies().iter().map(Tally::used_bytes).sum();
+    home.folder.space().is_ok_and(|space| {
+        let slack = FLUSH_BYTES.min(space.reserve() / 4);
+        let is_large = home.allocated() > (MAX_FACTOR * data).max(2 * data + slack);
+        is_large && space.free > 2 * data + space.floor() && home.may_shrink()
+    })
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Walk {
+    /// The first key that was not read yet.
+    next: Vec<u8>,
+    /// Of the module's pairs before it.
+    tally: Tally,
+    copy: Option<Copy>,
+}
+
+/// Deleted when it is dropped.
+#[derive(Debug)]
+struct Copy {
+    tree: Tree,
+    home: Home,
+}
+
+impl Copy {
+    /// Returns whether that has succeeded. A failure ends only the copy.
+    fn commit(&self, write: impl FnOnce(&mut Writer<'_>) -> Result<(), MapError>) -> bool {
+        let written = self.home.patience.suspended(|| self.tree.commit(write));
+        written.inspect_err(give_up).is_ok()
+    }
+}
+
+impl Drop for Copy {
+    fn drop(&mut self) {
+        // Gone already if it has replaced the file. Otherwise the next start tries again.
+        let _ = self.home.folder.remove(&self.home.name_of_copy());
+    }
+}
+
+impl Walk {
+    /// With a home, it makes a copy there.
+    pub(crate) fn begin(home: Option<&Home>) -> Self {
+        let copy = |home: &Home| {
+            home.postpone_shrinking();
+            let tree = home
+                .patience
+                .suspended(|| Tree::create(home.create_copy()?))?;
+            let home = home.clone();
+            Ok(Copy { tree, home })
+        };
+        Self {
+            copy: home.and_then(|home| copy(home).inspect_err(give_up).ok()),
+            ..Self::default()
+        }
+    }
+
+    fn write_copy(&mut self, writes: &[Write<'_>]) {
+        let write = |writer: &mut Writer<'_>| {
+            let mut writes = writes.iter();
+            writes.try_for_each(|(key, value)| writer.write(key, *value))
+        };
+        self.copy.take_if(|copy| !copy.commit(write));
+    }
+
+    /// Takes in the writes of a commit that follows `before`, in the order of their keys.
+    pub(crate) fn follow<'a>(
+        &mut self,
+        before: &Reader,
+        writes: impl Iterator<Item = Write<'a>>,
+    ) -> Result<(), MapError> {
+        let behind: Vec<_> = writes.take_while(|(key, _)| **key < *self.next).collect();
+        for (key, value) in behind.iter().filter(|(key, _)| key.starts_with(&[LIVE])) {
+            self.tally.replace(key, before.get(key)?.as_deref(), *value);
+        }
+        self.write_copy(&behind);
+        Ok(())
+    }
+
+    /// Reads a piece. Returns whether there is more.
+    pub(crate) fn step(&mut self, reader: &Reader) -> Result<bool, MapError> {
+        let (mut piece, mut bytes, mut next) = (Vec::new(), 0, None);
+        reader.scan((Included(&self.next), Unbounded), false, |key, value| {
+            if bytes >= PIECE_BYTES {
+                next = Some(key.to_vec());
+                return false;
+            }
+            bytes += key.len() + value.len();
+            if key.starts_with(&[LIVE]) {
+                self.tally.replace(key, None, Some(value));
+            }
+            piece.extend(self.copy.is_some().then(|| (key.to_vec(), value.to_vec())));
+            true
+        })?;
+        let piece = piece
+            .iter()
+            .map(|(key, value)| (&key[..], Some(&value[..])));
+        self.write_copy(&piece.collect::<Vec<_>>());
+        match next {
+            Some(next) if next <= self.next => Err(MapError::damaged("its keys are out of order")),
+            Some(next) => {
+                self.next = next;
+                Ok(true)
+            }
+            None => Ok(false),
+        }
+    }
+
+    /// Checks the sum, and returns the copy if that has taken the place of the file.
+    pub(crate) fn finish(
+        self,
+        reader: &Reader,
+        accounts: &Accounts,
+    ) -> Result<Option<Tree>, MapError> {
+        if self.tally != accounts.live {
+            return Err(MapError::damaged(format!(
+                "its {} pairs do not have the sum of the {} that were written",
+                self.tally.pairs, accounts.live.pairs
+            )));
+        }
+        let Some(copy) = &self.copy else {
+            return Ok(None);
+        };
+        let head = reader.head()?;
+        let head = head.as_ref().map(|(accounts, head)| (accounts, &head[..]));
+        if !copy.commit(|writer| writer.set_head(head)) {
+            return Ok(None);
+        }
+        let (home, before) = (&copy.home, copy.home.allocated());
+        home.folder.replace(&home.name(), &home.name_of_copy())?;
+        tracing::info!(map = %home.id, before, after = home.allocated(), "shrank a map's file");
+        Ok(Some(copy.tree.clone()))
+    }
+}
+
+fn give_up(error: &MapError) {
+    tracing::warn!(%error, "cannot shrink a map's file");
+}

@@ -1,0 +1,84 @@
+//! The limits with which the leader activates a module.
+
+use rkv_types::Limits;
+use rkv_wire::versions;
+
+use super::activation::{ActivateRequest, Activations};
+use super::modules::ModuleCallError;
+use super::node_status::NodeStatus;
+
+/// A new stored machine gets this share of the smallest disk. Its file can have three times its data.
+const DISK_SHARE: u64 = 4;
+
+/// The quota if no node knows its disk, in bytes.
+const FALLBACK_QUOTA_BYTES: u64 = 8 << 30;
+
+impl Activations {
+    /// The limits of the module. Its memory is limited to what every member can provide, unless forced. A machine beside
+    /// the main one begins with an eighth of that, so that some fit into a node.
+    pub(super) async fn limits_for(
+        &self,
+        request: &ActivateRequest,
+    ) -> Result<Limits, ModuleCallError> {
+        let active = self.fsm.active().map(|active| active.limits.clone());
+        let known = request.limits.clone().or(active);
+        let is_beside = known.is_none() && !self.fsm.name().is_main();
+        let mut limits = known.unwrap_or(Limits::DEFAULT);
+        if let Some(fuel) = request.fuel_per_entry {
+            limits.fuel_per_entry = fuel;
+        }
+        let members = self.status.cluster().await.into_iter();
+        let members: Vec<NodeStatus> = members.filter_map(|node| node.stats).collect();
+        limits.quota_bytes = self.quota_for(request, &limits, &members)?;
+        let available = members
+            .iter()
+            .map(|it| (it.fsm.memory_available_bytes, it.id))
+            .min();
+        let (available, smallest) = available.unwrap_or((u64::MAX, self.node.local.id));
+        match request.memory_bytes {
+            Some(wanted) if wanted > available && !request.force => {
+                return Err(ModuleCallError::Conflict(format!(
+                    "node {smallest} can give a module {} MiB of memory, and {} MiB were requested: lower \
+                     memory_mb, give the node more, or use force=true",
+                    available >> 20,
+                    wanted >> 20
+                )));
+            }
+            Some(wanted) => limits.memory_bytes = wanted,
+            None if is_beside => limits.memory_bytes = limits.memory_bytes.min(available / 8),
+            None => limits.memory_bytes = limits.memory_bytes.min(available),
+        }
+        Ok(limits)
+    }
+
+    /// The quota of a stored machine, or 0 for a memory machine. This node must have compiled the module.
+    fn quota_for(
+        &self,
+        request: &ActivateRequest,
+        known: &Limits,
+        members: &[NodeStatus],
+    ) -> Result<u64, ModuleCallError> {
+        let description = self.fsm.registry().description(request.module);
+        let not_ready = || ModuleCallError::NotReady(vec![self.node.local.id]);
+        let refuse = |reason: &str| Err(ModuleCallError::Conflict(reason.to_owned()));
+        match (
+            description.ok_or_else(not_ready)?.stored,
+            request.quota_bytes,
+        ) {
+            (false, None) => Ok(0),
+            (false, Some(_)) => {
+                refuse("quota_mb is for stored machines, and this module keeps its state in memory")
+            }
+            (true, _) if self.node.log_version() < versions::HAS_MAPS => refuse(
+                "a stored machine needs log version 8: update all nodes, and run `rkv upgrade finish`",
+            ),
+            (true, Some(wanted)) => Ok(wanted),
+            (true, None) if known.quota_bytes > 0 => Ok(known.quota_bytes),
+            (true, None) => {
+                let disks = members.iter().filter_map(NodeStatus::disk);
+                let smallest = disks.map(|disk| disk.total / DISK_SHARE).min();
+                Ok(smallest.unwrap_or(FALLBACK_QUOTA_BYTES))
+            }
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The room on the disks of the voters. All fill up together, and a node whose log finds no room stops. So the leader lets
+//! stored machines grow only while each voter has a reserve.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use rkv_machine::Space;
+use rkv_types::NodeId;
+
+use super::node::RaftNode;
+
+/// The pause between two looks, and that while a disk is about to be full.
+const INTERVAL: Duration = Duration::from_secs(1);
+const CLOSE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The room below which a disk is about to be full, in bytes: some seconds of writes.
+const CLOSE_BYTES: u64 = 1 << 30;
+
+/// Why a node's disk has no room for more state, if it has none.
+pub(super) fn shortage(id: NodeId, disk: Space) -> Option<String> {
+    (disk.free < disk.reserve()).then(|| {
+        format!(
+            "the disk of node {id} has {} MiB free, less than its reserve of {} MiB: free some space, or delete data",
+            disk.free >> 20,
+            disk.reserve() >> 20
+        )
+    })
+}
+
+impl RaftNode {
+    /// The disk of this node.
+    pub(super) fn disk(&self) -> Option<Space> {
+        self.machines.maps().space().ok()
+    }
+
+    /// Whether any state machine has its state on disk.
+    pub(super) fn has_maps(&self) -> bool {
+        self.machines.all().iter().any(|fsm| fsm.view().is_stored())
+    }
+
+    /// Why this leader refuses commands that can grow a stored machine, if it does.
+    pub fn disk_shortage(&self) -> Option<String> {
+        self.disk_shortage.lock().clone()
+    }
+
+    /// Looks at the disks for as long as this node runs.
+    pub(super) async fn watch_disks(self: Arc<Self>) {
+        let (mut pause, mut seen) = (CLOSE_INTERVAL, None);
+        loop {
+            tokio::time::sleep(pause).await;
+            let applied = self.machines.dispatched();
+            let is_idle = std::mem::replace(&mut seen, applied) == applied;
+            let disks = match self.expect_leader().is_ok() && self.has_maps() {
+                true => self.disks(!is_idle || self.disk_shortage().is_some()).await,
+                false => Vec::new(),
+            };
+            let found = disks.iter().find_map(|(id, disk)| shortage(*id, *disk));
+            match (
+                std::mem::replace(&mut *self.disk_shortage.lock(), found.clone()),
+                found,
+            ) {
+                (None, Some(reason)) => {
+                    tracing::error!(reason, "commands that can grow the state are refused")
+                }
+                (Some(_), None) => {
+                    tracing::info!("commands that can grow the state are no longer refused")
+                }
+                _ => {}
+            }
+            let own = self.disk();
+            let mut all = disks.iter().map(|(_, disk)| disk).chain(&own);
+            pause = match all.any(|disk| disk.free < CLOSE_BYTES) {
+                true => CLOSE_INTERVAL,
+                false => INTERVAL,
+            };
+        }
+    }
+
+    /// The disk of this node, and if it `asks`, those of the voters that answer.
+    async fn disks(&self, asks: bool) -> Vec<(NodeId, Space)> {
+        let view = self.view();
+        let voters = view.voters().into_iter();
+        let others = voters.filter(|id| asks && *id != self.local.id);
+        let others = join_all(others.map(async |id| {
+            let status = self.peer_status(id, view.membership().get_node(&id)?).await;
+            Some((id, status.ok()?.disk()?))
+        }));
+        let mut disks = others.await;
+        disks.insert(0, self.disk().map(|disk| (self.local.id, disk)));
+        disks.into_iter().flatten().collect()
+    }
+}

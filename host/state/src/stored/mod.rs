@@ -1,0 +1,303 @@
+//! A state that lives in a map of the host.
+//!
+//! Each call is a transaction. The instance for commands is replaced at each *cut*, and only commands decide where those
+//! are. A node starts only at a cut, so whatever a module hides in its memory is the same on all nodes, and so are its fuel
+//! and whether it finds memory. Queries have an instance of their own.
+
+mod takeover;
+mod transfer;
+
+use std::time::{Duration, Instant};
+
+use rkv_map::{Export, Head, Map, Undo, View};
+use rkv_types::TrapKind;
+use rkv_wasm::{Access, Called, Context, Event, Halt, Lent, StoredInstance};
+
+pub use takeover::Switch;
+pub(crate) use transfer::for_memory;
+
+use crate::streak::Streak;
+use crate::{
+    CHUNK_BYTES, Command, Failed, Frozen, MapUsage, Outcome, Piece, Response, Rules, Saved, Setup,
+    State, StateError, Usage,
+};
+
+// A cut is due after any of these. They decide results, so other values need a new log version.
+const CUT_COMMANDS: u64 = 32_768;
+const CUT_BYTES: u64 = 32 << 20;
+const CUT_FUEL: u64 = 2_000_000_000;
+
+/// How often `wake` may trap in a row before the clock stands still.
+const WAKE_ATTEMPTS: u32 = 3;
+
+/// How long the state from before an activation is kept, in steady time from the first command after that.
+pub const FORMER_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// Calls may wait for the disk, so their fuel does not tell whether they are short.
+const SHORT_CALL: Duration = Duration::from_millis(2);
+
+/// A module that keeps its state in a map of the host.
+#[derive(Debug)]
+pub struct Stored {
+    setup: Setup,
+    /// `None` only during a call.
+    access: Option<Box<Access>>,
+    /// `None` until it is needed, as is the next.
+    for_commands: Option<StoredInstance>,
+    for_queries: Option<StoredInstance>,
+    /// Since the last cut.
+    commands: u64,
+    fuel: u64,
+    /// Of all calls so far.
+    fuel_burnt: u64,
+    recovery: Duration,
+    streak: Streak,
+}
+
+/// What a transaction has returned, or why it was undone.
+type Done<T> = Result<Result<T, Failed>, StateError>;
+
+impl Stored {
+    fn on(map: Map, setup: Setup) -> Self {
+        Self {
+            access: Some(Access::new(map, setup.limits.quota_bytes)),
+            setup,
+            for_commands: None,
+            for_queries: None,
+            commands: 0,
+            fuel: 0,
+            fuel_burnt: 0,
+            recovery: Duration::ZERO,
+            streak: Streak::default(),
+        }
+    }
+
+    /// The map.
+    pub fn map(&self) -> &Map {
+        &self.access.as_ref().expect("each call gives it back").map
+    }
+
+    fn access(&mut self) -> &mut Access {
+        self.access.as_mut().expect("each call gives it back")
+    }
+
+    /// Whether a cut has to come before the next command. If the caller makes none, [`State::apply`] does.
+    pub fn is_cut_due(&self) -> bool {
+        self.commands >= CUT_COMMANDS
+            || self.fuel >= CUT_FUEL
+            || self.map().uncut_bytes() >= CUT_BYTES
+    }
+
+    /// Replaces the instances, and cuts the map: see [`Map::cut`].
+    pub fn cut(&mut self, head: Option<Head>) -> Result<Undo, StateError> {
+        (self.for_commands, self.for_queries) = (None, None);
+        (self.commands, self.fuel) = (0, 0);
+        Ok(self.access().map.cut(head)?)
+    }
+
+    /// Gives up the state from before the last activation.
+    pub fn drop_former(&mut self) {
+        self.access().map.drop_former();
+    }
+
+    fn check(&self) -> Result<(), StateError> {
+        Ok(self.map().file().map_or(Ok(()), |file| file.check())?)
+    }
+
+    /// Calls the instance for commands. Undoes the call if it fails, or grows the map beyond `quota_bytes`.
+    fn transaction<T>(
+        &mut self,
+        quota_bytes: u64,
+        call: impl FnOnce(&mut StoredInstance, Lent<'_>) -> Called<T>,
+    ) -> Done<T> {
+        let used = |this: &Self| this.map().accounts().live.used_bytes();
+        let (mark, before) = (self.map().mark(), used(self));
+        let (called, fuel) = in_instance(&self.setup, &mut self.for_commands, |instance| {
+            call(instance, &mut self.access)
+        });
+        self.fuel = self.fuel.saturating_add(fuel);
+        self.fuel_burnt = self.fuel_burnt.saturating_add(fuel);
+        let done = match called {
+            Ok(Ok(_)) if used(self) > quota_bytes.max(before) => {
+                Ok(Err(Failed::Trapped(TrapKind::OverQuota)))
+            }
+            done => done,
+        };
+        if !matches!(done, Ok(Ok(_))) {
+            self.access().map.undo(mark);
+        }
+        done
+    }
+
+    /// Does what is due. If the module fails on that again and again, its clock stands still from `now` on.
+    fn wake(&mut self, now: Context) -> Result<Vec<Event>, StateError> {
+        let quota_bytes = self.setup.limits.quota_bytes;
+        let quota_bytes = quota_bytes.saturating_add(quota_bytes / 10);
+        self.access().map.wake_at(None);
+        for traps in 0..WAKE_ATTEMPTS {
+            match self.transaction(quota_bytes, |it, map| it.wake(map, now, traps).map(Ok))? {
+                Ok(events) => return Ok(events),
+                Err(failed) => {
+                    let (machine, index) = (self.setup.machine.as_deref(), now.index);
+                    tracing::warn!(machine, index, traps, ?failed, "a timer failed");
+                }
+            }
+        }
+        let map = &mut self.access().map;
+        // Still due, for the next module.
+        map.wake_at(Some(now.time.steady_ms));
+        map.hold_clock(Some(now.time.steady_ms));
+        Ok(Vec::new())
+    }
+
+    fn apply_one(&mut self, command: &Command) -> Result<Outcome, StateError> {
+        let (accounts, mut now) = (*self.map().accounts(), command.context);
+        now.time.steady_ms = now.time.steady_ms.min(accounts.held_ms.unwrap_or(u64::MAX));
+        self.access().map.age_former(now.time.steady_ms, FORMER_MS);
+        self.commands += 1;
+        let is_due = accounts.wake_ms.is_some_and(|ms| ms <= now.time.steady_ms);
+        let mut events = match is_due && accounts.held_ms.is_none() {
+            true => self.wake(now)?,
+            false => Vec::new(),
+        };
+        let (now, bytes) = ((now, command.caller.as_deref()), &command.bytes);
+        let done = match bytes.is_empty() {
+            true => Ok(Default::default()),
+            false => {
+                let quota_bytes = self.setup.limits.quota_bytes;
+                self.transaction(quota_bytes, |it, map| it.apply(map, now, bytes))?
+            }
+        };
+        let response = done.map(|(response, mut own)| {
+            events.append(&mut own);
+            response
+        });
+        Ok(Outcome { response, events })
+    }
+
+    /// The present state, without the one from before the last activation.
+    fn saved(&self) -> Saved {
+        Saved::of_map(self.map().view(), self.setup.clone())
+    }
+}
+
+/// Calls the instance in `slot`, or a new one. After a trap the slot is empty. Also returns the fuel of the call.
+fn in_instance<T>(
+    setup: &Setup,
+    slot: &mut Option<StoredInstance>,
+    call: impl FnOnce(&mut StoredInstance) -> Called<T>,
+) -> (Done<T>, u64) {
+    let instance = match slot {
+        Some(instance) => Ok(instance),
+        None => (setup.module.instantiate_stored(&setup.limits)).map(|new| slot.insert(new)),
+    };
+    let called = instance.and_then(call);
+    let fuel = slot.as_mut().map_or(0, StoredInstance::take_fuel);
+    slot.take_if(|_| called.is_err());
+    let done = match called {
+        Ok(result) => Ok(result.map_err(Failed::Refused)),
+        Err(Halt::Trap(kind)) => Ok(Err(Failed::Trapped(kind))),
+        Err(halt) => Err(StateError::halted(halt)),
+    };
+    (done, fuel)
+}
+
+impl State for Stored {
+    /// Also ends after a command with which a cut is due, or the clock has stopped.
+    fn apply(&mut self, run: &[Command], _: Rules) -> Result<Vec<Outcome>, StateError> {
+        self.check()?;
+        if self.is_cut_due() {
+            self.cut(None)?;
+        }
+        let (started, held_ms) = (Instant::now(), self.map().accounts().held_ms);
+        let mut outcomes = Vec::with_capacity(run.len());
+        for command in run {
+            let outcome = self.apply_one(command)?;
+            let has_trapped = matches!(outcome.response, Err(Failed::Trapped(_)));
+            outcomes.push(outcome);
+            if has_trapped {
+                self.recovery = started.elapsed() / outcomes.len() as u32;
+            }
+            if has_trapped || self.is_cut_due() || self.map().accounts().held_ms != held_ms {
+                break;
+            }
+        }
+        self.streak.record(started.elapsed() <= SHORT_CALL);
+        Ok(outcomes)
+    }
+
+    fn query(
+        &mut self,
+        now: Context,
+        caller: Option<&str>,
+        queries: &[&[u8]],
+    ) -> Result<Vec<Response>, StateError> {
+        self.check()?;
+        let started = Instant::now();
+        let answers = queries.iter().map(|query| {
+            let (answer, fuel) = in_instance(&self.setup, &mut self.for_queries, |instance| {
+                instance.query(&mut self.access, (now, caller), query)
+            });
+            self.fuel_burnt = self.fuel_burnt.saturating_add(fuel);
+            answer
+        });
+        let answers = answers.collect();
+        self.streak.record(started.elapsed() <= SHORT_CALL);
+        answers
+    }
+
+    fn freeze(&mut self) -> Result<Box<dyn Frozen>, StateError> {
+        self.check()?;
+        Ok(frozen_map(self.map().view()))
+    }
+
+    fn save(&mut self, _: Rules) -> Result<Saved, StateError> {
+        self.check()?;
+        Ok(self.saved())
+    }
+
+    fn usage(&self) -> Usage {
+        let (map, instances) = (self.map(), [&self.for_commands, &self.for_queries]);
+        let accounts = map.accounts();
+        let instances = instances.into_iter().flatten();
+        Usage {
+            memory_bytes: instances.map(StoredInstance::memory_bytes).sum(),
+            wake_ms: accounts.wake_ms,
+            fuel_burnt: self.fuel_burnt,
+            is_fast: self.streak.is_fast() && map.file().is_none_or(|file| !file.is_behind()),
+            rebuilds: 0,
+            recovery: self.recovery,
+            map: Some(MapUsage {
+                pairs: accounts.live.pairs,
+                used_bytes: accounts.live.used_bytes(),
+                former_bytes: accounts.former.map(|former| former.tally.used_bytes()),
+            }),
+        }
+    }
+
+    fn stored(&mut self) -> Option<&mut Stored> {
+        Some(self)
+    }
+
+    fn map(&self) -> Option<&Map> {
+        Some(self.map())
+    }
+}
+
+/// A map as a frozen state, whose chunks are its pairs.
+pub fn frozen_map(view: View) -> Box<dyn Frozen> {
+    Box::new(Export::new(view))
+}
+
+impl Frozen for Export {
+    fn read(&mut self) -> Result<Piece, StateError> {
+        let chunk = Export::read(self, CHUNK_BYTES as usize)?;
+        Ok(chunk.map_or(Piece::End, Piece::Chunk))
+    }
+
+    fn stored_as(&self, _: Saved) {}
+
+    fn map(&self) -> Option<View> {
+        Some(self.view().clone())
+    }
+}

@@ -1,0 +1,95 @@
+//! How a stored machine gets its map.
+
+use rkv_map::{Import, Map, Maps};
+use rkv_types::Description;
+use rkv_wasm::Context;
+
+use super::{Stored, transfer};
+use crate::{Opening, Saved, Setup, StateError};
+
+/// What happens to a map when another module takes it over.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Switch {
+    /// It first returns to its state from before the last activation, which the new module has written.
+    pub goes_back: bool,
+    /// It can later return to its present state.
+    pub keeps: bool,
+}
+
+fn empty_map(setup: &Setup) -> Result<Map, StateError> {
+    Ok(match &setup.maps {
+        Some(maps) => maps.create()?,
+        None => Maps::scratch(setup.scratch.as_deref())?,
+    })
+}
+
+/// A map of its own with the pairs of a stored machine.
+fn copy_of(saved: &Saved, setup: &Setup) -> Result<Map, StateError> {
+    if let Some((view, _)) = saved.map().filter(|_| setup.maps.is_none()) {
+        return Ok(view.into());
+    }
+    let mut import = Import::new(empty_map(setup)?);
+    for chunk in saved.chunks() {
+        import.write(&chunk?)?;
+    }
+    Ok(import.finish()?)
+}
+
+impl Stored {
+    /// As [`open`](crate::open). The caller cuts the map before the first command, unless nobody will resume it.
+    pub fn open(setup: Setup, saved: Option<Saved>, opening: Opening) -> Result<Self, StateError> {
+        let map = match &saved {
+            Some(saved) if saved.description().stored => copy_of(saved, &setup)?,
+            Some(saved) => transfer::restore(&setup, empty_map(&setup)?, saved)?,
+            None => empty_map(&setup)?,
+        };
+        let mut stored = Self::on(map, setup);
+        if let Opening::Activation(_, now) = opening {
+            stored.drop_former();
+            stored.adopt(now, saved.as_ref().map(Saved::description))?;
+        }
+        stored.cut(None)?;
+        Ok(stored)
+    }
+
+    /// Continues with a map at a cut that this module has made.
+    pub fn resume(setup: Setup, map: Map) -> Self {
+        Self::on(map, setup)
+    }
+
+    /// Hands the map to another module, at the activation `now`. The old one is not called. If the new one refuses, all is
+    /// as before. In both cases the caller cuts the map before the next command.
+    pub fn switch(&mut self, setup: Setup, now: Context, how: Switch) -> Result<(), StateError> {
+        self.check()?;
+        let writer = if how.goes_back { &setup } else { &self.setup };
+        let before = writer.module.description().clone();
+        let map = &mut self.access().map;
+        let (mark, former) = (map.mark(), map.accounts().former);
+        match how.keeps {
+            true => map.keep_former(now.index),
+            false => map.drop_former(),
+        }
+        if let Some(former) = former.filter(|_| how.goes_back) {
+            map.go_back(former)?;
+        }
+        let old = self.run_with(setup);
+        self.adopt(now, Some(&before)).inspect_err(|_| {
+            self.access().map.undo(mark);
+            self.run_with(old);
+        })
+    }
+
+    /// Returns what it ran with before.
+    fn run_with(&mut self, setup: Setup) -> Setup {
+        (self.for_commands, self.for_queries) = (None, None);
+        self.access().quota_bytes = setup.limits.quota_bytes;
+        std::mem::replace(&mut self.setup, setup)
+    }
+
+    fn adopt(&mut self, now: Context, before: Option<&Description>) -> Result<(), StateError> {
+        self.access().map.hold_clock(None);
+        let quota_bytes = self.setup.limits.quota_bytes;
+        let adopted = self.transaction(quota_bytes, |it, map| it.adopt(map, now, before))?;
+        adopted.map_err(StateError::refused)
+    }
+}

@@ -1,0 +1,81 @@
+//! The bridges between a map and the snapshots of memory machines.
+
+use rkv_map::Map;
+use rkv_types::{Failure, TrapKind};
+use rkv_wasm::{Access, Halt, StoredInstance};
+
+use super::CUT_BYTES;
+use crate::spool::Spool;
+use crate::{CHUNK_BYTES, Failed, Refusal, Saved, Setup, StateError};
+
+/// The texts are part of the digest that nodes compare, so they must not change.
+fn refusal(message: String) -> StateError {
+    StateError::Unreadable(Refusal::Failure(Failure { code: 0, message }))
+}
+
+fn portable(setup: &Setup, which: &str) -> Result<StoredInstance, StateError> {
+    let instance = setup.module.instantiate_stored(&setup.limits);
+    match instance.map_err(StateError::halted)? {
+        instance if instance.is_portable() => Ok(instance),
+        _ => Err(refusal(format!(
+            "the {which} module does not export rkv:stored/transfer, so its state cannot move between a map and memory"
+        ))),
+    }
+}
+
+/// Fills an empty map with the snapshot of a memory machine.
+pub(super) fn restore(setup: &Setup, map: Map, saved: &Saved) -> Result<Map, StateError> {
+    let (mut instance, quota_bytes) = (portable(setup, "new")?, setup.limits.quota_bytes);
+    let mut access = Some(Access::new(map, quota_bytes));
+    let restore = instance.begin_restore(&mut access, saved.description());
+    let restore = restore.map_err(StateError::halted)?;
+    for chunk in saved.chunks().map(Some).chain([None]) {
+        let chunk = chunk.transpose()?;
+        if let (None, Some(kind)) = (&chunk, saved.trap()) {
+            return Err(StateError::Unwritable(kind));
+        }
+        let written = instance.restore(&mut access, restore, chunk.as_deref());
+        let written = written.map_err(StateError::halted)?;
+        written.map_err(|failure| StateError::refused(Failed::Refused(failure)))?;
+        let map = &mut access.as_mut().expect("each call gives it back").map;
+        if map.accounts().live.used_bytes() > quota_bytes {
+            return Err(StateError::refused(Failed::Trapped(TrapKind::OverQuota)));
+        }
+        if map.uncut_bytes() >= CUT_BYTES {
+            map.cut(None)?;
+        }
+    }
+    Ok(access.expect("each call gives it back").map)
+}
+
+/// A state as a memory machine reads it. A stored machine is asked for its snapshot, of at most `max_bytes`.
+pub(crate) fn for_memory(saved: Saved, max_bytes: u64) -> Result<Saved, StateError> {
+    if !saved.description().stored {
+        return Ok(saved);
+    }
+    let no_map = || Halt::Node("the stored machine that has written the state is gone".to_owned());
+    let (view, setup) = saved.map().ok_or_else(no_map).map_err(StateError::halted)?;
+    let mut instance = portable(&setup, "active")?;
+    let mut access = Some(Access::new(view.into(), setup.limits.quota_bytes));
+    let failed = |halt| match halt {
+        Halt::Trap(kind) => refusal(format!(
+            "the active module failed when it was asked for its state ({kind})"
+        )),
+        halt => StateError::halted(halt),
+    };
+    let snapshot = instance.open_snapshot(&mut access).map_err(failed)?;
+    let mut spool = Spool::new(setup.scratch.clone());
+    loop {
+        let chunk = instance.read_snapshot(&mut access, snapshot, CHUNK_BYTES);
+        match chunk.map_err(failed)? {
+            chunk if chunk.is_empty() => break,
+            chunk => spool.push(chunk),
+        }
+        if spool.bytes() > max_bytes {
+            return Err(StateError::refused(Failed::Trapped(TrapKind::OutOfMemory)));
+        }
+    }
+    let mut description = saved.description().clone();
+    description.stored = false;
+    Ok(Saved::spooled(description, spool, None))
+}

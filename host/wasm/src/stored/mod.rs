@@ -1,0 +1,388 @@
+//! Instances of stored machines (`rkv:stored`), whose state is a map of the host.
+
+mod imports;
+
+use std::fmt;
+
+use rkv_map::MapError;
+use rkv_types::{Description, Failure, Limits, ModuleId, TrapKind};
+use wasmtime::Store;
+use wasmtime::component::{
+    self, ComponentNamedList, ComponentType, InstancePre, Lift, Lower, ResourceAny, TypedFunc,
+};
+
+use imports::Stop;
+pub(crate) use imports::add_imports;
+pub use imports::{Access, MAX_WRITTEN_BYTES};
+
+use crate::bindings::{
+    DescriptionParam, DescriptionResult, RawContext, RawEvent, RawFailure, StartError, StoreData,
+    start, with_description,
+};
+use crate::instance::{CHUNK_FUEL, DESCRIBE_FUEL};
+use crate::{Context, Event, Fault, Messages};
+
+/// The WIT package that stored machines are written against.
+pub const STORED_INTERFACE: &str = "rkv:stored@0.1.0";
+
+/// The fuel of `adopt`, as a multiple of that of a command.
+const ADOPT_FACTOR: u64 = 100;
+
+/// The full name of one of its interfaces.
+pub(crate) fn interface(name: &str) -> String {
+    STORED_INTERFACE.replace('@', &format!("/{name}@"))
+}
+
+/// Why a call has no result. The instance must not be used afterwards.
+#[derive(Debug, Clone)]
+pub enum Halt {
+    /// The same on every node whose instance has had the same calls.
+    Trap(TrapKind),
+    /// The map of this node has failed.
+    Map(MapError),
+    /// Another error of this node.
+    Node(String),
+}
+
+impl From<Fault> for Halt {
+    fn from(fault: Fault) -> Self {
+        match fault {
+            Fault::Trap(kind) => Self::Trap(kind),
+            Fault::Memory => Self::Trap(TrapKind::OutOfMemory),
+            Fault::Node(reason) => Self::Node(reason),
+            Fault::Poisoned => Self::Node(fault.to_string()),
+        }
+    }
+}
+
+/// What a module has returned, or its refusal.
+pub type Called<T> = Result<Result<T, Failure>, Halt>;
+
+/// The map of a caller. An instance has it only during a call.
+pub type Lent<'a> = &'a mut Option<Box<Access>>;
+
+#[derive(ComponentType, Lift)]
+#[component(record)]
+struct Done {
+    response: Vec<u8>,
+    events: Vec<RawEvent>,
+}
+
+type Refusable<T> = (Result<T, RawFailure>,);
+type Request<T> = TypedFunc<(RawContext<'static>, &'static [u8]), Refusable<T>>;
+
+struct Machine {
+    describe: TypedFunc<(), (DescriptionResult,)>,
+    adopt: TypedFunc<(RawContext<'static>, Option<DescriptionParam<'static>>), Refusable<()>>,
+    apply: Request<Done>,
+    wake: TypedFunc<(RawContext<'static>, u32), (Vec<RawEvent>,)>,
+    query: Request<Vec<u8>>,
+}
+
+#[derive(Clone, Copy)]
+struct Transfer {
+    snapshot: TypedFunc<(), (ResourceAny,)>,
+    read: TypedFunc<(ResourceAny, u32), (Vec<u8>,)>,
+    restore: TypedFunc<(DescriptionParam<'static>,), (ResourceAny,)>,
+    write: TypedFunc<(ResourceAny, &'static [u8]), Refusable<()>>,
+    finish: TypedFunc<(ResourceAny,), Refusable<()>>,
+}
+
+/// Finds the functions of an exported interface.
+struct Exports<'a> {
+    store: &'a mut Store<StoreData>,
+    instance: component::Instance,
+    interface: component::ComponentExportIndex,
+}
+
+impl<'a> Exports<'a> {
+    fn of(
+        store: &'a mut Store<StoreData>,
+        instance: component::Instance,
+        name: &str,
+    ) -> Option<Self> {
+        let interface = instance.get_export_index(&mut *store, None, &interface(name))?;
+        Some(Self {
+            store,
+            instance,
+            interface,
+        })
+    }
+
+    fn get<P, R>(&mut self, name: &str) -> wasmtime::Result<TypedFunc<P, R>>
+    where
+        P: ComponentNamedList + Lower,
+        R: ComponentNamedList + Lift,
+    {
+        let Self {
+            store, instance, ..
+        } = self;
+        let index = instance.get_export_index(&mut **store, Some(&self.interface), name);
+        let index = index.ok_or_else(|| wasmtime::format_err!("`{name}` is not exported"))?;
+        let func = instance.get_typed_func(&mut **store, index);
+        func.map_err(|error| error.context(format!("`{name}`")))
+    }
+
+    fn machine(mut self) -> wasmtime::Result<Machine> {
+        Ok(Machine {
+            describe: self.get("describe")?,
+            adopt: self.get("adopt")?,
+            apply: self.get("apply")?,
+            wake: self.get("wake")?,
+            query: self.get("query")?,
+        })
+    }
+
+    fn transfer(mut self) -> wasmtime::Result<Transfer> {
+        Ok(Transfer {
+            snapshot: self.get("[constructor]snapshot")?,
+            read: self.get("[method]snapshot.read")?,
+            restore: self.get("[constructor]restore")?,
+            write: self.get("[method]restore.write")?,
+            finish: self.get("[static]restore.finish")?,
+        })
+    }
+}
+
+/// An instance of a stored machine. Undoes nothing: that is up to the owner of the map.
+///
+/// The calling thread needs a stack of [`THREAD_STACK_BYTES`](crate::THREAD_STACK_BYTES).
+pub struct StoredInstance {
+    store: Store<StoreData>,
+    machine: Machine,
+    transfer: Option<Transfer>,
+    fuel_per_call: u64,
+    fuel_burnt: u64,
+}
+
+/// A snapshot or a restore of an instance with `transfer`.
+#[derive(Debug, Clone, Copy)]
+pub struct Transferring(ResourceAny);
+
+impl StoredInstance {
+    pub(crate) fn new(
+        pre: &InstancePre<StoreData>,
+        module: ModuleId,
+        messages: &Messages,
+        limits: &Limits,
+    ) -> Result<Self, StartError> {
+        let (mut store, instance) = start(pre, module, messages, limits)?;
+        let machine = Exports::of(&mut store, instance, "machine").map(Exports::machine);
+        let machine = machine.unwrap_or_else(|| Err(wasmtime::format_err!("another version")));
+        let transfer = Exports::of(&mut store, instance, "transfer").map(Exports::transfer);
+        Ok(Self {
+            machine: machine.map_err(StartError::WrongTypes)?,
+            transfer: transfer.transpose().map_err(StartError::WrongTypes)?,
+            store,
+            fuel_per_call: limits.fuel_per_entry,
+            fuel_burnt: 0,
+        })
+    }
+
+    /// Whether it exports `transfer`. Without that, the functions for snapshots and restores trap.
+    pub fn is_portable(&self) -> bool {
+        self.transfer.is_some()
+    }
+
+    /// Calls `describe`.
+    pub fn describe(&mut self) -> Result<Description, Halt> {
+        let describe = self.machine.describe;
+        let (described,) =
+            self.call(&mut None, false, DESCRIBE_FUEL, |it| describe.call(it, ()))?;
+        Ok(Description {
+            stored: true,
+            ..described.into()
+        })
+    }
+
+    /// Calls `adopt`.
+    pub fn adopt(
+        &mut self,
+        map: Lent<'_>,
+        now: Context,
+        before: Option<&Description>,
+    ) -> Called<()> {
+        let (adopt, fuel) = (
+            self.machine.adopt,
+            self.fuel_per_call.saturating_mul(ADOPT_FACTOR),
+        );
+        refusable(self.call(map, true, fuel, |store| match before {
+            Some(before) => {
+                with_description(before, |it| adopt.call(store, (now.into(), Some(it))))
+            }
+            None => adopt.call(store, (now.into(), None)),
+        }))
+    }
+
+    /// Calls `apply`, and returns the response with the events.
+    pub fn apply(
+        &mut self,
+        map: Lent<'_>,
+        (now, caller): (Context, Option<&str>),
+        command: &[u8],
+    ) -> Called<(Vec<u8>, Vec<Event>)> {
+        let (apply, now) = (
+            self.machine.apply,
+            RawContext {
+                caller,
+                ..now.into()
+            },
+        );
+        let done = self.call(map, true, self.fuel_per_call, |it| {
+            apply.call(it, (now, command))
+        });
+        Ok(refusable(done)?.map(|done| (done.response, events(done.events))))
+    }
+
+    /// Calls `wake`.
+    pub fn wake(&mut self, map: Lent<'_>, now: Context, traps: u32) -> Result<Vec<Event>, Halt> {
+        let wake = self.machine.wake;
+        let woken = self.call(map, true, self.fuel_per_call, |it| {
+            wake.call(it, (now.into(), traps))
+        });
+        Ok(events(woken?.0))
+    }
+
+    /// Calls `query`.
+    pub fn query(
+        &mut self,
+        map: Lent<'_>,
+        (now, caller): (Context, Option<&str>),
+        request: &[u8],
+    ) -> Called<Vec<u8>> {
+        let (query, now) = (
+            self.machine.query,
+            RawContext {
+                caller,
+                ..now.into()
+            },
+        );
+        refusable(self.call(map, false, self.fuel_per_call, |it| {
+            query.call(it, (now, request))
+        }))
+    }
+
+    /// Begins a snapshot.
+    pub fn open_snapshot(&mut self, map: Lent<'_>) -> Result<Transferring, Halt> {
+        let opened = self.transfer(map, false, |it, store| it.snapshot.call(store, ()));
+        Ok(Transferring(opened?.0))
+    }
+
+    /// The next bytes of a snapshot. None mean the end.
+    pub fn read_snapshot(
+        &mut self,
+        map: Lent<'_>,
+        Transferring(snapshot): Transferring,
+        max_bytes: u32,
+    ) -> Result<Vec<u8>, Halt> {
+        match self.transfer(map, false, |it, store| {
+            it.read.call(store, (snapshot, max_bytes))
+        })? {
+            (chunk,) if chunk.len() > max_bytes as usize => Err(Halt::Trap(TrapKind::Interface)),
+            (chunk,) => Ok(chunk),
+        }
+    }
+
+    /// Begins to fill a map with a snapshot that the module `saved` has written.
+    pub fn begin_restore(
+        &mut self,
+        map: Lent<'_>,
+        saved: &Description,
+    ) -> Result<Transferring, Halt> {
+        let begun = self.transfer(map, true, |it, store| {
+            with_description(saved, |saved| it.restore.call(store, (saved,)))
+        });
+        Ok(Transferring(begun?.0))
+    }
+
+    /// Passes the next bytes of that snapshot, or its end.
+    pub fn restore(
+        &mut self,
+        map: Lent<'_>,
+        Transferring(restore): Transferring,
+        chunk: Option<&[u8]>,
+    ) -> Called<()> {
+        refusable(self.transfer(map, true, |it, store| match chunk {
+            Some(chunk) => it.write.call(store, (restore, chunk)),
+            None => it.finish.call(store, (restore,)),
+        }))
+    }
+
+    /// The size of the linear memory in bytes.
+    pub fn memory_bytes(&self) -> u64 {
+        self.store.data().limiter.memory_bytes()
+    }
+
+    /// The fuel that calls have used since this was last asked. A call that traps counts with all that it had.
+    pub fn take_fuel(&mut self) -> u64 {
+        std::mem::take(&mut self.fuel_burnt)
+    }
+
+    fn transfer<R>(
+        &mut self,
+        map: Lent<'_>,
+        writes: bool,
+        run: impl FnOnce(Transfer, &mut Store<StoreData>) -> wasmtime::Result<R>,
+    ) -> Result<R, Halt> {
+        let transfer = self.transfer.ok_or(Halt::Trap(TrapKind::Interface))?;
+        let fuel = self.fuel_per_call.max(CHUNK_FUEL);
+        self.call(map, writes, fuel, |store| run(transfer, store))
+    }
+
+    /// All calls into the guest go through here.
+    fn call<R>(
+        &mut self,
+        map: Lent<'_>,
+        writes: bool,
+        fuel: u64,
+        run: impl FnOnce(&mut Store<StoreData>) -> wasmtime::Result<R>,
+    ) -> Result<R, Halt> {
+        if let Some(access) = map {
+            access.writable_bytes = writes.then_some(MAX_WRITTEN_BYTES);
+        }
+        let store = &mut self.store;
+        store.data_mut().allow_messages();
+        store.data_mut().access = map.take();
+        let result = store.set_fuel(fuel).and_then(|()| run(store));
+        *map = store.data_mut().access.take();
+        // What is left after a trap depends on where the compiler counts.
+        let left = store.get_fuel().ok().filter(|_| result.is_ok());
+        self.fuel_burnt = self
+            .fuel_burnt
+            .saturating_add(fuel - left.unwrap_or_default());
+        let limiter = &store.data().limiter;
+        if limiter.system_refused() {
+            return Err(Halt::Node("the system has no memory left".to_owned()));
+        }
+        result.map_err(|error| match map.as_mut().and_then(|it| it.stop.take()) {
+            Some(Stop::Map(error)) => Halt::Map(error),
+            Some(Stop::Trap(kind)) => Halt::Trap(kind),
+            None => Fault::classify(&error, limiter.refused()).into(),
+        })
+    }
+}
+
+impl fmt::Debug for StoredInstance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.store.data().fmt(f)
+    }
+}
+
+fn refusable<T>(result: Result<Refusable<T>, Halt>) -> Called<T> {
+    Ok(result?.0.map_err(Failure::from))
+}
+
+fn events(raw: Vec<RawEvent>) -> Vec<Event> {
+    raw.into_iter().map(Event::from).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_interface_is_the_one_in_the_wit_package() {
+        let wit = include_str!("../../../../wit/stored/stored.wit");
+        assert!(wit.contains(&format!("package {STORED_INTERFACE};")));
+    }
+}
