@@ -21,8 +21,11 @@
 //! The query `"panic"` traps.
 
 mod rows;
+pub mod rules;
 mod switches;
 
-pub use rows::{Command, Query, REFUSED, Rows, Summary};
+pub use rows::{Command, Query, Rows};
+pub use rules::{REFUSED, Summary};
 
+#[cfg(feature = "component")]
 rkv_fsm::export!(Rows);

@@ -1,26 +1,18 @@
 //! The state and its commands.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hint::black_box;
 
 use rkv_fsm::json::JsonMachine;
 use rkv_fsm::{Context, Description, Events, Failure};
 use serde::{Deserialize, Serialize};
 
+use crate::rules::{Summary, Tally, eat, refusal, row_key, row_value};
 use crate::switches::{Unreadable, Unwritable};
-
-/// The code of the command `"refuse"`.
-pub const REFUSED: u32 = 1_000;
-
-/// The size of a value, unless the command names another.
-const VALUE_BYTES: usize = 8;
 
 /// The state.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Rows {
-    count: u64,
-    hash: u64,
-    fired: u64,
+    tally: Tally,
     timers: BTreeSet<u64>,
     /// The number in the key of the next row.
     next_row: u64,
@@ -57,51 +49,16 @@ pub enum Query {
     Panic,
 }
 
-/// The reply to a command, and the answer to a query.
-#[derive(Debug, Serialize)]
-pub struct Summary {
-    count: u64,
-    hash: u64,
-    rows: usize,
-    fired: u64,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    padding: String,
-}
-
 impl Rows {
-    /// A step of FNV-1a on a whole word. The rotation lets high bits reach low ones.
-    fn mix(&mut self, word: u64) {
-        let product = (self.hash ^ word).wrapping_mul(0x0100_0000_01b3);
-        self.hash = product.rotate_left(23);
-    }
-
-    fn count(&mut self, context: &Context) {
-        self.count += 1;
-        for word in [context.index, context.seed, context.steady_ms] {
-            self.mix(word);
-        }
-        for byte in context.caller.as_deref().unwrap_or_default().bytes() {
-            self.mix(byte.into());
-        }
-    }
-
-    fn add(&mut self, rows: u32, bytes: usize) {
+    fn add(&mut self, rows: u32, bytes: Option<usize>) {
         for _ in 0..rows {
-            // Keys with a long common prefix, as real tables have, make a restore expensive.
-            let key = format!("customers/europe/orders/{:010}", self.next_row);
-            self.rows.insert(key, "v".repeat(bytes));
+            self.rows.insert(row_key(self.next_row), row_value(bytes));
             self.next_row += 1;
         }
     }
 
     fn summary(&self, padding: usize) -> Summary {
-        Summary {
-            count: self.count,
-            hash: self.hash,
-            rows: self.rows.len(),
-            fired: self.fired,
-            padding: "p".repeat(padding),
-        }
+        self.tally.summary(self.rows.len() as u64, padding)
     }
 }
 
@@ -128,15 +85,12 @@ impl JsonMachine for Rows {
         _: &mut Events,
     ) -> Result<Summary, Failure> {
         if matches!(command, Command::Refuse) {
-            return Err(Failure {
-                code: REFUSED,
-                message: "refused as asked".to_owned(),
-            });
+            return Err(refusal());
         }
-        self.count(context);
+        self.tally.count(context);
         match command {
             Command::Note | Command::Refuse => {}
-            Command::Add { rows, bytes } => self.add(rows, bytes.unwrap_or(VALUE_BYTES)),
+            Command::Add { rows, bytes } => self.add(rows, bytes),
             Command::Remove { rows } => (0..rows).for_each(|_| drop(self.rows.pop_first())),
             Command::Answer { bytes } => return Ok(self.summary(bytes)),
             Command::Timer { in_ms } => {
@@ -145,10 +99,7 @@ impl JsonMachine for Rows {
             Command::BreakWriting(is_broken) => self.unwritable.0 = is_broken,
             Command::BreakReading(is_broken) => self.unreadable.0 = is_broken,
             Command::Panic => panic!("as asked"),
-            // The pages are not touched, so this is fast under any limit.
-            Command::Eat => loop {
-                std::mem::forget(black_box(Vec::<u8>::with_capacity(1 << 20)));
-            },
+            Command::Eat => eat(),
         }
         Ok(self.summary(0))
     }
@@ -169,9 +120,7 @@ impl JsonMachine for Rows {
             && due <= now.steady_ms
         {
             self.timers.remove(&due);
-            self.fired += 1;
-            self.mix(due);
-            events.emit("fired", due.to_string());
+            self.tally.fire(due, events);
         }
     }
 }
