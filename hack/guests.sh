@@ -31,7 +31,8 @@ usage() { fail 2 "usage: hack/guests.sh [--out FOLDER] [c] [python]"; }
 
 while (($# > 0)); do
     case "$1" in
-    c | python) wanted+=("$1") ;;
+    c) wanted+=(counter-c tally-c) ;;
+    python) wanted+=(counter-python) ;;
     --out)
         (($# > 1)) || usage
         out=$(cd "$caller" && realpath --canonicalize-missing "$2")
@@ -41,13 +42,13 @@ while (($# > 0)); do
     esac
     shift
 done
-((${#wanted[@]} > 0)) || wanted=(c python)
+((${#wanted[@]} > 0)) || wanted=(counter-c tally-c counter-python)
 
-# sources LANGUAGE: prints a hash of all that a component is built from. Times of files would not do: they are new in
+# sources EXAMPLE: prints a hash of all that a component is built from. Times of files would not do: they are new in
 # each clone, and each build of the Python module has another id and must be compiled again.
 sources() {
-    local -a places=("fsm-guest/examples/counter-$1" wit hack/guests.sh)
-    [[ $1 != c ]] || places+=(hack/guests/src/main.rs Cargo.lock)
+    local -a places=("fsm-guest/examples/$1" wit hack/guests.sh)
+    [[ $1 != *-c ]] || places+=(hack/guests/src/main.rs Cargo.lock)
     find "${places[@]}" -type f -not -name '*.md' -print0 | LC_ALL=C sort -z | xargs -0 sha256sum | sha256sum
 }
 
@@ -73,51 +74,59 @@ tool() {
     echo "$venv/bin/python"
 }
 
+# build_c EXAMPLE WORLD WIT_FOLDER...
 build_c() {
-    local source=fsm-guest/examples/counter-c/src bindings=$work/c/bindings python guest_tools
+    local source=fsm-guest/examples/$1/src folder=$work/$1 world=$2 python guest_tools
+    local bindings=$folder/bindings
     python=$(tool $ZIG)
     # Build with --workspace, so that cargo uses the same features as other builds and compiles
     # nothing twice.
     cargo build --locked --quiet --workspace --bin rkv-guest-tools
     guest_tools=$target/debug/rkv-guest-tools
-    "$guest_tools" c-bindings wit "$bindings"
+    "$guest_tools" c-bindings --world "$world" "${@:3}" "$bindings"
     # A reactor has no main function. The default stack of 16 MiB would be part of every instance's
     # memory.
-    ZIG_GLOBAL_CACHE_DIR=$work/c/zig ZIG_LOCAL_CACHE_DIR=$work/c/zig "$python" -m ziglang cc \
+    ZIG_GLOBAL_CACHE_DIR=$work/zig ZIG_LOCAL_CACHE_DIR=$work/zig "$python" -m ziglang cc \
         --target=wasm32-wasi -mexec-model=reactor -Wl,-z,stack-size=65536 \
-        -std=c11 -O2 -s -Wall -Wextra -Werror -I "$bindings" -o "$work/c/core.wasm" \
-        "$source"/*.c "$bindings/fsm.c" "$bindings/fsm_component_type.o"
-    "$guest_tools" component "$work/c/core.wasm" "$work/c/component.wasm"
+        -std=c11 -O2 -s -Wall -Wextra -Werror -I "$bindings" -o "$folder/core.wasm" \
+        "$source"/*.c "$bindings/$world.c" "$bindings/${world}_component_type.o"
+    "$guest_tools" component "$folder/core.wasm" "$folder/component.wasm"
 }
 
 build_python() {
-    local python log=$work/python/build.log
+    local python folder=$work/counter-python
+    local log=$folder/build.log
     python=$(tool $COMPONENTIZE)
     # Copy the sources, because Python writes compiled files beside them.
-    rm -rf "$work/python/source"
-    mkdir -p "$work/python/source"
-    cp fsm-guest/examples/counter-python/*.py "$work/python/source"
+    rm -rf "$folder/source"
+    mkdir -p "$folder/source"
+    cp fsm-guest/examples/counter-python/*.py "$folder/source"
     # Without WASI: functions that need the time or files trap.
     if ! "${python%/python}/componentize-py" --wit-path wit --world fsm componentize --stub-wasi \
-        --python-path "$work/python/source" app --output "$work/python/component.wasm" \
+        --python-path "$folder/source" app --output "$folder/component.wasm" \
         >"$log" 2>&1; then
         cat "$log" >&2
         fail 1 "componentize-py did not build the component"
     fi
 }
 
-mkdir -p "$work/tools" "$work/c" "$work/python" "$out"
+mkdir -p "$work/tools" "$out"
 # Two calls would write the same files.
 exec 9>"$work/lock"
 flock 9
-for language in "${wanted[@]}"; do
-    component=$out/counter-$language.wasm
-    built=$work/$language/component.wasm
-    stamp=$work/$language/sources
-    hash=$(sources "$language")
+for example in "${wanted[@]}"; do
+    mkdir -p "$work/$example"
+    component=$out/$example.wasm
+    built=$work/$example/component.wasm
+    stamp=$work/$example/sources
+    hash=$(sources "$example")
     if [[ ! -f $built || ! -f $stamp || $(<"$stamp") != "$hash" ]]; then
         rm -f "$stamp"
-        "build_$language"
+        case $example in
+        counter-c) build_c "$example" fsm wit ;;
+        tally-c) build_c "$example" stored wit wit/stored ;;
+        counter-python) build_python ;;
+        esac
         echo "$hash" >"$stamp"
         say "built $component"
     fi

@@ -68,6 +68,15 @@ pub fn counter(language: Language) -> Vec<u8> {
     read(&format!("counter-{language}"), "hack/test.sh --all --build")
 }
 
+/// `fsm-guest/examples/tally-c`, a stored machine in C, as a component.
+///
+/// # Panics
+///
+/// If it was not built.
+pub fn tally() -> Vec<u8> {
+    read("tally-c", "hack/test.sh --all --build")
+}
+
 fn read(name: &str, command: &str) -> Vec<u8> {
     let path = components().join(format!("{name}.wasm"));
     fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}: run `{command}`", path.display()))

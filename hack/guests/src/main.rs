@@ -15,12 +15,16 @@ use wit_component::ComponentEncoder;
 
 #[derive(Debug, Parser)]
 enum Step {
-    /// Generates C bindings for the only world of a WIT package.
+    /// Generates C bindings for a world.
     CBindings {
-        /// Folder of the package.
-        wit: PathBuf,
+        /// Folders of WIT packages, each after those that it uses. The last one has the world.
+        #[arg(required = true)]
+        wit: Vec<PathBuf>,
         /// Folder for the header, the source and the object file with the component type.
         out: PathBuf,
+        /// The world, if the package has several.
+        #[arg(long)]
+        world: Option<String>,
     },
     /// Converts a core module that was linked with the bindings to a component.
     Component {
@@ -33,15 +37,18 @@ enum Step {
 
 fn main() -> Result<()> {
     match Step::parse() {
-        Step::CBindings { wit, out } => c_bindings(&wit, &out),
+        Step::CBindings { wit, out, world } => c_bindings(&wit, world.as_deref(), &out),
         Step::Component { module, out } => component(&module, &out),
     }
 }
 
-fn c_bindings(wit: &Path, out: &Path) -> Result<()> {
+fn c_bindings(wit: &[PathBuf], world: Option<&str>, out: &Path) -> Result<()> {
     let mut resolve = Resolve::default();
-    let (package, _) = resolve.push_path(wit)?;
-    let world = resolve.select_world(&[package], None)?;
+    let mut package = None;
+    for folder in wit {
+        package = Some(resolve.push_path(folder)?.0);
+    }
+    let world = resolve.select_world(package.as_slice(), world)?;
     let mut files = Files::default();
     wit_bindgen_c::Opts::default()
         .build()
