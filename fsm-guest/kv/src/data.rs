@@ -128,6 +128,9 @@ pub(crate) trait Write: Read {
     /// Removes a key that exists.
     fn remove(&mut self, key: &Key);
 
+    /// Removes a key, and returns what was there.
+    fn take(&mut self, key: &Key) -> Option<Self::Record>;
+
     /// Adds a lease that does not exist.
     fn insert_lease(&mut self, id: i64, lease: Lease);
 

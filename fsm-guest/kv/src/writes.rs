@@ -50,7 +50,8 @@ pub(crate) fn put<D: Write>(
     let prev_kv = previous.map(|record| data.to_kv(&request.key, record, false));
     let key = Key::from(request.key.as_slice());
     lease::move_key(data, &key, old.map_or(0, |old| old.lease), lease);
-    write(data, step.revision, key, before, Some(after));
+    data.set(&key, &after, before.is_none());
+    note(data, step.revision, key, before, Some(after));
     Ok(PutResponse {
         header: None,
         prev_kv,
@@ -98,7 +99,8 @@ pub(crate) fn delete<D: Write>(
                     .push(data.to_kv(key.as_bytes(), &record, false));
             }
             lease::move_key(data, &key, record.meta().lease, 0);
-            write(data, step.revision, key, Some(record), None);
+            data.remove(&key);
+            note(data, step.revision, key, Some(record), None);
         }
         match next {
             Some(next) => start = Cow::Owned(next),
@@ -135,25 +137,21 @@ pub(crate) fn add(data: &mut impl Write, step: Step, request: &Add) -> Result<Ad
 /// Ends a lease, and deletes its keys in one revision.
 pub(crate) fn revoke(data: &mut impl Write, revision: u64, id: i64) -> Result<(), Refusal> {
     for key in lease::end(data, id)? {
-        if let Some(before) = data.get(key.as_bytes()).map(Cow::into_owned) {
-            write(data, revision, key, Some(before), None);
+        if let Some(before) = data.take(&key) {
+            note(data, revision, key, Some(before), None);
         }
     }
     Ok(())
 }
 
-/// Replaces what is stored under a key, and notes that in the history. The only place that changes keys.
-fn write<D: Write>(
+/// Follows each change of a key: moves the revision, and adds the change to the history.
+fn note<D: Write>(
     data: &mut D,
     revision: u64,
     key: Key,
     before: Option<D::Record>,
     after: Option<D::Record>,
 ) {
-    match &after {
-        Some(record) => data.set(&key, record, before.is_none()),
-        None => data.remove(&key),
-    }
     data.head_mut().revision = revision;
     data.push(Change {
         revision,

@@ -145,6 +145,10 @@ impl Write for Heap {
         self.keys.remove(key);
     }
 
+    fn take(&mut self, key: &Key) -> Option<HeapRecord> {
+        self.keys.remove(key)
+    }
+
     fn insert_lease(&mut self, id: i64, lease: Lease) {
         self.deadlines.insert((lease.deadline_ms, id));
         self.leases.insert(id, (lease, OrdSet::new()));

@@ -229,6 +229,14 @@ impl Write for MapData<&mut Map> {
         self.header.keys -= 1;
     }
 
+    fn take(&mut self, key: &Key) -> Option<MapRecord> {
+        let key = layout::named(KEYS, key.as_bytes());
+        let record = self.map.get(&key)?;
+        self.map.delete(&key);
+        self.header.keys -= 1;
+        Some(MapRecord(record))
+    }
+
     fn insert_lease(&mut self, id: i64, lease: Lease) {
         self.write_lease(id, lease);
         self.header.leases += 1;
