@@ -13,7 +13,8 @@ use rkv_tests::Cluster;
 use rkv_tests::wait::{check, until};
 use serde::Deserialize;
 
-const PACKAGES: [&str; 9] = [
+const PACKAGES: [&str; 11] = [
+    "rkv-example-inventory",
     "rkv-example-ledger",
     "rkv-example-lock",
     "rkv-example-queue",
@@ -23,6 +24,7 @@ const PACKAGES: [&str; 9] = [
     "rkv-kv",
     "rkv-quota",
     "rkv-rows",
+    "rkv-rows-stored",
 ];
 
 /// The module in Python has 18 MB, and takes a debug build longer than a request may.
