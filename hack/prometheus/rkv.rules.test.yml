@@ -466,3 +466,34 @@ tests:
             exp_annotations:
               summary: A peer answers slowly.
               description: 'Cluster rkv: one heartbeat in a hundred from a to node 2 takes 0.249 s.'
+
+  # A stored machine near its quota on one node, and one on a full disk on another.
+  - interval: 1m
+    input_series:
+      - series: 'rkv_map_used_bytes{job="rkv",instance="a"}'
+        values: '85+0x20'
+      - series: 'rkv_map_used_bytes{job="rkv",instance="b"}'
+        values: '79+0x20'
+      - series: 'rkv_map_quota_bytes{job="rkv",instance="a"}'
+        values: '100+0x20'
+      - series: 'rkv_map_quota_bytes{job="rkv",instance="b"}'
+        values: '100+0x20'
+      - series: 'rkv_map_waiting_for_disk{job="rkv",instance="a"}'
+        values: '0+0x20'
+      - series: 'rkv_map_waiting_for_disk{job="rkv",instance="b"}'
+        values: '1+0x20'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: RkvQuotaNearLimit
+        exp_alerts:
+          - exp_labels: { severity: warning, job: rkv, instance: a }
+            exp_annotations:
+              summary: A stored machine is near its quota.
+              description: 'Cluster rkv: 85% of the quota is in use on a. Puts of keys are refused from 90% on.'
+      - eval_time: 20m
+        alertname: RkvFlushWaitsForDisk
+        exp_alerts:
+          - exp_labels: { severity: critical, job: rkv, instance: b }
+            exp_annotations:
+              summary: The state cannot be written, because the disk is full.
+              description: 'Cluster rkv: free some space on the disk of b. The node then goes on by itself.'

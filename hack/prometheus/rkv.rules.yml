@@ -155,6 +155,24 @@ groups:
           summary: The state machine is nearly full.
           description: 'Cluster {{ $labels.job }}: {{ $value | humanizePercentage }} of the module''s memory is in use on {{ $labels.instance }}. Commands are refused from 90% on.'
 
+      - alert: RkvQuotaNearLimit
+        expr: rkv_map_used_bytes / rkv_map_quota_bytes > 0.8
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: A stored machine is near its quota.
+          description: 'Cluster {{ $labels.job }}: {{ $value | humanizePercentage }} of the quota is in use on {{ $labels.instance }}. Puts of keys are refused from 90% on.'
+
+      - alert: RkvFlushWaitsForDisk
+        expr: rkv_map_waiting_for_disk == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The state cannot be written, because the disk is full.
+          description: 'Cluster {{ $labels.job }}: free some space on the disk of {{ $labels.instance }}. The node then goes on by itself.'
+
       - alert: RkvFileDescriptors
         expr: process_open_fds{job=~"rkv.*"} / process_max_fds{job=~"rkv.*"} > 0.8
         for: 10m

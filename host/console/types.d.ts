@@ -61,6 +61,7 @@ type Fsm = {
   version: string | null;
   memory_bytes: number;
   memory_limit_bytes: number;
+  map?: { used_bytes: number; quota_bytes: number };
   loading: boolean;
   quarantine: string | null;
   warnings: string[];
@@ -98,6 +99,7 @@ type Activation = {
   version: string;
   schema: number;
   protocols: string[];
+  stored?: boolean;
   limits: { memory_bytes: number };
 };
 

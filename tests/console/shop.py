@@ -58,6 +58,7 @@ def screens(lease, quota):
         ("versions", "machines?name=main", "Modules in the cluster"),
         ("ship", f"machines?name=main&tab=ship&module={quota}", "2 differences"),
         ("call", "machines?name=ledger&tab=call", "In the encoding of the module"),
+        ("state", "machines?name=main&tab=state", "Next page"),
         ("events", "machines?name=ledger&tab=events", "Listening"),
         ("log", "machines?name=ledger&tab=log", "Nothing logged"),
         ("users", "access", "Set password"),

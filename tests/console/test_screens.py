@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
+from nodes import module
 from playwright.sync_api import expect
 from shop import furnish, screens
 
@@ -124,3 +125,21 @@ def test_the_keyboard_alone_reaches_everything(cluster, console):
     keyboard.press("/")
     keyboard.type("motd\n")
     expect(console.names()).to_have_text(["motd"])
+
+
+def test_the_pairs_of_a_stored_machine_are_paged_and_stay_text(cluster, console):
+    cluster.put({f"<b>{at:02}": "x" for at in range(60)})
+    cluster.rkv("machine", "add", "ledger", module("rkv-example-ledger"))
+    page = console.open(cluster, "machines", name="main", tab="state")
+    page.get_by_label("Keys that begin with").fill("k<b>")
+    page.keyboard.press("Enter")
+    keys = page.get_by_role("table", name="Pairs").locator("tbody tr > :first-child")
+    first = [f"k<b>{at:02}" for at in range(50)]
+    expect(keys).to_have_text(first)
+    console.click("Next page")
+    expect(keys).to_have_text([f"k<b>{at}" for at in range(50, 60)])
+    console.click("Previous page")
+    expect(keys).to_have_text(first)
+
+    console.open(cluster, "machines", name="ledger", tab="state")
+    expect(page.get_by_text("This state is in the module's memory")).to_be_visible()

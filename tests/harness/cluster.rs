@@ -111,6 +111,24 @@ impl Cluster {
         self.failpoints = failpoints;
     }
 
+    /// Lets the first node begin with the store that keeps its keys in memory, as those of earlier versions did.
+    ///
+    /// # Panics
+    ///
+    /// If its file cannot be written.
+    pub fn found_in_memory(&mut self) {
+        let file = self.folder().join("memory-store.wasm");
+        std::fs::write(&file, crate::guest("rkv-kv")).expect("a file");
+        self.flags
+            .extend(["--fsm".to_owned(), file.display().to_string()]);
+    }
+
+    /// The same, and at the log version of those.
+    pub fn found_by_old_rules(&mut self) {
+        self.found_in_memory();
+        self.set_failpoints(Some("founded-by-old-rules=return".to_owned()));
+    }
+
     /// Sets the daemon of nodes that are prepared from now on.
     pub fn set_daemon(&mut self, daemon: PathBuf) {
         self.daemon = Some(daemon);

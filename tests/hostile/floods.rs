@@ -71,6 +71,8 @@ async fn announced_bodies_use_no_memory() {
     const ANNOUNCED: usize = 500;
     const GROWTH_BYTES: u64 = 64 << 20;
     let cluster = Cluster::start_with(1, &["--body-timeout-ms", "1500"]).await;
+    // The first command creates the store's instance, which reserves addresses for its memory.
+    cluster.client(1).put("before", "x").await;
     let node = cluster.node(1);
     let address = node.spec().http_addr;
     let (before, virtual_before) = (node.resident_bytes(), node.virtual_bytes());

@@ -285,7 +285,7 @@ async fn limits_that_add_up_to_more_than_the_node_has_are_warned_of() {
 #[tokio::test]
 async fn an_upgraded_cluster_keeps_its_rules_until_the_upgrade_is_finished() {
     let mut cluster = Cluster::empty(OFTEN);
-    cluster.set_failpoints(Some("founded-by-old-rules=return".to_owned()));
+    cluster.found_by_old_rules();
     cluster.grow_to(2).await;
     let client = cluster.client(2);
     client.add_machine("x", guest("rkv-rows"), "").await;
@@ -311,7 +311,7 @@ async fn an_upgraded_cluster_keeps_its_rules_until_the_upgrade_is_finished() {
             .follow(Method::POST, "/upgrade", "")
             .await
             .expect(200);
-        assert_eq!(finished.json::<Value>(), json!({"log_version": 7}));
+        assert_eq!(finished.json::<Value>(), json!({"log_version": 8}));
     }
     assert_eq!(
         summary(&restored(&client).await.client(1), "x").await,

@@ -3,6 +3,7 @@
 mod backup;
 mod formats;
 mod machines;
+mod maps;
 mod modules;
 mod positions;
 mod recover;

@@ -1,5 +1,6 @@
 //! Replaces the nodes of a cluster one by one with another build of the daemon, goes back, goes forwards again and
-//! finishes the upgrade, while clients read and write. `hack/upgrade.sh` builds both.
+//! finishes the upgrade, while clients read and write. Then it moves the keys to the newer store, and back.
+//! `hack/upgrade.sh` builds both.
 
 mod counters;
 mod trial;
@@ -68,6 +69,13 @@ async fn main() {
     trial.step(take_backups).await;
     trial.replace(&ids, &flags.to).await;
     trial.end_phase("finish").await;
+
+    trial.step(change_over).await;
+    trial.replace(&ids, &flags.to).await;
+    trial
+        .step(async |it| drop(it.insist(Method::POST, "/fsm/rollback", &[200]).await))
+        .await;
+    trial.end_phase("store").await;
     println!(
         "No acknowledged write was lost, no node was repaired, and every refused request could be repeated."
     );
@@ -93,6 +101,23 @@ async fn finish_too_early(cluster: &mut Cluster, upgraded: u64) {
 async fn finish(cluster: &mut Cluster, log_version: u32) {
     let answer = cluster.insist(Method::POST, "/upgrade", &[200]).await;
     assert_eq!(answer.json::<Upgraded>().log_version, log_version);
+}
+
+/// Moves the keys to the store of the newer build, which keeps them on disk.
+async fn change_over(cluster: &mut Cluster) {
+    let uploaded = cluster
+        .insist(Method::POST, "/fsm/bundled", &[200, 201])
+        .await;
+    let uploaded: serde_json::Value = uploaded.json();
+    assert_eq!(uploaded["description"]["stored"], true, "{uploaded}");
+    let module = uploaded["module"].as_str().expect("an id");
+    cluster
+        .insist(
+            Method::POST,
+            &format!("/fsm/activate?module={module}"),
+            &[200],
+        )
+        .await;
 }
 
 /// Makes each node write the state of all its machines under the new log version.

@@ -32,13 +32,13 @@ const LIBRARY_USERS: u32 = 2;
 const CLIENTS_PER_HOLDER: u32 = 3;
 
 pub(crate) async fn run(options: Options, failovers: usize) -> Report {
-    let module = guests::quota();
+    let modules = guests::stores();
     let mut setup = Setup::start(&options, &[]).await;
     let beside = Beside::add(&mut setup.cluster).await;
     let history = Arc::new(History::default());
     let probe = |_| ("/keys/probe", Bytes::from_static(b"x"));
     let (run, nemesis) = setup.finish(&options, probe).await;
-    let mut nemesis = nemesis.with_module(module);
+    let mut nemesis = nemesis.with_modules(modules);
     let mut tasks = start_clients(&run, &history, &options);
     beside.start_clients(&run, options.seed, &mut tasks);
     let windows = run_faults(&mut nemesis, &run, &options, tasks).await;

@@ -51,7 +51,9 @@ async fn a_new_version_takes_over_the_state_and_a_rollback_keeps_later_writes() 
 
 #[tokio::test]
 async fn a_dry_run_reports_the_result_of_an_activation_and_changes_nothing() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::empty(&[]);
+    cluster.found_in_memory();
+    cluster.grow_to(3).await;
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
     let before = fsm(&client).await.active;

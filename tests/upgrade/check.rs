@@ -182,3 +182,27 @@ async fn invalid_arguments_are_reported_as_usage_errors() {
     command.args(["fsm", "check"]);
     assert_exit(&module.run(command).await, 2, &["<FILE>"]);
 }
+
+#[tokio::test]
+async fn a_sound_stored_machine_passes_and_hidden_state_is_found() {
+    let file = ModuleFile::new(&rkv_tests::guest("rkv-rows-stored"));
+    let check = async |lines| {
+        let entries = file.entries(lines);
+        let arguments = [
+            "--count".as_ref(),
+            "50".as_ref(),
+            "--entries".as_ref(),
+            entries.as_ref(),
+        ];
+        file.check(&arguments).await
+    };
+    let sound = check("{\"add\":{\"rows\":3}}\n{\"timer\":{\"in_ms\":5}}\n\"refuse\"\n").await;
+    assert_exit(&sound, 0, &["pairs of"]);
+    assert_eq!(lines(&sound, "ok "), 3, "{}", sound.log);
+    let hidden = check("\"hidden\"\n\"hidden\"\n").await;
+    assert_exit(
+        &hidden,
+        1,
+        &["FAILED  keeps nothing in its memory", "entry 2"],
+    );
+}

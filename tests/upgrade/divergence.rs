@@ -122,7 +122,9 @@ async fn a_node_without_a_state_gets_one_from_an_activation_from_a_snapshot() {
         "--snapshot-entries",
         "60",
     ];
-    let mut cluster = Cluster::start_with(3, &flags).await;
+    let mut cluster = Cluster::empty(&flags);
+    cluster.found_in_memory();
+    cluster.grow_to(3).await;
     let module = upload(&mut cluster, quota()).await.module;
     write(&mut cluster, 0).await;
     let diverged = cluster.follower().await;

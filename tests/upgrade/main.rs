@@ -17,4 +17,5 @@ mod neighbours;
 mod own_trouble;
 mod refusals;
 mod replay;
+mod stored;
 mod ways_back;

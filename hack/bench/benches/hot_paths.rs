@@ -2,6 +2,7 @@
 //! compares each run with the previous one.
 
 use std::hint::black_box;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,12 +37,15 @@ fn run() {
     criterion.final_summary();
 }
 
-/// The bundled store, as a component and as native code.
+/// The store as a memory machine, as a component and as native code.
 fn guest(criterion: &mut Criterion) {
     let engine = Engine::new(None).expect("an engine");
-    let module = engine
-        .load(rkv_bundled::KV, MAX_MODULE_BYTES)
-        .expect("the bundled module");
+    let workspace = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+    let target = workspace
+        .join("target")
+        .join(rkv_guest_build::SHARED_FOLDER);
+    let store = rkv_guest_build::build(workspace, "rkv-kv", &target).expect("the store builds");
+    let module = engine.load(&store, MAX_MODULE_BYTES).expect("a module");
     let mut component = module.instantiate(&Limits::DEFAULT).expect("an instance");
     let mut native = Store::default();
     let mut index = 0;

@@ -29,10 +29,20 @@ pub(crate) struct LogStats {
 pub(crate) struct FsmStats {
     /// Linear memory of the guest, in bytes.
     pub(crate) memory_bytes: u64,
+    /// All 0 for a memory machine.
+    #[serde(default)]
+    pub(crate) map: MapStats,
     /// Commands that trapped since the process started.
     pub(crate) traps: u64,
     /// The digest of the results of all applied commands.
     pub(crate) digest: Option<Mark>,
+}
+
+/// The map of a stored machine, in bytes.
+#[derive(Debug, Default, Deserialize)]
+pub(crate) struct MapStats {
+    pub(crate) used_bytes: u64,
+    pub(crate) file_bytes: u64,
 }
 
 /// A digest and the log index up to which it applies.

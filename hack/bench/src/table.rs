@@ -55,6 +55,10 @@ pub(crate) fn millis(duration: Duration) -> String {
     format!("{:.2} ms", duration.as_secs_f64() * 1e3)
 }
 
+pub(crate) fn mebibytes(bytes: u64) -> String {
+    format!("{:.0} MiB", bytes as f64 / f64::from(1 << 20))
+}
+
 /// Whether a bar was met: `bar < 100 ms: met`.
 pub(crate) fn verdict(bar: &str, met: bool) -> String {
     format!("bar {bar}: {}", if met { "met" } else { "MISSED" })

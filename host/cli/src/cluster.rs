@@ -5,14 +5,16 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use anyhow::bail;
+use rkv_client::Client;
 use rkv_client::cluster::Member;
-use rkv_client::{Client, Error};
+use rkv_client::machines::MAIN;
 use serde_json::{Value, json};
 
-use crate::args::Node;
+use crate::args::{Node, Room};
 use crate::output::{Output, ask_on_terminal};
 use crate::secret::{SecretFile, is_stdout};
 use crate::stats::{Cluster, Usage, warning_line};
+use crate::switch::{Target, older_node};
 use crate::{Misuse, Outcome};
 
 const OPEN: &str = "whoever reaches a node can read and change everything. To close it: `rkv user add root --role root`, \
@@ -73,15 +75,21 @@ pub(crate) async fn finish_upgrade(
 ) -> anyhow::Result<Outcome> {
     let question = "Finish the upgrade? No node can return to the older version afterwards.";
     ask_on_terminal(question, yes)?;
-    let version = match client.finish_upgrade().await {
-        Err(Error::Refused { node, problem }) if problem.status == 404 => {
-            bail!("{node} runs an older version of rkvd: upgrade every node first")
-        }
-        finished => finished?,
-    };
+    let version = client.finish_upgrade().await.map_err(older_node)?;
     output.print(&json!({ "log_version": version }), |_| {
         format!("the upgrade is finished: log version {version}")
     })?;
+    Ok(Outcome::Done)
+}
+
+pub(crate) async fn upgrade_store(
+    client: &Client,
+    output: Output,
+    room: &Room,
+    yes: bool,
+) -> anyhow::Result<Outcome> {
+    let main = Target::find(client, MAIN).await?;
+    main.take_bundled(output, room, yes).await?;
     Ok(Outcome::Done)
 }
 

@@ -8,9 +8,12 @@ use crate::args::{Machine, Room};
 use crate::component::Component;
 use crate::modules::{complete, id_in, upload};
 use crate::output::{Output, ask_on_terminal, shown};
-use crate::stats::memory;
+use crate::stats::room;
 use crate::switch::report;
 use crate::wording::{reworded, with_flags};
+
+/// Pairs in one request.
+const PAGE_PAIRS: u64 = 1_000;
 
 pub(crate) async fn run(
     client: &Client,
@@ -30,6 +33,13 @@ pub(crate) async fn run(
             };
             add(client, output, &name, &module, &room).await?;
         }
+        Machine::State {
+            name,
+            prefix,
+            limit,
+        } => {
+            print_pairs(client, output, &name, prefix.as_encoded_bytes(), limit).await?;
+        }
         Machine::Rm { name, yes } => {
             let question = format!(
                 "Delete the state machine {} and its state? Only a backup brings it back.",
@@ -40,6 +50,29 @@ pub(crate) async fn run(
         }
     }
     Ok(Outcome::Done)
+}
+
+/// Each page is of its own moment.
+async fn print_pairs(
+    client: &Client,
+    output: Output,
+    name: &str,
+    prefix: &[u8],
+    limit: Option<u64>,
+) -> anyhow::Result<()> {
+    let (mut left, mut after) = (limit.unwrap_or(u64::MAX), None);
+    while left > 0 {
+        let page = client.pairs(name, prefix, after.as_deref(), left.min(PAGE_PAIRS) as u32);
+        let (mut pairs, more) = page.await?;
+        for pair in &pairs {
+            output.print(pair, |it| {
+                format!("{}\t{}", shown(&it.key), shown(&it.value))
+            })?;
+        }
+        left = if more { left - pairs.len() as u64 } else { 0 };
+        after = pairs.pop().map(|last| last.key);
+    }
+    Ok(())
 }
 
 pub(crate) async fn add(
@@ -53,7 +86,7 @@ pub(crate) async fn add(
         true => format!("{detail}, as does `rkv fsm ship --machine {name}`"),
         false => with_flags(detail),
     };
-    let added = client.add_machine_with(name, module, room.limits(), room.force);
+    let added = client.add_machine_as(name, module, room.options());
     let added = added.await.map_err(|error| reworded(error, reword))?;
     Ok(report(output, &added)?)
 }
@@ -81,6 +114,10 @@ fn describe(details: &Details) -> String {
         "{}\t{module}\t{}\t{}",
         machine.machine,
         shown(troubles.join("; ").as_bytes()),
-        memory(machine.memory_bytes, details.memory_limit_bytes)
+        room(
+            machine.memory_bytes,
+            details.memory_limit_bytes,
+            details.map
+        )
     )
 }

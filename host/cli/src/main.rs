@@ -182,6 +182,9 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Upgrade(Upgrade::Finish { yes }) => {
             cluster::finish_upgrade(&client, output, yes).await
         }
+        Command::Upgrade(Upgrade::Store { room, yes }) => {
+            cluster::upgrade_store(&client, output, &room, yes).await
+        }
         Command::Fsm(fsm) => machine::run(&client, output, fsm).await,
         Command::Machine(machine) => machines::run(&client, output, machine).await,
         Command::Auth { switch } => users::auth(&client, output, switch).await,

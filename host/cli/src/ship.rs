@@ -72,15 +72,18 @@ async fn add(
 async fn try_out(target: &Target, module: &str, ship: &Ship) -> anyhow::Result<()> {
     let tried = target.client.trial(module, ship.commands).await?;
     if let Some(reason) = &tried.dry_run.reason {
-        let is_limit = reason.contains("fuel") || reason.contains("memory");
+        let is_limit = ["fuel", "memory", "quota"]
+            .iter()
+            .any(|it| reason.contains(it));
         let reason = shown(with_flags(reason).as_bytes());
         let room = &ship.how.room;
-        if is_limit && (room.memory_mb.is_some() || room.fuel.is_some()) {
+        if is_limit && room.memory_mb.or(room.fuel).or(room.quota_mb).is_some() {
             // A dry run has the limits of the active module. The activation has the new ones, and fails without harm.
             eprintln!("warning: it cannot be tried within the present limits: {reason}");
             return ask_on_terminal("Activate it untried?", ship.how.yes);
         }
         let advice = match is_limit {
+            true if reason.contains("quota") => "--quota-mb raises its quota".to_owned(),
             true => "--memory-mb and --fuel raise its limits".to_owned(),
             false => format!(
                 "--machine with a new name adds it beside the old one. --reset begins with an empty state and keeps the \

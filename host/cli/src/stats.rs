@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
 use rkv_client::machines::MAIN;
+use rkv_client::stored::MapSize;
 use rkv_client::{Client, Error};
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +36,8 @@ pub(crate) struct Stats {
     warnings: Vec<String>,
     #[serde(skip_serializing)]
     time_ms: Option<i64>,
+    #[serde(skip_serializing)]
+    receiving: Option<Receiving>,
     log_version: u32,
     newest_log_version: u32,
 }
@@ -46,9 +49,17 @@ pub(crate) struct Fsm {
     pub(crate) queries: u64,
     pub(crate) memory_bytes: u64,
     memory_limit_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) map: Option<MapSize>,
     quarantine: Option<String>,
     warnings: Vec<String>,
     loading: bool,
+}
+
+#[derive(Debug, Deserialize)]
+struct Receiving {
+    bytes: u64,
+    total_bytes: u64,
 }
 
 /// The memory of a state machine, on the node where it needs most.
@@ -57,12 +68,22 @@ pub(crate) struct Usage<'a> {
     machine: &'a str,
     memory_bytes: u64,
     memory_limit_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    map: Option<MapSize>,
 }
 
 impl Usage<'_> {
     pub(crate) fn line(&self) -> String {
-        let memory = memory(self.memory_bytes, self.memory_limit_bytes);
-        format!("machine {}: {memory}", self.machine)
+        let room = room(self.memory_bytes, self.memory_limit_bytes, self.map);
+        format!("machine {}: {room}", self.machine)
+    }
+}
+
+/// What a state takes of what it may: of its quota for a stored machine, or else of its memory.
+pub(crate) fn room(memory_bytes: u64, limit: Option<u64>, map: Option<MapSize>) -> String {
+    match map {
+        Some(map) => memory(map.used_bytes, Some(map.quota_bytes)),
+        None => memory(memory_bytes, limit),
     }
 }
 
@@ -96,13 +117,14 @@ impl Cluster {
     pub(crate) fn usage(&self) -> Vec<Usage<'_>> {
         let mut most = BTreeMap::new();
         for (name, fsm) in self.answering().flat_map(|(_, stats)| stats.machines()) {
-            let known = most.entry((name != MAIN, name)).or_insert((0, None));
-            *known = (fsm.memory_bytes, fsm.memory_limit_bytes).max(*known);
+            let known = most.entry((name != MAIN, name)).or_insert((0, None, None));
+            *known = (fsm.memory_bytes, fsm.memory_limit_bytes, fsm.map).max(*known);
         }
-        let usage = |((_, machine), (memory_bytes, memory_limit_bytes))| Usage {
+        let usage = |((_, machine), (memory_bytes, memory_limit_bytes, map))| Usage {
             machine,
             memory_bytes,
             memory_limit_bytes,
+            map,
         };
         most.into_iter().map(usage).collect()
     }
@@ -143,6 +165,10 @@ impl Cluster {
                 if fsm.loading {
                     all.insert(format!("machine {name} is loading on node {id}"));
                 }
+            }
+            if let Some(Receiving { bytes, total_bytes }) = stats.receiving {
+                let arrived = memory(bytes, Some(total_bytes));
+                all.insert(format!("node {id} is receiving a snapshot: {arrived}"));
             }
             for warning in &stats.warnings {
                 if !all.contains(warning) {

@@ -2,13 +2,13 @@
 
 use std::io;
 
-use anyhow::bail;
+use anyhow::{anyhow, bail};
 use rkv_client::machine::Start;
 use rkv_client::machines::MAIN;
 use rkv_client::switch::{Activated, Options, Overview};
 use rkv_client::{Client, Error};
 
-use crate::args::Replace;
+use crate::args::{Replace, Room};
 use crate::output::{Output, ask_on_terminal, shown};
 use crate::wording::{reworded, with_flags};
 
@@ -87,8 +87,7 @@ impl Target {
         module: &str,
         how: &Replace,
     ) -> anyhow::Result<()> {
-        let options = Options::default().start(how.start());
-        let options = options.limits(how.room.limits()).force(how.room.force);
+        let options = how.room.options().start(how.start());
         let done = self.client.activate_with(module, options).await;
         report(output, &done.map_err(|error| self.explain(error))?)?;
         if how.start() == Start::Empty {
@@ -102,6 +101,39 @@ impl Target {
             }
         }
         Ok(())
+    }
+
+    /// Activates the store of the leader's rkvd, with the present state.
+    pub(crate) async fn take_bundled(
+        &self,
+        output: Output,
+        room: &Room,
+        yes: bool,
+    ) -> anyhow::Result<()> {
+        if !room.force {
+            self.spare_last_copy(yes)?;
+        }
+        let module = self
+            .client
+            .upload_bundled()
+            .await
+            .map_err(older_node)?
+            .module;
+        let active = self.seen.active.as_ref();
+        if active.is_some_and(|it| it.module == module) && room.options() == Options::default() {
+            eprintln!("the bundled store is active already");
+            return Ok(());
+        }
+        let active = active.map(|it| format!("{} {}", it.description.name, it.description.version));
+        let question = format!(
+            "Finish the upgrade, and replace the module {} by the bundled store? Writes wait while the keys move to \
+             the disk. `rkv fsm rollback` returns to the module, but no node can return to an older rkvd.",
+            shown(active.unwrap_or_default().as_bytes())
+        );
+        ask_on_terminal(&question, yes)?;
+        self.client.finish_upgrade().await?;
+        let done = self.client.activate_with(&module, room.options()).await;
+        Ok(report(output, &done.map_err(|error| self.explain(error))?)?)
     }
 
     pub(crate) async fn roll_back(
@@ -147,6 +179,16 @@ impl Target {
             )),
             error => reworded(error, with_flags).into(),
         }
+    }
+}
+
+/// Explains a route that a node does not have.
+pub(crate) fn older_node(error: Error) -> anyhow::Error {
+    match error {
+        Error::Refused { node, problem } if problem.status == 404 => {
+            anyhow!("{node} runs an older version of rkvd: upgrade every node first")
+        }
+        error => error.into(),
     }
 }
 

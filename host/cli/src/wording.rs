@@ -12,7 +12,9 @@ const SWITCHES: [(&str, &str); 5] = [
 ];
 
 /// Parameters with a number, which a text may leave out.
-const NUMBERS: [(&str, &str); 3] = [
+const NUMBERS: [(&str, &str); 5] = [
+    ("quota_mb=", "--quota-mb"),
+    ("quota_mb", "--quota-mb"),
     ("memory_mb=", "--memory-mb"),
     ("memory_mb", "--memory-mb"),
     ("fuel=", "--fuel"),

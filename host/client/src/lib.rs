@@ -38,6 +38,7 @@ mod one_cluster;
 mod renewal;
 mod sse;
 pub mod status;
+pub mod stored;
 pub mod switch;
 mod transport;
 mod trust;

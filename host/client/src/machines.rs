@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::call::Repeat;
 use crate::keys::encoded;
 use crate::machine::Switched;
+use crate::stored::MapSize;
 use crate::transport::Call;
 use crate::{Client, Error};
 
@@ -42,6 +43,9 @@ pub struct Details {
     pub machine: Machine,
     /// The memory that it may use.
     pub memory_limit_bytes: Option<u64>,
+    /// The size of a stored machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub map: Option<MapSize>,
     /// What is wrong although it serves requests, such as that it is full.
     #[serde(default)]
     pub warnings: Vec<String>,

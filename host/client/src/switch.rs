@@ -24,6 +24,7 @@ const CATCH_UP: Duration = Duration::from_secs(2);
 pub struct Options {
     start: Start,
     limits: Limits,
+    quota_mb: Option<u64>,
     force: bool,
 }
 
@@ -40,6 +41,12 @@ impl Options {
         Self { limits, ..self }
     }
 
+    /// The size to which a stored machine may grow, in MiB.
+    #[must_use]
+    pub fn quota_mb(self, quota_mb: Option<u64>) -> Self {
+        Self { quota_mb, ..self }
+    }
+
     /// Accepts more memory than the smallest node can give, and a reset whose old state cannot be kept.
     #[must_use]
     pub fn force(self, force: bool) -> Self {
@@ -54,7 +61,11 @@ impl Options {
         };
         let mut parameters = start.to_owned();
         let Limits { memory_mb, fuel } = self.limits;
-        for (name, limit) in [("memory_mb", memory_mb), ("fuel", fuel)] {
+        for (name, limit) in [
+            ("memory_mb", memory_mb),
+            ("fuel", fuel),
+            ("quota_mb", self.quota_mb),
+        ] {
             if let Some(limit) = limit {
                 parameters += &format!("&{name}={limit}");
             }
@@ -180,9 +191,23 @@ impl Client {
         limits: Limits,
         force: bool,
     ) -> Result<Activated, Error> {
+        let options = Options::default().limits(limits).force(force);
+        self.add_machine_as(name, module, options).await
+    }
+
+    /// As [`add_machine`](Self::add_machine), with all options but the state to start with.
+    ///
+    /// # Errors
+    /// As [`add_machine`](Self::add_machine).
+    pub async fn add_machine_as(
+        &self,
+        name: &str,
+        module: &str,
+        options: Options,
+    ) -> Result<Activated, Error> {
         // Older nodes refuse the parameter, so it is sent only where it has an effect.
-        let force = force && limits.memory_mb.is_some();
-        let options = Options::default().limits(limits).force(force).parameters();
+        let force = options.force && options.limits.memory_mb.is_some();
+        let options = options.force(force).parameters();
         let (name, module) = (encoded(name), encoded(module));
         let target = format!("/machines/{name}?module={module}{options}");
         self.switch(Method::PUT, target).await

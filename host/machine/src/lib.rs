@@ -41,7 +41,7 @@ pub use events::{
     EmittedEvent, EventId, EventNews, EventReader, Events, EventsGone, InvalidEventId, KeyRange,
     RangeMap, Subscription,
 };
-pub use handle::FsmHandle;
+pub use handle::{FsmHandle, Pairs};
 pub use head::{ActiveModule, FsmState, Header, MAX_KEYS, Previous};
 pub use log::ClusterState;
 pub use machine::{Answers, QueryError, head_of_map};

@@ -92,7 +92,8 @@ pub struct MapStatus {
 }
 
 impl MapStatus {
-    fn of(view: &View) -> Option<Self> {
+    /// `None` for a memory machine.
+    pub fn of(view: &View) -> Option<Self> {
         let map = view.usage.map?;
         let file = view.file.as_ref().map(|it| it.usage()).unwrap_or_default();
         Some(Self {

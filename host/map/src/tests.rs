@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -164,7 +164,10 @@ fn the_hash_depends_on_the_pairs_and_not_on_their_history() {
     other.set(b"c", None).unwrap();
     assert_eq!(one.accounts().live, other.accounts().live);
     // Nodes of different releases compare it.
-    assert_eq!(one.accounts().live.hash, 0);
+    assert_eq!(
+        one.accounts().live.hash,
+        146_759_231_996_270_902_630_999_656_364_705_832_834
+    );
 }
 
 #[test]
@@ -211,7 +214,7 @@ fn filled(folder: &TempDir) -> (MapId, PathBuf) {
 }
 
 /// Changes the last byte of each place that has `text`.
-fn damage(path: &PathBuf, text: &[u8]) {
+fn damage(path: &Path, text: &[u8]) {
     let mut bytes = fs::read(path).unwrap();
     let places = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text));
     for at in places.collect::<Vec<_>>() {

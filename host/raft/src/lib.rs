@@ -90,5 +90,6 @@ pub use view::ClusterView;
 
 pub use rkv_machine::{
     ActiveModule, Cluster, DryRun, EmittedEvent, EventId, EventNews, EventReader, Events,
-    EventsGone, FsmHandle, KeyRange, MAX_KEYS, Message, Previous, RangeMap, Subscription,
+    EventsGone, FsmHandle, KeyRange, MAX_KEYS, MapStatus, Message, Previous, RangeMap,
+    Subscription,
 };

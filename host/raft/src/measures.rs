@@ -7,7 +7,7 @@ use openraft::Instant as _;
 use super::node::RaftNode;
 use super::node_status::{NodeStatus, Role};
 use super::view::ClusterView;
-use rkv_machine::{FsmHandle, FsmStatus};
+use rkv_machine::{FsmHandle, FsmStatus, MapStatus};
 use rkv_metrics::Page;
 use rkv_storage::LogStore;
 use rkv_types::{LogIndex, NodeId};
@@ -156,10 +156,9 @@ fn write_fsm(handle: &FsmHandle, status: &NodeStatus, page: &mut Page) {
     let names = status.machines.keys();
     let labels: Vec<_> = names.map(|name| [("machine", name.as_str())]).collect();
     let others = labels.iter().map(|labels| &labels[..]);
-    let machines: Vec<(&[(&'static str, &str)], &FsmStatus)> =
-        std::iter::once((&[][..], &status.fsm))
-            .chain(others.zip(status.machines.values()))
-            .collect();
+    let machines: Vec<Labelled<'_>> = std::iter::once((&[][..], &status.fsm))
+        .chain(others.zip(status.machines.values()))
+        .collect();
     let each = |figure: fn(&FsmStatus) -> f64| {
         let row = move |(labels, fsm): &(_, &FsmStatus)| (*labels, figure(fsm));
         machines.iter().map(row)
@@ -199,6 +198,7 @@ fn write_fsm(handle: &FsmHandle, status: &NodeStatus, page: &mut Page) {
         "Whether this node's state is wrong or missing.",
         each(|fsm| f64::from(u8::from(fsm.quarantine.is_some()))),
     );
+    write_maps(&machines, page);
     let modules: Vec<_> = machines
         .iter()
         .filter_map(|(labels, fsm)| Some((labels, fsm, fsm.module?.to_string())))
@@ -218,6 +218,55 @@ fn write_fsm(handle: &FsmHandle, status: &NodeStatus, page: &mut Page) {
         "rkv_fsm_module_info",
         "The active module.",
         modules.iter().map(|labels| (&labels[..], 1.0)),
+    );
+}
+
+/// A state machine with its labels.
+type Labelled<'a> = (&'a [(&'static str, &'a str)], &'a FsmStatus);
+
+/// The figures of the stored machines among these.
+fn write_maps(machines: &[Labelled<'_>], page: &mut Page) {
+    let each = |figure: fn(&MapStatus) -> u64| {
+        let row = move |(labels, fsm): &(_, &FsmStatus)| {
+            Some((*labels, figure(fsm.map.as_ref()?) as f64))
+        };
+        machines.iter().filter_map(row)
+    };
+    page.gauges("rkv_map_pairs", "Pairs in the map.", each(|map| map.pairs));
+    page.gauges(
+        "rkv_map_used_bytes",
+        "What the map counts as for its quota.",
+        each(|map| map.used_bytes),
+    );
+    page.gauges(
+        "rkv_map_quota_bytes",
+        "The quota of the map.",
+        each(|map| map.quota_bytes),
+    );
+    page.gauges(
+        "rkv_map_file_bytes",
+        "What the file of the map takes of the disk.",
+        each(|map| map.file_bytes),
+    );
+    page.gauges(
+        "rkv_map_unflushed_bytes",
+        "Memory of the cuts that are not in the file yet. Commands wait above 128 MiB.",
+        each(|map| map.unflushed_bytes),
+    );
+    page.gauges(
+        "rkv_map_waiting_for_disk",
+        "Whether a flush waits for room on the disk.",
+        each(|map| map.waits_for_room.into()),
+    );
+    page.counters(
+        "rkv_map_flushes_total",
+        "Flushes of the map.",
+        each(|map| map.flushes),
+    );
+    page.counters(
+        "rkv_map_scrubs_total",
+        "Scrubs of the map that have found nothing.",
+        each(|map| map.scrubs),
     );
 }
 

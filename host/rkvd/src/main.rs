@@ -65,6 +65,10 @@ fn main() -> ExitCode {
             let result = for_owner(&options.data_dir, |out| recovery::reset_root(&options, out));
             (recovered(result), NOT_DONE)
         }
+        Invocation::Tool(Tool::Dump(options)) => {
+            let result = recovery::dump(&options, &mut io::stdout());
+            (recovered(result), NOT_DONE)
+        }
         Invocation::Tool(Tool::Verify(options)) => {
             let result = recovery::verify(&options, &mut io::stdout());
             (recovered(result), NOT_DONE)

@@ -424,7 +424,7 @@ mod tests {
     fn a_database_of_a_newer_release_is_refused() {
         let (temp, database) = database();
         let transaction = database.begin_write().unwrap();
-        let version = (SCHEMA_OF_FORMAT_3 + 1).to_le_bytes();
+        let version = (SCHEMA_OF_FORMAT_5 + 1).to_le_bytes();
         open_meta(&transaction)
             .unwrap()
             .insert(SCHEMA, version.as_slice())
@@ -436,8 +436,8 @@ mod tests {
             matches!(
                 error,
                 StorageError::NewerFormat {
-                    found: 6,
-                    known: 5,
+                    found: 7,
+                    known: 6,
                     ..
                 }
             ),

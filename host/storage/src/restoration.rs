@@ -112,7 +112,9 @@ fn leftovers(path: &Path) -> Result<Vec<PathBuf>, StorageError> {
         match entry.file_name().and_then(OsStr::to_str) {
             Some(LOCK) => {}
             Some("node.tmp") if unfinished => {}
-            Some("snapshots" | "modules" | "cache") if entry.is_dir() => found.extend(list(entry)?),
+            Some("snapshots" | "modules" | "maps" | "cache") if entry.is_dir() => {
+                found.extend(list(entry)?)
+            }
             Some("log.wal" | "log.tmp") if unfinished => found.push(entry.clone()),
             _ => return Err(not_empty(path, entry)),
         }

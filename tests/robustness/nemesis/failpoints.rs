@@ -6,12 +6,13 @@ use super::Nemesis;
 use super::inject::PAUSE;
 
 /// Failpoints that any node passes under load, with frequent snapshots.
-const GENERAL_FAILPOINTS: [&str; 12] = [
+const GENERAL_FAILPOINTS: [&str; 13] = [
     "log-write-fails",
     "log-before-commit",
     "log-after-commit",
     "apply-before",
     "apply-after",
+    "map-flush",
     "snapshot-before-publish",
     "snapshot-after-publish",
     "snapshot-send",

@@ -95,8 +95,8 @@ pub(crate) struct Nemesis {
     pub(super) run: Arc<Run>,
     pub(super) random: fastrand::Rng,
     pub(super) tally: Tally,
-    /// The module to switch to, if its state is compatible.
-    pub(super) module: Option<Bytes>,
+    /// The modules to switch to, whose states are compatible.
+    pub(super) modules: Vec<Bytes>,
     /// The node with a small disk, and that disk.
     pub(super) disk: Option<(u64, SmallDisk)>,
     /// Nodes that were stopped on purpose.
@@ -121,7 +121,7 @@ impl Nemesis {
             run,
             random,
             tally: Tally::default(),
-            module: None,
+            modules: Vec::new(),
             disk: None,
             down: BTreeSet::new(),
             failpoints: None,
@@ -135,8 +135,8 @@ impl Nemesis {
         nemesis
     }
 
-    pub(crate) fn with_module(mut self, module: Bytes) -> Self {
-        self.module = Some(module);
+    pub(crate) fn with_modules(mut self, modules: Vec<Bytes>) -> Self {
+        self.modules = modules;
         self
     }
 
@@ -270,7 +270,7 @@ impl Nemesis {
 
     /// Whether the main machine is the key-value store, with others beside it. Only that has a module to switch to.
     pub(super) fn has_store(&self) -> bool {
-        self.module.is_some()
+        !self.modules.is_empty()
     }
 
     /// Waits for the duration of a fault.

@@ -27,7 +27,7 @@ struct Overview {
 
 impl Nemesis {
     pub(super) async fn switch_module(&mut self) -> bool {
-        let Some(module) = self.module.clone() else {
+        let Some(module) = self.random.choice(&self.modules).cloned() else {
             return false;
         };
         self.switch_and_back(module).await;

@@ -34,8 +34,12 @@ struct NodeView {
 pub(crate) fn build(package: &str, target_dir: &Path) -> Result<Vec<u8>> {
     let bench = Path::new(env!("CARGO_MANIFEST_DIR"));
     let workspace = bench.ancestors().nth(2).context("no workspace")?;
-    rkv_guest_build::build(workspace, package, &target_dir.join("bench-guest"))
-        .map_err(anyhow::Error::msg)
+    rkv_guest_build::build(
+        workspace,
+        package,
+        &target_dir.join(rkv_guest_build::SHARED_FOLDER),
+    )
+    .map_err(anyhow::Error::msg)
 }
 
 /// Returns the same component with a different sha256, by adding a custom section.

@@ -11,7 +11,7 @@ use crate::client::Connection;
 use crate::cluster::{Cluster, Launch};
 use crate::node::Node;
 use crate::samples::Samples;
-use crate::table::{Table, millis};
+use crate::table::{Table, mebibytes, millis};
 use crate::usage;
 
 const WRITERS: u64 = 64;
@@ -35,6 +35,9 @@ pub(crate) async fn proportion(launch: &Launch, args: &ProportionArgs) -> Result
             "snapshots",
             "bytes/write (process)",
             "bytes/write (disk)",
+            "memory",
+            "data",
+            "file",
             "restart",
         ],
     );
@@ -47,7 +50,7 @@ pub(crate) async fn proportion(launch: &Launch, args: &ProportionArgs) -> Result
     Ok(table)
 }
 
-async fn measure(launch: &Launch, keys: u64, duration: Duration) -> Result<[String; 9]> {
+async fn measure(launch: &Launch, keys: u64, duration: Duration) -> Result<[String; 12]> {
     let mut cluster = Cluster::start(launch, 1, &[]).await?;
     let node = &cluster.nodes()[0];
     store::load(node, keys, &store::value(0)).await?;
@@ -65,6 +68,7 @@ async fn measure(launch: &Launch, keys: u64, duration: Duration) -> Result<[Stri
         .zip(disk)
         .map(|(after, before)| after - before);
 
+    let (memory, map) = (usage::resident(&[pid])?, node.stats().await?.fsm.map);
     let restart = cluster.node_mut(0).time_restart(RESTART_TIMEOUT).await?;
 
     let count = writes.len() as f64;
@@ -79,6 +83,9 @@ async fn measure(launch: &Launch, keys: u64, duration: Duration) -> Result<[Stri
         snapshots.to_string(),
         per_write(own),
         disk.map(per_write).unwrap_or_default(),
+        mebibytes(memory),
+        mebibytes(map.used_bytes),
+        mebibytes(map.file_bytes),
         format!("{:.2} s", restart.as_secs_f64()),
     ])
 }

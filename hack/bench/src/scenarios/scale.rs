@@ -11,7 +11,7 @@ use super::store;
 use crate::cli::ScaleArgs;
 use crate::cluster::{Cluster, Launch};
 use crate::node::Node;
-use crate::table::{Table, millis, verdict};
+use crate::table::{Table, mebibytes, millis, verdict};
 use crate::usage;
 
 /// Size of a key and its value in bytes.
@@ -128,8 +128,4 @@ fn size_of(path: &Path) -> Result<u64> {
 
 fn seconds(duration: Duration) -> String {
     format!("{:.2} s", duration.as_secs_f64())
-}
-
-fn mebibytes(bytes: u64) -> String {
-    format!("{:.0} MiB", bytes as f64 / f64::from(1 << 20))
 }

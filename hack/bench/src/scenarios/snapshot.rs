@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::load;
+use super::{load, modules};
 use crate::cli::SnapshotArgs;
 use crate::client::Connection;
 use crate::cluster::{Cluster, Launch};
@@ -130,6 +130,9 @@ pub(crate) async fn snapshot(
     let threshold = batches + pace.entries(duration);
     let cluster = Cluster::start(launch, args.nodes, &due_after(threshold)).await?;
     let leader = &cluster.nodes()[cluster.leader().await?];
+    // The snapshots of a stored machine do not contain its state.
+    let store = modules::upload(leader, &modules::build("rkv-kv", &launch.target)?).await?;
+    modules::switch(leader, &format!("/fsm/activate?module={store}")).await?;
     fill(&mut leader.connect()?, batches).await?;
     cluster.wait_until_applied().await?;
     let memory = leader.stats().await?.fsm.memory_bytes;

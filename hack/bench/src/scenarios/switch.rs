@@ -13,18 +13,13 @@ use crate::cluster::{Cluster, Launch};
 use crate::table::Table;
 
 const NODES: u64 = 3;
-/// Up to this number of keys the stricter limit applies.
-const SMALL: u64 = 10_000;
-
 /// The longest accepted interruption of a writer.
-fn max_pause(keys: u64) -> Duration {
-    Duration::from_millis(if keys <= SMALL { 100 } else { 2000 })
-}
+const MAX_PAUSE: Duration = Duration::from_millis(100);
 
-/// Uploads a module, activates it and rolls back under load, `rounds` times. Then writes for the
+/// Uploads another version of the store, activates it and rolls back under load, `rounds` times. Then writes for the
 /// same time without a switch.
 pub(crate) async fn switch(launch: &Launch, args: LoadArgs) -> Result<Table> {
-    let component = modules::build("rkv-quota", &launch.target)?;
+    let component = modules::build("rkv-kv-stored", &launch.target)?;
     let cluster = Cluster::start(launch, NODES, &[]).await?;
     let leader = &cluster.nodes()[cluster.leader().await?];
     store::load(leader, args.keys, &store::value(0)).await?;
@@ -51,17 +46,14 @@ pub(crate) async fn switch(launch: &Launch, args: LoadArgs) -> Result<Table> {
 
     let mut table = Table::new(
         format!(
-            "switch: {NODES} nodes, {} keys, guest memory {} MB, {} writers, {} rounds",
-            args.keys,
-            leader.stats().await?.fsm.memory_bytes / 1_000_000,
-            args.writers,
-            args.rounds
+            "switch: {NODES} nodes, {} keys, {} writers, {} rounds",
+            args.keys, args.writers, args.rounds
         ),
         &Steps::HEADERS,
     );
     table.row(&upload.cells("upload, compiled everywhere"));
-    for (name, steps) in [("activate quota", &activate), ("roll back", &roll_back)] {
-        table.row(&steps.cells_with_verdict(name, max_pause(args.keys)));
+    for (name, steps) in [("activate", &activate), ("roll back", &roll_back)] {
+        table.row(&steps.cells_with_verdict(name, MAX_PAUSE));
     }
     table.row(&nothing.cells("no switch, for as long"));
     table.row(&errors_row([&upload, &activate, &roll_back, &nothing]));

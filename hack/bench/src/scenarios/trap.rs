@@ -14,13 +14,12 @@ use crate::cluster::{Cluster, Launch};
 use crate::table::Table;
 
 const NODES: u64 = 3;
-/// Fuel limit of an entry. A rebuild of the state runs 256 writes at a time, which need at most a
-/// third of it.
+/// Fuel limit of an entry. A small write needs a hundredth of it.
 const FUEL: u64 = 3_000_000;
 /// Copying these values needs more than twice the limit.
 const LARGE_VALUES: u64 = 100;
 const LARGE_VALUE_BYTES: usize = 70_000;
-const MAX_PAUSE: Duration = Duration::from_millis(2000);
+const MAX_PAUSE: Duration = Duration::from_millis(10);
 
 /// Runs a command that runs out of fuel, `rounds` times. Then writes for the same time without one.
 pub(crate) async fn trap(launch: &Launch, args: LoadArgs) -> Result<Table> {
@@ -39,14 +38,10 @@ pub(crate) async fn trap(launch: &Launch, args: LoadArgs) -> Result<Table> {
     let command = large_command()?;
 
     let [mut trapping, mut nothing] = <[Steps; 2]>::default();
-    let mut log_lengths = Vec::new();
     let traps = leader.stats().await?.fsm.traps;
     for _ in 0..args.rounds {
         let before = trapping.duration();
-        let work = async {
-            log_lengths.push(leader.stats().await?.entries_behind_snapshot());
-            Ok((run_out_of_fuel(&mut connection, &command).await?, ()))
-        };
+        let work = async { Ok((run_out_of_fuel(&mut connection, &command).await?, ())) };
         trapping.step(&cluster, &mut writers, work).await?;
         let duration = trapping.duration() - before;
         nothing.pause(&cluster, &mut writers, duration).await?;
@@ -56,14 +51,8 @@ pub(crate) async fn trap(launch: &Launch, args: LoadArgs) -> Result<Table> {
 
     let mut table = Table::new(
         format!(
-            "trap: {NODES} nodes, {} keys, guest memory {} MB, {} writers, {} rounds, {} to {} log \
-             entries behind the snapshot",
-            args.keys,
-            leader.stats().await?.fsm.memory_bytes / 1_000_000,
-            args.writers,
-            args.rounds,
-            log_lengths.iter().min().unwrap_or(&0),
-            log_lengths.iter().max().unwrap_or(&0),
+            "trap: {NODES} nodes, {} keys, {} writers, {} rounds",
+            args.keys, args.writers, args.rounds,
         ),
         &Steps::HEADERS,
     );

@@ -1,11 +1,13 @@
 //! Arguments of the commands for state machines.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use rkv_client::machine::Start;
 use rkv_client::machines::Limits;
+use rkv_client::switch::Options;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Fsm {
@@ -188,6 +190,9 @@ pub(crate) struct Room {
     /// can give]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) memory_mb: Option<u64>,
+    /// The size to which a stored machine may grow, in MiB [default: as before, or a quarter of the smallest disk]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) quota_mb: Option<u64>,
     /// Instructions that one command may run
     #[arg(long, value_name = "NUMBER")]
     pub(crate) fuel: Option<u64>,
@@ -197,11 +202,13 @@ pub(crate) struct Room {
 }
 
 impl Room {
-    pub(crate) fn limits(&self) -> Limits {
-        Limits {
+    pub(crate) fn options(&self) -> Options {
+        let limits = Limits {
             memory_mb: self.memory_mb,
             fuel: self.fuel,
-        }
+        };
+        let options = Options::default().limits(limits);
+        options.quota_mb(self.quota_mb).force(self.force)
     }
 }
 
@@ -217,6 +224,17 @@ pub(crate) enum Machine {
         module: PathBuf,
         #[command(flatten)]
         room: Room,
+    },
+    /// Print the raw pairs of a stored machine
+    State {
+        /// The name of the state machine
+        name: String,
+        /// Only keys that begin with this
+        #[arg(default_value = "")]
+        prefix: OsString,
+        /// At most so many [default: all]
+        #[arg(long, value_name = "NUMBER")]
+        limit: Option<u64>,
     },
     /// Remove a state machine and its state. Its module stays
     Rm {

@@ -352,6 +352,16 @@ pub(crate) enum Upgrade {
         #[arg(short, long)]
         yes: bool,
     },
+    /// Finish the upgrade, and move the keys to the store of the new version, which keeps them on disk
+    ///
+    /// Revisions, history, leases and open watches stay. `rkv fsm rollback` returns to the store from before.
+    Store {
+        #[command(flatten)]
+        room: Room,
+        /// Do not ask on a terminal
+        #[arg(short, long)]
+        yes: bool,
+    },
 }
 
 /// A duration such as `30s`. A number without a unit is in seconds.

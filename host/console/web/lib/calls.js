@@ -171,6 +171,16 @@ const patient = (slow) => ({ ...slow, seconds: 600 });
 
 /** @param {string} machine */
 export const overview = (machine) => call("GET", ["machines", machine]);
+/** @param {string} machine @param {Bytes} prefix @param {Bytes | undefined} after */
+export const pairs = (machine, prefix, after) =>
+  call(
+    "GET",
+    ["machines", machine, "state"],
+    { prefix, after, limit: 50, preview: 200 },
+    ["machine", "state", "--limit", "50"],
+    machine,
+    toPlain(prefix),
+  );
 export const modules = () => call("GET", ["fsm", "modules"], {}, ["fsm", "ls"]);
 /** @param {File} file */
 export const upload = (file) =>

@@ -56,7 +56,7 @@ pub struct DryRun {
     /// Whether it restored the state, but cannot read the snapshot that it writes of it.
     #[serde(skip)]
     pub cannot_read_itself: bool,
-    /// Bytes of the live state's snapshot that the module got.
+    /// Bytes of the live state's snapshot that the module got, or of its map.
     pub state_bytes: u64,
     /// Size of its own snapshot of the same state in bytes.
     pub migrated_bytes: u64,

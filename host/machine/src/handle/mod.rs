@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use rkv_map::{Map, Span};
 use rkv_metrics::FsmMetrics;
 use rkv_storage::{SnapshotFile, StorageError};
 use rkv_types::{LogIndex, MachineName};
@@ -26,6 +27,12 @@ use crate::machine::{Answers, Machine, Place, QueryError, left_out_after};
 use crate::queue::Queue;
 use crate::registry::Registry;
 use crate::view::{Divergence, Quarantine, View};
+
+/// The keys and values of one page of [`FsmHandle::pairs`], in bytes.
+const MAX_PAGE_BYTES: usize = 4 << 20;
+
+/// Keys with their values, and whether more follow.
+pub type Pairs = (Vec<(Vec<u8>, Vec<u8>)>, bool);
 
 /// Calls a state machine. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -163,16 +170,48 @@ impl FsmHandle {
         id.is_some_and(|id| !self.0.place.shelf.is_named(self.since(), id))
     }
 
-    /// The present pairs of a stored machine, for a short look. `None` for a memory machine.
+    /// The first pairs of a stored machine with a prefix, after a key: at least one if there is any, and then no more than
+    /// `most` or 4 MiB. Also tells whether more follow. `None` for a memory machine.
     ///
     /// # Errors
     /// If this node has no state that it can use.
-    pub async fn map(&self) -> Result<Option<rkv_map::View>, FsmError> {
+    pub async fn pairs(
+        &self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        most: usize,
+    ) -> Result<Option<Pairs>, FsmError> {
         if let Some(quarantine) = self.quarantine() {
             return Err(FsmError::Quarantined(quarantine.reason));
         }
-        let view = |machine: &mut Machine| Ok(machine.map().map(|map| map.view()));
-        self.call(view).await
+        let next = after.map(|key| [key, &[0]].concat()).unwrap_or_default();
+        let span = Span {
+            start: prefix.max(&next),
+            ..Span::default()
+        };
+        let read = |map: &Map| {
+            let (mut pairs, mut bytes, mut more) = (Vec::new(), 0, false);
+            map.scan(span, |key, value| {
+                bytes += key.len() + value.len();
+                let has_room = pairs.is_empty() || pairs.len() < most && bytes <= MAX_PAGE_BYTES;
+                more = key.starts_with(prefix) && !has_room;
+                let is_wanted = key.starts_with(prefix) && has_room;
+                pairs.extend(is_wanted.then(|| (key.to_vec(), value.to_vec())));
+                is_wanted
+            })?;
+            Ok((pairs, more))
+        };
+        let page = self
+            .call(|machine| machine.map().map(read).transpose())
+            .await;
+        page.inspect_err(|error| self.suspect(error))
+    }
+
+    /// Has the map scrubbed if a reader other than the module has found damage. The machine halts if the scrub does, too.
+    pub(crate) fn suspect(&self, error: &FsmError) {
+        if let (FsmError::Damaged(_), Some(file)) = (error, &self.view().file) {
+            file.scrub();
+        }
     }
 
     /// The events that commands emitted.

@@ -128,6 +128,7 @@ impl PartWriter {
         }
         let machine = self.machine.0.place.label();
         tracing::warn!(machine, %error, "a snapshot has an earlier state of a machine, and the entries since");
+        self.machine.suspect(&error);
         let is_map_wrong =
             matches!(error, FsmError::Damaged(_)) || self.machine.view().diverged().is_some();
         let maps = match (self.is_kept, is_map_wrong) {

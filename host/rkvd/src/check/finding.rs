@@ -87,6 +87,23 @@ pub enum Finding {
         /// How it failed.
         fault: Fault,
     },
+    /// A call of a stored machine failed that must succeed.
+    #[error("{doing} failed: {reason}")]
+    Call {
+        /// What the call was for.
+        doing: &'static str,
+        /// How it failed.
+        reason: String,
+    },
+    /// A stored machine failed on what was due, in all attempts.
+    #[error("`wake` fails three times at entry {entry}, so the machine's clock would stand still")]
+    Wake {
+        /// Number of the entry, from 1.
+        entry: u64,
+    },
+    /// The map of a stored machine depends on when its instance is replaced.
+    #[error("the answers are the same, but the map at the end is another")]
+    Map,
     /// The check would take too long.
     #[error("the module used more than {limit} units of fuel, the limit of a check")]
     TooSlow {

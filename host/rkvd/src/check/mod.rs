@@ -17,6 +17,7 @@ mod history;
 mod replica;
 mod report;
 mod run;
+mod stored;
 mod text;
 
 pub use answer::{Answer, AnswerKind};

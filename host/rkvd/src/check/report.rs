@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use super::answer::AnswerKind;
+use super::answer::{Answer, AnswerKind};
 use super::baseline::{Baseline, Cut};
 use super::finding::Finding;
 use super::history::{Entry, speaks_kv};
@@ -73,9 +73,33 @@ pub(super) fn baseline(
     entries: &[Entry],
     out: &mut impl Write,
 ) -> io::Result<()> {
+    let size = format!("snapshot of {} bytes", baseline.snapshot.len());
+    outcomes(entries, &baseline.answers, &size, out)?;
+    if let Some((entry, kind)) = baseline.first_trap() {
+        trap(entry, kind, out)?;
+        let remedy = "answer bad commands with a failure";
+        writeln!(
+            out,
+            "{INDENT}a trap costs each node a rebuild of its state: {remedy}"
+        )?;
+    }
+    let why = match baseline.cut {
+        Some(Cut::Traps) => "too many commands trapped",
+        Some(Cut::Fuel) | None => "the others used too much fuel",
+    };
+    left_out(entries.len() - baseline.answers.len(), why, out)
+}
+
+/// Prints how many commands had which result, and the `size` of the state after them.
+pub(super) fn outcomes(
+    entries: &[Entry],
+    answers: &[Answer],
+    size: &str,
+    out: &mut impl Write,
+) -> io::Result<()> {
     let (mut accepted, mut refused, mut trapped) = (0, 0, 0);
     // A tick is always accepted.
-    let commands = entries.iter().zip(&baseline.answers);
+    let commands = entries.iter().zip(answers);
     for (_, answer) in commands.filter(|(entry, _)| !entry.command.is_empty()) {
         match answer.kind {
             AnswerKind::Accepted => accepted += 1,
@@ -83,10 +107,9 @@ pub(super) fn baseline(
             AnswerKind::Trapped(_) => trapped += 1,
         }
     }
-    let size = baseline.snapshot.len();
     writeln!(
         out,
-        "{INDENT}{accepted} accepted, {refused} refused, {trapped} trapped; snapshot of {size} bytes"
+        "{INDENT}{accepted} accepted, {refused} refused, {trapped} trapped; {size}"
     )?;
     if accepted == 0 {
         let remedy = "give commands that the module understands with --entries";
@@ -95,25 +118,22 @@ pub(super) fn baseline(
             "{INDENT}without accepted commands the check tests little: {remedy}"
         )?;
     }
-    if let Some((entry, kind)) = baseline.first_trap() {
-        let (number, command) = (entry.context.index, Shown(&entry.command));
-        writeln!(out, "{INDENT}entry {number} trapped ({kind}): {command}")?;
-        if kind == TrapKind::OutOfMemory {
-            let allowed = LIMITS.memory_bytes >> 20;
-            writeln!(out, "{INDENT}a check allows {allowed} MiB")?;
-        }
-        let remedy = "answer bad commands with a failure";
-        writeln!(
-            out,
-            "{INDENT}a trap costs each node a rebuild of its state: {remedy}"
-        )?;
+    Ok(())
+}
+
+pub(super) fn trap(entry: &Entry, kind: TrapKind, out: &mut impl Write) -> io::Result<()> {
+    let (number, command) = (entry.context.index, Shown(&entry.command));
+    writeln!(out, "{INDENT}entry {number} trapped ({kind}): {command}")?;
+    if kind == TrapKind::OutOfMemory {
+        let allowed = LIMITS.memory_bytes >> 20;
+        writeln!(out, "{INDENT}a check allows {allowed} MiB")?;
     }
-    if let Some(cut) = baseline.cut {
-        let why = match cut {
-            Cut::Traps => "too many commands trapped",
-            Cut::Fuel => "the others used too much fuel",
-        };
-        let left = entries.len() - baseline.answers.len();
+    Ok(())
+}
+
+/// Prints how many entries at the end were not applied, if any.
+pub(super) fn left_out(left: usize, why: &str, out: &mut impl Write) -> io::Result<()> {
+    if left > 0 {
         writeln!(
             out,
             "{INDENT}the last {left} entries are left out, because {why}"

@@ -133,6 +133,9 @@ fn compare(
     seed: u64,
     out: &mut impl Write,
 ) -> Result<Verdict, CheckError> {
+    if module.description().stored {
+        return Ok(super::stored::check(module, entries, seed, out)?);
+    }
     let baseline = match Baseline::run(module, &LIMITS, entries) {
         Ok(baseline) => baseline,
         Err(finding) => {

@@ -11,7 +11,7 @@ use super::config_file::{ConfigFile, FileError};
 use super::{Flags, Settings};
 use crate::probe::Probe;
 use crate::recovery::{
-    RecoverOptions, ResetRootOptions, RestoreOptions, SkipOptions, VerifyOptions,
+    DumpOptions, RecoverOptions, ResetRootOptions, RestoreOptions, SkipOptions, VerifyOptions,
 };
 use crate::{check, telemetry};
 
@@ -103,6 +103,8 @@ pub enum Tool {
     /// Exits with 0 if there is no damage, with 1 if there is, and with 2 if something could not be
     /// checked, for example because a node uses the directory.
     Verify(VerifyOptions),
+    /// Print the pairs in the file of a stored machine, as of its last flush
+    Dump(DumpOptions),
 }
 
 /// The tools for modules.

@@ -14,6 +14,9 @@ pub enum RecoveryError {
     /// The data directory cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
+    /// The file of a map cannot be read.
+    #[error(transparent)]
+    Map(#[from] rkv_map::MapError),
     /// The file is not a valid backup.
     #[error("{0}; nothing was written: try another copy of the backup")]
     Backup(BackupError),

@@ -1,8 +1,9 @@
 //! Tools for the data directory of a node that does not run: `rkvd restore`, `recover`, `skip`,
-//! `reset-root` and `verify`.
+//! `reset-root`, `verify` and `dump`.
 //!
 //! They print what they find and do. They use neither the network nor a running node.
 
+mod dump;
 mod error;
 mod first_index;
 mod owner;
@@ -15,6 +16,7 @@ mod restore;
 mod skip;
 mod verify;
 
+pub use dump::{DumpOptions, dump};
 pub use error::RecoveryError;
 pub use owner::for_owner;
 pub use recover::{RecoverOptions, recover};

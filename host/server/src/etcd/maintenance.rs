@@ -61,13 +61,18 @@ impl Maintenance for Etcd {
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let (revision, _) = self.kv.status(Consistency::Stale).await.map_err(status)?;
         let node = self.shared.admin.node().status;
-        let memory_bytes = i64::try_from(node.fsm.memory_bytes).unwrap_or(i64::MAX);
+        let sizes = node
+            .fsm
+            .map
+            .map(|map| [map.file_bytes.max(map.used_bytes), map.used_bytes]);
+        let sizes = sizes.unwrap_or([node.fsm.memory_bytes; 2]);
+        let [db_size, db_size_in_use] = sizes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
         let errors = [node.stopped, node.fsm.quarantine];
         Ok(Response::new(StatusResponse {
             header: self.header(revision),
             version: ETCD_VERSION.to_owned(),
-            db_size: memory_bytes,
-            db_size_in_use: memory_bytes,
+            db_size,
+            db_size_in_use,
             leader: node.leader.unwrap_or_default(),
             raft_index: node.committed_index.unwrap_or_default(),
             raft_term: node.term,

@@ -74,7 +74,7 @@ impl<'a> From<&'a [u8]> for Value<'a> {
 }
 
 /// The first bytes of a value. Text stays text: it is not cut within a character.
-fn preview(value: &[u8], bytes: usize) -> &[u8] {
+pub(super) fn preview(value: &[u8], bytes: usize) -> &[u8] {
     let cut = &value[..bytes.min(value.len())];
     match str::from_utf8(cut) {
         Err(error) if error.error_len().is_none() && cut.len() < value.len() => {

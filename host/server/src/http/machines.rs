@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{FromRequestParts, Path, RawPathParams};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use rkv_raft::{MachineHandle, Switched};
+use rkv_raft::{MachineHandle, MapStatus, Switched};
 use rkv_types::{LogIndex, MAIN_MACHINE, MachineName, ModuleId};
 use serde::Serialize;
 
@@ -89,6 +89,9 @@ pub(super) struct Listed {
     version: Option<String>,
     memory_bytes: u64,
     memory_limit_bytes: u64,
+    /// Of a stored machine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    map: Option<MapStatus>,
     /// Whether it restores its state on this node, so that the other fields may be out of date.
     loading: bool,
     /// What is wrong although it serves requests.
@@ -109,6 +112,7 @@ impl From<&MachineHandle> for Listed {
             version: active.map(|active| active.description.version.clone()),
             memory_bytes: view.usage.memory_bytes,
             memory_limit_bytes: active.map_or(0, |active| active.limits.memory_bytes),
+            map: MapStatus::of(&view),
             loading: fsm.is_loading(),
             warnings: view.warnings(),
             quarantine: view

@@ -32,6 +32,7 @@ mod parameters;
 mod problem;
 mod route;
 mod routes;
+mod state;
 mod status;
 pub(crate) mod tls;
 mod txn;

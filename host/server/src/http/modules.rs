@@ -17,7 +17,7 @@ use super::machines::{Id, PATIENCE, Target};
 use super::parameters::Parameters;
 use super::problem::Problem;
 use rkv_raft::{
-    ActiveModule, ClusterStatus, DryRun, LogError, ModuleCallError, ModuleInfo, Previous,
+    ActiveModule, ClusterStatus, DryRun, LogError, MapStatus, ModuleCallError, ModuleInfo, Previous,
 };
 use rkv_types::{Description, Limits, LogIndex, MachineName, ModuleId, NodeId};
 
@@ -51,6 +51,9 @@ struct PreviousView {
     commands_since: u64,
     /// Whether it has writes that the present state lacks. The next activation drops it.
     last_copy: bool,
+    /// Whether the map has it, as the old values of changed keys. Then it ends by itself, after a day or at 256 MiB.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    expires: bool,
 }
 
 #[derive(Serialize)]
@@ -62,6 +65,8 @@ struct NodeView {
     /// The modules that it could not compile, with the reason.
     failed: BTreeMap<ModuleId, String>,
     memory_bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    map: Option<MapStatus>,
     traps: u64,
     quarantine: Option<String>,
     /// What is wrong although the node serves requests.
@@ -101,6 +106,7 @@ impl NodeView {
             compiling: fsm.compiling,
             failed: fsm.failed,
             memory_bytes: fsm.memory_bytes,
+            map: fsm.map,
             traps: fsm.traps,
             quarantine: fsm.quarantine,
             warnings: fsm.warnings,
@@ -118,7 +124,12 @@ pub(super) async fn overview(api: Api, Target(machine): Target) -> Result<Json<O
     let previous = |previous: &Arc<Previous>| PreviousView {
         module: previous.active.module,
         until: previous.until,
-        bytes: previous.bytes,
+        bytes: view
+            .usage
+            .map
+            .and_then(|map| map.former_bytes)
+            .unwrap_or(previous.bytes),
+        expires: previous.is_in_map,
         commands_since: view.commands.saturating_sub(previous.commands),
         last_copy: view.is_previous_the_last_copy(),
     };
@@ -178,7 +189,15 @@ pub(super) async fn upload(
 ) -> Result<(StatusCode, Json<ModuleInfo>), Problem> {
     let limit = api.limits.max_module_bytes;
     let module = api.bodies.read(body, "the module", limit).await?;
-    let (modules, bytes) = (api.consensus.main.modules.clone(), module.bytes.clone());
+    distribute(&api, module.bytes.clone()).await
+}
+
+pub(super) async fn upload_bundled(api: Api) -> Result<(StatusCode, Json<ModuleInfo>), Problem> {
+    distribute(&api, Bytes::from_static(rkv_bundled::KV)).await
+}
+
+async fn distribute(api: &Api, bytes: Bytes) -> Result<(StatusCode, Json<ModuleInfo>), Problem> {
+    let modules = api.consensus.main.modules.clone();
     let work = async move { modules.upload(component_of(bytes).await?).await };
     let (info, is_new) = api.admin.finish("upload", work).await?;
     let status = if is_new {

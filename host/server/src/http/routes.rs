@@ -12,7 +12,8 @@ use super::problem::Problem;
 use super::route::{Names, Route, RouteTable};
 use super::{
     Api, activation, backup, body, certificates, commands, console, events, health, history, join,
-    keys, leases, lists, machines, members, metrics, modules, openapi, status, txn, users, whoami,
+    keys, leases, lists, machines, members, metrics, modules, openapi, state, status, txn, users,
+    whoami,
 };
 use crate::access::Needs;
 use rkv_auth::Right;
@@ -99,6 +100,14 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         "force",
     ];
     const ADD: Names = &["module", "memory_mb", "quota_mb", "fuel", "force"];
+    const PAIRS: Names = &[
+        "prefix",
+        "after",
+        "limit",
+        "values",
+        "preview",
+        "consistency",
+    ];
     const RANGE: Names = &["key", "prefix", "access"];
     let routes = routes! {
         GET "/keys" KEYS, LIST => lists::list: "Lists keys or folders, with values on request; or searches, counts or watches them";
@@ -135,6 +144,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         GET "/fsm/log" MODULES, &["after", "node"] => modules::log: "Returns what the module has logged on a node";
         GET "/fsm/modules" MODULES, &[] => modules::list, by_member: "Lists the modules";
         POST "/fsm/modules" MODULES, &[] => modules::upload, by_leader: "Uploads a module";
+        POST "/fsm/bundled" MODULES, &[] => modules::upload_bundled, by_leader: "Uploads the key-value store that comes with the leader's rkvd";
         GET "/fsm/modules/{id}" MODULES, &[] => modules::inspect, by_member: "Describes a module, or returns its bytes";
         DELETE "/fsm/modules/{id}" MODULES, &[] => modules::remove, by_leader: "Removes a module";
         POST "/fsm/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over the state";
@@ -148,6 +158,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/machines/{machine}/apply" KEYS, &[] => commands::apply: "Sends a command to a state machine";
         POST "/machines/{machine}/query" KEYS, &["consistency"] => commands::query: "Sends a query to a state machine";
         GET "/machines/{machine}/events" KEYS, &["key", "prefix", "after"] => events::listen: "Streams the events of a state machine";
+        GET "/machines/{machine}/state" ROOT, PAIRS => state::browse: "Lists the raw pairs of a stored machine";
         GET "/machines/{machine}/log" MODULES, &["after", "node"] => modules::log: "Returns what the module of a state machine has logged on a node";
         POST "/machines/{machine}/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over a state machine";
         DELETE "/machines/{machine}/previous" MODULES, &[] => modules::drop_previous, by_leader: "Deletes the state that was kept for a rollback";

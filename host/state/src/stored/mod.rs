@@ -5,6 +5,8 @@
 //! and whether it finds memory. Queries have an instance of their own.
 
 mod takeover;
+#[cfg(test)]
+mod tests;
 mod transfer;
 
 use std::time::{Duration, Instant};

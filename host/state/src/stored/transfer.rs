@@ -4,7 +4,7 @@ use rkv_map::Map;
 use rkv_types::{Failure, TrapKind};
 use rkv_wasm::{Access, Halt, StoredInstance};
 
-use super::CUT_BYTES;
+use super::{CUT_BYTES, Stored};
 use crate::spool::Spool;
 use crate::{CHUNK_BYTES, Failed, Refusal, Saved, Setup, StateError};
 
@@ -46,6 +46,17 @@ pub(super) fn restore(setup: &Setup, map: Map, saved: &Saved) -> Result<Map, Sta
         }
     }
     Ok(access.expect("each call gives it back").map)
+}
+
+impl Stored {
+    /// The present state as a memory machine reads it, of at most `max_bytes`. `None` if the module has no `transfer`.
+    pub fn portable_state(&self, max_bytes: u64) -> Result<Option<Saved>, StateError> {
+        let instance = self.setup.module.instantiate_stored(&self.setup.limits);
+        let is_portable = instance.map_err(StateError::halted)?.is_portable();
+        is_portable
+            .then(|| for_memory(self.saved(), max_bytes))
+            .transpose()
+    }
 }
 
 /// A state as a memory machine reads it. A stored machine is asked for its snapshot, of at most `max_bytes`.

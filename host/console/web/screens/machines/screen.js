@@ -13,6 +13,7 @@ import { badge, button, empty, facts, loading, notice, tabs } from "../../ui/par
 import { callTab } from "./call.js";
 import { eventsTab, logTab } from "./feeds.js";
 import { shipTab } from "./ship.js";
+import { stateTab } from "./state.js";
 import { moduleName, versionsTab } from "./versions.js";
 
 /** @type {[id: string, title: string, build: (machine: string) => HTMLElement][]} */
@@ -20,6 +21,7 @@ const TABS = [
   ["versions", "Versions", versionsTab],
   ["ship", "Ship", shipTab],
   ["call", "Commands and queries", callTab],
+  ["state", "State", stateTab],
   ["events", "Events", eventsTab],
   ["log", "Log", logTab],
 ];
@@ -116,13 +118,14 @@ const detail = (name) =>
       for (const part of [nav, content, removal]) part.hidden = !nodes && monitor.time > 0;
       if (!nodes) return patch(summary, monitor.time ? empty("There is no such state machine") : loading());
       const memory = `${size(Math.max(...nodes.map((it) => it.memory_bytes)))} of ${size(nodes[0].memory_limit_bytes)}`;
+      const { map } = nodes[0];
       const warnings = new Set(nodes.flatMap((it) => [...it.warnings, it.quarantine ?? []].flat()));
       patch(
         summary,
         facts([
           ["State", stateOf(nodes)],
           ["Module", moduleOf(nodes)],
-          ["Memory", memory],
+          map ? ["On disk", `${size(map.used_bytes)} of ${size(map.quota_bytes)}`] : ["Memory", memory],
         ]),
         [...warnings].map((it) => notice("warn", it)),
       );

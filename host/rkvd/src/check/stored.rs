@@ -1,0 +1,212 @@
+//! The check of a stored machine. The host undoes its failures and keeps its state, so less can go wrong than with a memory
+//! machine: it may hide state in its memory, fail on a timer, or lose something on the way to a memory machine and back.
+
+use std::io::{self, Write};
+
+use fastrand::Rng;
+use rkv_state::{Opening, Rules, Saved, Setup, State, StateError, Stored, Switch};
+use rkv_types::Limits;
+use rkv_wasm::{Context, Module};
+
+use super::answer::{Answer, AnswerKind};
+use super::finding::{Finding, same_bytes};
+use super::history::{Entry, queries_for};
+use super::report;
+use super::run::{LIMITS, Verdict};
+
+/// The quota during a check, whose maps are in memory.
+const QUOTA_BYTES: u64 = 256 << 20;
+
+/// The history ends after it has used this many times the fuel limit of one entry.
+const FUEL_OF_ENTRIES: u64 = 4;
+
+const QUERIES: usize = 200;
+
+/// A map with the module's answers so far.
+struct Run {
+    state: Stored,
+    answers: Vec<Answer>,
+}
+
+struct Check<'a> {
+    setup: Setup,
+    entries: &'a [Entry],
+    seed: u64,
+}
+
+fn failed(doing: &'static str) -> impl Fn(StateError) -> Finding {
+    move |error| Finding::Call {
+        doing,
+        reason: match error {
+            StateError::Unreadable(refusal) => refusal.failure().message,
+            error => error.to_string(),
+        },
+    }
+}
+
+impl Check<'_> {
+    fn open(&self, saved: Option<Saved>, now: Context) -> Result<Stored, StateError> {
+        Stored::open(
+            self.setup.clone(),
+            saved,
+            Opening::Activation(Rules::Roomy, now),
+        )
+    }
+
+    fn last(&self) -> Context {
+        self.entries.last().map(|it| it.context).unwrap_or_default()
+    }
+
+    /// Applies the history to an empty map. With a `baseline`, each entry gets a new instance and is compared with that.
+    fn run(&self, baseline: Option<&[Answer]>) -> Result<Run, Finding> {
+        let state = self.open(None, Context::default());
+        let (mut state, mut answers) =
+            (state.map_err(failed("adopting an empty map"))?, Vec::new());
+        let failed = failed("applying entries");
+        for (position, entry) in self.entries.iter().enumerate() {
+            if baseline.is_some() {
+                state.cut(None).map_err(&failed)?;
+            } else if state.usage().fuel_burnt > FUEL_OF_ENTRIES * LIMITS.fuel_per_entry {
+                break;
+            }
+            let outcomes = state.apply(&[entry.to_apply()], Rules::Roomy);
+            answers.extend(outcomes.map_err(&failed)?.iter().map(Answer::of));
+            let (number, found) = (entry.context.index, &answers[position]);
+            if state.map().accounts().held_ms.is_some() {
+                return Err(Finding::Wake { entry: number });
+            }
+            if let Some(expected) = baseline.map(|it| &it[position]).filter(|it| *it != found) {
+                return Err(Finding::outcome(number, &entry.command, expected, found));
+            }
+        }
+        Ok(Run { state, answers })
+    }
+
+    fn hides_nothing(&self, baseline: &mut Run) -> Result<(), Finding> {
+        let mut again = self.run(Some(&baseline.answers))?;
+        if again.state.map().accounts() != baseline.state.map().accounts() {
+            return Err(Finding::Map);
+        }
+        self.answers_alike(&mut baseline.state, &mut again.state)
+    }
+
+    /// Asks one instance of `left` and a new one of `right` for each query.
+    fn answers_alike(&self, left: &mut Stored, right: &mut Stored) -> Result<(), Finding> {
+        let entries: Vec<&Entry> = self.entries.iter().collect();
+        let (description, rng) = (
+            self.setup.module.description(),
+            &mut Rng::with_seed(self.seed),
+        );
+        let failed = failed("answering queries");
+        let most = left.usage().fuel_burnt + FUEL_OF_ENTRIES * LIMITS.fuel_per_entry;
+        for query in queries_for(description, &entries, QUERIES, rng) {
+            right.cut(None).map_err(&failed)?;
+            let ask = |state: &mut Stored| {
+                let answers = state.query(self.last(), None, &[&query]);
+                Ok(Answer::of_query(answers.map_err(&failed)?.remove(0)))
+            };
+            let (before, after) = (ask(left)?, ask(right)?);
+            if before != after {
+                return Err(Finding::query(&query, &before, &after));
+            }
+            if left.usage().fuel_burnt > most {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// `None` if the module has no `transfer`.
+    fn moves(&self, state: &mut Stored) -> Option<Result<(), Finding>> {
+        let snapshot = |state: &Stored| {
+            state
+                .portable_state(2 * QUOTA_BYTES)
+                .map_err(failed("writing its snapshot"))
+        };
+        let bytes = |saved: Option<Saved>| -> Vec<u8> {
+            let chunks = saved.iter().flat_map(Saved::chunks);
+            chunks.flatten().flatten().collect()
+        };
+        let saved = snapshot(state).transpose()?;
+        Some(saved.and_then(|saved| {
+            let restored = self.open(Some(saved.clone()), self.last());
+            let mut restored = restored.map_err(failed("restoring its snapshot"))?;
+            let (before, after) = (bytes(Some(saved)), bytes(snapshot(&restored)?));
+            same_bytes("the snapshot of a restored state", &before, &after)?;
+            self.answers_alike(state, &mut restored)
+        }))
+    }
+}
+
+/// Checks a stored machine and prints the results.
+pub(super) fn check(
+    module: &Module,
+    entries: &[Entry],
+    seed: u64,
+    out: &mut impl Write,
+) -> io::Result<Verdict> {
+    let setup = Setup {
+        module: module.clone(),
+        limits: Limits {
+            quota_bytes: QUOTA_BYTES,
+            ..LIMITS
+        },
+        maps: None,
+        scratch: None,
+        machine: None,
+    };
+    let mut check = Check {
+        setup,
+        entries,
+        seed,
+    };
+    let mut baseline = match check.run(None) {
+        Ok(baseline) => baseline,
+        Err(finding) => {
+            report::step("applied one at a time", &Err(finding), out)?;
+            return Ok(Verdict::Bad);
+        }
+    };
+    let live = baseline.state.map().accounts().live;
+    let size = format!("{} pairs of {} bytes", live.pairs, live.used_bytes());
+    report::outcomes(entries, &baseline.answers, &size, out)?;
+    let mut answered = entries.iter().zip(&baseline.answers);
+    if let Some((entry, kind)) = answered.find_map(|(entry, answer)| match answer.kind {
+        AnswerKind::Trapped(kind) => Some((entry, kind)),
+        AnswerKind::Accepted | AnswerKind::Refused => None,
+    }) {
+        report::trap(entry, kind, out)?;
+    }
+    report::left_out(
+        entries.len() - baseline.answers.len(),
+        "the others used too much fuel",
+        out,
+    )?;
+    check.entries = &entries[..baseline.answers.len()];
+
+    let hides_nothing = check.hides_nothing(&mut baseline);
+    let moves = check.moves(&mut baseline.state);
+    let adopts = baseline
+        .state
+        .switch(check.setup.clone(), check.last(), Switch::default());
+    let steps = [
+        (
+            "keeps nothing in its memory from one call to the next",
+            Some(hides_nothing),
+        ),
+        ("moves its state to a snapshot and back", moves),
+        (
+            "adopts the map that it has written",
+            Some(adopts.map_err(failed("`adopt`"))),
+        ),
+    ];
+    let mut verdict = Verdict::Good;
+    for (step, result) in steps {
+        let Some(result) = result else { continue };
+        report::step(step, &result, out)?;
+        if result.is_err() {
+            verdict = Verdict::Bad;
+        }
+    }
+    Ok(verdict)
+}

@@ -1,0 +1,217 @@
+//! The files of stored machines in a node's life: restarts, joins, damage, and the tools.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Client, Cluster, SmallDisk, Workload, assert_exit};
+use serde_json::Value;
+
+use crate::tools::{contents, files, fill, restore, run, verify};
+
+const FLAGS: [&str; 6] = [
+    "--snapshot-entries",
+    "50",
+    "--keep-entries",
+    "5",
+    "--checkpoint-interval-ms",
+    "200",
+];
+
+async fn stats(client: &Client) -> Value {
+    client.get("/stats").await.expect(200).json()
+}
+
+/// Writes until a node has purged its log, so that only its map has the keys that were written before.
+async fn write_until_purged(cluster: &Cluster, id: u64) {
+    let (client, mut number) = (cluster.client(id), 0);
+    let written = client.stats().await.last_log_index;
+    until("the log is purged", 4 * TIMEOUT, async || {
+        for _ in 0..30 {
+            number += 1;
+            client.put("filler", number.to_string()).await;
+        }
+        let stats = client.stats().await;
+        check(
+            stats.purged_index > written && stats.snapshot_index > stats.purged_index,
+            || format!("{stats:?}"),
+        )
+    })
+    .await;
+}
+
+fn map_of(cluster: &Cluster, id: u64) -> PathBuf {
+    let mut all = files(&cluster.data_dir(id).join("maps"), "redb");
+    assert_eq!(all.len(), 1, "{all:?}");
+    all.remove(0)
+}
+
+/// Changes a byte of each place in a file that has `text`.
+fn damage(path: &Path, text: &[u8]) {
+    let mut bytes = fs::read(path).expect("the file");
+    let places: Vec<usize> = (0..bytes.len())
+        .filter(|at| bytes[*at..].starts_with(text))
+        .collect();
+    assert!(!places.is_empty());
+    places.into_iter().for_each(|at| bytes[at] ^= 1);
+    fs::write(path, bytes).expect("it is written");
+}
+
+#[tokio::test]
+async fn snapshots_stay_small_and_the_tools_read_the_map() {
+    let mut cluster = Cluster::start_with(1, &FLAGS).await;
+    for number in 0..8 {
+        cluster
+            .client(1)
+            .put(&format!("large-{number}"), vec![b'x'; 1 << 20])
+            .await;
+    }
+    cluster.client(1).put("needle", "in\tthe map").await;
+    write_until_purged(&cluster, 1).await;
+    cluster.node_mut(1).kill9();
+    let (dir, map) = (cluster.data_dir(1), map_of(&cluster, 1));
+    let snapshot = files(&dir.join("snapshots"), "snap")
+        .pop()
+        .expect("a snapshot");
+    assert!(fs::metadata(&snapshot).expect("it is there").len() < 1 << 20);
+
+    let before = contents(&dir);
+    assert_exit(&verify(&dir).await, 0, &["pairs of kv"]);
+    assert_exit(
+        &run(&["dump".as_ref(), map.as_ref()]).await,
+        0,
+        &["needle\t", "in\\tthe map"],
+    );
+    assert!(before == contents(&dir), "the tools change nothing");
+    let restored = restore(&snapshot, &cluster.folder().join("restored"), 1).await;
+    assert_exit(&restored, 2, &["a node's own snapshot", "rkv backup"]);
+
+    cluster.restart(1).await;
+    assert_eq!(
+        cluster
+            .client(1)
+            .value("needle")
+            .await
+            .expect("it is there"),
+        "in\tthe map"
+    );
+    assert_eq!(map_of(&cluster, 1), map, "the map was not filled anew");
+    cluster.node_mut(1).kill9();
+    damage(&map, b"the map");
+    assert_exit(&verify(&dir).await, 1, &["DAMAGED maps/", "checksum"]);
+}
+
+#[tokio::test]
+async fn a_damaged_or_lost_map_is_never_served_and_is_repaired() {
+    let mut cluster = Cluster::start_with(3, &FLAGS).await;
+    cluster.client(1).put("needle", "a value to damage").await;
+    for is_lost in [false, true] {
+        let victim = cluster.follower().await;
+        write_until_purged(&cluster, victim).await;
+        // Once the snapshot of the repair has gone, too.
+        write_until_purged(&cluster, victim).await;
+        cluster.node_mut(victim).kill9();
+        match is_lost {
+            true => fs::remove_file(map_of(&cluster, victim)).expect("it is removed"),
+            false => damage(&map_of(&cluster, victim), b"a value to damage"),
+        }
+        cluster.node_mut(victim).start();
+        let client = cluster.client(victim);
+        until("the node is repaired", 4 * TIMEOUT, async || {
+            let read = client
+                .try_send(reqwest::Method::GET, "/keys/needle?consistency=stale", "")
+                .await;
+            let read = read.map_err(|error| error.to_string())?;
+            check(read.status != 503, || read.to_string())?;
+            assert_eq!(read.expect(200).text(), "a value to damage");
+            Ok(())
+        })
+        .await;
+        assert_eq!(stats(&client).await["fsm"]["repairs"], 1);
+        cluster.ready().await;
+    }
+    cluster.assert_equal_digests().await;
+}
+
+#[tokio::test]
+async fn a_node_that_dies_in_a_flush_or_in_its_join_loses_and_doubles_nothing() {
+    let mut cluster = Cluster::start_with(2, &FLAGS).await;
+    fill(&cluster.client(1), "before", 1_000).await;
+    for number in 0..4 {
+        cluster
+            .client(1)
+            .put(&format!("large-{number}"), vec![b'x'; 1 << 20])
+            .await;
+    }
+    write_until_purged(&cluster, 1).await;
+    let workload = Workload::start(&cluster, "meanwhile", 2);
+    let joiner = cluster.prepare();
+    for failpoints in [
+        "snapshot-receive=2*off->return",
+        "install-after=return",
+        "map-flush=3*off->return",
+    ] {
+        cluster.node_mut(joiner).spec_mut().failpoints = Some(failpoints.to_owned());
+        cluster.node_mut(joiner).start();
+        let exit = cluster.node_mut(joiner).exit(4 * TIMEOUT).await;
+        assert!(!exit.status.success(), "{failpoints}");
+    }
+    cluster.node_mut(joiner).spec_mut().failpoints = None;
+    cluster.restart(joiner).await;
+    workload.stop().await.verify_everywhere(&mut cluster).await;
+    cluster.assert_same_state().await;
+    cluster.assert_equal_digests().await;
+    assert_eq!(stats(&cluster.client(joiner)).await["fsm"]["repairs"], 0);
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn when_all_disks_fill_up_puts_are_refused_and_no_node_stops() {
+    let mut cluster = Cluster::empty(&[
+        "--checkpoint-interval-ms",
+        "200",
+        "--snapshot-bytes",
+        "8000000",
+    ]);
+    let _disks = [1, 2, 3].map(|id| SmallDisk::mount(&cluster.data_dir(id), 256));
+    cluster.grow_to(3).await;
+    // Something else takes most of each disk, so that the quota does not come first.
+    let fillers = [1, 2, 3].map(|id| cluster.data_dir(id).join("filler"));
+    for filler in &fillers {
+        fs::write(filler, vec![1; 170 << 20]).expect("it fits");
+    }
+    let leader = cluster.leader().await;
+    let client = cluster.client(leader);
+    let mut written = 0;
+    let refusal = loop {
+        let answer = client
+            .post(&format!("/keys/{written}"), vec![b'x'; 100_000])
+            .await;
+        if answer.status != 200 {
+            break answer.problem(507);
+        }
+        written += 1;
+    };
+    assert!(
+        refusal.detail.contains("the disk of node"),
+        "{}",
+        refusal.detail
+    );
+    for id in cluster.ids() {
+        assert_eq!(cluster.client(id).keys().await.len(), written, "node {id}");
+    }
+    for key in 0..written {
+        client.remove(&key.to_string()).await;
+    }
+    fillers
+        .iter()
+        .for_each(|filler| fs::remove_file(filler).expect("it is there"));
+    until("puts are accepted again", TIMEOUT, async || {
+        let answer = client.post("/keys/again", "x").await;
+        check(answer.status == 200, || answer.to_string())
+    })
+    .await;
+    assert_eq!(cluster.running().len(), 3);
+    cluster.assert_same_state().await;
+    cluster.assert_equal_digests().await;
+}
