@@ -5,13 +5,13 @@ use std::fmt::Debug;
 use std::sync::mpsc::channel;
 
 use openraft::EntryPayload;
-use rkv_types::{LogIndex, NodeId};
+use rkv_types::{LogIndex, NodeId, TrapKind};
 use rkv_wire::{Command, Entry, LogId, Proposal, Reply};
 
 use crate::Checked;
 use crate::model::{Machine, Name, State};
 use crate::node::{Node, Transfer};
-use crate::rows::{Op, SUMMARY};
+use crate::rows::{Op, SUMMARY, is_summary};
 use crate::store::{Store, text};
 use crate::world::{Record, addressed, at};
 
@@ -44,6 +44,7 @@ pub(crate) fn reply(index: LogIndex, reply: &Reply, record: &mut Record<'_>) -> 
         Reply::Done => "Done",
         Reply::Response(_) => "Response",
         Reply::Refused(_) => "Refused",
+        Reply::Trapped(TrapKind::OverQuota) => "OverQuota",
         Reply::Trapped(_) => "Trapped",
         Reply::NoModule => "NoModule",
         Reply::Rejected(_) => "Rejected",
@@ -102,6 +103,15 @@ pub(crate) fn settled(
     Ok(())
 }
 
+/// Checks a node that has just written a snapshot of all that it was handed.
+pub(crate) fn no_unused_maps(node: &Node, files: Vec<String>) -> Checked {
+    equal(
+        "the list of maps",
+        &files.into_iter().collect(),
+        &node.named_maps()?,
+    )
+}
+
 fn same_machines(node: &Node, state: &State) -> Checked {
     let mut names = node.names();
     names.sort();
@@ -126,16 +136,22 @@ fn same_state(node: &mut Node, name: Name, machine: &Machine) -> Checked {
         let answer = node
             .query(name, SUMMARY)
             .map_err(|error| format!("{name}: {error}"))?;
-        equal(
-            &format!("the state of {name}"),
-            &answer,
-            &machine.rows.summary(0),
-        )?;
+        let expected = machine.rows.summary(0);
+        if !is_summary(&answer, &expected) {
+            return Err(format!(
+                "the state of {name} is {answer:?}, not {expected:?}"
+            ));
+        }
     }
     equal(
         &format!("the wake time of {name}"),
         &status.wake_ms,
         &machine.rows.wake_ms(),
+    )?;
+    equal(
+        &format!("the held clock of {name}"),
+        &status.held_ms,
+        &machine.rows.held_ms,
     )?;
     let kept = machine.kept.as_ref().map(|kept| kept.until);
     equal(&format!("the kept state of {name}"), &status.kept, &kept)

@@ -6,7 +6,7 @@ use crate::Checked;
 use crate::keys::{LONGEST_MS, Memory};
 use crate::model::{Expected, Name, Request};
 use crate::operator::{TIGHT, is_light};
-use crate::rows::{Context, Op};
+use crate::rows::{Context, Op, WAKE_ATTEMPTS};
 use crate::world::{World, addressed};
 
 /// Far below the tenth of [`TIGHT`] that a leader keeps free.
@@ -43,7 +43,10 @@ impl World<'_> {
         } else {
             name
         };
-        let op = self.some_op(name);
+        let op = match self.model.machine(name).rows.is_stored() && self.chance(35) {
+            true => self.some_stored_op(name),
+            false => self.some_op(name),
+        };
         let mut request = Request::plain(if self.is_predictable(name, op) {
             op
         } else {
@@ -94,15 +97,39 @@ impl World<'_> {
         }
     }
 
+    fn some_stored_op(&mut self, name: Name) -> Op {
+        let refuses_adopt = self.model.machine(name).rows.refuses_adopt;
+        let rng = &mut self.rng;
+        match rng.u32(..100) {
+            0..15 if self.troubles.traps => Op::BadTimer {
+                in_ms: rng.choice([0, 30, 500]).unwrap(),
+                traps: rng.u32(1..=WAKE_ATTEMPTS),
+            },
+            15..20 => Op::RefuseAdopt(true),
+            20..40 if refuses_adopt => Op::RefuseAdopt(false),
+            40..55 => Op::Add {
+                rows: rng.u64(1..20),
+                bytes: 2_000,
+            },
+            55..65 if self.troubles.traps => Op::Panic,
+            _ if self.troubles.hidden_state => Op::Hidden,
+            _ => Op::Note,
+        }
+    }
+
     /// Whether the rules say what becomes of a command, without a look at the leader's memory.
     fn is_predictable(&self, name: Name, op: Op) -> bool {
         let machine = &self.model.state.machines[name];
         match op {
+            Op::Hidden | Op::BadTimer { .. } | Op::RefuseAdopt(_) => machine.rows.is_stored(),
+            Op::Add { .. } if machine.rows.fits(op) != Some(true) => {
+                machine.rows.fits(op).is_some()
+            }
             Op::Add { .. } | Op::Answer { .. } => {
                 is_light(machine.rows.bytes() + op.bytes(), machine.memory_limit)
             }
             // A node moves the state to a new heap before it gives up on a command, and a broken one cannot be moved.
-            Op::Eat => !machine.rows.is_broken(),
+            Op::Eat => machine.rows.is_stored() || !machine.rows.is_broken(),
             _ => true,
         }
     }
@@ -112,7 +139,7 @@ impl World<'_> {
         let keys = &self.model.keys[name];
         let is_known = request
             .key()
-            .and_then(|key| keys.known(key, self.steady_ms));
+            .and_then(|key| keys.known(key, self.clock_of(name)));
         let is_plain = is_known.is_none() && self.model.state.machines[name].module.is_some();
         let revision = self.model.auth_revision;
         match request.caller {
@@ -120,6 +147,10 @@ impl World<'_> {
             Some(_) if is_plain && self.chance(20) => self.rng.u64(1..=revision),
             Some(_) => revision,
         }
+    }
+
+    fn clock_of(&self, name: Name) -> u64 {
+        self.model.state.machines[name].rows.clock(self.steady_ms)
     }
 
     /// Sends an earlier key again, mostly with the same command.
@@ -141,7 +172,7 @@ impl World<'_> {
         let (Some(keys), Some(key)) = (self.model.keys.get(name), request.key()) else {
             return;
         };
-        match keys.memory(key, self.steady_ms) {
+        match keys.memory(key, self.clock_of(name)) {
             Memory::Uncertain => return,
             Memory::Forgotten if !self.is_predictable(name, request.op) => return,
             Memory::Known | Memory::Forgotten => self.record.history.count("repetition"),
@@ -153,7 +184,7 @@ impl World<'_> {
     /// Adds rows until the leader would refuse them.
     fn fill(&mut self, name: Name) -> Checked {
         let machine = self.model.machine(name);
-        if machine.memory_limit != TIGHT || machine.is_quarantined {
+        if machine.memory_limit != TIGHT || machine.is_quarantined || machine.rows.is_stored() {
             return Ok(());
         }
         let soft_limit = TIGHT / 100 * 90;
@@ -220,6 +251,10 @@ impl World<'_> {
         }
         let (proposal, expected) = self.command(name, request);
         self.propose(request.op.kind(), details, proposal, expected);
+        let machine = self.model.state.machines.get(name);
+        if machine.is_some_and(|machine| machine.rows.held_ms.is_some()) {
+            self.record.history.count("held clock");
+        }
     }
 
     fn command(&mut self, name: Name, request: Request) -> (Proposal, Expected) {

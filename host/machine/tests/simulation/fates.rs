@@ -50,7 +50,7 @@ impl World<'_> {
 
     /// Sends the leader's snapshot to a replica, if that is behind it.
     fn install(&mut self, place: usize) -> Checked {
-        match self.lead()?.newest_snapshot()? {
+        match self.lead()?.snapshot_for_peer()? {
             Some(transfer) => self.replicas[place].install(&transfer, &mut self.record),
             None => Ok(()),
         }

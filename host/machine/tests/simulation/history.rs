@@ -25,6 +25,15 @@ pub(crate) const KINDS: &[&str] = &[
     "AlreadyApplied", "KeyReused", "RightsChanged",
 ];
 
+/// All that must happen in the gate's runs with stored machines.
+#[rustfmt::skip]
+pub(crate) const KINDS_WITH_MAPS: &[&str] = &[
+    "hidden", "bad timer", "held clock", "OverQuota", "repetition", "rights",
+    "adoption", "refused adoption", "into a map", "out of a map", "previous map", "previous kind", "reset",
+    "drop previous", "from no base",
+    "flush", "torn flush", "lost map", "repair", "shutdown", "restore", "install",
+];
+
 /// Has nothing that differs between two runs of a seed, such as paths or times.
 #[derive(Debug, Default)]
 pub(crate) struct History {

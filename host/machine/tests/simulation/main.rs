@@ -4,6 +4,7 @@
 //! ```text
 //! world                         the log, the model and the replicas; picks the steps
 //! clients  operator  fates      the steps: commands, administration, what happens to one replica
+//! maps                          further ones with stored machines: flushes, lost files, repairs
 //! replica  checks               drives one node, and compares it with the model
 //! model  keys  rows             what should happen: to machines, idempotency keys, the guest
 //! node                          the only file that knows the code under test
@@ -15,6 +16,7 @@ mod clients;
 mod fates;
 mod history;
 mod keys;
+mod maps;
 mod model;
 mod modules;
 mod node;
@@ -29,15 +31,16 @@ use std::env;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use history::{History, KINDS};
+use history::{History, KINDS, KINDS_WITH_MAPS};
 use modules::Modules;
-use world::{World, simulate};
+use world::{FIRST_WITH_MAPS, World, simulate};
 
 /// The error is one line about what went wrong.
 type Checked<T = ()> = Result<T, String>;
 
-/// The seeds that the tests below share out.
-const GATE: Range<u64> = 0..32;
+/// The seeds of the gate with memory machines alone, and those with both kinds.
+const GATE: Range<u64> = 0..16;
+const GATE_WITH_MAPS: Range<u64> = FIRST_WITH_MAPS..FIRST_WITH_MAPS + 8;
 
 fn number(variable: &str) -> Option<u64> {
     let text = env::var(variable).ok()?;
@@ -66,21 +69,20 @@ fn run(seeds: impl Iterator<Item = u64>) -> BTreeSet<&'static str> {
     kinds
 }
 
-#[test]
-fn the_first_seeds_reach_every_kind_of_step_and_reply() {
-    let seen = run(GATE.start..16);
-    let missing: Vec<_> = KINDS.iter().filter(|kind| !seen.contains(*kind)).collect();
+fn reach(seeds: Range<u64>, kinds: &[&str]) {
+    let seen = run(seeds);
+    let missing: Vec<_> = kinds.iter().filter(|kind| !seen.contains(*kind)).collect();
     assert!(missing.is_empty(), "never happened: {missing:?}");
 }
 
 #[test]
-fn further_seeds() {
-    run(16..24);
+fn the_first_seeds_reach_every_kind_of_step_and_reply() {
+    reach(GATE, KINDS);
 }
 
 #[test]
-fn the_last_seeds() {
-    run(24..GATE.end);
+fn the_seeds_with_maps_reach_every_change_and_fate_of_a_map() {
+    reach(GATE_WITH_MAPS, KINDS_WITH_MAPS);
 }
 
 /// A node gets a snapshot from the leader, and `from=snapshot` follows while it still has an older one of its own.
@@ -92,7 +94,7 @@ fn a_snapshot_before_a_gap_in_the_log_is_no_base_of_a_replay() {
 #[test]
 fn a_seed_repeats_its_history() {
     let modules = Modules::new();
-    for seed in [GATE.end - 1, GATE.end] {
+    for seed in [GATE.end, GATE_WITH_MAPS.end] {
         let (first, second) = (passing(seed, &modules), passing(seed, &modules));
         for (first, second) in first.lines().iter().zip(second.lines()) {
             assert_eq!(first, second, "seed {seed}");
@@ -108,11 +110,12 @@ fn chosen_seeds() {
     match (first, number("RKV_SIMULATE_MINUTES")) {
         (_, Some(minutes)) => {
             let end = Instant::now() + Duration::from_secs(60 * minutes);
-            let seeds = (first.unwrap_or(GATE.end)..).take_while(|_| Instant::now() < end);
+            let seeds =
+                (first.unwrap_or(GATE_WITH_MAPS.end)..).take_while(|_| Instant::now() < end);
             run(seeds.inspect(|seed| println!("seed {seed}")));
         }
         (Some(seed), None) => println!("{}", passing(seed, &Modules::new()).lines().join("\n")),
-        (None, None) => drop(passing(GATE.end, &Modules::new())),
+        (None, None) => drop(passing(GATE_WITH_MAPS.end + 1, &Modules::new())),
     }
 }
 
@@ -156,7 +159,12 @@ mod deliberate_bugs {
     fn find(failpoint: &str, first: u64) {
         let modules = Modules::new();
         fail::cfg(failpoint, "return").unwrap();
-        let mut seeds = (first..GATE.end).chain(GATE.start..first);
+        let gate = if GATE.contains(&first) {
+            GATE
+        } else {
+            GATE_WITH_MAPS
+        };
+        let mut seeds = (first..gate.end).chain(gate.start..first);
         let seed = seeds.find(|seed| simulate(*seed, &modules, World::walk).is_err());
         let seed = seed.unwrap_or_else(|| panic!("no seed of the gate finds {failpoint}"));
         // Otherwise any other fault would pass for this one.
@@ -190,6 +198,20 @@ mod deliberate_bugs {
             "replay_begins_before_machine",
             "replay-begins-before-machine",
             14,
+        );
+    }
+
+    #[test]
+    fn flush_overtakes_log() {
+        is_found("flush_overtakes_log", "flush-overtakes-log", 1_000);
+    }
+
+    #[test]
+    fn flushed_steps_applied_again() {
+        is_found(
+            "flushed_steps_applied_again",
+            "flushed-steps-applied-again",
+            1_000,
         );
     }
 }

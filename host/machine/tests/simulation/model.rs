@@ -6,9 +6,12 @@ use rkv_types::{LogIndex, MAIN_MACHINE, ModuleId};
 use rkv_wire::{Activation, Reply, StateSource};
 
 use crate::keys::{Key, Keys};
-use crate::rows::{Context, Op, Rows};
+use crate::rows::{Context, Op, Rows, is_summary};
 
 pub(crate) type Name = &'static str;
+
+/// How long a map keeps the state from before an activation.
+pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// The replies that are right for an entry.
 #[derive(Debug, Clone)]
@@ -34,6 +37,11 @@ impl Expected {
             (Self::Repeated(_, Reply::Refused(first)), Reply::Refused(now)) => {
                 first.code == now.code
             }
+            (
+                Self::Exactly(Reply::Response(expected))
+                | Self::Repeated(_, Reply::Response(expected)),
+                Reply::Response(found),
+            ) => is_summary(found, expected),
             (Self::Exactly(expected) | Self::Repeated(_, expected), _) => expected == reply,
             (Self::Refused, Reply::Refused(_))
             | (Self::Rejected, Reply::Rejected(_))
@@ -75,6 +83,16 @@ pub(crate) struct Kept {
     pub(crate) until: LogIndex,
     pub(crate) rows: Rows,
     commands: u64,
+    pub(crate) is_in_map: bool,
+    /// The time of the first command since.
+    first_ms: Option<u64>,
+}
+
+impl Kept {
+    /// Notes the time of a command.
+    fn has_expired(&mut self, steady_ms: u64) -> bool {
+        self.is_in_map && steady_ms - *self.first_ms.get_or_insert(steady_ms) >= DAY_MS
+    }
 }
 
 #[derive(Debug, Clone, Default)]
@@ -87,8 +105,8 @@ pub(crate) struct Machine {
     pub(crate) memory_limit: u64,
     pub(crate) rows: Rows,
     pub(crate) kept: Option<Kept>,
-    /// The last activation that did not migrate the state.
-    pub(crate) state_since: LogIndex,
+    /// The last activation that did not migrate the state, or has replaced a stored machine.
+    pub(crate) first_base: LogIndex,
     /// By an activation for another engine, the only cause that is injected.
     pub(crate) is_quarantined: bool,
     commands: u64,
@@ -97,7 +115,7 @@ pub(crate) struct Machine {
 impl Machine {
     /// Whether no node can save its state and read it again.
     pub(crate) fn is_troubled(&self) -> bool {
-        self.is_quarantined || self.rows.is_broken()
+        self.is_quarantined || self.rows.is_broken() && !self.rows.is_stored()
     }
 
     /// Whether a leader would keep the module for it.
@@ -108,20 +126,32 @@ impl Machine {
 
     /// The state that an activation begins with, or the reply that it fails with.
     fn next_state(&self, activation: &Activation) -> Result<Rows, Expected> {
+        let quota = Some(activation.limits.quota_bytes).filter(|quota| *quota > 0);
         if activation.expect.is_some() && activation.expect != self.module {
             return Err(Expected::Rejected);
         }
         let kept = self.kept.as_ref();
         let kept = kept.filter(|kept| kept.module == activation.module);
-        match (activation.state, kept) {
+        // From one stored machine to another, the pairs move without a snapshot.
+        let is_stuck = |rows: &Rows| rows.is_broken() && !(rows.is_stored() && quota.is_some());
+        let cannot_be_kept = self.rows.is_unwritable && !self.rows.is_stored();
+        let rows = match (activation.state, kept) {
             (StateSource::Previous, None) => Err(Expected::Rejected),
-            _ if activation.keep_previous && self.rows.is_unwritable => Err(Expected::Refused),
-            (StateSource::Migrate, _) if self.rows.is_broken() => Err(Expected::Refused),
-            (StateSource::Previous, Some(kept)) if kept.rows.is_broken() => Err(Expected::Refused),
+            (StateSource::Snapshot(base), _) if self.rows.is_stored() || base < self.first_base => {
+                Err(Expected::Rejected)
+            }
+            _ if activation.keep_previous && cannot_be_kept => Err(Expected::Refused),
+            (StateSource::Migrate, _) if is_stuck(&self.rows) => Err(Expected::Refused),
+            (StateSource::Previous, Some(kept)) if is_stuck(&kept.rows) => Err(Expected::Refused),
             (StateSource::Previous, Some(kept)) => Ok(kept.rows.clone()),
             (StateSource::Reset, _) => Ok(Rows::default()),
             // All versions compute the same, so a replay must arrive at the state that was acknowledged.
             (StateSource::Migrate | StateSource::Snapshot(_), _) => Ok(self.rows.clone()),
+        };
+        let rows = rows?.adopted(quota);
+        match rows.refuses_adopt || rows.fits(Op::Note) == Some(false) {
+            true => Err(Expected::Refused),
+            false => Ok(rows),
         }
     }
 }
@@ -192,6 +222,11 @@ impl Model {
             return Expected::Rejected;
         };
         let keys = self.keys.get_mut(name).unwrap();
+        let steady_ms = machine.rows.clock(context.steady_ms);
+        let context = Context {
+            steady_ms,
+            ..context
+        };
         machine.commands += 1;
         if machine.is_quarantined {
             return Expected::Unapplied;
@@ -210,6 +245,7 @@ impl Model {
         if (1..self.auth_revision).contains(&request.auth_revision) {
             return Expected::Exactly(Reply::RightsChanged);
         }
+        machine.kept.take_if(|kept| kept.has_expired(steady_ms));
         let reply = machine.rows.apply(request.op, context);
         if let Some(key) = request.key() {
             keys.add(key, request.op, context, reply.clone());
@@ -232,6 +268,14 @@ impl Model {
             (StateSource::Previous, Some(kept)) => (kept.until, machine.commands - kept.commands),
             _ => (0, 0),
         };
+        let is_in_map = match activation.state {
+            StateSource::Migrate => machine.rows.is_stored() && rows.is_stored(),
+            StateSource::Previous => machine.kept.as_ref().is_some_and(|kept| kept.is_in_map),
+            StateSource::Reset | StateSource::Snapshot(_) => false,
+        };
+        if activation.state != StateSource::Migrate || machine.rows.is_stored() {
+            machine.first_base = index;
+        }
         let replaced = std::mem::replace(&mut machine.rows, rows);
         let kept = machine.module.filter(|_| activation.keep_previous);
         machine.kept = kept.map(|module| Kept {
@@ -239,13 +283,12 @@ impl Model {
             until: index,
             rows: replaced,
             commands: machine.commands,
+            is_in_map,
+            first_ms: None,
         });
         machine.before = machine.module.replace(activation.module);
         machine.memory_limit = activation.limits.memory_bytes;
         machine.is_quarantined = false;
-        if activation.state != StateSource::Migrate {
-            machine.state_since = index;
-        }
         self.keys
             .get_mut(name)
             .unwrap()

@@ -1,5 +1,6 @@
 //! The code under test behind a synchronous interface. No other file names `rkv_machine`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::pin::pin;
@@ -10,7 +11,7 @@ use std::thread::{self, Thread};
 use bytes::Bytes;
 use rkv_machine::{
     Backup, FsmError, FsmHandle, FsmStatus, Machines, NodeMemory, Pace, Provenance, Registry,
-    Responder, SnapshotJob, Stores,
+    Responder, SnapshotJob, Stores, maps_of,
 };
 use rkv_storage::{
     MachineFolders, ModuleStore, Restoration, SnapshotFile, SnapshotId, SnapshotStore,
@@ -23,6 +24,9 @@ use rkv_wire::{Activation, Checkpoint, Entry, LogId, Reply};
 use crate::Checked;
 use crate::store::{CLUSTER, Store, text};
 
+/// Far more steps than any snapshot here has chunks.
+pub(crate) const MAX_JOB_STEPS: usize = 10_000;
+
 /// What a node says about one of its machines.
 #[derive(Debug)]
 pub(crate) struct Status {
@@ -34,6 +38,7 @@ pub(crate) struct Status {
     pub(crate) module: Option<ModuleId>,
     pub(crate) memory_bytes: u64,
     pub(crate) wake_ms: Option<u64>,
+    pub(crate) held_ms: Option<u64>,
     /// The activation whose previous state this node has.
     pub(crate) kept: Option<LogIndex>,
     /// The bases that this node offers for `from=snapshot`.
@@ -46,6 +51,7 @@ pub(crate) struct Status {
 pub(crate) enum Purpose {
     Kept,
     Backup,
+    Peer,
 }
 
 /// A snapshot or backup as it travels.
@@ -88,6 +94,7 @@ impl Job {
     fn begin(machines: &Machines, purpose: Purpose) -> Checked<SnapshotJob> {
         let purpose = match purpose {
             Purpose::Kept => rkv_machine::Purpose::Keep,
+            Purpose::Peer => rkv_machine::Purpose::Transfer,
             Purpose::Backup => rkv_machine::Purpose::Copy(Some(Provenance {
                 cluster: CLUSTER,
                 node: 1,
@@ -189,6 +196,9 @@ impl Node {
         entries: &[Entry],
         on_reply: impl Fn(LogIndex, Reply) + Clone + Send + 'static,
     ) -> Checked {
+        if let Some(last) = entries.last() {
+            self.store.commit(last.log_id)?;
+        }
         let applicable = move |entry: &Entry| {
             let (index, on_reply) = (entry.log_id.index, on_reply.clone());
             let responder: Responder = Box::new(move |reply| on_reply(index, reply));
@@ -234,16 +244,55 @@ impl Node {
     }
 
     /// What it would send to a node that is behind.
-    pub(crate) fn newest_snapshot(&self) -> Checked<Option<Transfer>> {
-        let file = self.snapshots.newest_good().map_err(text)?;
-        file.as_ref().map(Transfer::of).transpose()
+    pub(crate) fn snapshot_for_peer(&mut self) -> Checked<Option<Transfer>> {
+        let Some(file) = self.snapshots.newest_good().map_err(text)? else {
+            return Ok(None);
+        };
+        if maps_of(&file).map_err(text)?.is_empty() {
+            return Transfer::of(&file).map(Some);
+        }
+        let mut job = self.begin_snapshot(Purpose::Peer);
+        for _ in 0..MAX_JOB_STEPS {
+            match job.step() {
+                Progress::Pending | Progress::Held => {}
+                Progress::Done(transfer) => return Ok(Some(transfer)),
+                Progress::Failed(reason) => {
+                    return Err(format!("no snapshot for a peer: {reason}"));
+                }
+            }
+        }
+        Err("a snapshot for a peer does not end".to_owned())
+    }
+
+    /// The files of maps that its snapshots need.
+    pub(crate) fn named_maps(&self) -> Checked<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
+        for file in self.snapshots.unverified() {
+            let maps = maps_of(&file).map_err(text)?;
+            names.extend(maps.iter().map(|map| map.id.file_name()));
+        }
+        Ok(names)
+    }
+
+    /// Flushes the cuts of all maps, and does a step of their other work. Returns whether there was any.
+    pub(crate) fn flush(&self) -> bool {
+        self.machines.maps().work()
     }
 
     /// Receives a snapshot that is ahead of the log, and continues after it.
     pub(crate) fn install(&mut self, transfer: &Transfer) -> Checked {
+        self.take_state(self.receive(transfer)?)
+    }
+
+    /// Builds a machine again, from a snapshot that is not ahead of any.
+    pub(crate) fn repair(&mut self, machine: &str, transfer: &Transfer) -> Checked {
+        block_on(self.machine(machine)?.repair(self.receive(transfer)?)).map_err(text)
+    }
+
+    fn receive(&self, transfer: &Transfer) -> Checked<SnapshotFile> {
         let mut incoming = self.snapshots.incoming(transfer.id).map_err(text)?;
         incoming.write_at_end(&transfer.bytes).map_err(text)?;
-        self.take_state(incoming.finish().map_err(text)?)
+        incoming.finish().map_err(text)
     }
 
     fn take_state(&self, file: SnapshotFile) -> Checked {
@@ -275,6 +324,7 @@ impl Node {
             module: status.module,
             memory_bytes: status.memory_bytes,
             wake_ms: machine.view().usage.wake_ms,
+            held_ms: machine.view().held_ms,
             kept: status.previous,
             snapshots: status.snapshots,
             is_loading: status.loading,

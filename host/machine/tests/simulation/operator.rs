@@ -9,6 +9,7 @@ use rkv_wire::{Activation, Checkpoint, Proposal, StateSource, versions};
 use crate::Checked;
 use crate::model::{Expected, Name};
 use crate::node::{Node, Purpose};
+use crate::rows::Op;
 use crate::world::{World, addressed};
 
 /// The machines that come and go.
@@ -18,6 +19,14 @@ const NAMES: [Name; 3] = ["a", "b", "c"];
 pub(crate) const TIGHT: u64 = 8 << 20;
 /// One that is never reached.
 const ROOMY: u64 = 64 << 20;
+
+/// A quota that is soon reached.
+const SMALL_QUOTA: u64 = 48 << 10;
+/// One that is never reached.
+const LARGE_QUOTA: u64 = 1 << 30;
+
+/// The fuel after which a map is cut.
+const CUT_FUEL: u64 = 2_000_000_000;
 
 /// Whether rows of so many bytes leave room for several copies of them, as the older rules need.
 pub(crate) fn is_light(bytes: u64, limit: u64) -> bool {
@@ -83,7 +92,7 @@ impl World<'_> {
         );
     }
 
-    fn checkpoint_with_snapshot(&mut self) -> Checked {
+    pub(crate) fn checkpoint_with_snapshot(&mut self) -> Checked {
         let checkpoint = Proposal::Checkpoint(Checkpoint {
             snapshot: true,
             ..self.lead()?.checkpoint(MAIN_MACHINE)?
@@ -95,7 +104,12 @@ impl World<'_> {
     /// Some version, which is uploaded first if the cluster lacks it.
     fn some_module(&mut self) -> Checked<ModuleId> {
         let modules = self.record.modules;
-        let (module, bytes) = self.rng.choice(&modules.versions).unwrap();
+        let may_be_stored = self.record.has_maps && self.model.state.has_new_rules;
+        let versions = match may_be_stored && self.chance(70) {
+            true => &modules.stored_versions,
+            false => &modules.versions,
+        };
+        let (module, bytes) = self.rng.choice(versions).unwrap();
         let (module, size) = (*module, bytes.len() as u64);
         if self.model.modules.contains(&module) {
             return Ok(module);
@@ -197,6 +211,11 @@ impl World<'_> {
         let module = self.some_module()?;
         let bytes = self.model.machine(name).rows.peak_bytes;
         let mut activation = self.activation(module, StateSource::Migrate, bytes);
+        let rows = &self.model.machine(name).rows;
+        let too_many = rows.clone().adopted(Some(SMALL_QUOTA)).fits(Op::Note) == Some(false);
+        if too_many && !rows.is_stored() && activation.limits.quota_bytes > 0 && self.chance(30) {
+            activation.limits.quota_bytes = SMALL_QUOTA;
+        }
         // Mostly another one is active.
         activation.expect = self.chance(10).then_some(module);
         self.activate("migrate", name, activation);
@@ -289,6 +308,14 @@ impl World<'_> {
 
     fn replay_from_snapshot(&mut self, name: Name) -> Checked {
         let module = self.some_module()?;
+        let machine = self.model.machine(name);
+        let (is_stored, first_base) = (machine.rows.is_stored(), machine.first_base);
+        if is_stored || self.record.has_maps && self.chance(20) {
+            let base = first_base - u64::from(!is_stored);
+            let activation = self.activation(module, StateSource::Snapshot(base), 0);
+            self.activate("from no base", name, activation);
+            return Ok(());
+        }
         if self.common_snapshot(name)?.is_none() {
             self.checkpoint_with_snapshot()?;
             self.catch_up_all()?;
@@ -344,7 +371,7 @@ impl World<'_> {
             let own: BTreeSet<_> = replica.node().status(name)?.snapshots.into_iter().collect();
             common = Some(common.map_or_else(|| own.clone(), |common| &common & &own));
         }
-        let since = self.model.machine(name).state_since;
+        let since = self.model.machine(name).first_base;
         Ok(common
             .and_then(|mut all| all.pop_last())
             .filter(|base| *base >= since))
@@ -353,14 +380,21 @@ impl World<'_> {
     /// An activation with enough memory for rows of so many bytes.
     fn activation(&mut self, module: ModuleId, state: StateSource, bytes: u64) -> Activation {
         let is_tight = is_light(bytes, TIGHT) && self.chance(65);
+        let mut limits = Limits {
+            memory_bytes: if is_tight { TIGHT } else { ROOMY },
+            ..Limits::DEFAULT
+        };
+        if self.record.modules.is_stored(module) {
+            let is_small = bytes <= SMALL_QUOTA / 2 && self.chance(40);
+            limits.quota_bytes = if is_small { SMALL_QUOTA } else { LARGE_QUOTA };
+            // A trap counts with all its fuel, so a cut comes a few commands after each.
+            limits.fuel_per_entry = CUT_FUEL - self.rng.u64(..2_000_000);
+        }
         Activation {
             only_first: false,
             module,
             time_ms: self.steady_ms,
-            limits: Limits {
-                memory_bytes: if is_tight { TIGHT } else { ROOMY },
-                ..Limits::DEFAULT
-            },
+            limits,
             fingerprint: self.record.modules.engine.fingerprint(),
             expect: None,
             state,
@@ -370,7 +404,11 @@ impl World<'_> {
     }
 
     fn activate(&mut self, kind: &'static str, name: Name, activation: Activation) {
+        let was_stored = self.model.machine(name).rows.is_stored();
         let expected = self.model.activate(name, &activation, self.record.end());
+        let is_stored = self.record.modules.is_stored(activation.module);
+        let change = change_of(activation.state, (was_stored, is_stored), &expected);
+        self.record.history.count(change.unwrap_or(kind));
         let details = format!(
             "{name}: {} with {} MiB, {:?}, expecting {expected:?}",
             self.record.modules.label(activation.module),
@@ -384,4 +422,19 @@ impl World<'_> {
             expected,
         );
     }
+}
+
+/// The kind of an activation in the history, if it has to do with a map. `stored` is said of the old and the new module.
+fn change_of(state: StateSource, stored: (bool, bool), reply: &Expected) -> Option<&'static str> {
+    Some(match (reply, state, stored) {
+        (Expected::Refused, _, (true, true)) => "refused adoption",
+        (Expected::Exactly(_), StateSource::Migrate, (true, true)) => "adoption",
+        (Expected::Exactly(_), StateSource::Migrate, (false, true)) => "into a map",
+        (Expected::Exactly(_), StateSource::Migrate, (true, false)) => "out of a map",
+        (Expected::Exactly(_), StateSource::Previous, (true, true)) => "previous map",
+        (Expected::Exactly(_), StateSource::Previous, (true, false) | (false, true)) => {
+            "previous kind"
+        }
+        _ => return None,
+    })
 }

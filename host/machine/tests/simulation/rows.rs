@@ -1,6 +1,6 @@
-//! The model of the guest `fsm-guest/rows`.
+//! The model of the guest `fsm-guest/rows`, and of its stored twin.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use rkv_types::{Failure, LogIndex, TrapKind};
@@ -14,6 +14,18 @@ pub(crate) const PANIC: &[u8] = br#""panic""#;
 
 /// About the memory of a row without its value.
 const ROW_BYTES: u64 = 128;
+
+/// What a row counts as for a quota, without its value.
+const PAIR_BYTES: u64 = 66;
+
+/// More than all the other pairs of a map count as.
+const OTHER_PAIRS_BYTES: u64 = 6 << 10;
+
+/// So many traps of `wake` in a row hold the clock.
+pub(crate) const WAKE_ATTEMPTS: u32 = 3;
+
+/// Stands for the hash in a summary, once that has taken in what a module hides in its memory.
+const ANY_HASH: char = '?';
 
 /// A command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +41,9 @@ pub(crate) enum Op {
     Refuse,
     Panic,
     Eat,
+    Hidden,
+    BadTimer { in_ms: u64, traps: u32 },
+    RefuseAdopt(bool),
 }
 
 impl Op {
@@ -41,7 +56,13 @@ impl Op {
             Self::Timer { in_ms } => format!(r#"{{"timer":{{"in_ms":{in_ms}}}}}"#),
             Self::BreakWriting(is_broken) => format!(r#"{{"break_writing":{is_broken}}}"#),
             Self::BreakReading(is_broken) => format!(r#"{{"break_reading":{is_broken}}}"#),
-            Self::Note | Self::Refuse | Self::Panic | Self::Eat => format!(r#""{}""#, self.kind()),
+            Self::BadTimer { in_ms, traps } => {
+                format!(r#"{{"bad_timer":{{"in_ms":{in_ms},"traps":{traps}}}}}"#)
+            }
+            Self::RefuseAdopt(refuses) => format!(r#"{{"refuse_adopt":{refuses}}}"#),
+            Self::Note | Self::Refuse | Self::Panic | Self::Eat | Self::Hidden => {
+                format!(r#""{}""#, self.kind())
+            }
         }
     }
 
@@ -59,6 +80,9 @@ impl Op {
             Self::Refuse => "refuse",
             Self::Panic => "panic",
             Self::Eat => "eat",
+            Self::Hidden => "hidden",
+            Self::BadTimer { .. } => "bad timer",
+            Self::RefuseAdopt(_) => "refuse adopt",
         }
     }
 
@@ -85,21 +109,37 @@ pub(crate) struct Rows {
     pub(crate) count: u64,
     hash: u64,
     fired: u64,
-    timers: BTreeSet<u64>,
+    /// The model does not count fuel, so it cannot tell when an instance is replaced.
+    has_hidden: bool,
+    /// How often each traps, by its time.
+    timers: BTreeMap<u64, u32>,
     /// The number of rows and the size of their values, for each addition.
     added: VecDeque<(u64, u64)>,
     /// The most that [`Self::bytes`] has been: a replay passes through it again.
     pub(crate) peak_bytes: u64,
     pub(crate) is_unwritable: bool,
     pub(crate) is_unreadable: bool,
+    pub(crate) refuses_adopt: bool,
+    /// `None` in a memory machine.
+    pub(crate) quota: Option<u64>,
+    pub(crate) held_ms: Option<u64>,
+    /// The wake time that the host has set when it held the clock, until the module sets another.
+    overdue_ms: Option<u64>,
 }
 
 impl Rows {
     pub(crate) fn apply(&mut self, op: Op, context: Context) -> Reply {
-        match op {
-            Op::Panic => return Reply::Trapped(TrapKind::Unreachable),
-            Op::Eat => return Reply::Trapped(TrapKind::OutOfMemory),
-            _ => self.wake(context.steady_ms),
+        let trap = match op {
+            Op::Panic => Some(TrapKind::Unreachable),
+            Op::Eat => Some(TrapKind::OutOfMemory),
+            _ => (self.fits(op) == Some(false)).then_some(TrapKind::OverQuota),
+        };
+        // In a stored machine, `wake` is a transaction of its own.
+        if trap.is_none() || self.is_stored() {
+            self.wake(context.steady_ms);
+        }
+        if let Some(kind) = trap {
+            return Reply::Trapped(kind);
         }
         let mut padding = 0;
         match op {
@@ -114,7 +154,10 @@ impl Rows {
             Op::Add { rows, bytes } => self.added.push_back((rows, bytes)),
             Op::Remove { rows } => self.remove(rows),
             Op::Answer { bytes } => padding = bytes,
-            Op::Timer { in_ms } => drop(self.timers.insert(context.steady_ms + in_ms)),
+            Op::Timer { in_ms } => self.start_timer(context.steady_ms + in_ms, 0),
+            Op::BadTimer { in_ms, traps } => self.start_timer(context.steady_ms + in_ms, traps),
+            Op::Hidden => self.has_hidden = true,
+            Op::RefuseAdopt(refuses) => self.refuses_adopt = refuses,
             Op::BreakWriting(is_broken) => self.is_unwritable = is_broken,
             Op::BreakReading(is_broken) => self.is_unreadable = is_broken,
         }
@@ -130,7 +173,11 @@ impl Rows {
     }
 
     pub(crate) fn summary(&self, padding: usize) -> Bytes {
-        let (count, hash, fired) = (self.count, self.hash, self.fired);
+        let (count, fired) = (self.count, self.fired);
+        let hash = match self.has_hidden {
+            true => ANY_HASH.to_string(),
+            false => self.hash.to_string(),
+        };
         let rows: u64 = self.added.iter().map(|(rows, _)| rows).sum();
         let padding = match padding {
             0 => String::new(),
@@ -147,7 +194,41 @@ impl Rows {
     }
 
     pub(crate) fn wake_ms(&self) -> Option<u64> {
-        self.timers.first().copied()
+        self.overdue_ms.or(self.timers.keys().next().copied())
+    }
+
+    pub(crate) fn is_stored(&self) -> bool {
+        self.quota.is_some()
+    }
+
+    /// The time that the module and its keys see.
+    pub(crate) fn clock(&self, steady_ms: u64) -> u64 {
+        self.held_ms.unwrap_or(steady_ms)
+    }
+
+    /// Whether the rows are within the quota after `op`. `None` if that is too close to tell.
+    pub(crate) fn fits(&self, op: Op) -> Option<bool> {
+        let more = match op {
+            Op::Add { rows, bytes } => Some((rows, bytes)),
+            _ => None,
+        };
+        let all = self.added.iter().copied().chain(more);
+        let used: u64 = all.map(|(rows, bytes)| rows * (bytes + PAIR_BYTES)).sum();
+        match self.quota {
+            Some(quota) if used > quota => Some(false),
+            Some(quota) if used + OTHER_PAIRS_BYTES > quota => None,
+            _ => Some(true),
+        }
+    }
+
+    /// The same state in a module that has just been activated.
+    pub(crate) fn adopted(mut self, quota: Option<u64>) -> Self {
+        (self.quota, self.held_ms, self.overdue_ms) = (quota, None, None);
+        if !self.is_stored() {
+            self.refuses_adopt = false;
+            self.timers.values_mut().for_each(|traps| *traps = 0);
+        }
+        self
     }
 
     /// Whether its snapshots fail.
@@ -155,7 +236,21 @@ impl Rows {
         self.is_unwritable || self.is_unreadable
     }
 
+    fn start_timer(&mut self, due: u64, traps: u32) {
+        let worst = self.timers.entry(due).or_default();
+        *worst = traps.max(*worst);
+        self.overdue_ms = None;
+    }
+
     fn wake(&mut self, steady_ms: u64) {
+        if self.held_ms.is_some() {
+            return;
+        }
+        let mut due = self.timers.range(..=steady_ms);
+        if due.any(|(_, traps)| *traps >= WAKE_ATTEMPTS) {
+            (self.held_ms, self.overdue_ms) = (Some(steady_ms), Some(steady_ms));
+            return;
+        }
         while let Some(due) = self.wake_ms().filter(|due| *due <= steady_ms) {
             self.timers.remove(&due);
             self.fired += 1;
@@ -175,6 +270,15 @@ impl Rows {
     fn mix(&mut self, word: u64) {
         let product = (self.hash ^ word).wrapping_mul(0x0100_0000_01b3);
         self.hash = product.rotate_left(23);
+    }
+}
+
+/// Whether a summary is the one of the model, as far as that knows it.
+pub(crate) fn is_summary(found: &[u8], expected: &[u8]) -> bool {
+    let unknown = expected.iter().position(|it| char::from(*it) == ANY_HASH);
+    match unknown {
+        Some(at) => found.starts_with(&expected[..at]) && found.ends_with(&expected[at + 1..]),
+        None => found == expected,
     }
 }
 

@@ -79,6 +79,22 @@ impl Store {
         appended.map_err(text)
     }
 
+    /// The last entry that the log knows to be committed.
+    pub(crate) fn committed(&self) -> Checked<Option<LogIndex>> {
+        let committed = self.runtime.block_on(self.log.clone().read_committed());
+        Ok(committed.map_err(text)?.map(|id| id.index))
+    }
+
+    /// Not durable before the log's next write.
+    pub(crate) fn commit(&self, id: LogId) -> Checked {
+        if Some(id.index) <= self.committed()? {
+            return Ok(());
+        }
+        let mut log = self.log.clone();
+        let saved = self.runtime.block_on(log.save_committed(Some(id)));
+        saved.map_err(text)
+    }
+
     /// Purges up to a snapshot, as far as `floor` allows.
     pub(crate) fn purge(&self, upto: Option<LogId>, floor: PurgeFloor) -> Checked {
         let mut log = self.log.clone();

@@ -21,6 +21,9 @@ use crate::replica::Replica;
 const REPLICAS: NodeId = 3;
 const STEPS: usize = 240;
 
+/// The runs from this seed on have stored machines. Earlier ones stay as they were when they found their faults.
+pub(crate) const FIRST_WITH_MAPS: u64 = 1_000;
+
 /// The log version that each cluster begins with: the first one with several machines.
 const OLD_VERSION: u32 = 5;
 
@@ -33,6 +36,8 @@ pub(crate) struct Record<'a> {
     pub(crate) digests: BTreeMap<(LogIndex, LogIndex), (NodeId, StateDigest)>,
     pub(crate) history: History,
     pub(crate) modules: &'a Modules,
+    /// Whether the run has stored machines.
+    pub(crate) has_maps: bool,
 }
 
 impl Record<'_> {
@@ -60,6 +65,9 @@ pub(crate) struct Troubles {
     pub(crate) repeated_additions: bool,
     /// Without many snapshots, replays are long and cross many activations.
     pub(crate) many_snapshots: bool,
+    /// After it, the model no longer knows the hash of a machine.
+    pub(crate) hidden_state: bool,
+    pub(crate) repairs: bool,
 }
 
 pub(crate) struct World<'a> {
@@ -86,6 +94,8 @@ pub(crate) fn simulate<'a>(
 ) -> Result<History, String> {
     let run = || {
         mark_guest_stack();
+        // The names of maps come from this thread's generator.
+        fastrand::seed(seed);
         let mut world = World::new(seed, modules);
         let walked = catch_unwind(AssertUnwindSafe(|| walk(&mut world)));
         match walked.unwrap_or_else(|_| Err("a panic, see above".to_owned())) {
@@ -110,6 +120,7 @@ pub(crate) fn simulate<'a>(
 impl<'a> World<'a> {
     fn new(seed: u64, modules: &'a Modules) -> Self {
         let mut rng = Rng::with_seed(seed);
+        let has_maps = seed >= FIRST_WITH_MAPS;
         let mut has = |percent| rng.u32(..100) < percent;
         let troubles = Troubles {
             traps: has(75),
@@ -121,6 +132,8 @@ impl<'a> World<'a> {
             removed_modules: has(55),
             repeated_additions: has(40),
             many_snapshots: has(60),
+            hidden_state: has_maps && has(55),
+            repairs: has_maps && has(50),
         };
         Self {
             rng,
@@ -133,6 +146,7 @@ impl<'a> World<'a> {
                 digests: BTreeMap::new(),
                 history: History::default(),
                 modules,
+                has_maps,
             },
             replicas: (1..=REPLICAS).map(Replica::new).collect(),
             leader: 0,
@@ -146,7 +160,7 @@ impl<'a> World<'a> {
     /// The random walk.
     pub(crate) fn walk(&mut self) -> Checked {
         let raised_at = match self.rng.u32(..5) {
-            0 => None,
+            0 if !self.record.has_maps => None,
             1 => Some(STEPS / 2),
             _ => Some(0),
         };
@@ -158,6 +172,7 @@ impl<'a> World<'a> {
             match self.rng.u32(..100) {
                 0..30 => self.clients_step()?,
                 30..52 => self.operator_step()?,
+                52..62 if self.record.has_maps => self.maps_step()?,
                 _ => self.fate_step()?,
             }
         }
@@ -191,7 +206,11 @@ impl<'a> World<'a> {
         for replica in &mut self.replicas {
             replica.lose_power(self.rng.u64(..), &mut self.record)?;
         }
-        self.catch_up_all()
+        self.catch_up_all()?;
+        if self.record.has_maps {
+            self.check_files()?;
+        }
+        Ok(())
     }
 
     /// Appends an entry that the model has applied.

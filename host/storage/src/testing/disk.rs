@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 
-use super::{TestBackend, TestFiles, TestFolder};
+use super::{Fault, TestBackend, TestFiles, TestFolder};
 use crate::files::{Files, publish};
 use crate::{DataDir, Database, LogFile, StorageError};
 
@@ -53,6 +53,11 @@ impl TestDisk {
     /// The folder of maps, for the present process.
     pub fn maps(&self) -> Arc<dyn rkv_map::Folder> {
         Arc::new(self.maps.clone())
+    }
+
+    /// Lets the file of each map fail for the present process, in the middle of the operation after so many.
+    pub fn fail_maps_after(&self, operations: usize) {
+        self.maps.arm(operations, Fault::Power);
     }
 
     /// Kills the process: what it has opened can write no more. The next one sees all writes, synced or not.

@@ -1,5 +1,7 @@
 //! A node with its disk, driven as openraft and the daemon would, and checked after each call.
 
+mod maps;
+
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -10,14 +12,11 @@ use rkv_types::{LogIndex, NodeId};
 use rkv_wire::Reply;
 
 use crate::model::{Name, State};
-use crate::node::{Job, Node, Progress, Purpose, Transfer};
+use crate::node::{Job, MAX_JOB_STEPS, Node, Progress, Purpose, Transfer};
 use crate::rows::PANIC;
 use crate::store::Store;
 use crate::world::{Record, at};
 use crate::{Checked, checks};
-
-/// Far more steps than any snapshot here has chunks.
-const MAX_JOB_STEPS: usize = 10_000;
 
 /// A snapshot that is being written.
 struct Writing {
@@ -45,6 +44,10 @@ struct Process {
     /// Those that a snapshot has covered meanwhile. A machine that was removed before still answers them.
     overtaken: BTreeSet<LogIndex>,
     replies: Replies,
+    /// The first entry that its maps cannot have had when it started.
+    resumed: LogIndex,
+    /// Whether a machine may be without its map.
+    is_damaged: bool,
 }
 
 pub(crate) struct Replica {
@@ -101,8 +104,9 @@ impl Replica {
         if process.logged < self.committed {
             return Err(format!("node {id} has lost entries of its log"));
         }
+        let resumed = process.resumed;
         self.process = Some(process);
-        Ok(())
+        self.hand_over(resumed, resumed, record)
     }
 
     pub(crate) fn shut_down(&mut self, record: &mut Record<'_>) -> Checked {
@@ -137,7 +141,13 @@ impl Replica {
         let most = rng.choice([1, 4, 16, 64, 1_024]).unwrap();
         let to = record.end().min(from + rng.u64(1..=most));
         let logged = record.end().min(to + rng.u64(..4));
-        if from == to {
+        self.hand_over(to, logged, record)
+    }
+
+    /// Appends the entries before `logged`, and hands over those before `to`.
+    fn hand_over(&mut self, to: LogIndex, logged: LogIndex, record: &mut Record<'_>) -> Checked {
+        let from = self.process().handed;
+        if from >= to {
             return Ok(());
         }
         let details = format!("#{from} to #{}", to - 1);
@@ -247,7 +257,7 @@ impl Replica {
         let (kind, from) = match purpose {
             // It may be that of a checkpoint.
             Purpose::Kept => ("begin snapshot", next),
-            Purpose::Backup => ("begin backup", process.handed.saturating_sub(1)),
+            Purpose::Backup | Purpose::Peer => ("begin backup", process.handed.saturating_sub(1)),
         };
         if is_replaying || process.writing.is_some() || from >= process.handed {
             return Ok(());
@@ -297,7 +307,7 @@ impl Replica {
             }
             match purpose {
                 Purpose::Kept => process.node.purge(),
-                Purpose::Backup => checks::restores(&transfer, record)
+                Purpose::Backup | Purpose::Peer => checks::restores(&transfer, record)
                     .map_err(|reason| format!("its backup of #{index}, restored: {reason}")),
             }
         })
@@ -325,6 +335,8 @@ impl Process {
     fn start(disk: &TestDisk, id: NodeId, record: &Record<'_>) -> Checked<Self> {
         let store = Store::on_test_disk(disk, id)?;
         let (purged, last) = store.bounds()?;
+        // Memory machines are right wherever a node stops to apply its log again.
+        let committed = store.committed()?.filter(|_| record.has_maps);
         let (node, applied) = Node::open(store, &record.modules.engine)?;
         if purged > applied {
             return Err(format!("it is at {applied:?}, and has purged {purged:?}"));
@@ -339,6 +351,8 @@ impl Process {
             awaited: BTreeSet::new(),
             overtaken: BTreeSet::new(),
             replies: channel(),
+            resumed: next(committed),
+            is_damaged: false,
         })
     }
 
@@ -350,7 +364,15 @@ impl Process {
             if !self.awaited.remove(&index) && !self.overtaken.remove(&index) {
                 return Err(format!("#{index} has a second reply"));
             }
-            checks::reply(index, &reply, record)?;
+            let is_excused = match reply {
+                // A machine skips the steps that its map has.
+                Reply::Done => index < self.resumed,
+                Reply::Unapplied(_) => self.is_damaged,
+                _ => false,
+            };
+            if !is_excused {
+                checks::reply(index, &reply, record)?;
+            }
         }
         Ok(())
     }

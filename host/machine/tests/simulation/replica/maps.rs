@@ -1,0 +1,107 @@
+//! What happens to the files of a replica's maps.
+
+use fastrand::Rng;
+
+use super::Replica;
+use crate::model::Name;
+use crate::node::{Purpose, Transfer};
+use crate::store::text;
+use crate::world::{Record, at};
+use crate::{Checked, checks};
+
+impl Replica {
+    pub(crate) fn flush(&mut self, record: &mut Record<'_>) -> Checked {
+        self.step(("flush", ""), record, |process, _| {
+            process.node.flush();
+            Ok(())
+        })
+    }
+
+    /// Ends the process during a flush, or right after it.
+    pub(crate) fn crash_in_flush(&mut self, rng: &mut Rng, record: &mut Record<'_>) -> Checked {
+        self.settle(record)?;
+        let operations = rng.usize(..24);
+        self.disk.fail_maps_after(operations);
+        let details = format!("after {operations} operations");
+        self.step(("torn flush", details), record, |process, _| {
+            process.node.flush();
+            Ok(())
+        })?;
+        match rng.bool() {
+            true => self.kill(record),
+            false => self.lose_power(rng.u64(..), record),
+        }
+    }
+
+    /// Starts again without one of the maps that its snapshots name, and follows the log. A repair must come next.
+    pub(crate) fn lose_map(&mut self, rng: &mut Rng, record: &mut Record<'_>) -> Checked {
+        let Some(name) = rng.choice(self.node().named_maps()?) else {
+            return Ok(());
+        };
+        self.kill(record)?;
+        let folder = self.disk.maps();
+        let (how, damaged) = match rng.u32(..4) {
+            0 => ("deleted", folder.remove(&name)),
+            1 => ("emptied", folder.create(&name).map(drop)),
+            2 => (
+                "cut short",
+                folder.open(&name).and_then(|it| it.set_len(it.len()? / 2)),
+            ),
+            _ => (
+                "overwritten",
+                folder
+                    .open(&name)
+                    .and_then(|it| it.write(0, &[0x55; 8_192])),
+            ),
+        };
+        damaged.map_err(text)?;
+        let details = format!("node {}: {name} is {how}", self.id);
+        record.history.add("lost map", details);
+        self.start(record)?;
+        self.process().is_damaged = true;
+        self.hand_over(record.end(), record.end(), record)?;
+        // The other machines still get their snapshots.
+        if rng.bool() {
+            self.write_now(Purpose::Kept, record)?;
+        }
+        Ok(())
+    }
+
+    /// Repairs the machine `doubted`, and all that have no state.
+    pub(crate) fn repair(
+        &mut self,
+        doubted: Name,
+        transfer: &Transfer,
+        record: &mut Record<'_>,
+    ) -> Checked {
+        self.hand_over(record.end(), record.end(), record)?;
+        let details = format!("{doubted} from #{}", transfer.index());
+        self.step(("repair", details), record, |process, record| {
+            process.node.settle()?;
+            process.check_replies(record)?;
+            for (&name, machine) in &record.states[at(process.handed - 1)].machines {
+                if name != doubted && process.node.status(name)?.quarantine.is_none() {
+                    continue;
+                }
+                let repaired = process.node.repair(name, transfer);
+                if !machine.is_quarantined {
+                    repaired.map_err(|reason| format!("{name} is not repaired: {reason}"))?;
+                }
+            }
+            (process.checked, process.is_damaged) = (None, false);
+            Ok(())
+        })?;
+        self.settle(record)
+    }
+
+    /// Writes a snapshot, after which there must be no other files than those that the snapshots name.
+    pub(crate) fn check_files(&mut self, record: &mut Record<'_>) -> Checked {
+        self.write_now(Purpose::Kept, record)?;
+        // A file that is being shrunk has a copy.
+        while self.node().flush() {}
+        let files = self.disk.maps().list().map_err(text)?;
+        self.step(("count files", files.len()), record, |process, _| {
+            checks::no_unused_maps(&process.node, files)
+        })
+    }
+}
