@@ -99,7 +99,9 @@ impl FsmState {
                 events,
                 was_executed,
             });
-            if has_trapped {
+            // A cut may be due now, and must not move with the length of a batch.
+            let may_cut = was_executed && outcomes.len() == 0 && self.is_stored();
+            if has_trapped || may_cut {
                 break;
             }
         }
