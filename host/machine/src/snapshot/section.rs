@@ -8,6 +8,8 @@
 //! Behind, Tail, Module     after those of a machine that lags; the modules that only it still needs
 //! ```
 //!
+//! A file for a peer has the tails of its stored machines before all heads.
+//!
 //! Before log version 6 no machine lags, and the main one has its head in the header and no machine in its labels.
 
 use rkv_state::CHUNK_BYTES;

@@ -171,6 +171,9 @@ impl SnapshotJob {
         self.output.busy = Duration::ZERO;
         if self.output.writer.is_none() {
             self.begin_file()?;
+            for part in &self.unwritten {
+                self.is_outdated |= matches!(part.begin(&mut self.output)?, Stepped::Outdated);
+            }
         }
         let Some(part) = self.unwritten.front_mut() else {
             return self.finish();

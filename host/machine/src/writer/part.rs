@@ -87,21 +87,26 @@ impl PartWriter {
         self.frozen.fresh.is_ok() && (view.loads > self.frozen.loads || view.diverged().is_some())
     }
 
+    /// Writes the tail of a file for a peer. By the end of a large map, newer snapshots may have let those steps be purged.
+    pub(super) fn begin(&self, output: &mut Output) -> Result<Stepped, FsmError> {
+        match self.has_tail && !self.is_kept {
+            true => unless_purged(self.write_tail(output)),
+            false => Ok(Stepped::Done),
+        }
+    }
+
     pub(super) fn step(&mut self, output: &mut Output) -> Result<Stepped, FsmError> {
-        let stepped = match self.write_fresh(output) {
-            Ok(Stepped::Done) if self.has_tail => {
-                let cut = self.frozen.fresh.as_ref().ok().map(|fresh| &fresh.fsm);
-                self.behind()
-                    .write_tail(output, cut.unwrap_or(&FsmState::default()))
-            }
+        unless_purged(match self.write_fresh(output) {
+            Ok(Stepped::Done) if self.has_tail && self.is_kept => self.write_tail(output),
             Err(error) if !error.is_fatal() => self.write_last_good(output, error),
             stepped => return stepped,
-        };
-        match stepped {
-            // Newer snapshots have let the log be purged.
-            Err(FsmError::MissingEntry(_)) => Ok(Stepped::Outdated),
-            stepped => stepped,
-        }
+        })
+    }
+
+    fn write_tail(&self, output: &mut Output) -> Result<Stepped, FsmError> {
+        let cut = self.frozen.fresh.as_ref().ok().map(|fresh| &fresh.fsm);
+        self.behind()
+            .write_tail(output, cut.unwrap_or(&FsmState::default()))
     }
 
     fn behind(&self) -> Behind<'_> {
@@ -133,6 +138,8 @@ impl PartWriter {
             matches!(error, FsmError::Damaged(_)) || self.machine.view().diverged().is_some();
         let maps = match (self.is_kept, is_map_wrong) {
             (true, _) => Maps::Named,
+            // The file has the tail of this state already.
+            (false, _) if self.has_tail => return Err(FsmError::Quarantined(error.to_string())),
             (false, false) => Maps::Copied,
             (false, true) => Maps::Wrong(error.to_string()),
         };
@@ -270,6 +277,14 @@ impl PartWriter {
             FsmError::Quarantined(_) => FsmError::Quarantined(reason),
             _ => FsmError::Unsaved(reason),
         }
+    }
+}
+
+fn unless_purged(stepped: Result<Stepped, FsmError>) -> Result<Stepped, FsmError> {
+    match stepped {
+        // Newer snapshots have let the log be purged.
+        Err(FsmError::MissingEntry(_)) => Ok(Stepped::Outdated),
+        stepped => stepped,
     }
 }
 
