@@ -240,7 +240,7 @@ impl World<'_> {
         (0..12).for_each(|_| self.send(name, Request::plain(Op::Add { rows, bytes })));
     }
 
-    fn send(&mut self, name: Name, request: Request) {
+    pub(crate) fn send(&mut self, name: Name, request: Request) {
         let mut details = format!("{name}: {}", request.op.json());
         if let Some(caller) = request.caller {
             let (checked, now) = (request.auth_revision, self.model.auth_revision);

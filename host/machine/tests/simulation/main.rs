@@ -4,7 +4,7 @@
 //! ```text
 //! world                         the log, the model and the replicas; picks the steps
 //! clients  operator  fates      the steps: commands, administration, what happens to one replica
-//! maps                          further ones with stored machines: flushes, lost files, repairs
+//! maps  scenes                  with stored machines: flushes, lost files, repairs; fixed walks
 //! replica  checks               drives one node, and compares it with the model
 //! model  keys  rows             what should happen: to machines, idempotency keys, the guest
 //! node                          the only file that knows the code under test
@@ -23,6 +23,7 @@ mod node;
 mod operator;
 mod replica;
 mod rows;
+mod scenes;
 mod store;
 mod world;
 
@@ -89,6 +90,26 @@ fn the_seeds_with_maps_reach_every_change_and_fate_of_a_map() {
 #[test]
 fn a_snapshot_before_a_gap_in_the_log_is_no_base_of_a_replay() {
     run(331..332);
+}
+
+#[test]
+fn batches_do_not_move_a_cut() {
+    let walked = simulate(
+        FIRST_WITH_MAPS,
+        &Modules::new(),
+        World::walk_with_cut_before_refusal,
+    );
+    walked.unwrap_or_else(|report| panic!("{report}"));
+}
+
+#[test]
+fn newer_snapshots_do_not_outdate_one_for_a_peer() {
+    let walked = simulate(
+        FIRST_WITH_MAPS,
+        &Modules::new(),
+        World::walk_with_slow_transfer,
+    );
+    walked.unwrap_or_else(|report| panic!("{report}"));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::Checked;
 use crate::model::DAY_MS;
-use crate::node::Purpose;
+use crate::node::{Purpose, Transfer};
 use crate::world::World;
 
 impl World<'_> {
@@ -34,15 +34,26 @@ impl World<'_> {
         }
     }
 
-    /// Gives a replica a snapshot of the leader's present state instead of its own.
-    fn repair(&mut self, place: usize) -> Checked {
+    /// What the leader sends for a repair.
+    pub(crate) fn donation(&mut self) -> Checked<Transfer> {
         self.lead()?;
         // The first may be that of an earlier checkpoint.
         for _ in 0..2 {
             self.replicas[self.leader].write_now(Purpose::Kept, &mut self.record)?;
         }
         let transfer = self.lead()?.snapshot_for_peer()?;
-        let transfer = transfer.ok_or("the leader has no snapshot for a repair")?;
+        transfer.ok_or_else(|| "the leader has no snapshot for a repair".to_owned())
+    }
+
+    /// Gives a replica a snapshot of the leader instead of its own, while the log goes on.
+    fn repair(&mut self, place: usize) -> Checked {
+        let transfer = self.donation()?;
+        for _ in 0..self.rng.u32(..3) {
+            self.clients_step()?;
+            if self.chance(30) {
+                self.checkpoint_with_snapshot()?;
+            }
+        }
         let name = self.some_machine();
         self.replicas[place].repair(name, &transfer, &mut self.record)
     }

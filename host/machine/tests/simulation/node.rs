@@ -105,6 +105,20 @@ impl Job {
         block_on(machines.begin_snapshot(purpose)).map_err(text)
     }
 
+    /// Writes the rest of a snapshot for a peer.
+    pub(crate) fn finish(mut self) -> Checked<Transfer> {
+        for _ in 0..MAX_JOB_STEPS {
+            match self.step() {
+                Progress::Pending | Progress::Held => {}
+                Progress::Done(transfer) => return Ok(transfer),
+                Progress::Failed(reason) => {
+                    return Err(format!("no snapshot for a peer: {reason}"));
+                }
+            }
+        }
+        Err("a snapshot for a peer does not end".to_owned())
+    }
+
     pub(crate) fn step(&mut self) -> Progress {
         let writing = self.writing.as_mut().map_err(|reason| reason.clone());
         match writing.and_then(|writing| writing.step().map_err(text)) {
@@ -251,17 +265,7 @@ impl Node {
         if maps_of(&file).map_err(text)?.is_empty() {
             return Transfer::of(&file).map(Some);
         }
-        let mut job = self.begin_snapshot(Purpose::Peer);
-        for _ in 0..MAX_JOB_STEPS {
-            match job.step() {
-                Progress::Pending | Progress::Held => {}
-                Progress::Done(transfer) => return Ok(Some(transfer)),
-                Progress::Failed(reason) => {
-                    return Err(format!("no snapshot for a peer: {reason}"));
-                }
-            }
-        }
-        Err("a snapshot for a peer does not end".to_owned())
+        self.begin_snapshot(Purpose::Peer).finish().map(Some)
     }
 
     /// The files of maps that its snapshots need.

@@ -80,7 +80,7 @@ impl World<'_> {
         self.propose("raise", "to the newest log version", raise, Expected::DONE);
     }
 
-    fn change_rights(&mut self) {
+    pub(crate) fn change_rights(&mut self) {
         let kind = Some(Kind::AddRole(format!("role-{}", self.record.end())));
         self.model.auth_revision += 1;
         let details = format!("revision {}", self.model.auth_revision);
@@ -152,7 +152,7 @@ impl World<'_> {
     }
 
     /// `PUT /machines/NAME`, which may end before its activation.
-    fn add_machine(&mut self) -> Checked {
+    pub(crate) fn add_machine(&mut self) -> Checked {
         let name = self.rng.choice(NAMES).unwrap();
         let active = self.model.state.machines.get(name).and_then(|it| it.module);
         self.model.add_machine(name, self.record.end());
@@ -207,7 +207,7 @@ impl World<'_> {
         );
     }
 
-    fn migrate(&mut self, name: Name) -> Checked {
+    pub(crate) fn migrate(&mut self, name: Name) -> Checked {
         let module = self.some_module()?;
         let bytes = self.model.machine(name).rows.peak_bytes;
         let mut activation = self.activation(module, StateSource::Migrate, bytes);

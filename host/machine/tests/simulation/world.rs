@@ -192,7 +192,7 @@ impl<'a> World<'a> {
         self.lead().map(drop)
     }
 
-    fn found(&mut self) -> Checked {
+    pub(crate) fn found(&mut self) -> Checked {
         self.append_membership();
         let old = Proposal::RaiseVersion(OLD_VERSION);
         self.propose("old version", OLD_VERSION, old, Expected::DONE);
@@ -200,7 +200,7 @@ impl<'a> World<'a> {
     }
 
     /// Whatever is wrong with a replica or its disk shows at the latest here.
-    fn finish(&mut self) -> Checked {
+    pub(crate) fn finish(&mut self) -> Checked {
         self.catch_up_all()?;
         self.replicas[self.leader].write_now(Purpose::Backup, &mut self.record)?;
         for replica in &mut self.replicas {

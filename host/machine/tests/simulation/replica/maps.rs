@@ -1,6 +1,9 @@
 //! What happens to the files of a replica's maps.
 
+use std::io;
+
 use fastrand::Rng;
+use rkv_map::Folder;
 
 use super::Replica;
 use crate::model::Name;
@@ -33,28 +36,14 @@ impl Replica {
         }
     }
 
-    /// Starts again without one of the maps that its snapshots name, and follows the log. A repair must come next.
+    /// Starts again with damage to a map that its snapshots name, and follows the log. A repair must come next.
     pub(crate) fn lose_map(&mut self, rng: &mut Rng, record: &mut Record<'_>) -> Checked {
         let Some(name) = rng.choice(self.node().named_maps()?) else {
             return Ok(());
         };
         self.kill(record)?;
         let folder = self.disk.maps();
-        let (how, damaged) = match rng.u32(..4) {
-            0 => ("deleted", folder.remove(&name)),
-            1 => ("emptied", folder.create(&name).map(drop)),
-            2 => (
-                "cut short",
-                folder.open(&name).and_then(|it| it.set_len(it.len()? / 2)),
-            ),
-            _ => (
-                "overwritten",
-                folder
-                    .open(&name)
-                    .and_then(|it| it.write(0, &[0x55; 8_192])),
-            ),
-        };
-        damaged.map_err(text)?;
+        let how = damage(&*folder, &name, rng).map_err(text)?;
         let details = format!("node {}: {name} is {how}", self.id);
         record.history.add("lost map", details);
         self.start(record)?;
@@ -67,7 +56,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Repairs the machine `doubted`, and all that have no state.
+    /// Repairs the machine `doubted`, or after damage all of them: a map may not have shown that yet.
     pub(crate) fn repair(
         &mut self,
         doubted: Name,
@@ -80,7 +69,7 @@ impl Replica {
             process.node.settle()?;
             process.check_replies(record)?;
             for (&name, machine) in &record.states[at(process.handed - 1)].machines {
-                if name != doubted && process.node.status(name)?.quarantine.is_none() {
+                if name != doubted && !process.is_damaged {
                     continue;
                 }
                 let repaired = process.node.repair(name, transfer);
@@ -94,6 +83,15 @@ impl Replica {
         self.settle(record)
     }
 
+    /// Catches up with one entry in each batch.
+    pub(crate) fn crawl(&mut self, record: &mut Record<'_>) -> Checked {
+        for next in self.process().handed + 1..=record.end() {
+            self.hand_over(next, next, record)?;
+            self.settle(record)?;
+        }
+        Ok(())
+    }
+
     /// Writes a snapshot, after which there must be no other files than those that the snapshots name.
     pub(crate) fn check_files(&mut self, record: &mut Record<'_>) -> Checked {
         self.write_now(Purpose::Kept, record)?;
@@ -103,5 +101,32 @@ impl Replica {
         self.step(("count files", files.len()), record, |process, _| {
             checks::no_unused_maps(&process.node, files)
         })
+    }
+}
+
+/// Returns what has become of the file.
+fn damage(folder: &dyn Folder, name: &str, rng: &mut Rng) -> io::Result<&'static str> {
+    let file = folder.open(name)?;
+    let size = file.len()?;
+    match rng.u32(..8) {
+        0 => folder.remove(name).map(|()| "deleted"),
+        1 => file.set_len(0).map(|()| "emptied"),
+        2 => file.set_len(size / 2).map(|()| "cut short"),
+        3 => file.write(0, &[0x55; 8_192]).map(|()| "overwritten"),
+        part => {
+            // Every call reads the tally. Only a copy of the map reads the rows.
+            let (text, how) = match part {
+                4 => (b"tally", "wrong in its tally"),
+                _ => (b"vvvvv", "wrong in its rows"),
+            };
+            let mut bytes = vec![0; at(size)];
+            file.read(0, &mut bytes)?;
+            for piece in bytes.split_mut(|byte| *byte == 0) {
+                if let Some(at) = piece.windows(text.len()).position(|it| it == text) {
+                    piece[at] ^= 1;
+                }
+            }
+            file.write(0, &bytes).map(|()| how)
+        }
     }
 }

@@ -46,7 +46,7 @@ struct Process {
     replies: Replies,
     /// The first entry that its maps cannot have had when it started.
     resumed: LogIndex,
-    /// Whether a machine may be without its map.
+    /// Whether a machine may have a damaged map, or none.
     is_damaged: bool,
 }
 
@@ -361,13 +361,15 @@ impl Process {
         // The first one that is wrong is nearest to the cause.
         replies.sort_by_key(|(index, _)| *index);
         for (index, reply) in replies {
-            if !self.awaited.remove(&index) && !self.overtaken.remove(&index) {
+            let is_overtaken = self.overtaken.remove(&index);
+            if !self.awaited.remove(&index) && !is_overtaken {
                 return Err(format!("#{index} has a second reply"));
             }
             let is_excused = match reply {
                 // A machine skips the steps that its map has.
                 Reply::Done => index < self.resumed,
-                Reply::Unapplied(_) => self.is_damaged,
+                // The snapshot that has overtaken a removed machine may have replaced what that needs.
+                Reply::Unapplied(_) => self.is_damaged || is_overtaken,
                 _ => false,
             };
             if !is_excused {

@@ -1,0 +1,70 @@
+//! Walks with stored machines that chance would seldom take.
+
+use rkv_types::MAIN_MACHINE;
+
+use crate::Checked;
+use crate::model::{Expected, Request};
+use crate::node::Purpose;
+use crate::rows::Op;
+use crate::world::World;
+
+impl World<'_> {
+    fn found_with_map(&mut self) -> Checked {
+        self.replicas.truncate(2);
+        self.found()?;
+        self.raise_version();
+        self.change_rights();
+        while !self.model.machine(MAIN_MACHINE).rows.is_stored() {
+            self.migrate(MAIN_MACHINE)?;
+        }
+        Ok(())
+    }
+
+    /// A cut falls due between commands that the module does not get, on two nodes with other batches. Then one
+    /// continues the snapshot of the other from its own cut.
+    pub(crate) fn walk_with_cut_before_refusal(&mut self) -> Checked {
+        self.found_with_map()?;
+        self.add_machine()?;
+        self.catch_up_all()?;
+        let outdated = Request {
+            caller: Some("ann"),
+            auth_revision: 1,
+            ..Request::plain(Op::Note)
+        };
+        self.send(MAIN_MACHINE, Request::plain(Op::Panic));
+        for _ in 0..60 {
+            self.send(MAIN_MACHINE, Request::plain(Op::Note));
+            self.send(MAIN_MACHINE, outdated);
+        }
+        let transfer = self.donation()?;
+        self.append(None, Expected::DONE);
+        let mut names = self.model.state.machines.keys().copied();
+        let other = names.find(|name| *name != MAIN_MACHINE).unwrap();
+        let (replica, record) = (&mut self.replicas[1], &mut self.record);
+        replica.crawl(record)?;
+        replica.repair(other, &transfer, record)?;
+        replica.write_now(Purpose::Kept, record)?;
+        self.finish()
+    }
+
+    /// A node takes its own snapshots, and purges its log, while it writes one for a peer.
+    pub(crate) fn walk_with_slow_transfer(&mut self) -> Checked {
+        self.found_with_map()?;
+        self.send(MAIN_MACHINE, Request::plain(Op::Note));
+        let begun = self.record.end() - 1;
+        let mut job = self.lead()?.begin_snapshot(Purpose::Peer);
+        job.step();
+        for _ in 0..3 {
+            self.send(MAIN_MACHINE, Request::plain(Op::Note));
+            self.lead()?;
+            self.replicas[self.leader].write_now(Purpose::Kept, &mut self.record)?;
+        }
+        let transfer = job.finish()?;
+        if transfer.index() != begun {
+            return Err(format!("the snapshot of #{begun} had to begin again"));
+        }
+        self.replicas[1].start(&mut self.record)?;
+        self.replicas[1].install(&transfer, &mut self.record)?;
+        self.finish()
+    }
+}
