@@ -1,5 +1,6 @@
 //! Comparisons of a node with the model, and with the other nodes.
 
+use std::collections::BTreeSet;
 use std::collections::btree_map::Entry as Slot;
 use std::fmt::Debug;
 use std::sync::mpsc::channel;
@@ -105,11 +106,8 @@ pub(crate) fn settled(
 
 /// Checks a node that has just written a snapshot of all that it was handed.
 pub(crate) fn no_unused_maps(node: &Node, files: Vec<String>) -> Checked {
-    equal(
-        "the list of maps",
-        &files.into_iter().collect(),
-        &node.named_maps()?,
-    )
+    let [files, named] = [files, node.named_maps()?].map(BTreeSet::from_iter);
+    equal("the list of maps", &files, &named)
 }
 
 fn same_machines(node: &Node, state: &State) -> Checked {

@@ -105,8 +105,8 @@ impl World<'_> {
                 in_ms: rng.choice([0, 30, 500]).unwrap(),
                 traps: rng.u32(1..=WAKE_ATTEMPTS),
             },
-            15..20 => Op::RefuseAdopt(true),
-            20..40 if refuses_adopt => Op::RefuseAdopt(false),
+            15..27 => Op::RefuseAdopt(true),
+            27..40 if refuses_adopt => Op::RefuseAdopt(false),
             40..55 => Op::Add {
                 rows: rng.u64(1..20),
                 bytes: 2_000,

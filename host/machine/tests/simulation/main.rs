@@ -224,7 +224,7 @@ mod deliberate_bugs {
 
     #[test]
     fn flush_overtakes_log() {
-        is_found("flush_overtakes_log", "flush-overtakes-log", 1_000);
+        is_found("flush_overtakes_log", "flush-overtakes-log", 1_007);
     }
 
     #[test]

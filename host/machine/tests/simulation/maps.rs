@@ -26,7 +26,13 @@ impl World<'_> {
                 replica.lose_map(rng, record)?;
                 self.repair(place)
             }
-            25..50 => {
+            25..40 => {
+                self.checkpoint_with_snapshot()?;
+                let (rng, record) = (&mut self.rng, &mut self.record);
+                self.replicas[place].catch_up(rng, record)?;
+                self.replicas[place].crash_in_flush(rng, record)
+            }
+            40..55 => {
                 replica.receive(rng, record)?;
                 replica.crash_in_flush(rng, record)
             }

@@ -1,6 +1,5 @@
 //! The code under test behind a synchronous interface. No other file names `rkv_machine`.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::pin::pin;
@@ -268,9 +267,9 @@ impl Node {
         self.begin_snapshot(Purpose::Peer).finish().map(Some)
     }
 
-    /// The files of maps that its snapshots need.
-    pub(crate) fn named_maps(&self) -> Checked<BTreeSet<String>> {
-        let mut names = BTreeSet::new();
+    /// The files of maps that its snapshots need. The names differ between two runs of a seed, but not their order.
+    pub(crate) fn named_maps(&self) -> Checked<Vec<String>> {
+        let mut names = Vec::new();
         for file in self.snapshots.unverified() {
             let maps = maps_of(&file).map_err(text)?;
             names.extend(maps.iter().map(|map| map.id.file_name()));

@@ -73,8 +73,14 @@ impl Store {
         Ok((index(state.last_purged_log_id), index(state.last_log_id)))
     }
 
+    /// The log, for a write. By itself it would add the committed id to some writes, as the clock decides.
+    fn for_writing(&self) -> Checked<LogStore> {
+        let flushed = self.runtime.block_on(self.log.flush_committed());
+        flushed.map(|()| self.log.clone()).map_err(text)
+    }
+
     pub(crate) fn append(&self, entries: &[Entry]) -> Checked {
-        let mut log = self.log.clone();
+        let mut log = self.for_writing()?;
         let appended = self.runtime.block_on(log.blocking_append(entries.to_vec()));
         appended.map_err(text)
     }
@@ -97,7 +103,7 @@ impl Store {
 
     /// Purges up to a snapshot, as far as `floor` allows.
     pub(crate) fn purge(&self, upto: Option<LogId>, floor: PurgeFloor) -> Checked {
-        let mut log = self.log.clone();
+        let mut log = self.for_writing()?;
         log.set_purge_floor(floor).map_err(text)?;
         let purge = async {
             if let Some(upto) = upto {

@@ -94,8 +94,6 @@ pub(crate) fn simulate<'a>(
 ) -> Result<History, String> {
     let run = || {
         mark_guest_stack();
-        // The names of maps come from this thread's generator.
-        fastrand::seed(seed);
         let mut world = World::new(seed, modules);
         let walked = catch_unwind(AssertUnwindSafe(|| walk(&mut world)));
         match walked.unwrap_or_else(|_| Err("a panic, see above".to_owned())) {
@@ -133,7 +131,7 @@ impl<'a> World<'a> {
             repeated_additions: has(40),
             many_snapshots: has(60),
             hidden_state: has_maps && has(55),
-            repairs: has_maps && has(50),
+            repairs: has_maps && has(80),
         };
         Self {
             rng,

@@ -40,7 +40,10 @@ impl TestFolder {
 
     /// Kills the process, and keeps a random part of what was not synced.
     pub(crate) fn power_failure(&self, rng: &mut Rng) -> Self {
-        self.next_with(|file| TestBackend::holding(file.kill().power_failure(rng)))
+        // The names are random, so their order must not decide what survives.
+        let seed = rng.u64(..);
+        let image = |file: &TestBackend| file.kill().power_failure(&mut Rng::with_seed(seed));
+        self.next_with(|file| TestBackend::holding(image(file)))
     }
 
     fn next_with(&self, mut next: impl FnMut(&TestBackend) -> TestBackend) -> Self {

@@ -23,7 +23,7 @@ impl Replica {
     /// Ends the process during a flush, or right after it.
     pub(crate) fn crash_in_flush(&mut self, rng: &mut Rng, record: &mut Record<'_>) -> Checked {
         self.settle(record)?;
-        let operations = rng.usize(..24);
+        let operations = rng.usize(..48);
         self.disk.fail_maps_after(operations);
         let details = format!("after {operations} operations");
         self.step(("torn flush", details), record, |process, _| {
@@ -44,7 +44,7 @@ impl Replica {
         self.kill(record)?;
         let folder = self.disk.maps();
         let how = damage(&*folder, &name, rng).map_err(text)?;
-        let details = format!("node {}: {name} is {how}", self.id);
+        let details = format!("node {}: {how}", self.id);
         record.history.add("lost map", details);
         self.start(record)?;
         self.process().is_damaged = true;
