@@ -18,7 +18,7 @@ async fn call(client: &Client, machine: &str, command: Value) -> rkv_tests::Answ
 
 async fn summary(client: &Client) -> Value {
     let answer = client.post("/machines/rows/query", r#""summary""#).await;
-    serde_json::from_str(&answer.expect(200).text()).expect("JSON")
+    serde_json::from_str(answer.expect(200).text()).expect("JSON")
 }
 
 /// The same module with another id.
@@ -130,11 +130,14 @@ async fn a_full_store_refuses_puts_and_recovers_after_deletes() {
             .contains("quota: the state has")
     );
 
-    for key in ["0", "1", "2"] {
-        client.remove(key).await;
-    }
+    let txn = |operation| json!({ "then": [{ "delete": { "key": "0" } }, operation] }).to_string();
+    let growing = txn(json!({ "put": { "key": "new", "value": "x" } }));
+    client.post("/txn", growing).await.problem(507);
+    let shrinking = txn(json!({ "delete": { "key": "1" } }));
+    client.post("/txn", shrinking).await.expect(200);
+    client.remove("2").await;
     client
-        .post("/history/compact?revision=14", "")
+        .post("/history/compact?revision=13", "")
         .await
         .expect(200);
     put(10, 1).await.expect(200);

@@ -1,7 +1,7 @@
 //! Limits of keys and values, for the commands of every protocol.
 
 use rkv_kv_api::command::Kind;
-use rkv_kv_api::etcd::{Operation, PutRequest, RequestOp};
+use rkv_kv_api::etcd::{Operation, PutRequest, RequestOp, TxnRequest};
 use rkv_types::config::{MAX_BATCH_KEYS, RequestLimits};
 
 use super::Error;
@@ -30,13 +30,23 @@ pub(super) fn check(kind: &Kind, limits: &RequestLimits) -> Result<(), Error> {
 /// Whether a command can need more memory.
 pub(super) fn can_grow(kind: &Kind) -> bool {
     match kind {
-        Kind::Put(_) | Kind::PutAll(_) | Kind::Txn(_) | Kind::Add(_) | Kind::Grant(_) => true,
+        Kind::Put(_) | Kind::PutAll(_) | Kind::Add(_) | Kind::Grant(_) => true,
+        Kind::Txn(txn) => writes(txn),
         Kind::DeleteRange(_)
         | Kind::Compact(_)
         | Kind::Revoke(_)
         | Kind::KeepAlive(_)
         | Kind::LimitHistory(_) => false,
     }
+}
+
+fn writes(txn: &TxnRequest) -> bool {
+    let mut operations = txn.success.iter().chain(&txn.failure);
+    operations.any(|operation| match &operation.request {
+        Some(Operation::Put(_) | Operation::Add(_)) => true,
+        Some(Operation::Txn(txn)) => writes(txn),
+        Some(Operation::Range(_) | Operation::DeleteRange(_)) | None => false,
+    })
 }
 
 fn check_all(operations: &[RequestOp], limits: &RequestLimits) -> Result<(), Error> {
