@@ -12,6 +12,9 @@ use crate::keys::encoded;
 use crate::transport::Call;
 use crate::{Client, Error};
 
+/// With the default timeout an hour, which is enough for 100 GB.
+const BACKUP_TIMEOUTS: u32 = 240;
+
 /// A node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
@@ -162,12 +165,17 @@ impl Client {
         Ok(finished.log_version)
     }
 
-    /// Everything that the cluster has, for `rkvd restore`.
+    /// Everything that the cluster has, for `rkvd restore`. A node writes it to its disk before it answers, and has 240
+    /// times the timeout for that.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn backup(&self) -> Result<Backup, Error> {
-        let answer = self.call(Call::stream("/backup"), Repeat::Read).await?;
+        let call = Call {
+            hold: self.timeout.saturating_mul(BACKUP_TIMEOUTS),
+            ..Call::stream("/backup")
+        };
+        let answer = self.call(call, Repeat::Read).await?;
         let timeout = self.timeout;
         Ok(Backup { answer, timeout })
     }

@@ -141,3 +141,24 @@ async fn a_lease_is_lost_before_it_can_end() {
     assert!(tenure.until <= granted + Duration::from_millis(1_800));
     assert!(tenure.trouble.unwrap().contains("the reason"));
 }
+
+#[tokio::test]
+async fn a_backup_may_take_longer_than_the_timeout_to_begin() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = client(&[&listener.local_addr().unwrap().to_string()]).with_timeout(BRIEF);
+    let serve = async {
+        loop {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut request = [0; 1_024];
+            let length = stream.read(&mut request).await.unwrap_or(0);
+            if request[..length].starts_with(b"GET /backup") {
+                tokio::time::sleep(2 * BRIEF).await;
+                let _ = stream.write_all(HEAD.as_bytes()).await;
+            }
+        }
+    };
+    tokio::select! {
+        backup = ends(client.backup()) => drop(backup.unwrap()),
+        () = serve => {}
+    }
+}
