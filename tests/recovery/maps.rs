@@ -164,6 +164,20 @@ async fn a_node_that_dies_in_a_flush_or_in_its_join_loses_and_doubles_nothing() 
     assert_eq!(stats(&cluster.client(joiner)).await["fsm"]["repairs"], 0);
 }
 
+/// `--keep-entries` alone would keep all of them.
+#[tokio::test]
+async fn large_entries_do_not_stay_in_the_log() {
+    let flags = ["--snapshot-bytes", "1000000", "--keep-entries", "10000"];
+    let cluster = Cluster::start_with(1, &flags).await;
+    let client = cluster.client(1);
+    until("the log is purged", TIMEOUT, async || {
+        client.post("/keys/one", vec![1; 200_000]).await.expect(200);
+        let purged = &stats(&client).await["purged_index"];
+        check(purged.as_u64() > Some(0), || purged.to_string())
+    })
+    .await;
+}
+
 #[tokio::test]
 #[ignore = "needs root"]
 async fn when_all_disks_fill_up_puts_are_refused_and_no_node_stops() {

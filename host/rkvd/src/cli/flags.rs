@@ -192,12 +192,12 @@ pub struct Flags {
     snapshot_entries: u64,
 
     /// Take a snapshot when the log since the last one is larger than that snapshot and than this
-    /// size
+    /// size, which is at most a sixteenth of the disk
     #[arg(long, env = "RKV_SNAPSHOT_BYTES", value_name = "BYTES", default_value_t = 64 << 20)]
     snapshot_bytes: u64,
 
     /// Log entries to keep after a snapshot, so that followers that were offline briefly need no
-    /// snapshot
+    /// snapshot. They are purged if they take more than --snapshot-bytes
     #[arg(
         long,
         env = "RKV_KEEP_ENTRIES",

@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use rkv_machine::FsmHandle;
 use rkv_raft::{Consensus, Leadership};
+use rkv_storage::PurgeFloor;
 use rkv_types::config::SnapshotPolicy;
 use rkv_types::{LogIndex, NodeId};
 use rkv_wire::StoredMembership;
@@ -19,6 +20,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// away for a while needs no copy of them.
 const MAP_SHARE: u64 = 4;
 const MAX_BYTES_FOR_MAPS: u64 = 256 << 20;
+
+/// The log holds up to four times the size at which a snapshot is due, and its file never shrinks.
+const DISK_SHARE: u64 = 16;
 
 /// A map of this size is filled in a moment, and so is one that has had this many entries.
 const QUICK_BYTES: u64 = 4 << 20;
@@ -95,7 +99,10 @@ fn log_members(membership: &StoredMembership) {
 
 /// Takes snapshots. If one is due, the leader proposes a checkpoint, at which every node takes a
 /// snapshot. If the log of a node grows to twice the limit all the same, the node takes one alone.
-pub(super) async fn take_snapshots(consensus: Arc<Consensus>, policy: SnapshotPolicy) {
+pub(super) async fn take_snapshots(consensus: Arc<Consensus>, mut policy: SnapshotPolicy) {
+    if let Ok(disk) = consensus.node.machines.maps().space() {
+        policy.bytes = policy.bytes.min(disk.total / DISK_SHARE);
+    }
     let mut metrics = consensus.node.raft.metrics();
     let mut due = consensus.node.machines.snapshots_due();
     // The checkpoint may have been applied while the node started.
@@ -117,6 +124,11 @@ pub(super) async fn take_snapshots(consensus: Arc<Consensus>, policy: SnapshotPo
                 tracing::warn!(%error, "cannot purge the log");
             }
             kept = snapshot;
+            if let Some(upto) = excess(&consensus, policy.bytes)
+                && consensus.node.raft.trigger().purge_log(upto).await.is_err()
+            {
+                return;
+            }
         }
         let covered = snapshot.max(tried);
         let growth = Growth::of(&consensus, applied, covered);
@@ -153,6 +165,16 @@ pub(super) async fn take_snapshots(consensus: Arc<Consensus>, policy: SnapshotPo
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// The index of the older snapshot, if the log before it has more than `max_bytes`. openraft keeps a number of entries
+/// for followers, however large they are.
+fn excess(consensus: &Consensus, max_bytes: u64) -> Option<LogIndex> {
+    let PurgeFloor::Upto(older) = consensus.node.snapshots.purge_floor() else {
+        return None;
+    };
+    let after = |index| consensus.node.log.bytes_after(index).ok();
+    (after(None)?.saturating_sub(after(Some(older.index))?) > max_bytes).then_some(older.index)
 }
 
 /// The size of the log since the newest snapshot, and the size of that snapshot.
