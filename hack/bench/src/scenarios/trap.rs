@@ -14,11 +14,8 @@ use crate::cluster::{Cluster, Launch};
 use crate::table::Table;
 
 const NODES: u64 = 3;
-/// Fuel limit of an entry. A small write needs a hundredth of it.
-const FUEL: u64 = 3_000_000;
-/// Copying these values needs more than twice the limit.
-const LARGE_VALUES: u64 = 100;
-const LARGE_VALUE_BYTES: usize = 70_000;
+/// Fuel limit of an entry. A write needs a thirtieth of it.
+const FUEL: u64 = 1_000_000;
 const MAX_PAUSE: Duration = Duration::from_millis(10);
 
 /// Runs a command that runs out of fuel, `rounds` times. Then writes for the same time without one.
@@ -62,11 +59,10 @@ pub(crate) async fn trap(launch: &Launch, args: LoadArgs) -> Result<Table> {
     Ok(table)
 }
 
-/// A batch whose values are too large for the fuel limit.
+/// A batch with too many writes for the fuel limit. Large values would delay others by their size alone.
 fn large_command() -> Result<Vec<u8>> {
-    let value = "x".repeat(LARGE_VALUE_BYTES);
-    let pairs: serde_json::Map<_, _> = (0..LARGE_VALUES)
-        .map(|number| (format!("large-{number}"), value.as_str().into()))
+    let pairs: serde_json::Map<_, _> = (0..store::BATCH)
+        .map(|number| (format!("large-{number}"), store::value(number).into()))
         .collect();
     Ok(serde_json::to_vec(&pairs)?)
 }
