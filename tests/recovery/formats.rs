@@ -4,7 +4,7 @@
 //! into its data directory, stop it with SIGTERM, and pack the directory without `cache`. From format 2 on there is also a state
 //! machine `counter` (`fsm-guest/faulty`) that has counted to 3. In format 3 it got `break-restore` on the way, so that its
 //! part of the snapshots lags. Format 4 was restarted with `--secure --tls-clients optional`, and has the user `ann` and a
-//! rotation of the CAs after its second step.
+//! rotation of the CAs after its second step. In format 5 the key `changed` was `before` at an activation of the store, and is `after`.
 
 use std::fs;
 use std::path::Path;
@@ -43,6 +43,12 @@ async fn expect_all(cluster: &Cluster, archive: &Path) {
             let answer = client.get(path).await.expect(200);
             assert!(answer.text().contains(part), "{answer}");
         }
+    }
+    if archive.ends_with("5.tar.gz") {
+        assert_eq!(client.value("changed").await.expect("a value"), "after");
+        let back = client.post_until_final("/fsm/rollback?state=previous", "");
+        back.await.expect(200);
+        assert_eq!(client.value("changed").await.expect("a value"), "before");
     }
 }
 

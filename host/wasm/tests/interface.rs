@@ -1,4 +1,4 @@
-//! The interface `rkv:fsm` must stay compatible: components that were built against a published
+//! The interfaces `rkv:fsm` and `rkv:stored` must stay compatible: components that were built against a published
 //! version must still run.
 
 use std::fs;
@@ -12,13 +12,16 @@ fn parse(resolve: &mut Resolve, text: &str) -> Result<PackageId> {
     resolve.push_str("fsm.wit", text)
 }
 
-/// The interface without its comments.
 fn canonical(text: &str) -> Result<String> {
     let mut resolve = Resolve::default();
     let package = parse(&mut resolve, text)?;
+    without_comments(&resolve, package)
+}
+
+fn without_comments(resolve: &Resolve, package: PackageId) -> Result<String> {
     let mut printer = WitPrinter::default();
     printer.emit_docs(false);
-    printer.print(&resolve, package, &[])?;
+    printer.print(resolve, package, &[])?;
     Ok(printer.output.to_string())
 }
 
@@ -58,6 +61,9 @@ fn every_published_version_is_supported() {
     for file in fs::read_dir(folder).expect("the published versions") {
         let path = file.expect("a file").path();
         let published = fs::read_to_string(&path).expect("an interface");
+        if !published.contains("package rkv:fsm@") {
+            continue;
+        }
         check(&published, &present())
             .unwrap_or_else(|error| panic!("{}: {error:#}", path.display()));
         checked += 1;
@@ -83,4 +89,19 @@ fn a_new_import_in_a_point_release_is_accepted() {
         "write: func(level: u32, message: string);\n  flush: func();",
     );
     check(&published, &grown).expect("older components do not call it");
+}
+
+#[test]
+fn the_interface_of_stored_machines_is_the_published_one() {
+    let read = |path| {
+        let mut resolve = Resolve::default();
+        parse(&mut resolve, &present())?;
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
+        let package = resolve.push_file(path)?;
+        without_comments(&resolve, package)
+    };
+    assert_eq!(
+        read("../../wit/stored/stored.wit").expect("the interface"),
+        read("tests/published/stored-0.1.0.wit").expect("the published one"),
+    );
 }
