@@ -13,6 +13,10 @@ const DISK_SHARE: u64 = 4;
 /// The quota if no node knows its disk, in bytes.
 const FALLBACK_QUOTA_BYTES: u64 = 8 << 30;
 
+/// What the cache and the unflushed writes of a large map take. With less for a module, a node has memory only for a
+/// map of half of that.
+const MAP_MEMORY_BYTES: u64 = 256 << 20;
+
 impl Activations {
     /// The limits of the module. Its memory is limited to what every member can provide, unless forced. A machine beside
     /// the main one begins with an eighth of that, so that some fit into a node.
@@ -77,7 +81,10 @@ impl Activations {
             (true, None) => {
                 let disks = members.iter().filter_map(NodeStatus::disk);
                 let smallest = disks.map(|disk| disk.total / DISK_SHARE).min();
-                Ok(smallest.unwrap_or(FALLBACK_QUOTA_BYTES))
+                let memories = members.iter().map(|it| it.fsm.memory_available_bytes);
+                let small = memories.filter(|bytes| *bytes < MAP_MEMORY_BYTES);
+                let quotas = small.map(|bytes| bytes / 2);
+                Ok(quotas.fold(smallest.unwrap_or(FALLBACK_QUOTA_BYTES), u64::min))
             }
         }
     }

@@ -1,5 +1,5 @@
 //! The room on the disks of the voters. All fill up together, and a node whose log finds no room stops. So the leader lets
-//! stored machines grow only while each voter has a reserve.
+//! stored machines grow only while a majority has a reserve. One full disk does not stop the others.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +28,17 @@ pub(super) fn shortage(id: NodeId, disk: Space) -> Option<String> {
     })
 }
 
+/// The first shortage, unless a majority is known to have room.
+fn shortage_of_majority(disks: &[(NodeId, Space)], voters: usize) -> Option<String> {
+    let shortages = disks.iter().filter_map(|(id, disk)| shortage(*id, *disk));
+    let shortages: Vec<String> = shortages.collect();
+    let with_room = disks.len() - shortages.len();
+    shortages
+        .into_iter()
+        .next()
+        .filter(|_| with_room <= voters / 2)
+}
+
 impl RaftNode {
     /// The disk of this node.
     pub(super) fn disk(&self) -> Option<Space> {
@@ -51,11 +62,14 @@ impl RaftNode {
             tokio::time::sleep(pause).await;
             let applied = self.machines.dispatched();
             let is_idle = std::mem::replace(&mut seen, applied) == applied;
+            let own = self.disk();
+            let is_short = own.is_some_and(|disk| disk.free < disk.reserve())
+                || self.disk_shortage().is_some();
             let disks = match self.expect_leader().is_ok() && self.has_maps() {
-                true => self.disks(!is_idle || self.disk_shortage().is_some()).await,
+                true => self.disks(!is_idle || is_short).await,
                 false => Vec::new(),
             };
-            let found = disks.iter().find_map(|(id, disk)| shortage(*id, *disk));
+            let found = shortage_of_majority(&disks, self.view().voters().len());
             match (
                 std::mem::replace(&mut *self.disk_shortage.lock(), found.clone()),
                 found,
@@ -68,7 +82,6 @@ impl RaftNode {
                 }
                 _ => {}
             }
-            let own = self.disk();
             let mut all = disks.iter().map(|(_, disk)| disk).chain(&own);
             pause = match all.any(|disk| disk.free < CLOSE_BYTES) {
                 true => CLOSE_INTERVAL,
@@ -89,5 +102,23 @@ impl RaftNode {
         let mut disks = others.await;
         disks.insert(0, self.disk().map(|disk| (self.local.id, disk)));
         disks.into_iter().flatten().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn growth_is_refused_unless_a_majority_has_room() {
+        let is_refused = |free: &[u64], voters| {
+            let disks = free.iter().map(|&free| Space { total: 80, free });
+            shortage_of_majority(&(1..).zip(disks).collect::<Vec<_>>(), voters).is_some()
+        };
+        assert!(!is_refused(&[0, 40, 40], 3));
+        assert!(is_refused(&[0, 9, 40], 3));
+        assert!(is_refused(&[0, 40], 3), "the third does not answer");
+        assert!(is_refused(&[0], 1));
+        assert!(!is_refused(&[40], 3), "an idle leader asks nobody");
     }
 }
