@@ -14,8 +14,8 @@ use crate::cluster::{Cluster, Launch};
 use crate::table::Table;
 
 const NODES: u64 = 3;
-/// Fuel limit of an entry. A write needs a thirtieth of it.
-const FUEL: u64 = 1_000_000;
+/// Fuel limit of an entry. A write needs a tenth of it.
+const FUEL: u64 = 400_000;
 const MAX_PAUSE: Duration = Duration::from_millis(10);
 
 /// Runs a command that runs out of fuel, `rounds` times. Then writes for the same time without one.
