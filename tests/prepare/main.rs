@@ -56,7 +56,12 @@ async fn main() {
     for file in files(&components()) {
         fs::remove_file(file).expect("an old component is removed");
     }
-    PACKAGES.into_iter().for_each(build);
+    for package in PACKAGES {
+        keep(package, &build(package));
+    }
+    // The bundled store with another sha256, by a custom section.
+    let store = build("rkv-kv-stored");
+    keep("next-store", &[&store, &b"\0\x05\x04next"[..]].concat());
     for other in &flags.others {
         let name = other.file_name().expect("the path of a file");
         let copied = fs::copy(other, components().join(name));
@@ -83,14 +88,17 @@ async fn main() {
     keep_compiled(&cluster.data_dir(1).join("cache"), &ids);
 }
 
-fn build(package: &str) {
+fn build(package: &str) -> Vec<u8> {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent();
     let folder = components();
     let target = folder.ancestors().nth(2).expect("the target folder");
     let target = target.join(rkv_guest_build::SHARED_FOLDER);
     let built = rkv_guest_build::build(workspace.expect("the workspace"), package, &target);
-    let component = built.unwrap_or_else(|error| panic!("{error}"));
-    fs::write(folder.join(format!("{package}.wasm")), component).expect("writes");
+    built.unwrap_or_else(|error| panic!("{error}"))
+}
+
+fn keep(name: &str, component: &[u8]) {
+    fs::write(components().join(format!("{name}.wasm")), component).expect("writes");
 }
 
 /// Takes over what the node has compiled, and keeps of the earlier entries only those that it has used instead.

@@ -6,9 +6,7 @@ use rkv_tests::guest;
 /// Modules that can replace the bundled store, and be replaced by it: `fsm-guest/examples/quota`, a memory machine, and
 /// the store itself with another sha256, which takes over the map.
 pub(crate) fn stores() -> Vec<Bytes> {
-    const CUSTOM_SECTION: &[u8] = b"\0\x05\x04next";
-    let next = [&guest("rkv-kv-stored"), CUSTOM_SECTION].concat();
-    vec![guest("rkv-quota"), next.into()]
+    vec![guest("rkv-quota"), guest("next-store")]
 }
 
 /// `fsm-guest/examples/ledger`: accounts and transfers. An account is never overdrawn.
