@@ -83,7 +83,7 @@ class Console:
         return self.page.locator("rkv-rows .name")
 
     def sign_in(self, user, password="secret"):
-        self.page.get_by_label("User").fill(user)
+        self.page.get_by_label("User", exact=True).fill(user)
         self.page.get_by_label("Password").fill(password)
         self.click("Sign in")
         expect(self.page.get_by_role("button", name="Sign out")).to_be_visible()

@@ -10,8 +10,8 @@ import { asCommand, button, empty, forbidden, input, loadInto, table, valuesOf }
 
 /** @param {Entry} pair */
 const row = (pair) => [
-  h("span", "data", shown(pair.key)),
-  h("span", "data", shown(pair.value), pair.size > pair.value.length && "…"),
+  h("code", "", shown(pair.key)),
+  h("code", "", shown(pair.value), pair.size > pair.value.length && "…"),
   size(pair.size),
 ];
 
