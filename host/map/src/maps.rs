@@ -30,6 +30,11 @@ impl MapId {
     pub fn file_name(self) -> String {
         format!("{self}.{EXTENSION}")
     }
+
+    /// The name of the copy that shrinks the file.
+    fn copy_name(self) -> String {
+        format!("{self}.copy")
+    }
 }
 
 impl fmt::Display for MapId {
@@ -43,7 +48,7 @@ impl fmt::Display for MapId {
 pub enum Flushing {
     /// Each file has a thread, which waits while the disk is full.
     Threads,
-    /// Whoever waits for a cut, or calls [`Maps::work`].
+    /// There are no threads: a flush runs in the caller that waits for a cut, or in [`Maps::work`].
     ByHand,
     /// As by hand, but the maps that exist are not written. For entries that may not be committed.
     OnlyNew,
@@ -64,7 +69,7 @@ impl Home {
     }
 
     pub(crate) fn name_of_copy(&self) -> String {
-        format!("{}.copy", self.id)
+        self.id.copy_name()
     }
 
     pub(crate) fn allocated(&self) -> u64 {
@@ -127,7 +132,7 @@ impl Maps {
         Ok(Map::of(MapFile::new(tree, None)?))
     }
 
-    /// A map at its last cut, and the head of that. Whoever has written it before must have ended.
+    /// A map at its last cut, and the head of that. Its previous writer must have been dropped.
     pub fn resume(&self, id: MapId) -> Result<(Map, Vec<u8>), MapError> {
         let file = self.start(id, false)?;
         let (view, head) = file.settled()?;
@@ -179,7 +184,7 @@ impl Maps {
             |id: &MapId, file: &mut Opened| !named.contains(id) && Arc::strong_count(file) == 1;
         let unused: Vec<_> = open.extract_if(.., is_unused).collect();
         let named = named.iter().map(|id| id.file_name());
-        let copies = open.keys().map(|id| format!("{id}.copy"));
+        let copies = open.keys().map(|id| id.copy_name());
         let in_use = open.keys().map(|id| id.file_name());
         let kept: BTreeSet<String> = named.chain(in_use).chain(copies).collect();
         let mut names = self.folder.list()?;

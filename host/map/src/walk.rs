@@ -20,7 +20,7 @@ const FLUSH_BYTES: u64 = 256 << 20;
 pub(crate) fn is_worth_shrinking(home: &Home, accounts: &Accounts) -> bool {
     let data: u64 = accounts.tallies().iter().map(Tally::used_bytes).sum();
     home.folder.space().is_ok_and(|space| {
-        let slack = FLUSH_BYTES.min(space.reserve() / 4);
+        let slack = FLUSH_BYTES.min(space.floor());
         let is_large = home.allocated() > (MAX_FACTOR * data).max(2 * data + slack);
         is_large && space.free > 2 * data + space.floor() && home.may_shrink()
     })

@@ -101,6 +101,15 @@ impl Machine {
         Ok(())
     }
 
+    /// Cuts the map after steps that count, which only an error that stops the node may follow.
+    pub(super) fn cut_or_halt(&mut self) -> Result<(), FsmError> {
+        match self.cut() {
+            Err(error) if !error.is_fatal() => self.halt(error),
+            cut => cut?,
+        }
+        Ok(())
+    }
+
     /// The last cut of the map, and the heads there and before.
     pub(crate) fn last_cut(&self) -> Option<(Cut, &Cuts)> {
         Some((self.map()?.last_cut()?, self.cuts.as_ref()?))

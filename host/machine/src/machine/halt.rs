@@ -58,10 +58,7 @@ impl Machine {
             _ => Some(self.keep_books(step)),
         };
         self.advance(Some(step.id));
-        match self.cut() {
-            Err(error) if !error.is_fatal() => self.halt(error),
-            cut => cut?,
-        }
+        self.cut_or_halt()?;
         let reason = || self.halted().map(|quarantine| quarantine.reason.clone());
         Ok(reply.unwrap_or_else(|| Reply::Unapplied(reason().unwrap_or_default())))
     }

@@ -227,11 +227,7 @@ impl Machine {
         self.follow_map();
         let is_due = |state: &mut Box<dyn State>| state.stored().is_some_and(|it| it.is_cut_due());
         if first.is_cut() || self.state.as_mut().is_some_and(is_due) {
-            // Only an error that stops the node may follow steps that count.
-            match self.cut() {
-                Err(error) if !error.is_fatal() => self.halt(error),
-                cut => cut?,
-            }
+            self.cut_or_halt()?;
         }
         Ok(())
     }
