@@ -287,3 +287,23 @@ async fn a_stored_machine_in_c_counts_across_a_restart() {
         cluster.restart_with(1, None).await;
     }
 }
+
+#[tokio::test]
+async fn a_full_store_recovers_when_one_revision_has_deleted_all_keys() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    let module = fsm(&client).await.active.module;
+    let path = format!("/fsm/activate?module={module}&quota_mb=1");
+    client.post(&path, "").await.expect(200);
+    for key in 0..10 {
+        let path = format!("/keys/k{key}");
+        client.post(&path, vec![b'x'; 95_000]).await.expect(200);
+    }
+    let all = json!({ "then": [{ "delete": { "prefix": "k" } }] });
+    client.post("/txn", all.to_string()).await.expect(200);
+    client.post("/keys/again", "x").await.problem(507);
+    let compact = client.post("/history/compact?revision=12", "");
+    compact.await.expect(200);
+    client.post("/keys/again", "x").await.expect(200);
+    assert_eq!(client.keys().await, ["again"]);
+}

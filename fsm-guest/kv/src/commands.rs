@@ -134,7 +134,12 @@ fn run(
             None
         }
         Kind::Compact(request) => {
-            let revision = history::past_revision(data, request.revision)?;
+            let mut revision = history::past_revision(data, request.revision)?;
+            // The newest revision keeps what it has deleted, and a full store takes no put that would end it.
+            if revision == data.head().revision && data.is_nearly_full() {
+                revision += 1;
+                data.head_mut().revision = revision;
+            }
             if revision == data.head().first {
                 return Err(Refusal::Compacted);
             }

@@ -159,6 +159,11 @@ pub(crate) trait Write: Read {
     /// Forgets the changes before a revision, which becomes [`Head::first`].
     fn compact(&mut self, first: u64);
 
+    /// Whether the host refuses puts for lack of room, or soon will.
+    fn is_nearly_full(&self) -> bool {
+        false
+    }
+
     /// As [`compact`](Self::compact), where the size of what stays is known.
     fn trim_to(&mut self, first: u64, rest: Size);
 }

@@ -302,8 +302,13 @@ impl Write for MapData<&mut Map> {
         let oldest = self.blocks(Place::start_of(first), 1).next();
         self.header.forgotten = oldest.map_or(self.header.pushed, |block| block.start);
         self.header.head.first = first;
-        // Whoever compacts wants the space back, however little it is.
+        // An explicit compaction frees its garbage at once, however little that is.
         self.header.is_collecting = true;
+    }
+
+    fn is_nearly_full(&self) -> bool {
+        let space = self.map.usage();
+        space.used_bytes > space.quota_bytes / 4 * 3
     }
 
     fn trim_to(&mut self, first: u64, rest: Size) {
