@@ -229,3 +229,37 @@ async fn when_all_disks_fill_up_puts_are_refused_and_no_node_stops() {
     cluster.assert_same_state().await;
     cluster.assert_equal_digests().await;
 }
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_small_disk_that_its_own_keys_have_filled_recovers_after_deletes() {
+    let mut cluster = Cluster::empty(&[]);
+    let _disk = SmallDisk::mount(&cluster.data_dir(1), 64);
+    cluster.grow_to(1).await;
+    let client = cluster.client(1);
+    let module = client.get("/fsm").await.json::<serde_json::Value>()["active"]["module"].clone();
+    let module = module.as_str().expect("a module");
+    let path = format!("/fsm/activate?module={module}&quota_mb=1000");
+    client.post(&path, "").await.expect(200);
+    for key in 0.. {
+        let path = format!("/keys/k{key}");
+        let answer = client.post(&path, vec![b'x'; 20_000]).await;
+        if answer.status != 200 {
+            assert!(answer.problem(507).detail.contains("the disk of node"));
+            break;
+        }
+    }
+    for key in client.keys().await {
+        client.remove(&key).await;
+    }
+    let history: serde_json::Value = client.get("/history").await.json();
+    let path = format!("/history/compact?revision={}", history["revision"]);
+    client.post(&path, "").await.expect(200);
+    let dropped = client.delete("/fsm/previous").await;
+    dropped.expect(200);
+    until("puts are accepted again", 4 * TIMEOUT, async || {
+        let answer = client.post("/keys/again", "x").await;
+        check(answer.status == 200, || answer.to_string())
+    })
+    .await;
+}

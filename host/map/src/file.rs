@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::io;
 use std::ops::Bound::{Excluded, Included, Unbounded};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -76,6 +76,8 @@ pub struct MapFile {
     writing: Mutex<Writing>,
     failure: OnceLock<MapError>,
     wants_scrub: AtomicBool,
+    /// The memory of the writes since the last cut.
+    pub(crate) uncut_bytes: AtomicU64,
     /// Wakes the thread, if there is one.
     more: OnceLock<SyncSender<()>>,
 }
@@ -124,6 +126,7 @@ impl MapFile {
             }),
             failure: OnceLock::new(),
             wants_scrub: AtomicBool::new(false),
+            uncut_bytes: AtomicU64::new(0),
             more: OnceLock::new(),
         }))
     }
@@ -157,6 +160,11 @@ impl MapFile {
             waits_for_room: self.home.as_ref().is_some_and(is_waiting),
             ..usage
         }
+    }
+
+    /// The memory of all writes that the file does not have yet.
+    pub(crate) fn unflushed_bytes(&self) -> u64 {
+        self.queue.lock().usage.waiting_bytes + self.uncut_bytes.load(Ordering::Relaxed)
     }
 
     /// Whether the next cut may have to wait.
@@ -210,6 +218,7 @@ impl MapFile {
         let (is_behind, oldest) = {
             let queue = &mut *self.queue.lock();
             queue.usage.waiting_bytes += layer.bytes;
+            self.uncut_bytes.store(0, Ordering::Relaxed);
             queue.heads.push_back(head);
             let view = Arc::make_mut(&mut queue.view);
             view.layers.push(Arc::new(layer));

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::ops::Bound::{Excluded, Included};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use crate::accounts::{FORMER, MAX_FORMER_BYTES, former_key, live_key};
 use crate::view::Layer;
@@ -10,6 +11,9 @@ use crate::{Accounts, Cut, Data, Former, Head, MapError, MapFile, Span, View};
 
 /// What a note takes beside its key and its value, in bytes.
 const NOTE_BYTES: usize = 64;
+
+/// The memory of writes from which a cut is due. Results depend on where cuts are, so a change needs a log version.
+const CUT_BYTES: u64 = 32 << 20;
 
 /// A map with one writer. Without a file, its writes stay in memory.
 #[derive(Debug, Default)]
@@ -106,9 +110,9 @@ impl Map {
         &self.accounts
     }
 
-    /// The memory of the writes since the last cut, in bytes. The same for the same writes.
-    pub fn uncut_bytes(&self) -> u64 {
-        self.top.bytes
+    /// Whether so much was written since the last cut that the next one is due. The same for the same writes.
+    pub fn needs_cut(&self) -> bool {
+        self.top.bytes >= CUT_BYTES
     }
 
     /// Asked anew each time: a map that is not used must not keep an old commit.
@@ -177,6 +181,9 @@ impl Map {
             let key = known.map_or_else(|| key.into(), |Note(key, _)| key);
             self.top.write(Arc::clone(&key), value.map(Data::from));
             self.undo.notes.push(Note(key, old.clone()));
+            if let Some(file) = self.file() {
+                file.uncut_bytes.store(self.top.bytes, Ordering::Relaxed);
+            }
         }
         Ok(old)
     }

@@ -205,6 +205,15 @@ impl Maps {
         self.folder.space()
     }
 
+    /// The disk as it will be when all writes so far are flushed.
+    pub fn space_after_flushes(&self) -> io::Result<Space> {
+        let unflushed: u64 = self.all().iter().map(|file| file.unflushed_bytes()).sum();
+        let mut space = self.space()?;
+        // redb rounds a large value up to a power of two, and splits pages in the middle.
+        space.free = space.free.saturating_sub(2 * unflushed);
+        Ok(space)
+    }
+
     /// Lets flushes fail that wait for room, so that the node can stop.
     pub fn stop_waiting(&self) {
         self.all().iter().for_each(|file| file.stop_waiting());

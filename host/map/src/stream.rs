@@ -14,9 +14,6 @@ const FORMAT: u8 = 1;
 const HEADER_BYTES: usize = 1 + Accounts::BYTES;
 const SIZES_BYTES: usize = 8;
 
-/// A map that is being filled is cut after this many bytes.
-const CUT_BYTES: u64 = 32 << 20;
-
 /// The accounts of a map that has all but the pairs.
 fn without_pairs(accounts: Accounts) -> Accounts {
     let tally = Tally::default();
@@ -149,7 +146,7 @@ impl Import {
         }
         let used = self.unread.len() - rest.len();
         self.unread.drain(..used);
-        if self.map.uncut_bytes() >= CUT_BYTES {
+        if self.map.needs_cut() {
             self.map.cut(None)?;
         }
         Ok(())

@@ -40,9 +40,9 @@ fn shortage_of_majority(disks: &[(NodeId, Space)], voters: usize) -> Option<Stri
 }
 
 impl RaftNode {
-    /// The disk of this node.
+    /// The disk of this node, less the writes that wait for it.
     pub(super) fn disk(&self) -> Option<Space> {
-        self.machines.maps().space().ok()
+        self.machines.maps().space_after_flushes().ok()
     }
 
     /// Whether any state machine has its state on disk.
@@ -63,10 +63,10 @@ impl RaftNode {
             let applied = self.machines.dispatched();
             let is_idle = std::mem::replace(&mut seen, applied) == applied;
             let own = self.disk();
-            let is_short = own.is_some_and(|disk| disk.free < disk.reserve())
+            let is_short = own.is_some_and(|disk| shortage(self.local.id, disk).is_some())
                 || self.disk_shortage().is_some();
             let disks = match self.expect_leader().is_ok() && self.has_maps() {
-                true => self.disks(!is_idle || is_short).await,
+                true => self.disks(own, !is_idle || is_short).await,
                 false => Vec::new(),
             };
             let found = shortage_of_majority(&disks, self.view().voters().len());
@@ -91,7 +91,7 @@ impl RaftNode {
     }
 
     /// The disk of this node, and if it `asks`, those of the voters that answer.
-    async fn disks(&self, asks: bool) -> Vec<(NodeId, Space)> {
+    async fn disks(&self, own: Option<Space>, asks: bool) -> Vec<(NodeId, Space)> {
         let view = self.view();
         let voters = view.voters().into_iter();
         let others = voters.filter(|id| asks && *id != self.local.id);
@@ -100,7 +100,7 @@ impl RaftNode {
             Some((id, status.ok()?.disk()?))
         }));
         let mut disks = others.await;
-        disks.insert(0, self.disk().map(|disk| (self.local.id, disk)));
+        disks.insert(0, own.map(|disk| (self.local.id, disk)));
         disks.into_iter().flatten().collect()
     }
 }

@@ -24,9 +24,8 @@ use crate::{
     State, StateError, Usage,
 };
 
-// A cut is due after any of these. They decide results, so other values need a new log version.
+// A cut is due after either of these, or when the map needs one. They decide results, so other values need a new log version.
 const CUT_COMMANDS: u64 = 32_768;
-const CUT_BYTES: u64 = 32 << 20;
 const CUT_FUEL: u64 = 2_000_000_000;
 
 /// How often `wake` may trap in a row before the clock stands still.
@@ -85,9 +84,7 @@ impl Stored {
 
     /// Whether a cut has to come before the next command. If the caller makes none, [`State::apply`] does.
     pub fn is_cut_due(&self) -> bool {
-        self.commands >= CUT_COMMANDS
-            || self.fuel >= CUT_FUEL
-            || self.map().uncut_bytes() >= CUT_BYTES
+        self.commands >= CUT_COMMANDS || self.fuel >= CUT_FUEL || self.map().needs_cut()
     }
 
     /// Replaces the instances, and cuts the map: see [`Map::cut`].

@@ -4,7 +4,7 @@ use rkv_map::Map;
 use rkv_types::{Failure, TrapKind};
 use rkv_wasm::{Access, Halt, StoredInstance};
 
-use super::{CUT_BYTES, Stored};
+use super::Stored;
 use crate::spool::Spool;
 use crate::{CHUNK_BYTES, Failed, Refusal, Saved, Setup, StateError};
 
@@ -41,7 +41,7 @@ pub(super) fn restore(setup: &Setup, map: Map, saved: &Saved) -> Result<Map, Sta
         if map.accounts().live.used_bytes() > quota_bytes {
             return Err(StateError::refused(Failed::Trapped(TrapKind::OverQuota)));
         }
-        if map.uncut_bytes() >= CUT_BYTES {
+        if map.needs_cut() {
             map.cut(None)?;
         }
     }
