@@ -10,7 +10,7 @@
 # --lint installs what .ci/run needs: the checkers of scripts, and a C++ compiler for hack/fuzz.
 # --console installs what hack/console.sh needs: a browser with Playwright, TypeScript and biome.
 # --kubernetes installs what hack/kubernetes.sh needs: Go and tools for source packages.
-# --bench installs what hack/bench.sh needs: the load generator, etcd, NATS and ZooKeeper.
+# --bench installs what hack/bench.sh needs: the load generator, etcd, NATS, ZooKeeper and PostgreSQL.
 set -euo pipefail
 
 readonly MIN_RUST=1.95
@@ -249,6 +249,7 @@ install_bench() {
   has wrk || packages+=(wrk)
   has etcd || packages+=(etcd-server)
   [[ ${#packages[@]} -eq 0 ]] || apt_install "load generator and etcd" "${packages[@]}"
+  [[ -x /usr/lib/postgresql/15/bin/pgbench ]] || install_stopped "PostgreSQL" postgresql postgresql-15
   if [[ ! -e /usr/share/java/zookeeper.jar ]] || ! has java; then
     apt_install "ZooKeeper" zookeeper default-jre-headless
   fi

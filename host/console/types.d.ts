@@ -44,6 +44,8 @@ type Me = {
   roles: string[];
   rights: string[];
   machines: string[];
+  /** Single commands and queries, as `machine/name`. */
+  commands?: string[];
   keys: Permission[];
 };
 
@@ -52,6 +54,8 @@ type Role = {
   keys: { access: string; key: string; range_end: string }[];
   rights: string[];
   machines: string[];
+  /** Single commands and queries, as `machine/name`. */
+  commands?: string[];
 };
 
 type Member = { id: number; addr: string; http_addr: string; role: string };
@@ -121,6 +125,7 @@ type DryRun = {
   reason: string | null;
   state_bytes: number;
   state_changed: boolean;
+  tables?: { changes: string[]; warnings: string[]; jobs: Job[] };
   elapsed_ms: number;
   replay?: {
     commands: number;
@@ -130,6 +135,36 @@ type DryRun = {
     refusals_change_state: boolean;
     reason?: string;
   };
+};
+
+/** JSON Schema in the dialect of OpenAPI 3.0. */
+type Type = {
+  $ref?: string;
+  type?: string;
+  format?: string;
+  description?: string;
+  default?: unknown;
+  enum?: unknown[];
+  items?: Type;
+  properties?: Record<string, Type>;
+  required?: string[];
+  allOf?: Type[];
+  anyOf?: Type[];
+  oneOf?: Type[];
+};
+
+type Job = { kind: string; table: string; index: string | null; state: string; rows: number };
+
+type Schema = {
+  tables: Record<
+    string,
+    { row: Type; key: string[]; indexes: Record<string, { fields: string[]; unique: boolean; timer: boolean }> }
+  >;
+  commands: Record<string, { doc: string; arguments: Type }>;
+  queries: Schema["commands"];
+  types: Record<string, Type>;
+  jobs: Job[];
+  set_aside: { table: string; timer: string; key: unknown; stopped: boolean }[];
 };
 
 type Query = Record<string, Bytes | number | boolean | undefined>;

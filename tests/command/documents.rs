@@ -13,7 +13,11 @@ const NEXT: &str = "<next command>";
 /// The commands of a page, with what they print.
 fn transcript(page: &str) -> Vec<(&str, String)> {
     let mut commands: Vec<(&str, String)> = Vec::new();
-    for line in page.split("```").skip(1).step_by(2).flat_map(str::lines) {
+    let blocks = page.split("```").skip(1).step_by(2);
+    for line in blocks
+        .filter(|it| it.starts_with('\n'))
+        .flat_map(str::lines)
+    {
         if let Some(command) = line.strip_prefix("$ ") {
             commands.push((command, String::new()));
         } else if let Some((_, output)) = commands.last_mut() {
@@ -100,4 +104,38 @@ async fn the_examples_of_the_library_run() {
         .filter(|line| line.starts_with("send a mail"));
     assert_eq!(mails.count(), 2, "{printed}");
     assert!(fs::read_to_string(folder.path().join("mails.position")).is_ok());
+}
+
+#[test]
+fn the_readme_shows_the_whole_example_of_seats() {
+    let example = include_str!("../../fsm-guest/examples/seats/src/lib.rs");
+    assert!(example.lines().count() <= 40);
+    assert!(include_str!("../../README.md").contains(&example.replace("#[rustfmt::skip]\n", "")));
+}
+
+#[tokio::test]
+#[ignore = "needs a minute to compile"]
+async fn the_tutorial_goes_from_an_empty_folder_to_a_second_version_and_back() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let folder = TempDir::new().expect("a folder");
+    let page = include_str!("../../docs/first-state-machine.md");
+    let (_, shipping) = page.split_once("## Ship it").expect("a section");
+    run_program(shell(&nodes, "rkv fsm new todo", folder.path())).await;
+    // The versions of this workspace need no download.
+    let lock = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.lock");
+    fs::copy(lock, folder.path().join("todo/Cargo.lock")).expect("a copy");
+    for (command, shown) in transcript(shipping) {
+        let command = command.replace(PORTS[0], &nodes[0].to_string());
+        let printed = run_program(shell(&nodes, &command, folder.path())).await;
+        // Ids and times differ.
+        let plain = |text: &str| text.trim().replace(|it: char| it.is_ascii_digit(), "");
+        match shown.contains(" is active") {
+            true => assert!(printed.ends_with(" is active\n"), "$ {command}\n{printed}"),
+            false => assert_eq!(plain(&printed), plain(&shown), "$ {command}"),
+        }
+    }
+    let test = "cd todo && CARGO_TARGET_DIR=target cargo test --quiet --lib";
+    let tested = run_program(shell(&nodes, test, folder.path())).await;
+    assert!(tested.contains("1 passed"), "{tested}");
 }

@@ -185,7 +185,7 @@ async fn a_state_machine_is_shipped_and_taken_back() {
     let file = folder.path().join("ledger.wasm");
     fs::write(&file, guest("rkv-example-ledger")).expect("writes");
     let file = file.to_str().expect("a path");
-    let refused = run(&nodes, &["fsm", "ship", file], b"").await;
+    let refused = run(&nodes, &["fsm", "ship", file, "--machine", "main"], b"").await;
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");
     assert!(
         String::from_utf8_lossy(&refused.stderr).contains("--reset"),
@@ -214,7 +214,7 @@ async fn a_new_folder_is_built_and_shipped() {
         fs::remove_dir_all(&folder).expect("the folder of the last run is removed");
     }
     let folder = folder.to_str().expect("a path");
-    said(&nodes, &["fsm", "new", folder], 0).await;
+    said(&nodes, &["fsm", "new", folder, "--memory"], 0).await;
     said(&nodes, &["fsm", "new", folder], 1).await;
     let manifest = fs::read_to_string(format!("{folder}/Cargo.toml")).expect("a manifest");
     assert!(manifest.contains("{ path = \"sdk\","), "{manifest}");

@@ -119,7 +119,7 @@ async fn an_activation_takes_limits_and_a_short_id() {
     };
     on_bank(&["call", OPEN]).await;
     on_bank(&["dry-run", short]).await;
-    let limits = ["--memory-mb", "48", "--fuel", "900000000"];
+    let limits = ["--quota-mb", "48", "--fuel", "900000000"];
     let activate = [&["activate", short, "--from-snapshot"][..], &limits].concat();
     assert_eq!(
         on_bank(&activate).await,
@@ -135,7 +135,7 @@ async fn an_activation_takes_limits_and_a_short_id() {
         let text = said(&nodes, shows, 0).await;
         let line = text.lines().find(|line| line.starts_with("machine bank: "));
         assert!(
-            line.is_some_and(|line| line.ends_with(" of 48 MiB")),
+            line.is_some_and(|line| line.contains(" of 48 MiB")),
             "{text}"
         );
     }

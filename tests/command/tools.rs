@@ -194,9 +194,10 @@ async fn a_saved_state_machine_is_taken_anew() {
     let nodes = [node.await];
     let open = r#"{"open":{"account":"alice"}}"#;
     assert_eq!(
-        said(&nodes, &["fsm", "call", open], 0).await,
+        said(&nodes, &["fsm", "call", "--machine", "ledger", open], 0).await,
         r#"{"alice":0}"#
     );
+    said(&nodes, &["put", "beside", "1"], 0).await;
     fs::write(&file, b"half of a file").expect("writes");
     let expect = async |text: &str| {
         until("it says what it does", TIMEOUT, async || {
@@ -209,8 +210,8 @@ async fn a_saved_state_machine_is_taken_anew() {
     fs::write(&file, guest("rkv-example-lock")).expect("writes");
     expect("begins with an empty one").await;
     expect("is active").await;
-    let status = said(&nodes, &["status"], 0).await;
-    assert!(status.contains("state machine: lock"), "{status}");
+    let machines = said(&nodes, &["machine", "ls"], 0).await;
+    assert!(machines.contains("\tlock "), "{machines}");
     developing.terminate();
     let exit = developing.exit(TIMEOUT).await;
     assert!(exit.status.success(), "{}", exit.log);

@@ -13,18 +13,22 @@ use rkv_tests::Cluster;
 use rkv_tests::wait::{check, until};
 use serde::Deserialize;
 
-const PACKAGES: [&str; 11] = [
+const PACKAGES: [&str; 15] = [
     "rkv-example-inventory",
     "rkv-example-ledger",
     "rkv-example-lock",
     "rkv-example-queue",
     "rkv-example-rate-limiter",
+    "rkv-example-seats",
     "rkv-faulty",
     "rkv-faulty-next",
+    "rkv-jobs",
     "rkv-kv",
     "rkv-quota",
     "rkv-rows",
     "rkv-rows-stored",
+    "rkv-seats-2",
+    "rkv-seats-3",
 ];
 
 /// The module in Python has 18 MB, and takes a debug build longer than a request may.

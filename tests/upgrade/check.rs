@@ -11,12 +11,12 @@ use tempfile::TempDir;
 
 use crate::guests;
 
-const LEDGER_COMMANDS: &str = r#"{"open":{"account":"alice"}}
-{"open":{"account":"bob"}}
-{"deposit":{"account":"alice","amount":100}}
+const JOB_COMMANDS: &str = r#"{"add":{"task":"sweep"}}
+{"add":{"task":"dust"}}
+{"finish":{"id":1}}
 
 hex:00ff
-{"transfer":{"from":"alice","to":"bob","amount":70}}
+{"finish":{"id":2}}
 "#;
 
 /// A folder with a module and a file of commands.
@@ -74,17 +74,12 @@ fn lines(exit: &Exit, begin: &str) -> usize {
 
 #[tokio::test]
 async fn a_good_module_passes_each_comparison() {
-    let module = ModuleFile::new(&guests::ledger());
-    let exit = module.check_with(LEDGER_COMMANDS).await;
+    let module = ModuleFile::new(&guests::jobs());
+    let exit = module.check_with(JOB_COMMANDS).await;
     assert_exit(
         &exit,
         0,
-        &[
-            "module  ledger ",
-            "rkv:ledger@1",
-            "5 of ",
-            "then 1000 like them (seed 1)",
-        ],
+        &["module  jobs ", "5 of ", "then 1000 like them (seed 1)"],
     );
     assert_eq!(
         (lines(&exit, "ok "), lines(&exit, "FAILED")),
@@ -166,7 +161,7 @@ async fn a_file_that_is_too_large_is_refused_with_its_size() {
 
 #[tokio::test]
 async fn invalid_arguments_are_reported_as_usage_errors() {
-    let module = ModuleFile::new(&guests::ledger());
+    let module = ModuleFile::new(&guests::jobs());
     let exit = module.check_with("{}\nhex:0\n").await;
     assert_exit(&exit, 2, &[]);
     assert!(exit.refusal().contains("line 2"), "{}", exit.refusal());

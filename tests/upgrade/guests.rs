@@ -22,9 +22,9 @@ pub(crate) fn lock() -> Bytes {
     guest("rkv-example-lock")
 }
 
-/// `fsm-guest/examples/queue`, whose state grows with its jobs.
-pub(crate) fn queue() -> Bytes {
-    guest("rkv-example-queue")
+/// `fsm-guest/jobs`, a memory machine whose state grows with its jobs.
+pub(crate) fn jobs() -> Bytes {
+    guest("rkv-jobs")
 }
 
 /// `fsm-guest/faulty`, which fails on command.

@@ -7,7 +7,7 @@ use rkv_tests::{Client, Cluster};
 use serde_json::{Value, json};
 
 use crate::deadly::{POISON, supervise};
-use crate::guests::{Fsm, faulty, fsm, queue};
+use crate::guests::{Fsm, faulty, fsm, jobs};
 use crate::machines::{apply, query, start};
 
 const ROOT: [(&str, &str); 1] = [("authorization", "Basic cm9vdDpzZWNyZXQ=")];
@@ -71,14 +71,12 @@ async fn a_node_starts_after_a_removal_between_a_checkpoint_and_its_snapshot() {
 async fn a_large_machine_that_traps_all_the_time_prevents_no_snapshot() {
     let mut cluster = Cluster::start(1).await;
     let client = cluster.client(1);
-    client.add_machine("jobs", queue(), "&fuel=20000000").await;
-    let job = json!({ "add": { "payload": "x".repeat(100_000) } }).to_string();
+    client.add_machine("jobs", jobs(), "&fuel=20000000").await;
+    let job = json!({ "add": { "task": "x".repeat(100_000) } }).to_string();
     for _ in 0..40 {
         apply(&client, "jobs", &job).await;
     }
-    let counts = r#"{"queues":{}}"#;
-    let before = query(&client, "jobs", counts).await;
-    let too_long = " ".repeat(4_000_000) + counts;
+    let too_long = " ".repeat(4_000_000) + "\"open\"";
     let traps = (0..4).map(async |_| {
         loop {
             let answer = client.post("/machines/jobs/query?consistency=stale", too_long.clone());
@@ -94,7 +92,7 @@ async fn a_large_machine_that_traps_all_the_time_prevents_no_snapshot() {
         () = snapshots => {}
     }
     cluster.restart_with(1, None).await;
-    assert_eq!(query(&client, "jobs", counts).await, before);
+    assert_eq!(apply(&client, "jobs", &job).await, "41");
 }
 
 /// Its snapshot does not fit beside its state.
@@ -102,22 +100,20 @@ async fn a_large_machine_that_traps_all_the_time_prevents_no_snapshot() {
 async fn a_machine_that_is_more_than_half_full_is_saved_and_can_get_more_memory() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);
-    client.add_machine("jobs", queue(), "&memory_mb=16").await;
+    client.add_machine("jobs", jobs(), "&memory_mb=16").await;
     wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
-    let job = json!({ "add": { "payload": "x".repeat(100_000) } }).to_string();
+    let job = json!({ "add": { "task": "x".repeat(100_000) } }).to_string();
     for _ in 0..100 {
         apply(&client, "jobs", &job).await;
     }
-    let counts = r#"{"queues":{}}"#;
-    let before = query(&client, "jobs", counts).await;
     wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
     assert_eq!(client.get("/readyz").await.text(), "ok\n");
 
-    let jobs: Fsm = client.get("/machines/jobs").await.expect(200).json();
-    let module = jobs.active.module;
+    let overview: Fsm = client.get("/machines/jobs").await.expect(200).json();
+    let module = overview.active.module;
     let more = format!("/machines/jobs/activate?module={module}&memory_mb=128");
     client.post_until_final(&more, "").await.expect(200);
-    assert_eq!(query(&client, "jobs", counts).await, before);
+    assert_eq!(apply(&client, "jobs", &job).await, "101");
 }
 
 /// The wrong state stayed in the node's snapshots, and was back after a restart.

@@ -20,6 +20,25 @@ fn remove<T: Ord>(list: &mut Vec<T>, item: &T) -> Result<(), AuthError> {
     Ok(())
 }
 
+impl Role {
+    /// Takes away single commands of a state machine, or without `only` all rights for it.
+    fn forbid_calls(&mut self, machine: &str, only: &[String]) -> Result<(), AuthError> {
+        let (prefix, mut next) = (format!("{machine}/"), self.clone());
+        if only.is_empty() {
+            next.machines.retain(|it| it != machine);
+            next.commands.retain(|it| !it.starts_with(&prefix));
+        }
+        for name in only {
+            remove(&mut next.commands, &format!("{prefix}{name}"))?;
+        }
+        if next == *self {
+            return Err(AuthError::PermissionNotGranted);
+        }
+        *self = next;
+        Ok(())
+    }
+}
+
 impl Auth {
     /// Applies a change. After an error, nothing has changed.
     pub fn apply(&mut self, kind: Kind) -> Result<(), AuthError> {
@@ -101,14 +120,19 @@ impl Auth {
                 let role = self.role(&allowed.role)?;
                 match allowed.machine {
                     None => insert(&mut role.rights, allowed.right),
-                    Some(machine) => insert(&mut role.machines, machine),
+                    Some(machine) if allowed.only.is_empty() => insert(&mut role.machines, machine),
+                    Some(machine) => {
+                        for name in allowed.only {
+                            insert(&mut role.commands, format!("{machine}/{name}"));
+                        }
+                    }
                 }
             }
             Kind::Forbid(forbidden) => {
                 let role = self.role(&forbidden.role)?;
                 match forbidden.machine {
                     None => remove(&mut role.rights, &forbidden.right)?,
-                    Some(machine) => remove(&mut role.machines, &machine)?,
+                    Some(machine) => role.forbid_calls(&machine, &forbidden.only)?,
                 }
             }
             Kind::AddToken(token) => {

@@ -100,6 +100,11 @@ impl Kind {
         matches!(self, Self::Allow(right) | Self::Forbid(right) if right.machine.is_some())
     }
 
+    /// Whether this is about single commands of a state machine.
+    pub fn is_about_commands(&self) -> bool {
+        matches!(self, Self::Allow(right) | Self::Forbid(right) if !right.only.is_empty())
+    }
+
     /// Whether this is about the end or the renewal of certificates, invitations or logins.
     pub fn is_about_lifetimes(&self) -> bool {
         match self {
@@ -217,6 +222,9 @@ pub struct RoleRight {
     /// With [`Right::Call`]: only for this state machine beside the main one.
     #[prost(string, optional, tag = "3")]
     pub machine: Option<String>,
+    /// With `machine`: only for these of its commands and queries. Empty for the whole machine.
+    #[prost(string, repeated, tag = "4")]
+    pub only: Vec<String>,
 }
 
 /// A token to add.

@@ -72,6 +72,9 @@ pub struct Role {
     /// The state machines beside the main one that it may call, sorted. With [`Right::Call`], all.
     #[prost(string, repeated, tag = "3")]
     pub machines: Vec<String>,
+    /// Single commands and queries that it may call, each as `machine/name`, sorted.
+    #[prost(string, repeated, tag = "4")]
+    pub commands: Vec<String>,
 }
 
 /// What a role may do with a range of keys. The same message as in etcd's API.
@@ -181,6 +184,16 @@ impl Auth {
         let mut roles = self.roles_of(user);
         self.has_right(user, Right::Call)
             || roles.any(|role| role.machines.iter().any(|name| name == machine))
+    }
+
+    /// The commands and queries of a state machine that the roles of a user name one by one.
+    pub fn commands_of<'a>(
+        &'a self,
+        user: &str,
+        machine: &'a str,
+    ) -> impl Iterator<Item = &'a str> {
+        let all = self.roles_of(user).flat_map(|role| &role.commands);
+        all.filter_map(move |it| it.strip_prefix(machine)?.strip_prefix('/'))
     }
 
     /// Whether the permissions of a user cover a range of keys.

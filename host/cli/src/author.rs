@@ -9,19 +9,42 @@ use serde::Deserialize;
 
 use crate::sdk;
 
-/// What a new folder has: the state machine of `docs/first-state-machine.md`.
-const MANIFEST: &str = include_str!("../template/manifest.toml");
-const SOURCE: &str = include_str!("../template/lib.rs");
-const SECOND_SOURCE: &str = include_str!("../template/version-2.rs");
+/// What a new folder has.
+struct Template {
+    manifest: &'static str,
+    source: &'static str,
+    second_source: &'static str,
+    /// The name that these have for the package.
+    name: &'static str,
+    /// Where the manifest has its dependency on rkv.
+    place: &'static str,
+}
 
-/// The place of the SDK in the manifest of the template, and the folder that it names.
-const SDK: &str = "path = \"sdk\"";
+/// The service of `docs/first-state-machine.md`.
+const TABLES: Template = Template {
+    manifest: include_str!("../template/tables/manifest.toml"),
+    source: include_str!("../template/tables/lib.rs"),
+    second_source: include_str!("../template/tables/version-2.rs"),
+    name: "\"todo\"",
+    place: "path = \"sdk/tables\"",
+};
+
+/// The state machine of `docs/memory-machines.md`.
+const MEMORY: Template = Template {
+    manifest: include_str!("../template/memory/manifest.toml"),
+    source: include_str!("../template/memory/lib.rs"),
+    second_source: include_str!("../template/memory/version-2.rs"),
+    name: "\"jobs\"",
+    place: "path = \"sdk\"",
+};
+
 const SDK_FOLDER: &str = "sdk";
 
 const OWN_WORKSPACE: &str = "\n# Not a member of the workspace around this folder.\n[workspace]\n";
 
 /// Makes a folder with a state machine that builds.
-pub(crate) fn new(folder: &Path, sdk: Option<&str>) -> anyhow::Result<()> {
+pub(crate) fn new(folder: &Path, sdk: Option<&str>, in_memory: bool) -> anyhow::Result<()> {
+    let template = if in_memory { MEMORY } else { TABLES };
     let name = folder
         .file_name()
         .and_then(|name| name.to_str())
@@ -33,23 +56,28 @@ pub(crate) fn new(folder: &Path, sdk: Option<&str>) -> anyhow::Result<()> {
     if folder.exists() {
         bail!("{} exists already", folder.display());
     }
-    let given = match sdk {
-        Some(url) if url.contains("://") => Some(format!("git = {url:?}")),
-        Some(path) => Some(format!(
-            "path = {:?}",
-            fs::canonicalize(path).context("--sdk")?
-        )),
-        None => None,
+    let package_in = |sdk: PathBuf| -> anyhow::Result<String> {
+        let path = if in_memory {
+            sdk
+        } else {
+            tables_of(folder, &sdk)?
+        };
+        Ok(format!("path = {path:?}"))
     };
+    let given = sdk.map(|place| match place.contains("://") {
+        true => Ok(format!("git = {place:?}")),
+        false => package_in(fs::canonicalize(place).context("--sdk")?),
+    });
+    let given = given.transpose()?;
     let source = folder.join("src");
     fs::create_dir_all(&source).with_context(|| format!("cannot make {}", source.display()))?;
-    let named = |text: &str| text.replace("\"jobs\"", &format!("{name:?}"));
-    fs::write(source.join("lib.rs"), named(SOURCE))?;
-    fs::write(folder.join("version-2.rs"), named(SECOND_SOURCE))?;
+    let named = |text: &str| text.replace(template.name, &format!("{name:?}"));
+    fs::write(source.join("lib.rs"), named(template.source))?;
+    fs::write(folder.join("version-2.rs"), named(template.second_source))?;
     fs::write(folder.join(".gitignore"), "/target\n")?;
 
     // Without dependencies at first: cargo is asked where the package belongs, which decides where its SDK is.
-    let (path, mut manifest) = (folder.join("Cargo.toml"), named(MANIFEST));
+    let (path, mut manifest) = (folder.join("Cargo.toml"), named(template.manifest));
     fs::write(
         &path,
         manifest.split("[dependencies]").next().unwrap_or_default(),
@@ -59,15 +87,32 @@ pub(crate) fn new(folder: &Path, sdk: Option<&str>) -> anyhow::Result<()> {
         manifest += OWN_WORKSPACE;
     }
     let shared = || (!is_foreign).then(|| sdk_of_workspace(folder)).flatten();
-    match given.or_else(shared) {
-        Some(place) => manifest = manifest.replace(SDK, &place),
+    let place = match given {
+        Some(place) => Some(place),
+        None => shared().map(package_in).transpose()?,
+    };
+    match place {
+        Some(place) => manifest = manifest.replace(template.place, &place),
         None => sdk::write(&folder.join(SDK_FOLDER))?,
     }
     Ok(fs::write(path, manifest)?)
 }
 
+/// The crate for tables: inside a copy of the SDK, and beside it in a checkout. A relative path begins at `folder`.
+fn tables_of(folder: &Path, sdk: &Path) -> anyhow::Result<PathBuf> {
+    let mut places = [sdk.join("tables"), sdk.with_file_name("tables")].into_iter();
+    let found = places.find(|place| folder.join(place).join("Cargo.toml").exists());
+    found.with_context(|| {
+        format!(
+            "the SDK in {} is older than tables: replace it by the one of a new folder outside of this workspace, or pass \
+             --memory",
+            sdk.display()
+        )
+    })
+}
+
 /// The place of the SDK that the workspace of a folder has already. It cannot have two packages of one name.
-fn sdk_of_workspace(folder: &Path) -> Option<String> {
+fn sdk_of_workspace(folder: &Path) -> Option<PathBuf> {
     let folder = fs::canonicalize(folder).ok()?;
     let workspace = Workspace::of(&folder.join("Cargo.toml")).ok()?;
     let found = workspace.packages.iter().find(|it| it.name == sdk::PACKAGE);
@@ -76,7 +121,7 @@ fn sdk_of_workspace(folder: &Path) -> Option<String> {
     let mut up = PathBuf::new();
     for ancestor in folder.ancestors() {
         if let Ok(down) = place.strip_prefix(ancestor) {
-            return Some(format!("path = {:?}", up.join(down)));
+            return Some(up.join(down));
         }
         up.push("..");
     }
@@ -161,13 +206,13 @@ mod tests {
         let outer = fs::canonicalize(outer.path()).expect("a path");
         let manifest = "[workspace]\nresolver = \"3\"\nmembers = [\"listed*\"]\n";
         fs::write(outer.join("Cargo.toml"), manifest).expect("writes");
-        for (name, root) in [
-            ("listed", outer.clone()),
-            ("listed-too", outer.clone()),
-            ("other", outer.join("other")),
+        for (name, root, in_memory) in [
+            ("listed", outer.clone(), true),
+            ("listed-too", outer.clone(), false),
+            ("other", outer.join("other"), false),
         ] {
             let folder = outer.join(name);
-            new(&folder, None).expect("a new folder");
+            new(&folder, None, in_memory).expect("a new folder");
             let workspace = Workspace::of(&folder.join("Cargo.toml")).expect("cargo reads it");
             assert_eq!(workspace.workspace_root, root);
             // An installed program has no checkout to point to.
@@ -176,20 +221,24 @@ mod tests {
         }
     }
 
-    /// So the commands of the page lead to what it shows.
+    /// So the commands of the pages lead to what they show.
     #[test]
-    fn the_code_of_the_page_is_that_of_the_template() {
-        let page = include_str!("../../../docs/first-state-machine.md");
-        let blocks = page.split("```").skip(1).step_by(2);
-        let code = blocks.filter_map(|block| {
-            let code = block.strip_prefix("toml\n");
-            code.or_else(|| block.strip_prefix("rust\n"))
-        });
-        let code: Vec<&str> = code.collect();
-        assert_eq!(code.len(), 5);
-        for block in code {
-            let files = [MANIFEST, SOURCE, SECOND_SOURCE];
-            assert!(files.iter().any(|file| file.contains(block)), "{block}");
+    fn the_code_of_the_pages_is_that_of_the_templates() {
+        for (page, template) in [
+            (include_str!("../../../docs/first-state-machine.md"), TABLES),
+            (include_str!("../../../docs/memory-machines.md"), MEMORY),
+        ] {
+            let blocks = page.split("```").skip(1).step_by(2);
+            let code = blocks.filter_map(|block| {
+                let code = block.strip_prefix("toml\n");
+                code.or_else(|| block.strip_prefix("rust\n"))
+            });
+            let code: Vec<&str> = code.collect();
+            assert!(code.len() >= 4);
+            for block in code {
+                let files = [template.manifest, template.source, template.second_source];
+                assert!(files.iter().any(|file| file.contains(block)), "{block}");
+            }
         }
     }
 }

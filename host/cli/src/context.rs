@@ -111,8 +111,12 @@ pub(crate) fn variable(name: &str) -> Option<String> {
 
 /// The name of the state machine that a command is for.
 pub(crate) fn machine(on: On) -> String {
-    let name = on.machine.or_else(|| variable("RKV_MACHINE"));
-    name.unwrap_or_else(|| MAIN.to_owned())
+    named_machine(on).unwrap_or_else(|| MAIN.to_owned())
+}
+
+/// The same, if the user has named one.
+pub(crate) fn named_machine(on: On) -> Option<String> {
+    on.machine.or_else(|| variable("RKV_MACHINE"))
 }
 
 pub(crate) fn run(output: Output, context: Context, flags: &Connect) -> anyhow::Result<Outcome> {

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, bail};
 use rkv_client::Client;
 use rkv_client::machine::Start;
+use rkv_client::machines::MAIN;
 use rkv_client::switch::Options;
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
@@ -70,40 +71,66 @@ async fn develop(
     node: &mut Option<Child>,
 ) -> anyhow::Result<()> {
     let mut seen = Files::new();
-    let (addr, log) = loop {
+    let (addr, machine, log) = loop {
         changed(source, &mut seen).await;
-        match start(source, &folder.join("data"), node).await {
+        match place(source, &folder.join("data"), node).await {
             Ok(started) => break started,
             Err(error) => output.error(&error),
         }
     };
     let source_name = source.display();
+    if machine != MAIN {
+        let machine = shown(machine.as_bytes());
+        eprintln!("it is the state machine {machine}, beside the keys");
+    }
     eprintln!("{source_name} runs. For other shells: export RKV_ENDPOINTS={addr}");
-    let client = Client::connect(&addr)?;
+    let client = Client::connect(&addr)?.machine(&machine);
     tokio::select! {
         result = follow(log) => result,
         result = events(&client, output, "", None) => result,
-        () = renew(&client, output, source, &mut seen) => Ok(()),
+        () = renew(&client, &machine, output, source, &mut seen) => Ok(()),
     }
 }
 
-/// Starts a node with the state machine, and waits until it is ready. Returns its address.
-async fn start(
+/// Starts a node with the state machine. Returns its address, and the name of the machine.
+async fn place(
     source: &Path,
     data: &Path,
     node: &mut Option<Child>,
-) -> anyhow::Result<(String, Log)> {
+) -> anyhow::Result<(String, String, Log)> {
     let component = built(source).await?;
+    // Only a node can ask a module what it is.
+    let (addr, log) = start(Some(component.path()), data, node).await?;
+    let Some(name) = Client::connect(&addr)?.service().await? else {
+        return Ok((addr, MAIN.to_owned(), log));
+    };
+    let (addr, log) = start(None, data, node).await?;
+    let client = Client::connect(&addr)?;
+    let module = client.upload(read(component.path())?).await?.module;
+    (client.add_machine_as(&name, &module, Options::default())).await?;
+    Ok((addr, name, log))
+}
+
+/// Starts a new node with a module or with the keys, and waits until it is ready. Returns its address.
+async fn start(
+    module: Option<&Path>,
+    data: &Path,
+    node: &mut Option<Child>,
+) -> anyhow::Result<(String, Log)> {
+    if let Some(mut earlier) = node.take() {
+        // Fails only if it has ended.
+        let _ = earlier.kill().await;
+    }
     if data.exists() {
-        // Of a node that did not become ready.
         fs::remove_dir_all(data)?;
     }
     let mut daemon = Command::from(daemon());
+    if let Some(module) = module {
+        daemon.arg("--fsm").arg(module);
+    }
     daemon
         .args(["--id", "1", "--log-format", "json"])
         .args(["--raft-addr", "127.0.0.1:0", "--server-addr", "127.0.0.1:0"])
-        .arg("--fsm")
-        .arg(component.path())
         .arg("--data-dir")
         .arg(data)
         .stdout(Stdio::null())
@@ -153,17 +180,17 @@ async fn follow(mut log: Log) -> anyhow::Result<()> {
 }
 
 /// Gives each saved version to the node.
-async fn renew(client: &Client, output: Output, source: &Path, seen: &mut Files) {
+async fn renew(client: &Client, machine: &str, output: Output, source: &Path, seen: &mut Files) {
     loop {
         changed(source, seen).await;
-        if let Err(error) = take(client, output, source).await {
+        if let Err(error) = take(client, machine, output, source).await {
             output.error(&error);
         }
     }
 }
 
 /// Never asks and never refuses, unlike `ship`: the state of this node is made to be thrown away.
-async fn take(client: &Client, output: Output, source: &Path) -> anyhow::Result<()> {
+async fn take(client: &Client, machine: &str, output: Output, source: &Path) -> anyhow::Result<()> {
     let module = client.upload(read(built(source).await?.path())?).await?;
     let tried = client.trial(&module.module, None).await?;
     let start = match &tried.dry_run.reason {
@@ -172,7 +199,7 @@ async fn take(client: &Client, output: Output, source: &Path) -> anyhow::Result<
                 "it takes over the state of {} bytes",
                 tried.dry_run.state_bytes
             );
-            if tried.has_differences() {
+            if tried.has_differences() || tried.tables.is_some() {
                 eprintln!("{}", dry_run::findings(&tried).join("\n"));
             }
             Start::State
@@ -180,8 +207,11 @@ async fn take(client: &Client, output: Output, source: &Path) -> anyhow::Result<
         Some(reason) => {
             let reason = shown(reason.as_bytes());
             eprintln!("it cannot take over the state, and begins with an empty one: {reason}");
+            let flag =
+                (machine != MAIN).then(|| format!(" --machine {}", shown(machine.as_bytes())));
             eprintln!(
-                "until the next version is saved, `rkv fsm rollback --previous` brings the state back"
+                "until the next version is saved, `rkv fsm rollback --previous{}` brings the state back",
+                flag.unwrap_or_default()
             );
             Start::Empty
         }

@@ -1,8 +1,10 @@
 //! What a dry run has found, for people.
 
 use rkv_client::machine::{Difference, Replay, Trial};
+use rkv_client::tables::Outlook;
 
 use crate::output::shown;
+use crate::tables;
 use crate::wording::with_flags;
 
 /// Characters of an answer that are shown.
@@ -40,7 +42,16 @@ pub(crate) fn findings(tried: &Trial) -> Vec<String> {
     let of_state = of_state.into_iter().filter(|(is_found, _)| *is_found);
     let of_commands = tried.dry_run.replay.iter().flat_map(replay);
     let warnings = of_state.map(|(_, text)| format!("warning: {text}"));
-    of_commands.chain(warnings).collect()
+    let of_tables = tried.tables.iter().flat_map(outlook);
+    of_tables.chain(of_commands).chain(warnings).collect()
+}
+
+fn outlook(outlook: &Outlook) -> Vec<String> {
+    let changes = outlook.changes.iter().map(|it| shown(it.as_bytes()));
+    let warnings = outlook.warnings.iter();
+    let warnings = warnings.map(|it| format!("warning: {}", shown(it.as_bytes())));
+    let jobs = outlook.jobs.iter().map(tables::job);
+    changes.chain(jobs).chain(warnings).collect()
 }
 
 /// A line for all commands, and one for each of the first differences.

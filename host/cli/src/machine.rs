@@ -22,12 +22,17 @@ const LOG_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(client: &Client, output: Output, fsm: Fsm) -> anyhow::Result<Outcome> {
     match fsm {
-        Fsm::New { folder, sdk } => {
-            author::new(&folder, sdk.as_deref())?;
-            let place = folder.display();
-            eprintln!(
-                "{place}/src/lib.rs has the state machine. Next: rkv fsm ship {place} --machine NAME"
+        Fsm::New {
+            folder,
+            sdk,
+            memory,
+        } => {
+            author::new(&folder, sdk.as_deref(), memory)?;
+            let (place, flag) = (
+                folder.display(),
+                if memory { " --machine NAME" } else { "" },
             );
+            eprintln!("{place}/src/lib.rs has the state machine. Next: rkv fsm ship {place}{flag}");
         }
         Fsm::Build { folder } => {
             let file = author::build(&folder)?;

@@ -3,7 +3,6 @@
 use rkv_client::Client;
 use rkv_client::machines::Details;
 
-use crate::Outcome;
 use crate::args::{Machine, Room};
 use crate::component::Component;
 use crate::modules::{complete, id_in, upload};
@@ -11,6 +10,7 @@ use crate::output::{Output, ask_on_terminal, shown};
 use crate::stats::room;
 use crate::switch::report;
 use crate::wording::{reworded, with_flags};
+use crate::{Outcome, describe, tables};
 
 /// Pairs in one request.
 const PAGE_PAIRS: u64 = 1_000;
@@ -33,6 +33,18 @@ pub(crate) async fn run(
             };
             add(client, output, &name, &module, &room).await?;
         }
+        Machine::Describe { name } => describe::run(&client.machine(&name), output).await?,
+        Machine::Call {
+            name,
+            function,
+            arguments,
+        } => tables::call(&client.machine(&name), output, &function, arguments).await?,
+        Machine::Rows {
+            name,
+            table,
+            prefix,
+            limit,
+        } => tables::print_rows(&client.machine(&name), &table, &prefix, limit).await?,
         Machine::State {
             name,
             prefix,

@@ -23,6 +23,9 @@ struct RoleView {
     /// The state machines that it may call. Older nodes do not have them.
     #[serde(default)]
     machines: Vec<String>,
+    /// Single commands and queries, as `machine/name`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    commands: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -134,10 +137,11 @@ impl Grant {
             }
             let machine = self.machine.iter();
             let machine = machine.map(|name| format!("?machine={}", encoded(name)));
+            let only = self.only.iter().map(|it| format!("&only={}", encoded(it)));
             let right = encoded(right);
             return Ok(format!(
                 "/roles/{role}/rights/{right}{}",
-                machine.collect::<String>()
+                machine.chain(only).collect::<String>()
             ));
         }
         let keys = self.keys.as_ref().context("which keys?")?;
@@ -175,6 +179,8 @@ pub(crate) async fn run(client: &Client, output: Output, role: Role) -> anyhow::
                     let keys = role.keys.iter().map(Range::text);
                     let calls = role.machines.iter();
                     let calls = calls.map(|name| format!("call --machine {name}"));
+                    let single = role.commands.iter().map(|it| it.replace('/', " --only "));
+                    let calls = calls.chain(single.map(|it| format!("call --machine {it}")));
                     let rights = role.rights.iter().cloned();
                     let may: Vec<String> = keys.chain(rights).chain(calls).collect();
                     format!("{}\t{}", shown(role.name.as_bytes()), may.join(", "))

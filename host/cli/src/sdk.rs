@@ -2,26 +2,37 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The name of its package.
 pub(crate) const PACKAGE: &str = "rkv-fsm-sdk";
 
-/// The SDK's own manifest inherits from rkv's workspace.
-const MANIFEST: &str = include_str!("../template/sdk.toml");
 const WIT: &str = include_str!("../../../wit/fsm.wit");
 const STORED_WIT: &str = include_str!("../../../wit/stored/stored.wit");
 
 /// Where the bindings look for the interfaces: the beginning of the paths in a checkout, and in the copy.
 const WIT_PLACES: (&str, &str) = ("\"../../wit", "\"wit");
 
-macro_rules! sources {
-    ($($name:literal),*) => {
-        &[$(($name, include_str!(concat!("../../../fsm-guest/sdk/src/", $name)))),*]
+/// A crate of the SDK.
+struct Package {
+    /// Its folder in the copy.
+    folder: &'static str,
+    /// Its own manifest inherits from rkv's workspace.
+    manifest: &'static str,
+    sources: &'static [(&'static str, &'static str)],
+}
+
+macro_rules! package {
+    ($name:literal in $folder:literal: $($file:literal),*) => {
+        Package {
+            folder: $folder,
+            manifest: include_str!(concat!("../template/", $name, ".toml")),
+            sources: &[$(($file, include_str!(concat!("../../../fsm-guest/", $name, "/src/", $file)))),*],
+        }
     };
 }
 
-const SOURCES: &[(&str, &str)] = sources![
+const CORE: Package = package!["sdk" in ".":
     "bindings.rs",
     "chunks.rs",
     "events.rs",
@@ -51,20 +62,54 @@ const SOURCES: &[(&str, &str)] = sources![
     "testing/snapshots.rs"
 ];
 
-/// Writes the SDK as a package that needs nothing else of rkv.
+const TABLES: Package = package!["tables" in "tables":
+    "adopt.rs",
+    "call.rs",
+    "columns.rs",
+    "db.rs",
+    "definition.rs",
+    "jobs.rs",
+    "key.rs",
+    "layout.rs",
+    "lib.rs",
+    "machine.rs",
+    "row.rs",
+    "rows.rs",
+    "schema.rs",
+    "shape.rs",
+    "testing.rs",
+    "timers.rs",
+    "tx.rs",
+    "values.rs"
+];
+
+const MACROS: Package =
+    package!["tables-macros" in "tables-macros": "data.rs", "lib.rs", "service.rs", "table.rs"];
+
+/// Writes the SDK as packages that need nothing else of rkv.
 pub(crate) fn write(folder: &Path) -> io::Result<()> {
     let write = |name: &str, text: &str| {
-        let path = folder.join(name);
+        let path: PathBuf = folder.join(name).components().collect();
         fs::create_dir_all(path.parent().unwrap_or(folder))?;
         fs::write(path, text)
     };
-    let manifest = MANIFEST.replace("0.0.0", env!("CARGO_PKG_VERSION"));
-    write("Cargo.toml", &manifest)?;
     write("wit/fsm.wit", WIT)?;
     write("wit/stored/stored.wit", STORED_WIT)?;
     let (checkout, copy) = WIT_PLACES;
-    for (name, text) in SOURCES {
-        write(&format!("src/{name}"), &text.replace(checkout, copy))?;
+    for Package {
+        folder,
+        manifest,
+        sources,
+    } in [CORE, TABLES, MACROS]
+    {
+        let manifest = manifest.replace("0.0.0", env!("CARGO_PKG_VERSION"));
+        write(&format!("{folder}/Cargo.toml"), &manifest)?;
+        for (name, text) in sources {
+            write(
+                &format!("{folder}/src/{name}"),
+                &text.replace(checkout, copy),
+            )?;
+        }
     }
     Ok(())
 }
@@ -80,27 +125,43 @@ mod tests {
         }
     }
 
+    fn packages() -> [(PathBuf, Package); 3] {
+        let guests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fsm-guest");
+        [("sdk", CORE), ("tables", TABLES), ("tables-macros", MACROS)]
+            .map(|(name, it)| (guests.join(name), it))
+    }
+
     #[test]
     fn the_copy_has_all_sources() {
-        let sources = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fsm-guest/sdk/src");
-        assert_eq!(count_files(Path::new(sources)), SOURCES.len());
-        assert!(SOURCES.iter().any(|(_, text)| text.contains(WIT_PLACES.0)));
+        for (folder, package) in packages() {
+            assert_eq!(count_files(&folder.join("src")), package.sources.len());
+        }
+        assert!(
+            CORE.sources
+                .iter()
+                .any(|(_, text)| text.contains(WIT_PLACES.0))
+        );
+    }
+
+    fn dependencies(manifest: &str) -> impl Iterator<Item = &str> {
+        let (_, rest) = manifest.split_once("[dependencies]\n").unwrap();
+        rest.lines().take_while(|line| !line.is_empty())
     }
 
     #[test]
     fn the_copy_has_the_dependencies_of_the_workspace() {
         let workspace = include_str!("../../../Cargo.toml");
-        let own = include_str!("../../../fsm-guest/sdk/Cargo.toml");
-        let dependencies = |manifest: &'static str| {
-            let (_, rest) = manifest.split_once("[dependencies]\n").unwrap();
-            rest.lines().take_while(|line| !line.is_empty())
-        };
-        assert_eq!(dependencies(own).count(), dependencies(MANIFEST).count());
-        for line in dependencies(MANIFEST) {
-            let long = line.replace(", optional = true", "");
-            let short = long.replace("{ version = ", "").replace(" }", "");
-            let mut lines = workspace.lines();
-            assert!(lines.any(|it| it == long || it == short), "{line}");
+        for (folder, Package { manifest, .. }) in packages() {
+            let own = fs::read_to_string(folder.join("Cargo.toml")).unwrap();
+            assert_eq!(dependencies(&own).count(), dependencies(manifest).count());
+            for line in dependencies(manifest).filter(|line| !line.starts_with("rkv-")) {
+                // The same as that of the crate, which adds features to the workspace's.
+                let inherited = line.replace("version = \"1\"", "workspace = true");
+                let long = line.replace(", optional = true", "");
+                let short = long.replace("{ version = ", "").replace(" }", "");
+                let is_known = workspace.lines().any(|it| it == long || it == short);
+                assert!(is_known || own.contains(&inherited), "{line}");
+            }
         }
     }
 }

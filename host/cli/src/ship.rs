@@ -10,6 +10,7 @@ use rkv_client::machines::{Details, MAIN};
 use crate::args::Ship;
 use crate::component::Component;
 use crate::dry_run::summary;
+use crate::keys::read;
 use crate::modules::upload;
 use crate::output::{Output, ask_on_terminal, shown};
 use crate::switch::Target;
@@ -21,7 +22,10 @@ pub(crate) async fn run(client: &Client, output: Output, ship: Ship) -> anyhow::
     if !ship.unchecked {
         daemon::check_before_shipping(component.path(), &ship.options)?;
     }
-    let name = context::machine(ship.on.clone());
+    let name = match context::named_machine(ship.on.clone()) {
+        Some(name) => name,
+        None => own_machine(client, component.path(), &ship).await?,
+    };
     // Every node has the main one, and an older one knows no others.
     if name != MAIN {
         let all = client.machine_details().await?;
@@ -37,6 +41,20 @@ pub(crate) async fn run(client: &Client, output: Output, ship: Ship) -> anyhow::
         try_out(&target, &module, &ship).await?;
     }
     target.activate(output, &module, &ship.how).await
+}
+
+/// The state machine for a module if the user names none. A service has its own, unless it runs in the main one, or is to
+/// replace that one's state.
+async fn own_machine(client: &Client, file: &Path, ship: &Ship) -> anyhow::Result<String> {
+    let Some(name) = client.upload_service(read(file)?).await? else {
+        return Ok(MAIN.to_owned());
+    };
+    let exists = client.machines().await?.iter().any(|it| it.machine == name);
+    let is_main = client.service().await?.as_ref() == Some(&name);
+    Ok(match !exists && (is_main || ship.how.reset) {
+        true => MAIN.to_owned(),
+        false => name,
+    })
 }
 
 /// A machine that a node is loading or repairing shows no module, and has a state.

@@ -106,6 +106,7 @@ pub(crate) async fn whoami(client: &Client, output: Output) -> anyhow::Result<Ou
         lines.extend(
             me.machines
                 .iter()
+                .chain(&me.commands)
                 .map(|it| format!("call\t{}", shown(it.as_bytes()))),
         );
     }

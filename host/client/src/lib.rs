@@ -40,6 +40,7 @@ mod sse;
 pub mod status;
 pub mod stored;
 pub mod switch;
+pub mod tables;
 mod transport;
 mod trust;
 pub mod watch;

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::call::Repeat;
 use crate::keys::{encoded, to_json};
+use crate::tables::Outlook;
 use crate::transport::Call;
 use crate::{Client, Error};
 
@@ -68,6 +69,9 @@ pub struct Trial {
     /// Commands that the module has refused have changed its state.
     #[serde(default)]
     pub refusals_change_state: bool,
+    /// What the activation does to the tables of a module that has some.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tables: Option<Outlook>,
 }
 
 impl Trial {
@@ -261,11 +265,12 @@ impl Client {
             state_changed: all["state_changed"] == true,
             state_differs: all["replay"]["state_differs"] == true,
             refusals_change_state: all["replay"]["refusals_change_state"] == true,
+            tables: Outlook::deserialize(&all["tables"]).ok(),
         })
     }
 }
 
-fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, Error> {
+pub(crate) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, Error> {
     serde_json::from_slice(json).map_err(|error| Error::Answer {
         node: "the state machine".to_owned(),
         reason: error.to_string(),

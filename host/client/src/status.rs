@@ -73,6 +73,9 @@ pub struct Me {
     pub rights: Vec<String>,
     /// The state machines that it may call without the right `call`.
     pub machines: Vec<String>,
+    /// Single commands and queries that it may call, as `machine/name`.
+    #[serde(default)]
+    pub commands: Vec<String>,
     /// What it may do with keys.
     pub keys: Vec<Permission>,
 }

@@ -351,7 +351,7 @@ impl RaftNode {
         let content = content.into();
         let version = log_version_of(content.proposal());
         if version > self.log_version() {
-            if version == HAS_LIFETIMES && !matches!(content.proposal(), Proposal::Unknown) {
+            if version >= HAS_LIFETIMES && !matches!(content.proposal(), Proposal::Unknown) {
                 let reason =
                     "this needs the rules of the new version: run `rkv upgrade finish` first";
                 return Err(ProposeError::Rejected(reason.to_owned()));

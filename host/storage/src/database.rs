@@ -15,7 +15,7 @@ use super::identity::random_bytes;
 use super::new_database::NewDatabase;
 use super::schema::{
     AUTHORITIES, IDENTITY, META, NEW_PASSWORD, SCHEMA, SCHEMA_OF_FORMAT_3, SCHEMA_OF_FORMAT_5,
-    SCHEMA_VERSION, decode_value, encode_value,
+    SCHEMA_OF_FORMAT_6, SCHEMA_VERSION, decode_value, encode_value,
 };
 use super::{Identity, Origin, StorageError};
 use rkv_auth::{Authorities, NewUser};
@@ -95,12 +95,12 @@ impl Database {
                 )?),
             };
             match version {
-                Some(SCHEMA_VERSION..=SCHEMA_OF_FORMAT_5) => {}
+                Some(SCHEMA_VERSION..=SCHEMA_OF_FORMAT_6) => {}
                 Some(found) if found > SCHEMA_VERSION => {
                     return Err(StorageError::NewerFormat {
                         what: "the database node.redb".into(),
                         found,
-                        known: SCHEMA_OF_FORMAT_5,
+                        known: SCHEMA_OF_FORMAT_6,
                     });
                 }
                 Some(found) => {
@@ -125,6 +125,7 @@ impl Database {
     /// module in it, and a founder would activate an empty store.
     pub fn shut_out_older_builds(&self, log_version: u32) -> Result<(), StorageError> {
         let schema = match log_version {
+            versions::HAS_COMMAND_RIGHTS.. => SCHEMA_OF_FORMAT_6,
             versions::HAS_MAPS.. => SCHEMA_OF_FORMAT_5,
             versions::HAS_PARTS.. => SCHEMA_OF_FORMAT_3,
             _ => return Ok(()),
@@ -424,7 +425,7 @@ mod tests {
     fn a_database_of_a_newer_release_is_refused() {
         let (temp, database) = database();
         let transaction = database.begin_write().unwrap();
-        let version = (SCHEMA_OF_FORMAT_5 + 1).to_le_bytes();
+        let version = (SCHEMA_OF_FORMAT_6 + 1).to_le_bytes();
         open_meta(&transaction)
             .unwrap()
             .insert(SCHEMA, version.as_slice())
@@ -436,8 +437,8 @@ mod tests {
             matches!(
                 error,
                 StorageError::NewerFormat {
-                    found: 7,
-                    known: 6,
+                    found: 8,
+                    known: 7,
                     ..
                 }
             ),

@@ -33,6 +33,9 @@ pub(super) const SCHEMA_OF_FORMAT_3: u32 = 5;
 /// The same again, in one that builds of format 3 and 4 must not open either.
 pub(super) const SCHEMA_OF_FORMAT_5: u32 = 6;
 
+/// And in one that builds of format 5 must not open: they would let a role call more than its commands.
+pub(super) const SCHEMA_OF_FORMAT_6: u32 = 7;
+
 const VALUE_FORMAT: u8 = 2;
 
 pub(super) fn encode_value(value: &impl Wire) -> Vec<u8> {

@@ -22,7 +22,7 @@ use rkv_types::failpoint;
 const MAGIC: [u8; 8] = *b"rkvcwasm";
 const HEADER_BYTES: usize = MAGIC.len() + 32;
 /// The maximum number of entries. A compiled Python module takes about 50 MB.
-const ENTRIES: usize = 16;
+const ENTRIES: usize = 32;
 
 /// A directory of compiled modules. Damaged or missing entries are compiled again.
 #[derive(Debug)]

@@ -47,8 +47,12 @@ pub const HAS_LIFETIMES: u32 = 7;
 /// The log version with stored machines. It includes the two before, so it is not raised unasked either.
 pub const HAS_MAPS: u32 = 8;
 
+/// The log version with rights for single commands, from which idempotency keys age also while a machine's clock stands
+/// still. It includes those before, so it is not raised unasked either.
+pub const HAS_COMMAND_RIGHTS: u32 = 9;
+
 /// The log version with which a cluster is founded.
-pub const FOUNDING_LOG: u32 = HAS_MAPS;
+pub const FOUNDING_LOG: u32 = HAS_COMMAND_RIGHTS;
 
 /// The newest supported protocol version.
 pub fn newest_protocol() -> u32 {
@@ -57,7 +61,7 @@ pub fn newest_protocol() -> u32 {
 
 /// The newest supported log version.
 pub fn newest_log() -> u32 {
-    HAS_MAPS + u32::from(is_next())
+    HAS_COMMAND_RIGHTS + u32::from(is_next())
 }
 
 /// Whether this build simulates the next release, for upgrade tests.
@@ -72,6 +76,7 @@ pub fn log_version_of(proposal: &Proposal) -> u32 {
         Proposal::Unknown => newest_log(),
         Proposal::HoldClock { .. } => HOLDS_CLOCK,
         Proposal::Auth(change) => match &change.kind {
+            Some(kind) if kind.is_about_commands() => HAS_COMMAND_RIGHTS,
             Some(kind) if kind.is_about_lifetimes() => HAS_LIFETIMES,
             Some(kind) if kind.is_about_machines() => HAS_MACHINES,
             Some(kind) if kind.is_about_nodes() => HAS_AUTHORITIES,

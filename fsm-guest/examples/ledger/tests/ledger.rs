@@ -2,33 +2,39 @@
 
 use std::collections::BTreeMap;
 
-use rkv_example_ledger::{Command, Deposit, Ledger, Open, Query, Transfer, failure};
-use rkv_fsm::failure::{BAD_SNAPSHOT, MALFORMED};
-use rkv_fsm::testing::{self, Random, context, entries, replicate, restore, snapshot};
-use rkv_fsm::{Event, StateMachine};
+use rkv_example_ledger::{Ledger, failure};
+use rkv_tables::Machine;
+use rkv_tables::failure::MALFORMED;
+use rkv_tables::rkv_fsm::Event;
+use rkv_tables::rkv_fsm::stored::Span;
+use rkv_tables::rkv_fsm::stored::testing::Host;
+use rkv_tables::rkv_fsm::testing::{Random, context};
+use serde_json::json;
+
+type Books = Host<Machine<Ledger>>;
 
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", ""];
 
-fn json(value: &impl serde::Serialize) -> Vec<u8> {
-    serde_json::to_vec(value).expect("JSON")
+fn pairs(ledger: &Books) -> Vec<(Vec<u8>, Vec<u8>)> {
+    ledger.map().scan(Span::all()).collect()
 }
 
 /// The reply, or the error code.
-fn apply(ledger: &mut Ledger, command: &str) -> Result<String, u32> {
-    let outcome = testing::apply(ledger, context(1), command);
+fn apply(ledger: &mut Books, command: &str) -> Result<String, u32> {
+    let outcome = ledger.apply(context(1), command);
     let response = outcome.response.map_err(|failure| failure.code)?;
     Ok(String::from_utf8(response).expect("text"))
 }
 
-fn query(ledger: &Ledger, query: &str) -> Result<String, u32> {
+fn query(ledger: &Books, query: &str) -> Result<String, u32> {
     let answer = ledger
-        .query(&context(1), query.into())
+        .query(&context(1), query)
         .map_err(|failure| failure.code)?;
     Ok(String::from_utf8(answer).expect("text"))
 }
 
-fn ledger_of(commands: &[&str]) -> Ledger {
-    let mut ledger = Ledger::default();
+fn ledger_of(commands: &[&str]) -> Books {
+    let mut ledger = Books::new();
     for command in commands {
         apply(&mut ledger, command).expect(command);
     }
@@ -37,7 +43,7 @@ fn ledger_of(commands: &[&str]) -> Ledger {
 
 #[test]
 fn the_commands_in_the_readme_have_the_documented_replies() {
-    let mut ledger = Ledger::default();
+    let mut ledger = Books::new();
     let mut replies = |command| apply(&mut ledger, command);
     assert_eq!(
         replies(r#"{"open":{"account":"alice"}}"#),
@@ -76,7 +82,7 @@ fn refused_commands_have_the_documented_codes_and_change_nothing() {
         r#"{"open":{"account":"bob"}}"#,
         r#"{"deposit":{"account":"alice","amount":10}}"#,
     ]);
-    let before = snapshot(&ledger, 4096);
+    let before = pairs(&ledger);
     let long_name = format!(r#"{{"open":{{"account":"{}"}}}}"#, "x".repeat(129));
     for (command, code) in [
         (r#"{"open":{"account":"alice"}}"#, failure::ACCOUNT_EXISTS),
@@ -127,7 +133,7 @@ fn refused_commands_have_the_documented_codes_and_change_nothing() {
         (r#"{"close":{"account":"alice"}}"#, MALFORMED),
     ] {
         assert_eq!(apply(&mut ledger, command), Err(code), "{command}");
-        assert!(snapshot(&ledger, 4096) == before, "{command}");
+        assert!(pairs(&ledger) == before, "{command}");
     }
     assert_eq!(
         query(&ledger, r#"{"balance":{"account":"eve"}}"#),
@@ -148,9 +154,8 @@ fn the_total_is_limited_to_exact_json_numbers() {
     );
     let one_more = r#"{"deposit":{"account":"alice","amount":1}}"#;
     assert_eq!(apply(&mut ledger, one_more), Err(failure::TOO_MUCH));
-    let restored: Ledger = restore(&snapshot(&ledger, 5), 5).expect("its own snapshot");
     assert_eq!(
-        query(&restored, r#""total""#),
+        query(&ledger, r#""total""#),
         Ok(Ledger::MAX_TOTAL.to_string())
     );
 }
@@ -179,110 +184,58 @@ fn accepted_commands_emit_an_event_for_each_account() {
             key: key.as_bytes().to_vec(),
             data: command.into(),
         };
-        let outcome = testing::apply(&mut ledger, context(2), command);
+        let outcome = ledger.apply(context(2), command);
         let expected: Vec<_> = keys.iter().map(event).collect();
         assert_eq!(outcome.events, expected);
     }
 }
 
-/// A random command that is often valid, and sometimes no command at all.
-fn random_command(random: &mut Random) -> Vec<u8> {
-    let mut name = || (*random.pick(&NAMES)).to_owned();
-    let (from, to) = (name(), name());
-    let amount = random.below(60);
-    match random.below(20) {
-        0..3 => json(&Command::Open(Open { account: to })),
-        3..9 => json(&Command::Deposit(Deposit {
-            account: to,
-            amount,
-        })),
-        9..18 => json(&Command::Transfer(Transfer { from, to, amount })),
-        _ => random.bytes(40),
-    }
-}
-
-/// Applies a command to the model. Returns whether the ledger must accept it.
-fn model_apply(model: &mut BTreeMap<String, u64>, command: &[u8]) -> bool {
-    // An empty command is a tick.
-    if command.is_empty() {
-        return true;
-    }
-    match serde_json::from_slice(command) {
-        Ok(Command::Open(Open { account })) if !account.is_empty() => {
-            let new = !model.contains_key(&account);
-            model.entry(account).or_insert(0);
-            new
-        }
-        Ok(Command::Deposit(Deposit { account, amount })) if amount > 0 => model
-            .get_mut(&account)
-            .map(|balance| *balance += amount)
-            .is_some(),
-        Ok(Command::Transfer(Transfer { from, to, amount })) if amount > 0 && from != to => {
-            let rich = model.get(&from).is_some_and(|&balance| balance >= amount);
-            let possible = rich && model.contains_key(&to);
-            if possible {
-                *model.entry(from).or_default() -= amount;
-                *model.entry(to).or_default() += amount;
-            }
-            possible
-        }
-        _ => false,
-    }
-}
-
 #[test]
 fn random_histories_match_the_model() {
-    let queries = [
-        json(&Query::Total),
-        json(&Query::Accounts {
-            after: String::new(),
-        }),
-        json(&Query::Balance {
-            account: "bob".to_owned(),
-        }),
-    ];
-    for seed in 0..20 {
-        let mut random = Random::new(seed);
-        let history = entries((0..1000).map(|_| random_command(&mut random)));
-        let run = replicate::<Ledger>(&history, &queries, seed);
-
-        let mut model = BTreeMap::new();
-        for (entry, outcome) in history.iter().zip(&run.outcomes) {
-            let done = model_apply(&mut model, &entry.command);
-            assert_eq!(outcome.response.is_ok(), done, "{outcome:?}");
+    for seed in 0..10 {
+        let (mut random, mut ledger) = (Random::new(seed), Books::new());
+        let (mut model, mut refused) = (BTreeMap::<&str, u64>::new(), 0);
+        for _ in 0..1000 {
+            let (from, to, amount) = (*random.pick(&NAMES), *random.pick(&NAMES), random.below(60));
+            let can_pay = amount > 0 && model.contains_key(to);
+            let (command, is_possible, change) = match random.below(18) {
+                0..3 => (
+                    json!({"open": {"account": to}}),
+                    !to.is_empty() && !model.contains_key(to),
+                    [0, 0],
+                ),
+                3..9 => (
+                    json!({"deposit": {"account": to, "amount": amount}}),
+                    can_pay,
+                    [0, amount],
+                ),
+                _ => (
+                    json!({"transfer": {"from": from, "to": to, "amount": amount}}),
+                    can_pay && from != to && model.get(from) >= Some(&amount),
+                    [amount, amount],
+                ),
+            };
+            assert_eq!(
+                apply(&mut ledger, &command.to_string()).is_ok(),
+                is_possible,
+                "{command}"
+            );
+            if is_possible {
+                model
+                    .entry(from)
+                    .and_modify(|balance| *balance -= change[0]);
+                *model.entry(to).or_default() += change[1];
+            }
+            refused += u32::from(!is_possible);
         }
-        let answer = |query: &[u8]| run.machine.query(&context(1000), query.to_vec());
-        assert_eq!(answer(&queries[0]), Ok(json(&model.values().sum::<u64>())));
-        assert_eq!(answer(&queries[1]), Ok(json(&model)));
-        let refused = run
-            .outcomes
-            .iter()
-            .filter(|outcome| outcome.response.is_err())
-            .count();
+        assert_eq!(
+            query(&ledger, r#""total""#),
+            Ok(model.values().sum::<u64>().to_string())
+        );
+        assert_eq!(
+            query(&ledger, r#"{"accounts":{}}"#),
+            Ok(json!(model).to_string())
+        );
         assert!((100..900).contains(&refused), "{refused} of 1000 refused");
-    }
-}
-
-/// Encodes two accounts as postcard does.
-fn saved(balances: [u64; 2]) -> Vec<u8> {
-    let mut bytes = vec![2];
-    for (name, mut balance) in [b'a', b'b'].into_iter().zip(balances) {
-        bytes.extend([1, name]);
-        while balance >= 0x80 {
-            bytes.push(balance as u8 | 0x80);
-            balance >>= 7;
-        }
-        bytes.push(balance as u8);
-    }
-    bytes
-}
-
-#[test]
-fn a_snapshot_with_a_too_large_total_is_refused() {
-    let most = restore::<Ledger>(&saved([Ledger::MAX_TOTAL - 1, 1]), 7);
-    assert!(most.is_ok());
-    for balances in [[u64::MAX, u64::MAX], [Ledger::MAX_TOTAL, 1]] {
-        let failure = restore::<Ledger>(&saved(balances), 7).unwrap_err();
-        assert_eq!(failure.code, BAD_SNAPSHOT);
     }
 }

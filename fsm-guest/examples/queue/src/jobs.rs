@@ -1,118 +1,124 @@
-//! All jobs.
+//! Finds and saves jobs, and counts them by queue.
 
-use std::collections::BTreeMap;
+use rkv_tables::prelude::*;
+use serde_json::value::RawValue;
 
-use rkv_fsm::{Context, Events, Failure};
-use serde::{Deserialize, Serialize};
+use crate::job::{Job, Payload};
+use crate::{Counts, QueueEvent, State, Status, failure};
 
-use crate::index::Index;
-use crate::job::Job;
-use crate::limits::{MAX_JOBS, MAX_PAYLOADS_BYTES, MAX_REMEMBERED, refuse};
-use crate::{State, failure};
-
-/// The jobs with their index. To change a job, remove it and insert it again.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(from = "Saved")]
-pub(crate) struct Jobs {
-    /// By number, which is the log index of the command that added the job.
-    jobs: BTreeMap<u64, Job>,
-    /// The numbers by id.
-    #[serde(skip)]
-    numbers: BTreeMap<String, u64>,
-    #[serde(skip)]
-    pub(crate) index: Index,
+/// A queue that has jobs.
+#[table(queues)]
+#[derive(Default)]
+pub(crate) struct Queue {
+    #[key]
+    pub(crate) name: String,
+    pub(crate) counts: Counts,
+    /// No ready job comes before this rank and number. A search from the beginning would pass over
+    /// the entries of all jobs that were just taken.
+    first: (i64, u64),
 }
 
-impl Jobs {
-    pub(crate) fn get(&self, number: u64) -> Option<&Job> {
-        self.jobs.get(&number)
-    }
-
-    pub(crate) fn find(&self, id: &str) -> Option<&Job> {
-        self.get(*self.numbers.get(id)?)
-    }
-
-    pub(crate) fn check_room(&self, payload_bytes: usize) -> Result<(), Failure> {
-        let jobs = self.jobs.len() - self.index.done.len();
-        let bytes = self.index.payload_bytes + payload_bytes;
-        if jobs < MAX_JOBS && bytes <= MAX_PAYLOADS_BYTES {
-            return Ok(());
+impl Queue {
+    fn count(&mut self, state: State) -> Option<&mut usize> {
+        match state {
+            State::Ready => Some(&mut self.counts.ready),
+            State::Delayed => Some(&mut self.counts.delayed),
+            State::Taken => Some(&mut self.counts.taken),
+            State::Dead => Some(&mut self.counts.dead),
+            State::Done | State::Deleted => None,
         }
-        let message = format!("no more jobs fit: there are {jobs}");
-        Err(refuse(failure::FULL, message))
-    }
-
-    pub(crate) fn insert(&mut self, number: u64, job: Job, events: &mut Events) {
-        self.index.insert(number, &job, events);
-        self.numbers.insert(job.id.clone(), number);
-        self.jobs.insert(number, job);
-        if self.index.done.len() > MAX_REMEMBERED
-            && let Some(&(_, oldest)) = self.index.done.first()
-        {
-            self.remove(oldest);
-        }
-    }
-
-    fn remove(&mut self, number: u64) -> Option<(u64, Job)> {
-        let job = self.jobs.remove(&number)?;
-        self.index.remove(number, &job);
-        self.numbers.remove(&job.id);
-        Some((number, job))
-    }
-
-    /// Removes the job that is next in its queue.
-    pub(crate) fn remove_ready(&mut self, queue: &str) -> Option<(u64, Job)> {
-        self.remove(self.index.next_ready(queue)?)
-    }
-
-    /// Removes a job whose state is over.
-    pub(crate) fn remove_due(&mut self, now: &Context) -> Option<(u64, Job)> {
-        let (end, number) = *self.index.ends.first()?;
-        if end > now.steady_ms {
-            return None;
-        }
-        self.remove(number)
-    }
-
-    /// Removes a job that is taken with this token.
-    pub(crate) fn remove_taken(&mut self, id: &str, token: u64) -> Result<(u64, Job), Failure> {
-        match self.find(id) {
-            Some(job) if job.state == State::Taken && job.token == token => {
-                self.remove_in(&[State::Taken], id)
-            }
-            _ => {
-                let message = format!("job {id:?} is not taken with token {token}, or no longer");
-                Err(refuse(failure::LOST, message))
-            }
-        }
-    }
-
-    /// Removes a job in one of these states.
-    pub(crate) fn remove_in(&mut self, states: &[State], id: &str) -> Result<(u64, Job), Failure> {
-        if let Some(job) = self.find(id)
-            && !states.contains(&job.state)
-        {
-            let message = format!("job {id:?} is {}", job.state.name());
-            return Err(refuse(failure::WRONG_STATE, message));
-        }
-        let number = self.numbers.get(id).copied();
-        let removed = number.and_then(|number| self.remove(number));
-        removed.ok_or_else(|| refuse(failure::NO_JOB, format!("there is no job {id:?}")))
     }
 }
 
-/// The contents of a snapshot.
-#[derive(Deserialize)]
-struct Saved {
-    jobs: BTreeMap<u64, Job>,
+pub(crate) fn by_id(db: &Db, id: &str) -> Result<Option<Job>> {
+    Ok(db.find(Job::BY_ID, id)?.next())
 }
 
-impl From<Saved> for Jobs {
-    fn from(Saved { jobs }: Saved) -> Self {
-        let mut restored = Self::default();
-        for (number, job) in jobs {
-            restored.insert(number, job, &mut Events::default());
-        }
-        restored
+/// The job that is next in its queue.
+pub(crate) fn next_ready(db: &Db, name: &str) -> Result<Option<Job>> {
+    let queue = db.get::<Queue>(name).filter(|it| it.counts.ready > 0);
+    let Some((rank, number)) = queue.map(|it| it.first) else {
+        return Ok(None);
+    };
+    let same = db.find(Job::BY_PLACE, (name, State::Ready, rank))?;
+    let lower = db.find(Job::BY_PLACE, (name, State::Ready))?;
+    Ok(same.range(number..).chain(lower.range(rank + 1..)).next())
+}
+
+/// A job that is taken with this token.
+pub(crate) fn taken(db: &Db, id: &str, token: u64) -> Result<Job> {
+    match by_id(db, id)? {
+        Some(job) if job.state == State::Taken && job.token == token => Ok(job),
+        _ => refuse(
+            failure::LOST,
+            format!("job {id:?} is not taken with token {token}, or no longer"),
+        ),
+    }
+}
+
+/// A job in one of these states.
+pub(crate) fn in_state(db: &Db, id: &str, states: &[State]) -> Result<Job> {
+    match by_id(db, id)? {
+        Some(job) if states.contains(&job.state) => Ok(job),
+        Some(job) => refuse(
+            failure::WRONG_STATE,
+            format!("job {id:?} is {}", job.state.name()),
+        ),
+        None => refuse(failure::NO_JOB, format!("there is no job {id:?}")),
+    }
+}
+
+/// Changes a job, and tells those who wait for that. A new one comes from the state `Deleted`.
+pub(crate) fn change(
+    tx: &mut Tx,
+    job: &mut Job,
+    edit: impl FnOnce(&mut Job, Steady),
+) -> Result<Status> {
+    let (before, place) = (job.state, (job.rank, job.number));
+    edit(job, tx.now());
+    let mut queue = tx.get(&job.queue).unwrap_or_else(|| Queue {
+        name: job.queue.clone(),
+        ..Queue::default()
+    });
+    // Workers wait only while no job is ready.
+    let is_first = job.state == State::Ready && queue.counts.ready == 0;
+    match (before, job.state) {
+        (_, State::Ready) if is_first => queue.first = (job.rank, job.number),
+        (_, State::Ready) => queue.first = queue.first.min((job.rank, job.number)),
+        (State::Ready, State::Taken) => queue.first = place,
+        _ => {}
+    }
+    queue.count(before).into_iter().for_each(|it| *it -= 1);
+    queue.count(job.state).into_iter().for_each(|it| *it += 1);
+    match queue.counts == Counts::default() {
+        true => tx.delete(&queue)?,
+        false => tx.put(&queue)?,
+    }
+    if is_first || job.state == State::Dead {
+        let data = QueueEvent {
+            event: job.state,
+            queue: job.queue.clone(),
+            id: job.id.clone(),
+            error: job.error.clone(),
+        };
+        tx.emit_json(format!("{}/{}", job.queue, job.state.name()), &data);
+    }
+    store(tx, job)?;
+    Ok(job.status(tx.now()))
+}
+
+fn store(tx: &mut Tx, job: &Job) -> Result<()> {
+    if matches!(job.state, State::Done | State::Deleted) {
+        let json = RawValue::NULL.to_owned();
+        tx.delete(&Payload {
+            job: job.number,
+            json,
+        })?;
+    }
+    match job.state {
+        State::Deleted => tx.delete(job),
+        // Nobody can add an id of the queue's own again, so it need not be remembered.
+        State::Done if job.id.starts_with('#') => tx.delete(job),
+        _ => tx.put(job),
     }
 }

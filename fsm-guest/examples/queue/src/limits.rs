@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use rkv_fsm::Failure;
+use rkv_tables::{Db, Result, refuse};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -16,50 +16,47 @@ pub(crate) const DELAYS_MS: RangeInclusive<u64> = 0..=365 * 24 * HOUR_MS;
 /// How long a worker can have a job without a word.
 pub(crate) const SILENCES_MS: RangeInclusive<u64> = 1..=24 * HOUR_MS;
 
-/// How long the id of a job that is done is remembered, and how many are.
+/// How long the id of a job that is done is remembered.
 pub(crate) const REMEMBERED_MS: u64 = HOUR_MS / 6;
-pub(crate) const MAX_REMEMBERED: usize = 100_000;
-
-/// A node whose memory is nearly full refuses every command, also those that would empty the queue.
-/// So the queue is full before that.
-pub(crate) const MAX_JOBS: usize = 100_000;
-pub(crate) const MAX_PAYLOADS_BYTES: usize = 64 << 20;
 
 /// An answer gets no further job after this many, or after this many bytes of payloads.
 pub(crate) const MAX_PAGE_JOBS: usize = 100;
 pub(crate) const FULL_PAGE_BYTES: usize = 1 << 20;
 pub(crate) const MAX_PAGE_QUEUES: usize = 1000;
 
-/// The number of jobs whose state one log entry ends. If more are due at the same time, the next
-/// entries do the rest.
-pub(crate) const MAX_DUE: usize = 1000;
+/// A job grows when it is taken, and a machine at its quota refuses that. So the queue is full long before.
+pub(crate) fn check_room(db: &Db) -> Result<()> {
+    let space = db.usage();
+    if space.used_bytes <= space.quota_bytes / 2 {
+        return Ok(());
+    }
+    refuse(
+        failure::FULL,
+        "no more jobs fit: they take half of the quota",
+    )
+}
 
-pub(crate) fn check(
-    code: u32,
-    what: &str,
-    value: u64,
-    range: RangeInclusive<u64>,
-) -> Result<(), Failure> {
+pub(crate) fn check(code: u32, what: &str, value: u64, range: RangeInclusive<u64>) -> Result<()> {
     if range.contains(&value) {
         return Ok(());
     }
     let (min, max) = range.into_inner();
     let message = format!("{what}: {value} is not from {min} to {max}");
-    Err(refuse(code, message))
+    refuse(code, message)
 }
 
-pub(crate) fn check_name(what: &str, name: &str) -> Result<(), Failure> {
+pub(crate) fn check_name(what: &str, name: &str) -> Result<()> {
     let what = format!("bytes of the {what}");
     check(failure::BAD_NAME, &what, name.len() as u64, 1..=256)
 }
 
-pub(crate) fn check_time(what: &str, ms: u64, range: RangeInclusive<u64>) -> Result<(), Failure> {
+pub(crate) fn check_time(what: &str, ms: u64, range: RangeInclusive<u64>) -> Result<()> {
     check(failure::BAD_TIME, what, ms, range)
 }
 
 /// Refuses a payload that common parsers cannot read, such as one with the number 1e999. A worker
 /// could not read the answer with it, and all other jobs in there would fail with it.
-pub(crate) fn check_payload(payload: &RawValue) -> Result<(), Failure> {
+pub(crate) fn check_payload(payload: &RawValue) -> Result<()> {
     let (code, bytes) = (failure::BAD_PAYLOAD, payload.get().len() as u64);
     check(code, "bytes of the payload", bytes, 1..=MAX_PAYLOAD_BYTES)?;
     // As deep as in an answer.
@@ -68,7 +65,7 @@ pub(crate) fn check_payload(payload: &RawValue) -> Result<(), Failure> {
         Ok(_) => Ok(()),
         Err(error) => {
             let message = format!("common parsers cannot read the payload: {error}");
-            Err(refuse(code, message))
+            refuse(code, message)
         }
     }
 }
@@ -83,8 +80,4 @@ pub(crate) fn shortened(mut error: String) -> String {
 pub(crate) fn backoff_ms(tried: u32) -> u64 {
     let doublings = tried.saturating_sub(1).min(12);
     (1000 << doublings).min(HOUR_MS)
-}
-
-pub(crate) fn refuse(code: u32, message: String) -> Failure {
-    Failure { code, message }
 }

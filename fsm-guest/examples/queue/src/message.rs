@@ -1,14 +1,13 @@
 //! Commands, queries and their results.
 
-use std::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
+use rkv_tables::data;
 use serde_json::value::RawValue;
 
 use crate::limits::FULL_PAGE_BYTES;
 
-/// A command.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+/// A command, for clients in Rust.
+#[data]
+#[derive(Debug, Clone)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Command {
     /// `{"add":{"payload":{"to":"ann"}}}` adds a job. Returns [`Added`].
@@ -35,7 +34,8 @@ pub enum Command {
 }
 
 /// A new job.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[data]
+#[derive(Debug, Clone)]
 #[serde(deny_unknown_fields)]
 pub struct Add {
     /// Any JSON value of at most 256 KiB. Workers get the same text.
@@ -59,7 +59,8 @@ pub struct Add {
 }
 
 /// A request for jobs.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[data]
+#[derive(Debug, Clone, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct Take {
     /// The queue. Default: `default`.
@@ -76,7 +77,8 @@ pub struct Take {
 }
 
 /// Keeps a job for longer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[data]
+#[derive(Debug, Clone, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct Extend {
     /// The id of the job.
@@ -89,7 +91,8 @@ pub struct Extend {
 }
 
 /// Ends a job.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[data]
+#[derive(Debug, Clone, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct Done {
     /// The id of the job.
@@ -99,7 +102,8 @@ pub struct Done {
 }
 
 /// Gives a job back.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[data]
+#[derive(Debug, Clone, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct Fail {
     /// The id of the job.
@@ -114,7 +118,7 @@ pub struct Fail {
     pub delay_ms: Option<u64>,
 }
 
-fn default_queue() -> String {
+pub(crate) fn default_queue() -> String {
     "default".to_owned()
 }
 
@@ -131,7 +135,8 @@ fn default_visible_after_ms() -> u64 {
 }
 
 /// Where a job is now: `{"id":"#17","state":"delayed","ready_after_ms":2000}`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[data]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
     /// The id of the job: its own, or `#` and a number.
     pub id: String,
@@ -143,7 +148,8 @@ pub struct Status {
 }
 
 /// The state of a job.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[data]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "snake_case")]
 pub enum State {
     /// It can be taken.
@@ -167,7 +173,8 @@ impl State {
 }
 
 /// The result of adding: `{"added":true,"id":"#17","state":"ready"}`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[data]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Added {
     /// Whether the job is new. Otherwise the rest tells of the one that has its id.
     pub added: bool,
@@ -176,35 +183,9 @@ pub struct Added {
     pub job: Status,
 }
 
-/// A query.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Query {
-    /// `{"queues":{}}` returns the [`Counts`] of each queue that has jobs, by name, at most 1000 of
-    /// them.
-    Queues {
-        /// Returns only queues whose names are greater.
-        #[serde(default)]
-        after: String,
-    },
-    /// `{"job":{"id":"#17"}}` returns a [`JobView`], or `null` if there is no such job.
-    Job {
-        /// Any id.
-        id: String,
-    },
-    /// `{"dead":{"queue":"mail"}}` returns a [`Page`] of dead letters.
-    Dead {
-        /// The queue. Default: `default`.
-        #[serde(default = "default_queue")]
-        queue: String,
-        /// The `next` of the previous page.
-        #[serde(default)]
-        after: u64,
-    },
-}
-
 /// The number of jobs of a queue: `{"ready":2,"delayed":0,"taken":1,"dead":0}`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[data]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Those that can be taken.
     pub ready: usize,
@@ -218,7 +199,8 @@ pub struct Counts {
 
 /// A job: `{"id":"#17","queue":"mail","state":"taken","ready_after_ms":30000,"token":18,
 /// "worker":"worker-1","priority":0,"tried":1,"tries":5,"error":"","payload":{"to":"ann"}}`.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[data]
+#[derive(Debug, Clone)]
 pub struct JobView {
     /// The id of the job.
     pub id: String,
@@ -247,7 +229,8 @@ pub struct JobView {
 }
 
 /// Jobs that were taken, or dead letters. At most 100, and about 1 MiB of payloads.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[data]
+#[derive(Debug, Clone, Default)]
 pub struct Page {
     /// In the order in which they are taken, or were added.
     pub jobs: Vec<JobView>,
@@ -265,7 +248,8 @@ impl Page {
 
 /// The data of an event: `{"event":"dead","queue":"mail","id":"#17","error":"no route"}`. The key
 /// has the queue and the event: `mail/dead`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[data]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueEvent {
     /// `ready`: no job of the queue was ready, and this one is now. `dead`: this job is a dead letter
     /// now.
@@ -278,33 +262,9 @@ pub struct QueueEvent {
     pub error: String,
 }
 
-/// A reply.
-#[derive(Debug, Serialize)]
-#[serde(untagged)]
-pub enum Reply {
-    /// To `add`.
-    Added(Added),
-    /// To `take`.
-    Jobs(Page),
-    /// To the others.
-    Status(Status),
-}
-
-/// The result of a query.
-#[derive(Debug, Serialize)]
-#[serde(untagged)]
-pub enum Answer {
-    /// Queues by name.
-    Queues(BTreeMap<String, Counts>),
-    /// One job.
-    Job(Option<Box<JobView>>),
-    /// Dead letters.
-    Jobs(Page),
-}
-
-/// Failure codes, besides those of [`rkv_fsm::failure`].
+/// Failure codes, besides those of [`rkv_tables::failure`].
 pub mod failure {
-    use rkv_fsm::failure::FIRST_OWN;
+    use rkv_tables::failure::FIRST_OWN;
 
     /// There is no such job.
     pub const NO_JOB: u32 = FIRST_OWN;

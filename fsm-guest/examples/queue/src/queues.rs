@@ -1,27 +1,27 @@
-//! The state machine.
+//! The commands and queries.
 
-use rkv_fsm::json::JsonMachine;
-use rkv_fsm::{Context, Description, Events, Failure};
-use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
 
-use crate::job::Job;
-use crate::jobs::Jobs;
+use rkv_tables::{Db, Result, Tx, refuse, service};
+
+use crate::job::{Job, Payload};
+use crate::jobs::{self, Queue, change};
 use crate::limits::{
-    DELAYS_MS, MAX_DUE, MAX_PAGE_JOBS, MAX_PAGE_QUEUES, REMEMBERED_MS, SILENCES_MS, backoff_ms,
-    check, check_name, check_payload, check_time, refuse, shortened,
+    DELAYS_MS, MAX_PAGE_JOBS, MAX_PAGE_QUEUES, REMEMBERED_MS, SILENCES_MS, backoff_ms, check,
+    check_name, check_payload, check_room, check_time, shortened,
 };
-use crate::message::{Answer, Reply};
-use crate::{Add, Added, Command, Done, Extend, Fail, Page, Query, State, Status, Take, failure};
+use crate::message::default_queue;
+use crate::{Add, Added, Counts, Done, Extend, Fail, JobView, Page, State, Status, Take, failure};
 
 /// All queues.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Queues {
-    jobs: Jobs,
-}
+#[derive(Debug)]
+pub struct Queues;
 
+#[service(name = "queue", protocols("rkv:queue@1"), tables(Job, Payload, Queue))]
 impl Queues {
-    fn add(&mut self, now: &Context, add: Add, events: &mut Events) -> Result<Added, Failure> {
+    /// Adds a job.
+    pub fn add(tx: &mut Tx, #[arguments] add: Add) -> Result<Added> {
         check_name("queue", &add.queue)?;
         check_time("delay_ms", add.delay_ms, DELAYS_MS)?;
         check(failure::BAD_NUMBER, "tries", add.tries.into(), 1..=1000)?;
@@ -30,187 +30,142 @@ impl Queues {
             check_name("id", id)?;
             if id.starts_with('#') {
                 let message = format!("{id:?} begins with #, as only ids of the queue's own do");
-                return Err(refuse(failure::BAD_NAME, message));
+                return refuse(failure::BAD_NAME, message);
             }
-            if let Some(job) = self.jobs.find(id) {
-                let job = job.status(now);
+            if let Some(job) = jobs::by_id(tx, id)? {
+                let job = job.status(tx.now());
                 return Ok(Added { added: false, job });
             }
         }
-        self.jobs.check_room(add.payload.get().len())?;
+        check_room(tx)?;
+        let number = tx.context().index;
+        tx.put(&Payload {
+            job: number,
+            json: add.payload,
+        })?;
         let mut job = Job {
-            id: add.id.unwrap_or_else(|| format!("#{}", now.index)),
+            number,
+            id: add.id.unwrap_or_else(|| format!("#{number}")),
             queue: add.queue,
-            state: State::Ready,
-            until_ms: None,
+            state: State::Deleted,
+            rank: 0,
+            until: None,
             token: 0,
             worker: String::new(),
             priority: add.priority,
             tried: 0,
             tries: add.tries,
             error: String::new(),
-            payload: add.payload,
         };
-        job.wait(now, add.delay_ms);
-        let (added, job) = (true, self.put(now, now.index, job, events));
-        Ok(Added { added, job })
+        let job = change(tx, &mut job, |job, now| job.wait(now, add.delay_ms))?;
+        Ok(Added { added: true, job })
     }
 
-    fn put(&mut self, now: &Context, number: u64, job: Job, events: &mut Events) -> Status {
-        let status = job.status(now);
-        self.jobs.insert(number, job, events);
-        status
-    }
-
-    fn take(&mut self, now: &Context, take: &Take, events: &mut Events) -> Result<Page, Failure> {
+    /// Takes the next jobs of a queue.
+    pub fn take(tx: &mut Tx, #[arguments] take: Take) -> Result<Page> {
         check_name("queue", &take.queue)?;
         check_name("worker", &take.worker)?;
         check(failure::BAD_NUMBER, "n", take.n, 1..=MAX_PAGE_JOBS as u64)?;
         check_time("visible_after_ms", take.visible_after_ms, SILENCES_MS)?;
         let mut page = Page::default();
         while !page.is_full(take.n as usize)
-            && let Some((number, mut job)) = self.jobs.remove_ready(&take.queue)
+            && let Some(mut job) = jobs::next_ready(tx, &take.queue)?
         {
-            job.set(State::Taken, now, take.visible_after_ms);
-            job.token = now.index;
+            job.token = tx.context().index;
             job.worker.clone_from(&take.worker);
             job.tried += 1;
-            page.jobs.push(job.view(now));
-            self.jobs.insert(number, job, events);
+            change(tx, &mut job, |job, now| {
+                job.set_for(State::Taken, now, take.visible_after_ms)
+            })?;
+            page.jobs.push(job.view(tx));
         }
         Ok(page)
     }
 
-    fn extend(
-        &mut self,
-        now: &Context,
-        extend: &Extend,
-        events: &mut Events,
-    ) -> Result<Status, Failure> {
+    /// Keeps a job for longer.
+    pub fn extend(tx: &mut Tx, #[arguments] extend: Extend) -> Result<Status> {
         check_time("visible_after_ms", extend.visible_after_ms, SILENCES_MS)?;
-        let (number, mut job) = self.jobs.remove_taken(&extend.id, extend.token)?;
-        job.set(State::Taken, now, extend.visible_after_ms);
-        Ok(self.put(now, number, job, events))
+        let mut job = jobs::taken(tx, &extend.id, extend.token)?;
+        change(tx, &mut job, |job, now| {
+            job.set_for(State::Taken, now, extend.visible_after_ms)
+        })
     }
 
-    fn done(&mut self, now: &Context, done: &Done, events: &mut Events) -> Result<Status, Failure> {
-        let (number, mut job) = self.jobs.remove_taken(&done.id, done.token)?;
-        job.set(State::Done, now, REMEMBERED_MS);
-        job.payload = RawValue::NULL.to_owned();
-        // Nobody can add an id of the queue's own again.
-        if job.id.starts_with('#') {
-            return Ok(job.status(now));
-        }
-        Ok(self.put(now, number, job, events))
+    /// Ends a job.
+    pub fn done(tx: &mut Tx, #[arguments] done: Done) -> Result<Status> {
+        let mut job = jobs::taken(tx, &done.id, done.token)?;
+        change(tx, &mut job, |job, now| {
+            job.set_for(State::Done, now, REMEMBERED_MS)
+        })
     }
 
-    fn fail(&mut self, now: &Context, fail: Fail, events: &mut Events) -> Result<Status, Failure> {
+    /// Gives a job back.
+    pub fn fail(tx: &mut Tx, #[arguments] fail: Fail) -> Result<Status> {
         check_time("delay_ms", fail.delay_ms.unwrap_or(0), DELAYS_MS)?;
-        let (number, mut job) = self.jobs.remove_taken(&fail.id, fail.token)?;
+        let mut job = jobs::taken(tx, &fail.id, fail.token)?;
         let delay_ms = fail.delay_ms.unwrap_or_else(|| backoff_ms(job.tried));
-        job.give_back(now, delay_ms, shortened(fail.error));
-        Ok(self.put(now, number, job, events))
+        change(tx, &mut job, |job, now| {
+            job.give_back(now, delay_ms, shortened(fail.error))
+        })
     }
 
-    fn requeue(&mut self, now: &Context, id: &str, events: &mut Events) -> Result<Status, Failure> {
-        let (number, mut job) = self.jobs.remove_in(&[State::Dead], id)?;
+    /// Makes a dead letter ready again, with all its tries.
+    pub fn requeue(tx: &mut Tx, id: String) -> Result<Status> {
+        let mut job = jobs::in_state(tx, &id, &[State::Dead])?;
         job.tried = 0;
-        job.wait(now, 0);
-        Ok(self.put(now, number, job, events))
+        change(tx, &mut job, |job, now| job.wait(now, 0))
     }
 
-    fn delete(&mut self, now: &Context, id: &str) -> Result<Status, Failure> {
-        let idle = [State::Ready, State::Delayed, State::Dead];
-        let (_, mut job) = self.jobs.remove_in(&idle, id)?;
-        (job.state, job.until_ms) = (State::Deleted, None);
-        Ok(job.status(now))
+    /// Deletes a job that no worker has, such as a dead letter.
+    pub fn delete(tx: &mut Tx, id: String) -> Result<Status> {
+        let mut job = jobs::in_state(tx, &id, &[State::Ready, State::Delayed, State::Dead])?;
+        change(tx, &mut job, |job, _| job.set(State::Deleted, None))
     }
 
-    fn dead(&self, now: &Context, queue: &str, after: u64) -> Page {
-        let mut page = Page::default();
-        let mut last = after;
-        for number in self.jobs.index.dead(queue, after) {
+    /// The numbers of jobs of up to 1000 queues whose names are greater than `after`.
+    pub fn queues(db: &Db, #[serde(default)] after: String) -> Result<BTreeMap<String, Counts>> {
+        let queues = db
+            .range::<Queue>((Excluded(after), Unbounded))
+            .take(MAX_PAGE_QUEUES);
+        Ok(queues.map(|queue| (queue.name, queue.counts)).collect())
+    }
+
+    /// A job, if there is one with this id.
+    pub fn job(db: &Db, id: String) -> Result<Option<JobView>> {
+        Ok(jobs::by_id(db, &id)?.map(|job| job.view(db)))
+    }
+
+    /// The dead letters of a queue. `after` is the `next` of the page before.
+    pub fn dead(
+        db: &Db,
+        #[serde(default = "default_queue")] queue: String,
+        #[serde(default)] after: u64,
+    ) -> Result<Page> {
+        let (mut page, mut last) = (Page::default(), after);
+        let dead = db.find(Job::BY_PLACE, (queue, State::Dead, 0))?;
+        for job in dead.range((Excluded(after), Unbounded)) {
             if page.is_full(MAX_PAGE_JOBS) {
                 page.next = Some(last);
                 break;
             }
-            page.jobs
-                .extend(self.jobs.get(number).map(|job| job.view(now)));
-            last = number;
+            page.jobs.push(job.view(db));
+            last = job.number;
         }
-        page
-    }
-}
-
-impl JsonMachine for Queues {
-    type Command = Command;
-    type Reply = Reply;
-    type Query = Query;
-    type Answer = Answer;
-
-    fn description() -> Description {
-        Description {
-            name: "queue".to_owned(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            schema: 1,
-            reads_schemas: vec![1],
-            protocols: vec!["rkv:queue@1".to_owned()],
-        }
+        Ok(page)
     }
 
-    fn execute(
-        &mut self,
-        now: &Context,
-        command: Command,
-        events: &mut Events,
-    ) -> Result<Reply, Failure> {
-        let status = match command {
-            Command::Add(add) => return self.add(now, add, events).map(Reply::Added),
-            Command::Take(take) => return self.take(now, &take, events).map(Reply::Jobs),
-            Command::Extend(extend) => self.extend(now, &extend, events),
-            Command::Done(done) => self.done(now, &done, events),
-            Command::Fail(fail) => self.fail(now, fail, events),
-            Command::Requeue { id } => self.requeue(now, &id, events),
-            Command::Delete { id } => self.delete(now, &id),
-        };
-        status.map(Reply::Status)
-    }
-
-    fn answer(&self, now: &Context, query: Query) -> Result<Answer, Failure> {
-        Ok(match query {
-            Query::Queues { after } => {
-                let queues = self.jobs.index.counts(&after);
-                Answer::Queues(queues.take(MAX_PAGE_QUEUES).collect())
+    /// A job whose turn has not come yet still belongs to its worker, who can mark it done: nobody
+    /// else can have it.
+    pub(crate) fn end_state(tx: &mut Tx, mut job: Job) -> Result<()> {
+        let ended = change(tx, &mut job, |job, now| match job.state {
+            // Its id was remembered for long enough.
+            State::Done => job.set(State::Deleted, None),
+            State::Taken => {
+                let error = format!("{:?} was silent for too long", job.worker);
+                job.give_back(now, 0, error);
             }
-            Query::Job { id } => {
-                let job = self.jobs.find(&id);
-                Answer::Job(job.map(|job| Box::new(job.view(now))))
-            }
-            Query::Dead { queue, after } => Answer::Jobs(self.dead(now, &queue, after)),
-        })
-    }
-
-    fn next_wake(&self) -> Option<u64> {
-        self.jobs.index.ends.first().map(|(end, _)| *end)
-    }
-
-    /// Ends the states that are over. A job whose turn has not come yet still belongs to its worker,
-    /// who can mark it done: nobody else can have it.
-    fn wake(&mut self, now: &Context, events: &mut Events) {
-        for _ in 0..MAX_DUE {
-            let Some((number, mut job)) = self.jobs.remove_due(now) else {
-                return;
-            };
-            match job.state {
-                // Its id was remembered for long enough.
-                State::Done => continue,
-                State::Taken => {
-                    let error = format!("{:?} was silent for too long", job.worker);
-                    job.give_back(now, 0, error);
-                }
-                _ => job.wait(now, 0),
-            }
-            self.jobs.insert(number, job, events);
-        }
+            _ => job.wait(now, 0),
+        });
+        ended.map(drop)
     }
 }

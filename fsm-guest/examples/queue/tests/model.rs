@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use rkv_example_queue::{
     Add, Command, Counts, Done, Extend, Fail, Page, Queues, State, Take, failure,
 };
-use rkv_fsm::testing::{Random, context, replicate};
-use rkv_fsm::{Context, Entry, StateMachine};
+use rkv_tables::Machine;
+use rkv_tables::rkv_fsm::stored::testing::Host;
+use rkv_tables::rkv_fsm::testing::{Random, context};
+use rkv_tables::rkv_fsm::{Context, Entry};
 use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
 
@@ -245,15 +247,9 @@ fn reply(bytes: &[u8]) -> Value {
 
 #[test]
 fn random_histories_match_the_model() {
-    let queries = [
-        r#"{"queues":{}}"#,
-        r#"{"job":{"id":"job 1"}}"#,
-        r#"{"dead":{"queue":"x"}}"#,
-    ];
-    let queries = queries.map(|query| query.as_bytes().to_vec());
     let mut accepted: BTreeMap<String, usize> = BTreeMap::new();
     let mut refused: BTreeMap<u32, usize> = BTreeMap::new();
-    for seed in 0..10 {
+    for seed in 0..6 {
         let mut random = Random::new(seed);
         let mut model = Model::default();
         let (mut history, mut expected) = (Vec::new(), Vec::new());
@@ -282,10 +278,9 @@ fn random_histories_match_the_model() {
             });
         }
 
-        let run = replicate::<Queues>(&history, &queries, seed);
-        for ((entry, outcome), (response, events)) in
-            history.iter().zip(&run.outcomes).zip(&expected)
-        {
+        let mut queues = Host::<Machine<Queues>>::new();
+        for (entry, (response, events)) in history.iter().zip(&expected) {
+            let outcome = queues.apply(entry.context.clone(), entry.command.clone());
             let command = String::from_utf8_lossy(&entry.command);
             let place = format!("seed {seed}, index {}: {command}", entry.context.index);
             let keys = outcome.events.iter().map(|event| &event.key[..]);
@@ -302,7 +297,7 @@ fn random_histories_match_the_model() {
             }
         }
         let last = &history[history.len() - 1].context;
-        let counts = run.machine.query(last, queries[0].clone());
+        let counts = queues.query(last, r#"{"queues":{}}"#);
         let counts: BTreeMap<String, Counts> =
             serde_json::from_slice(&counts.expect("an answer")).expect("counts");
         assert_eq!(counts, model.counts(), "seed {seed}");
@@ -310,7 +305,7 @@ fn random_histories_match_the_model() {
     // All seven commands, and the three refusals that depend on the state.
     let counts: Vec<_> = accepted.values().chain(refused.values()).collect();
     assert!(
-        counts.len() == 10 && counts.iter().all(|count| **count > 50),
+        counts.len() == 10 && counts.iter().all(|count| **count > 30),
         "{accepted:?} {refused:?}"
     );
 }

@@ -1,17 +1,19 @@
 //! Jobs are taken in order, come back if their worker is silent or fails, and end as dead letters.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use rkv_example_queue::{Counts, Page, QueueEvent, Queues, failure};
-use rkv_fsm::failure::MALFORMED;
-use rkv_fsm::testing::{self, context, restore, snapshot};
-use rkv_fsm::{Context, Event, StateMachine};
+use rkv_tables::Machine;
+use rkv_tables::failure::MALFORMED;
+use rkv_tables::rkv_fsm::stored::Span;
+use rkv_tables::rkv_fsm::stored::testing::Host;
+use rkv_tables::rkv_fsm::testing::context;
+use rkv_tables::rkv_fsm::{Context, Event};
 
 /// A state machine and the log index of its last command.
 #[derive(Default)]
 struct Cluster {
-    queues: Queues,
+    queues: Host<Machine<Queues>>,
     index: u64,
     /// The events since the last look, such as `mail/dead #17: no route`.
     events: Vec<String>,
@@ -29,7 +31,7 @@ impl Cluster {
     fn try_apply(&mut self, steady_ms: u64, command: &str) -> Result<String, u32> {
         self.index += 1;
         let now = self.now(steady_ms);
-        let outcome = testing::apply(&mut self.queues, now, command);
+        let outcome = self.queues.apply(now, command);
         self.events.extend(outcome.events.iter().map(text));
         let reply = outcome.response.map_err(|failure| failure.code)?;
         Ok(String::from_utf8(reply).expect("UTF-8"))
@@ -41,7 +43,7 @@ impl Cluster {
     }
 
     fn query(&self, steady_ms: u64, query: &str) -> String {
-        let answer = self.queues.query(&self.now(steady_ms), query.into());
+        let answer = self.queues.query(&self.now(steady_ms), query);
         String::from_utf8(answer.expect("an answer")).expect("UTF-8")
     }
 
@@ -51,6 +53,11 @@ impl Cluster {
         let taken: Page = serde_json::from_str(&taken).expect("jobs");
         let payloads = taken.jobs.iter().map(|job| job.payload.get().to_owned());
         payloads.collect()
+    }
+
+    /// The rows and entries of all tables and indexes, whose numbers begin at 1.
+    fn rows(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
+        self.queues.map().scan(Span::prefix([0x15])).collect()
     }
 
     fn events(&mut self) -> Vec<String> {
@@ -85,7 +92,7 @@ fn a_job_is_taken_once_and_done() {
     assert_eq!(cluster.query(0, r##"{"job":{"id":"#1"}}"##), "null");
     assert_eq!(cluster.query(0, r#"{"queues":{}}"#), "{}");
     assert_eq!(cluster.apply(30_000, TAKE), NOTHING);
-    assert!(snapshot(&cluster.queues, 99) == snapshot(&Queues::default(), 99));
+    assert!(cluster.rows().is_empty());
 }
 
 #[test]
@@ -118,12 +125,12 @@ fn a_delayed_job_is_ready_on_time_without_a_command() {
         added,
         r##"{"added":true,"id":"#1","state":"delayed","ready_after_ms":500}"##
     );
-    assert_eq!(cluster.queues.next_wake(), Some(1500));
+    assert_eq!(cluster.queues.wake_ms(), Some(1500));
     assert_eq!(cluster.apply(1499, TAKE), NOTHING);
     assert_eq!(cluster.events(), [""; 0]);
     cluster.apply(1500, "");
     assert_eq!(cluster.events(), ["default/ready #1: "]);
-    assert_eq!(cluster.queues.next_wake(), None);
+    assert_eq!(cluster.queues.wake_ms(), None);
     assert_eq!(cluster.take(1500), ["1"]);
 }
 
@@ -188,7 +195,7 @@ fn a_job_whose_tries_are_used_up_is_a_dead_letter() {
         r#"{"id":"a","state":"deleted"}"#
     );
     assert_eq!(cluster.try_apply(150_000, delete), Err(failure::NO_JOB));
-    assert!(snapshot(&cluster.queues, 99) == snapshot(&Queues::default(), 99));
+    assert!(cluster.rows().is_empty());
 }
 
 #[test]
@@ -264,7 +271,7 @@ fn only_the_first_job_that_is_ready_emits_an_event() {
     assert_eq!(cluster.events(), ["default/ready #6: "]);
 
     let add = r#"{"add":{"payload":1,"queue":"mail"}}"#;
-    let events = testing::apply(&mut cluster.queues, context(7), add).events;
+    let events = cluster.queues.apply(context(7), add).events;
     assert_eq!(events[0].key, b"mail/ready");
     assert_eq!(
         String::from_utf8_lossy(&events[0].data),
@@ -283,7 +290,6 @@ fn payloads_stay_as_they_are() {
     for payload in payloads {
         cluster.apply(0, &format!(r#"{{"add":{{"payload":{payload}}}}}"#));
     }
-    cluster.queues = restore(&snapshot(&cluster.queues, 7), 7).expect("its own snapshot");
     assert_eq!(cluster.take(0), payloads);
 }
 
@@ -293,7 +299,7 @@ fn refused_commands_have_the_documented_codes_and_change_nothing() {
     cluster.apply(0, r#"{"add":{"payload":1,"id":"taken"}}"#);
     cluster.apply(0, TAKE);
     cluster.apply(0, r#"{"add":{"payload":1,"id":"ready"}}"#);
-    let before = snapshot(&cluster.queues, 4096);
+    let before = cluster.rows();
     let long = "x".repeat(257);
     let add = |fields: &str| format!(r#"{{"add":{{"payload":1,{fields}}}}}"#);
     let payload = |payload: &str| format!(r#"{{"add":{{"payload":{payload}}}}}"#);
@@ -359,7 +365,7 @@ fn refused_commands_have_the_documented_codes_and_change_nothing() {
         (r#"{"purge":{}}"#.to_owned(), MALFORMED),
     ] {
         assert_eq!(cluster.try_apply(10, &command), Err(code), "{command}");
-        assert!(snapshot(&cluster.queues, 4096) == before, "{command}");
+        assert!(cluster.rows() == before, "{command}");
     }
     // The highest values that are allowed.
     let name = "x".repeat(256);
@@ -406,54 +412,25 @@ fn many_jobs_that_are_due_at_once_need_several_entries() {
     };
     cluster.apply(50, "");
     assert_eq!(counts(&cluster), (1000, 1500));
-    assert_eq!(cluster.queues.next_wake(), Some(50));
+    assert_eq!(cluster.queues.wake_ms(), Some(50));
     // The worker still has those whose turn has not come.
     cluster.apply(50, r##"{"done":{"id":"#2500","token":2525}}"##);
     assert_eq!(counts(&cluster), (2000, 499));
-    cluster.queues = restore(&snapshot(&cluster.queues, 999), 999).expect("its own snapshot");
     cluster.apply(50, "");
     assert_eq!(counts(&cluster), (2499, 0));
-    assert_eq!(cluster.queues.next_wake(), None);
+    assert_eq!(cluster.queues.wake_ms(), None);
 }
 
 #[test]
-fn a_full_queue_takes_no_more_and_the_oldest_ids_are_forgotten_first() {
+fn a_full_queue_takes_no_more_jobs_and_can_be_emptied() {
     let mut cluster = Cluster::default();
-    let add = |number: u32| format!(r#"{{"add":{{"payload":1,"id":"{number}"}}}}"#);
-    for number in 0..100_000 {
-        cluster.apply(0, &add(number));
-    }
-    assert_eq!(cluster.try_apply(0, &add(100_000)), Err(failure::FULL));
-    assert!(cluster.apply(0, &add(5)).contains("false"));
-
-    let finish_next = |cluster: &mut Cluster, numbers: Range<u32>| {
-        cluster.apply(0, r#"{"take":{"worker":"w","n":100}}"#);
-        let token = cluster.index;
-        for number in numbers {
-            let done = format!(r#"{{"done":{{"id":"{number}","token":{token}}}}}"#);
-            cluster.apply(0, &done);
-        }
-    };
-    for first in (0..100_000).step_by(100) {
-        finish_next(&mut cluster, first..first + 100);
-    }
-    cluster.apply(0, &add(100_000));
-    finish_next(&mut cluster, 100_000..100_001);
-    assert!(cluster.apply(0, &add(1)).contains("false"));
-    assert!(cluster.apply(0, &add(0)).contains("true"));
-}
-
-#[test]
-fn the_payloads_have_a_limit_together() {
-    let mut cluster = Cluster::default();
-    let add = format!(
-        r#"{{"add":{{"payload":"{}"}}}}"#,
-        "x".repeat((256 << 10) - 2)
-    );
-    for _ in 0..256 {
+    cluster.queues.set_quota(2 << 20);
+    let add = format!(r#"{{"add":{{"payload":"{}"}}}}"#, "x".repeat(255 << 10));
+    for _ in 0..4 {
         cluster.apply(0, &add);
     }
     assert_eq!(cluster.try_apply(0, &add), Err(failure::FULL));
-    cluster.apply(0, r##"{"delete":{"id":"#1"}}"##);
+    cluster.apply(0, TAKE);
+    cluster.apply(0, r##"{"done":{"id":"#1","token":6}}"##);
     cluster.apply(0, &add);
 }

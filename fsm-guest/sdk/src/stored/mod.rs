@@ -8,7 +8,7 @@
 //! use rkv_fsm::stored::{Map, StoredMachine};
 //! use rkv_fsm::{Context, Description, Events, Failure, testing};
 //!
-//! /// Gives each name to the first one who asks for it.
+//! /// Registers names. Each can be registered once.
 //! struct Names;
 //!
 //! impl StoredMachine for Names {

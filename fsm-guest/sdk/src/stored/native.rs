@@ -15,6 +15,7 @@ const WRITABLE_BYTES: u64 = 1 << 30;
 pub(super) struct Backend {
     pairs: BTreeMap<Vec<u8>, Vec<u8>>,
     used_bytes: u64,
+    pub(super) quota_bytes: Option<u64>,
     pub(super) wake_ms: Option<u64>,
     pub(super) calls: Cell<u64>,
     /// What the writes of the present transaction have replaced, in their order.
@@ -74,7 +75,7 @@ impl Backend {
         self.count_call();
         Space {
             used_bytes: self.used_bytes,
-            quota_bytes: u64::MAX,
+            quota_bytes: self.quota_bytes.unwrap_or(u64::MAX),
             writable_bytes: WRITABLE_BYTES.saturating_sub(self.written_bytes),
         }
     }

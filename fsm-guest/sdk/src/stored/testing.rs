@@ -50,12 +50,25 @@ impl<M: StoredMachine> Host<M> {
             let response = Ok(Vec::new());
             return Outcome { response, events };
         }
-        let mut own = Events::default();
-        let response = transact(&mut self.map, |map| M::apply(map, &now, command, &mut own));
-        if response.is_ok() {
-            events.append(&mut own.0);
-        }
+        let (response, own) = self.run(|map, events| M::apply(map, &now, command, events));
+        events.extend(own);
         Outcome { response, events }
+    }
+
+    /// Runs a function as a transaction. Returns its result, and its events unless it has failed.
+    pub fn run<T>(
+        &mut self,
+        call: impl FnOnce(&mut Map, &mut Events) -> Result<T, Failure>,
+    ) -> (Result<T, Failure>, Vec<Event>) {
+        let mut events = Events::default();
+        let result = transact(&mut self.map, |map| call(map, &mut events));
+        let events = if result.is_ok() { events.0 } else { Vec::new() };
+        (result, events)
+    }
+
+    /// Sets the quota that [`Map::usage`] tells. It is not enforced.
+    pub fn set_quota(&mut self, bytes: u64) {
+        self.map.0.quota_bytes = Some(bytes);
     }
 
     /// Runs what is due by `now`.

@@ -17,7 +17,7 @@ const HEALTHY: [&str; 7] = ["a", "b", "c", "d", "e", "f", "g"];
 const TROUBLED: [&str; 3] = ["traps", "switched", "full"];
 /// Clients of each machine.
 const CLIENTS: usize = 8;
-/// Small enough for the jobs of a few seconds to fill it.
+/// Small enough to be filled in a few seconds.
 const MEMORY_MB: u64 = 16;
 const JOB_BYTES: usize = 16 << 10;
 /// Commands of one machine after the newest snapshot, before its first trap.
@@ -68,11 +68,12 @@ pub(crate) async fn machines(
     };
     for _ in 0..args.rounds {
         let (calm, _) = tokio::try_join!(healthy(), count(leader, &TROUBLED, seconds))?;
-        for (rounds, hungry, allocate) in [
-            (&mut filled, &queue, job.as_str()),
-            (&mut exhausted, &module, "eat"),
+        for (rounds, hungry, allocate, quota) in [
+            (&mut filled, &queue, job.as_str(), "&quota_mb=32"),
+            (&mut exhausted, &module, "eat", ""),
         ] {
-            let reset = format!("/machines/{full}/activate?module={hungry}&state=reset&force=true");
+            let reset =
+                format!("/machines/{full}/activate?module={hungry}&state=reset&force=true{quota}");
             modules::switch(leader, &reset).await?;
             let (troubled, ..) = tokio::try_join!(
                 healthy(),
@@ -158,7 +159,7 @@ async fn send(leader: &Node, machine: &str, command: &str, time: Duration) -> Re
     let expected: &[u16] = match command {
         "add" => &[200],
         "panic" | "eat" => &[422],
-        _ => &[200, 507],
+        _ => &[200, 422],
     };
     let end = Instant::now() + time;
     while Instant::now() < end {

@@ -227,3 +227,36 @@ fn an_invitation_is_claimed_by_one_node_any_number_of_times() {
     );
     assert_eq!(auth.apply(claim("first")), Ok(()));
 }
+
+#[test]
+fn a_role_has_single_commands_until_they_or_their_machine_are_taken_away() {
+    let mut auth = enabled();
+    auth.apply(Kind::AddRole("desk".to_owned())).unwrap();
+    auth.apply(Kind::AddUser(user("clerk"))).unwrap();
+    auth.apply(Kind::GrantRole(of("clerk", "desk"))).unwrap();
+    let right = |machine: &str, only: &[&str]| crate::RoleRight {
+        role: "desk".to_owned(),
+        right: crate::Right::Call.into(),
+        machine: Some(machine.to_owned()),
+        only: only.iter().map(|&name| name.to_owned()).collect(),
+    };
+    let commands = |auth: &Auth| {
+        auth.commands_of("clerk", "seats")
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
+    auth.apply(Kind::Allow(right("seats", &["mine", "hold"])))
+        .unwrap();
+    auth.apply(Kind::Allow(right("seats-2", &["buy"]))).unwrap();
+    assert_eq!(commands(&auth), "hold mine");
+    assert!(!auth.may_call("clerk", "seats"));
+
+    let refused = auth.apply(Kind::Forbid(right("seats", &["hold", "buy"])));
+    assert_eq!(refused, Err(AuthError::PermissionNotGranted));
+    assert_eq!(commands(&auth), "hold mine");
+    auth.apply(Kind::Forbid(right("seats", &["hold"]))).unwrap();
+    assert_eq!(commands(&auth), "mine");
+    auth.apply(Kind::Forbid(right("seats", &[]))).unwrap();
+    assert_eq!(commands(&auth), "");
+    assert_eq!(auth.commands_of("clerk", "seats-2").count(), 1);
+}

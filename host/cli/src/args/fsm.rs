@@ -11,13 +11,16 @@ use rkv_client::switch::Options;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Fsm {
-    /// Make a folder with a small state machine that builds
+    /// Make a folder with a small service that builds
     New {
         /// The new folder. Its name is that of the package
         folder: PathBuf,
         /// The address or the path of rkv's SDK [default: a copy in the new folder]
         #[arg(long, value_name = "SDK")]
         sdk: Option<String>,
+        /// A state machine that keeps its state in its own memory, instead of tables
+        #[arg(long)]
+        memory: bool,
     },
     /// Build the state machine in a folder, and print the path of the component
     Build {
@@ -38,7 +41,7 @@ pub(crate) enum Fsm {
     },
     /// Run a state machine on a node of its own, and take each version that is saved
     ///
-    /// Prints the module's log lines and events. The node and its state are gone at the end.
+    /// A service with tables runs beside the keys, under its own name. Prints the module's log lines and events. The node and its state are gone at the end.
     Dev {
         /// The component or core module, or the folder to build it from
         #[arg(default_value = ".")]
@@ -85,6 +88,8 @@ pub(crate) enum Fsm {
         on: On,
     },
     /// Check, upload, try and activate a module. Adds the state machine if there is none of this name
+    ///
+    /// Without --machine, a service with tables goes to the state machine of its own name, and leaves the keys alone.
     Ship(Ship),
     /// Print what the module has logged on a node, also the text of a panic
     Log {
@@ -224,6 +229,34 @@ pub(crate) enum Machine {
         module: PathBuf,
         #[command(flatten)]
         room: Room,
+    },
+    /// Print the tables, commands and queries of a service, and how far its jobs are
+    Describe {
+        /// The name of the state machine
+        name: String,
+    },
+    /// Run a command or query of a service, and print its result
+    Call {
+        /// The name of the state machine
+        name: String,
+        /// The name of the command or query
+        function: String,
+        /// Its arguments as a JSON object. `-` is standard input
+        #[arg(default_value = "{}")]
+        arguments: String,
+    },
+    /// Print the rows of a table, each as a line of JSON
+    Rows {
+        /// The name of the state machine
+        name: String,
+        /// The name of the table
+        table: String,
+        /// Only rows whose key begins with these values: a JSON array, or one value
+        #[arg(default_value = "", allow_negative_numbers = true)]
+        prefix: String,
+        /// At most so many [default: all]
+        #[arg(long, value_name = "NUMBER")]
+        limit: Option<u64>,
     },
     /// Print the raw pairs of a stored machine
     State {

@@ -108,6 +108,9 @@ pub(crate) struct Grant {
     /// For `call`: only this state machine [default: all]
     #[arg(long, value_name = "NAME", conflicts_with = "keys")]
     pub(crate) machine: Option<String>,
+    /// With --machine: only these commands and queries of a service, separated by commas
+    #[arg(long, value_name = "NAMES", requires = "machine")]
+    pub(crate) only: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]

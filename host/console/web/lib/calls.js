@@ -268,6 +268,31 @@ export const query = (machine, body) => ({
   body,
   isRead: true,
 });
+/** @param {string} machine */
+export const schema = (machine) => call("GET", ["machines", machine, "schema"], {}, ["machine", "describe"], machine);
+/** @param {string} machine @param {string} name @param {boolean} isQuery @param {string} json @returns {Call} */
+export const run = (machine, name, isQuery, json) => ({
+  ...call(
+    "POST",
+    ["machines", machine, isQuery ? "queries" : "commands", name],
+    {},
+    ["machine", "call"],
+    machine,
+    name,
+    json,
+  ),
+  body: fromText(json),
+  ...(isQuery ? { isRead: true } : { once: randomId() }),
+});
+/** @param {string} machine @param {string} table @param {string} prefix @param {string} [after] */
+export const rows = (machine, table, prefix, after = "") =>
+  call(
+    "GET",
+    ["machines", machine, "tables", table],
+    { prefix: fromText(prefix) || undefined, after: fromText(after) || undefined, limit: 50 },
+    ["machine", "rows"],
+    ...[machine, table, prefix].filter(Boolean),
+  );
 /** @param {string} machine @param {string} [after] */
 export const events = (machine, after) =>
   call("GET", ["machines", machine, "events"], { after }, ["fsm", "events", "--machine", machine]);
@@ -336,13 +361,13 @@ export function setKeys(gives, role, access, keys) {
   );
 }
 
-/** @param {boolean} gives @param {string} role @param {string} right @param {string} machine */
-export const setRight = (gives, role, right, machine = "") =>
+/** @param {boolean} gives @param {string} role @param {string} right @param {string} machine @param {string} only */
+export const setRight = (gives, role, right, machine = "", only = "") =>
   call(
     gives ? "PUT" : "DELETE",
     ["roles", role, "rights", right],
-    { machine: fromText(machine) || undefined },
-    ["role", gives ? "grant" : "revoke", ...(machine ? ["--machine", machine] : [])],
+    { machine: fromText(machine) || undefined, only: fromText(only) || undefined },
+    ["role", gives ? "grant" : "revoke", ...(machine ? ["--machine", machine] : []), ...(only ? ["--only", only] : [])],
     role,
     right,
   );

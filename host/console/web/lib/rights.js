@@ -58,6 +58,16 @@ export function forCalls(machine, isStore) {
 }
 
 /**
+ * A command or query of a service, or without a name any of them.
+ * @param {string} machine @param {string} [name]
+ */
+export function forFunction(machine, name) {
+  /** @param {string} granted */
+  const fits = (granted) => (name ? granted === `${machine}/${name}` : granted.startsWith(`${machine}/`));
+  return session.me?.commands?.some(fits) ? null : forCalls(machine, false);
+}
+
+/**
  * A range as `rkv role grant` takes it, if it is a key or a prefix.
  * @param {Permission} permission
  */

@@ -32,7 +32,7 @@ const RIGHTS_MS = 5000;
 /** @param {Me} me */
 function showRights(me) {
   const keys = me.keys.map((it) => h("div", "", `${it.access} `, h("code", "", rangeText(it))));
-  const others = [...me.rights, ...me.machines.map((name) => `call ${name}`)];
+  const others = [...me.rights, ...[...me.machines, ...(me.commands ?? [])].map((name) => `call ${name}`)];
   tell(
     `Signed in as ${me.user}`,
     facts([

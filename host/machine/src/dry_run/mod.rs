@@ -8,6 +8,7 @@ mod stop;
 
 use std::time::{Duration, Instant};
 
+use rkv_schema::{CATALOG_KEY, Catalog, Outlook, SCHEMA_KEY, Schema};
 use rkv_state::{Opening, Proof, Refusal, Rules, Saved, Setup, StateError};
 use rkv_types::{Description, Limits, ModuleId};
 use rkv_wasm::Context;
@@ -69,6 +70,9 @@ pub struct DryRun {
     /// What it makes of the newest commands, if that was asked for and there are any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replay: Option<Comparison>,
+    /// What the activation does to the tables of a module that has some.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tables: Option<Outlook>,
 }
 
 fn in_ms(duration: Duration) -> u64 {
@@ -131,6 +135,11 @@ fn restore(
         Ok((migrated, memory_bytes)) => {
             (tried.migrated_bytes, tried.memory_bytes) = (migrated.bytes(), memory_bytes);
             tried.state_changed = saved.map_or(Ok(false), |saved| differ(&saved, &migrated))?;
+            match outlook(&migrated)? {
+                Some(Ok(tables)) => tried.tables = Some(tables),
+                Some(Err(broken)) => tried.reason = Some(broken.to_string()),
+                None => {}
+            }
             if let Err(error) = read_back(setup, &migrated) {
                 tried.cannot_read_itself = true;
                 tried.reason = Some(format!(
@@ -164,6 +173,22 @@ fn migrate(
     }
 }
 
+fn has_tables(state: &Saved) -> bool {
+    let mut protocols = state.description().protocols.iter();
+    protocols.any(|it| it == rkv_schema::PROTOCOL)
+}
+
+/// What a module with tables has written when it took over the state.
+fn outlook(migrated: &Saved) -> Result<Option<Result<Outlook, rkv_schema::Broken>>, StateError> {
+    let Some((view, _)) = migrated.map().filter(|_| has_tables(migrated)) else {
+        return Ok(None);
+    };
+    let mut map = rkv_map::Map::from(view);
+    let schema = Schema::parse(map.get(SCHEMA_KEY)?.as_deref());
+    let catalog = Catalog::parse(map.get(CATALOG_KEY)?.as_deref());
+    Ok(Some(schema.and_then(|it| Ok(Outlook::new(it, catalog?)))))
+}
+
 fn read_back(setup: &Setup, saved: &Saved) -> Result<(), StateError> {
     if saved.description().stored {
         return Ok(());
@@ -184,6 +209,10 @@ fn refusal(error: StateError) -> Result<Refusal, FsmError> {
 
 /// Whether two complete snapshots of the same schema have other bytes.
 fn differ(left: &Saved, right: &Saved) -> Result<bool, StateError> {
+    // The schema is part of the map, and the module itself refuses what it would misread.
+    if has_tables(right) {
+        return Ok(false);
+    }
     if let (Some((left, _)), Some((right, _))) = (left.map(), right.map()) {
         return Ok(left.accounts().live != right.accounts().live);
     }

@@ -141,10 +141,15 @@ impl FsmHandle {
     ) -> Result<Replies, FsmError> {
         failpoint::crash_at("apply-before");
         let (started, published) = (Instant::now(), &self.0.published);
+        let set_back_at = machine.fsm.set_back_at;
         let applied = machine.apply(&batch.steps)?;
         machine.advance(upto);
         if let Some(index) = applied.resumed_at {
             published.events.jump(index);
+        }
+        // A listener's copy of the rows has changes that the state has lost.
+        if machine.fsm.set_back_at != set_back_at && machine.fsm.has_tables() {
+            published.events.jump(machine.fsm.set_back_at);
         }
         published.events.push(applied.events);
         if let Some(last) = batch.steps.last().filter(|_| machine.halted().is_none()) {

@@ -8,7 +8,7 @@ use rkv_state::{Command, Failed, Outcome, Rules, State, StateError};
 use rkv_types::clock::Time;
 use rkv_types::failpoint;
 use rkv_wasm::{Context, Event};
-use rkv_wire::{LogId, Reply};
+use rkv_wire::{LogId, Reply, versions};
 
 use super::FsmState;
 use crate::log::Step;
@@ -45,6 +45,8 @@ struct Planned<'a> {
     command: &'a rkv_wire::Command,
     context: Context,
     time: Time,
+    /// The steady time by which its key ages.
+    key_ms: u64,
     /// Its key, if the reply is to be remembered.
     key: Option<Cow<'a, str>>,
     /// `None` if the module gets it.
@@ -86,10 +88,7 @@ impl FsmState {
             self.commands += 1;
             let context = planned.context;
             if let Some(key) = &planned.key {
-                let (bytes, at) = (
-                    &planned.command.bytes,
-                    (context.index, context.time.steady_ms),
-                );
+                let (bytes, at) = (&planned.command.bytes, (context.index, planned.key_ms));
                 self.replies.add(key, bytes, at, &reply, rules);
             }
             let has_trapped = was_executed && matches!(reply, Reply::Trapped(_));
@@ -120,11 +119,15 @@ impl FsmState {
         for (step, command) in steps.iter().map_while(|it| Some((it, it.command()?))) {
             time.advance(command.time());
             let context = self.context(step.id, time, step.seed);
-            let steady_ms = context.time.steady_ms;
+            // By a held clock, new keys would all be old at the moment when it goes on.
+            let key_ms = match step.log_version >= versions::HAS_COMMAND_RIGHTS {
+                true => time.steady_ms,
+                false => context.time.steady_ms,
+            };
             let mut key = key_of(command);
             let mut reply = left_out(step);
             if let (Some(own), Some(given)) = (&key, &command.idempotency_key) {
-                let known = self.replies.find(own, &command.bytes, steady_ms);
+                let known = self.replies.find(own, &command.bytes, key_ms);
                 let is_independent =
                     known.is_none() && keys.insert(given) && self.replies.has_room_for(keys.len());
                 if !is_independent && !plan.is_empty() {
@@ -132,7 +135,7 @@ impl FsmState {
                 }
                 if known.is_some() {
                     (key, reply) = (None, known);
-                } else if reply.is_none() && self.replies.is_full(steady_ms) {
+                } else if reply.is_none() && self.replies.is_full(key_ms) {
                     reply = Some(Reply::TooManyKeys);
                 }
             }
@@ -140,6 +143,7 @@ impl FsmState {
                 command,
                 context,
                 time,
+                key_ms,
                 key,
                 reply,
             });
@@ -187,5 +191,57 @@ fn reply_of(response: rkv_state::Response) -> Reply {
         Ok(response) => Reply::Response(response.into()),
         Err(Failed::Refused(failure)) => Reply::Refused(failure),
         Err(Failed::Trapped(kind)) => Reply::Trapped(kind),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rkv_wire::Proposal;
+
+    use super::*;
+
+    struct Done;
+
+    impl Executor for Done {
+        fn execute(&mut self, run: &[Command], _: Rules) -> Result<Vec<Outcome>, StateError> {
+            let done = |_| Outcome {
+                response: Ok(Vec::new()),
+                events: Vec::new(),
+            };
+            Ok(run.iter().map(done).collect())
+        }
+    }
+
+    fn is_executed(fsm: &mut FsmState, index: u64, log_version: u32) -> bool {
+        let command = rkv_wire::Command {
+            steady_ms: 3_600_000,
+            idempotency_key: Some("key".to_owned()),
+            ..Default::default()
+        };
+        let step = Step {
+            id: LogId::new_term_index(1, index),
+            log_version,
+            proposal: Some(Proposal::Command(command)),
+            verdict: None,
+            seed: 0,
+        };
+        let handled = fsm.admit(&[step], Rules::Roomy, Some(&mut Done), |_| None);
+        handled.unwrap()[0].was_executed
+    }
+
+    #[test]
+    fn a_key_outlasts_the_end_of_a_long_hold_except_in_older_logs() {
+        for (version, twice) in [
+            (versions::HAS_COMMAND_RIGHTS, false),
+            (versions::HAS_MAPS, true),
+        ] {
+            let mut fsm = FsmState {
+                held_ms: Some(0),
+                ..FsmState::default()
+            };
+            assert!(is_executed(&mut fsm, 1, version));
+            fsm.held_ms = None;
+            assert_eq!(is_executed(&mut fsm, 2, version), twice);
+        }
     }
 }

@@ -117,6 +117,12 @@ impl FsmState {
         active.is_some_and(|active| active.description.stored)
     }
 
+    /// Whether the active module has tables.
+    pub(crate) fn has_tables(&self) -> bool {
+        let mut protocols = self.active.iter().flat_map(|it| &it.description.protocols);
+        protocols.any(|it| it == rkv_schema::PROTOCOL)
+    }
+
     /// The first entry whose snapshot a replay can start from: none from before the present state, or of a stored machine.
     pub(crate) fn first_base(&self) -> LogIndex {
         let active = self.active.as_deref();

@@ -139,7 +139,7 @@ impl World<'_> {
         let keys = &self.model.keys[name];
         let is_known = request
             .key()
-            .and_then(|key| keys.known(key, self.clock_of(name)));
+            .and_then(|key| keys.known(key, self.model.key_ms(name, self.steady_ms)));
         let is_plain = is_known.is_none() && self.model.state.machines[name].module.is_some();
         let revision = self.model.auth_revision;
         match request.caller {
@@ -147,10 +147,6 @@ impl World<'_> {
             Some(_) if is_plain && self.chance(20) => self.rng.u64(1..=revision),
             Some(_) => revision,
         }
-    }
-
-    fn clock_of(&self, name: Name) -> u64 {
-        self.model.state.machines[name].rows.clock(self.steady_ms)
     }
 
     /// Sends an earlier key again, mostly with the same command.
@@ -172,7 +168,7 @@ impl World<'_> {
         let (Some(keys), Some(key)) = (self.model.keys.get(name), request.key()) else {
             return;
         };
-        match keys.memory(key, self.clock_of(name)) {
+        match keys.memory(key, self.model.key_ms(name, self.steady_ms)) {
             Memory::Uncertain => return,
             Memory::Forgotten if !self.is_predictable(name, request.op) => return,
             Memory::Known | Memory::Forgotten => self.record.history.count("repetition"),

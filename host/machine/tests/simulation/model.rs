@@ -217,16 +217,24 @@ impl Model {
         self.state.machines.get_mut(name).unwrap()
     }
 
+    /// The time by which the idempotency keys of a machine age.
+    pub(crate) fn key_ms(&self, name: Name, steady_ms: u64) -> u64 {
+        match self.state.machines.get(name) {
+            Some(machine) if !self.state.has_new_rules => machine.rows.clock(steady_ms),
+            _ => steady_ms,
+        }
+    }
+
     pub(crate) fn command(&mut self, name: Name, request: Request, context: Context) -> Expected {
+        let of_keys = Context {
+            steady_ms: self.key_ms(name, context.steady_ms),
+            ..context
+        };
         let Some(machine) = self.state.machines.get_mut(name) else {
             return Expected::Rejected;
         };
         let keys = self.keys.get_mut(name).unwrap();
         let steady_ms = machine.rows.clock(context.steady_ms);
-        let context = Context {
-            steady_ms,
-            ..context
-        };
         machine.commands += 1;
         if machine.is_quarantined {
             return Expected::Unapplied;
@@ -236,7 +244,7 @@ impl Model {
         }
         match request
             .key()
-            .and_then(|key| keys.known(key, context.steady_ms))
+            .and_then(|key| keys.known(key, of_keys.steady_ms))
         {
             Some(first) if first.op != request.op => return Expected::Exactly(Reply::KeyReused),
             Some(first) => return Expected::Repeated(first.index, first.reply.clone()),
@@ -246,9 +254,13 @@ impl Model {
             return Expected::Exactly(Reply::RightsChanged);
         }
         machine.kept.take_if(|kept| kept.has_expired(steady_ms));
-        let reply = machine.rows.apply(request.op, context);
+        let of_module = Context {
+            steady_ms,
+            ..context
+        };
+        let reply = machine.rows.apply(request.op, of_module);
         if let Some(key) = request.key() {
-            keys.add(key, request.op, context, reply.clone());
+            keys.add(key, request.op, of_keys, reply.clone());
         }
         Expected::Exactly(reply)
     }

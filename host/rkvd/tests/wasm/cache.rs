@@ -96,13 +96,13 @@ fn the_folder_is_closed_to_other_users() {
 fn only_so_many_entries_are_kept() {
     let dir = TempDir::new().expect("a folder");
     let engine = Engine::new(Some(dir.path().to_owned())).expect("an engine");
-    for n in 0..18 {
+    for n in 0..34 {
         let wasm = guest(&[("apply", &format!("(drop (i32.const {n}))"))]);
         engine
             .load(&wasm, MAX_MODULE_BYTES)
             .expect("the module is good");
     }
-    assert_eq!(entries(dir.path()).len(), 16);
+    assert_eq!(entries(dir.path()).len(), 32);
 }
 
 #[test]

@@ -10,7 +10,6 @@ macro_rules! guests {
 
 guests! {
     faulty: "rkv-faulty",
-    ledger: "rkv-example-ledger",
     lock: "rkv-example-lock",
     quota: "rkv-quota",
     rate_limiter: "rkv-example-rate-limiter",

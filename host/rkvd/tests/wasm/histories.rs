@@ -24,7 +24,7 @@ impl Subject {
     }
 }
 
-/// The bundled store and every example. None of them ever traps.
+/// The bundled store and examples of memory machines. None of them ever traps.
 pub(crate) fn examples() -> Vec<Subject> {
     let subject = |name, wasm, commands| Subject {
         name,
@@ -34,7 +34,6 @@ pub(crate) fn examples() -> Vec<Subject> {
     vec![
         subject("kv", rkv_guest_tools::guest("rkv-kv"), kv),
         subject("quota", guests::quota(), kv),
-        subject("ledger", guests::ledger(), ledger),
         subject("lock", guests::lock(), lock),
         subject("rate-limiter", guests::rate_limiter(), rate_limiter),
     ]
@@ -67,18 +66,6 @@ fn name(rng: &mut Rng) -> &'static str {
     ["alice", "bob", "carol", "dave", ""][rng.usize(..5)]
 }
 
-fn ledger(_: &Description, rng: &mut Rng) -> Vec<Vec<u8>> {
-    lines(rng, |_, rng| {
-        let (from, to, amount) = (name(rng), name(rng), rng.usize(..60));
-        match rng.usize(..20) {
-            0..3 => format!(r#"{{"open":{{"account":"{to}"}}}}"#),
-            3..9 => format!(r#"{{"deposit":{{"account":"{to}","amount":{amount}}}}}"#),
-            _ => format!(r#"{{"transfer":{{"from":"{from}","to":"{to}","amount":{amount}}}}}"#),
-        }
-    })
-}
-
-/// A token is the number of the entry that acquired the lock.
 fn lock(_: &Description, rng: &mut Rng) -> Vec<Vec<u8>> {
     lines(rng, |number, rng| {
         let (lock, owner) = (name(rng), name(rng));

@@ -141,12 +141,19 @@ impl Caller {
         may.then_some(()).ok_or(Refused::Denied)
     }
 
-    /// Fails unless the caller may call a state machine beside the main one.
-    pub(crate) fn expect_to_call(&self, auth: &Auth, machine: &MachineName) -> Result<(), Refused> {
+    /// Fails unless the caller may call a state machine beside the main one, or has the right to one of its commands or
+    /// queries that `is_enough`.
+    pub(crate) fn expect_to_call(
+        &self,
+        auth: &Auth,
+        machine: &MachineName,
+        is_enough: impl Fn(&str) -> bool,
+    ) -> Result<(), Refused> {
         if !auth.enabled {
             return Ok(());
         }
-        let may = auth.may_call(self.user(auth)?, machine.as_str());
+        let (user, machine) = (self.user(auth)?, machine.as_str());
+        let may = auth.may_call(user, machine) || auth.commands_of(user, machine).any(is_enough);
         may.then_some(()).ok_or(Refused::Denied)
     }
 

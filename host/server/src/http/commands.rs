@@ -8,6 +8,7 @@ use super::machines::Target;
 use super::options::Forwarded;
 use super::parameters::Parameters;
 use super::problem::Problem;
+use crate::kv::Part;
 
 pub(super) async fn apply(
     api: Api,
@@ -17,7 +18,10 @@ pub(super) async fn apply(
 ) -> Result<Bytes, Problem> {
     let limit = api.limits.max_body_bytes;
     let body = api.bodies.read(body, "the command", limit).await?;
-    Ok(api.kv.apply(&machine, body.bytes.clone(), command).await?)
+    Ok(api
+        .kv
+        .apply(&machine, Part::All, body.bytes.clone(), command)
+        .await?)
 }
 
 pub(super) async fn query(
@@ -31,6 +35,6 @@ pub(super) async fn query(
     let consistency = parameters.consistency()?;
     Ok(api
         .kv
-        .query(&machine, query.bytes.clone(), consistency)
+        .query(&machine, Part::All, query.bytes.clone(), consistency)
         .await?)
 }

@@ -31,10 +31,7 @@ impl From<kv::Error> for Problem {
                     .not_applied()
             }
             kv::Error::NotKv => not_kv(detail),
-            kv::Error::BrokenModule => {
-                let title = "The module broke its protocol";
-                Self::new(StatusCode::BAD_GATEWAY, "broken_module", title, detail)
-            }
+            kv::Error::BrokenModule => broken_module(detail),
             kv::Error::TooManyListeners { limit } | kv::Error::TooManyScans { limit } => {
                 Self::overloaded(detail, limit)
             }
@@ -46,6 +43,17 @@ impl From<kv::Error> for Problem {
             kv::Error::Write(error) => error.into(),
         }
     }
+}
+
+impl From<rkv_schema::Broken> for Problem {
+    fn from(broken: rkv_schema::Broken) -> Self {
+        broken_module(broken.to_string()).not_applied()
+    }
+}
+
+fn broken_module(detail: String) -> Problem {
+    let title = "The module broke its protocol";
+    Problem::new(StatusCode::BAD_GATEWAY, "broken_module", title, detail)
 }
 
 impl From<admin::Error> for Problem {

@@ -18,6 +18,7 @@ use super::json::Key;
 use super::machines::Target;
 use super::parameters::Parameters;
 use super::problem::Problem;
+use crate::kv::Part;
 use crate::streams::{End, until};
 use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange, MachineHandle, ReadError};
 
@@ -45,7 +46,7 @@ pub(super) async fn listen(
     let events = stream::unfold(Some(listener), async |listener| {
         let (mut feed, kv, machine) = listener?;
         let event = feed.next().await?;
-        Some(match kv.expect_right_to_call(&machine) {
+        Some(match kv.expect_right_to_call(&machine, Part::All) {
             Ok(_) => (event, Some((feed, kv, machine))),
             Err(refused) => (Ok(failed(&refused.to_string())), None),
         })

@@ -46,6 +46,18 @@ impl FromRequestParts<Api> for Id {
     }
 }
 
+/// The part `{name}` of the path of a request.
+pub(super) struct Name(pub(super) String);
+
+impl FromRequestParts<Api> for Name {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, Problem> {
+        let name = path_part(parts, api, "name").await?;
+        Ok(Self(name.unwrap_or_default()))
+    }
+}
+
 async fn path_part(parts: &mut Parts, api: &Api, name: &str) -> Result<Option<String>, Problem> {
     let path = RawPathParams::from_request_parts(parts, api).await;
     let path = path.map_err(|error| Problem::bad_request(error.to_string()))?;

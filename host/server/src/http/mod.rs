@@ -34,6 +34,7 @@ mod route;
 mod routes;
 mod state;
 mod status;
+mod tables;
 pub(crate) mod tls;
 mod txn;
 mod users;
@@ -117,6 +118,7 @@ pub(crate) struct Shared {
     console: Option<Files>,
     /// The description of the API, made at the first request for it.
     description: OnceLock<Bytes>,
+    schemas: tables::Schemas,
 }
 
 impl Api {
@@ -157,6 +159,7 @@ impl Api {
             report,
             console,
             description: OnceLock::new(),
+            schemas: tables::Schemas::default(),
         };
         Self {
             kv,

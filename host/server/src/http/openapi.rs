@@ -142,6 +142,9 @@ fn body(route: &Route) -> Option<Value> {
     match &*main_path(route) {
         "/keys/{key}" | "/key/{key}" if is_write => bytes(),
         "/fsm/apply" | "/fsm/query" => bytes(),
+        "/fsm/commands/{name}" | "/fsm/queries/{name}" => {
+            Some(json!({ "application/json": { "schema": { "type": "object" } } }))
+        }
         "/fsm/modules" if is_write => Some(json!({ "application/wasm": {} })),
         "/keys" if is_write => Some(json!({ "application/json": { "schema": {
             "type": "object",
@@ -189,7 +192,7 @@ fn answers(route: &Route) -> Value {
     }
 }
 
-fn problem() -> Value {
+pub(super) fn problem() -> Value {
     let text = json!({ "type": "string" });
     json!({
         "type": "object",
@@ -201,11 +204,14 @@ fn problem() -> Value {
             "detail": text,
             "code": text,
             "retryable": { "type": "boolean" },
-            "outcome": { "enum": ["not_applied", "unknown", "applied"] },
+            "outcome": { "type": "string", "enum": ["not_applied", "unknown", "applied"] },
             "leader": text,
             "limit": { "type": "integer" },
             "revision": { "type": "integer" },
-            "failure": { "type": "object" },
+            "failure": {
+                "type": "object",
+                "properties": { "code": { "type": "integer" }, "message": text },
+            },
             "request_id": text,
         },
     })

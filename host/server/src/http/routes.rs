@@ -12,8 +12,8 @@ use super::problem::Problem;
 use super::route::{Names, Route, RouteTable};
 use super::{
     Api, activation, backup, body, certificates, commands, console, events, health, history, join,
-    keys, leases, lists, machines, members, metrics, modules, openapi, state, status, txn, users,
-    whoami,
+    keys, leases, lists, machines, members, metrics, modules, openapi, state, status, tables, txn,
+    users, whoami,
 };
 use crate::access::Needs;
 use rkv_auth::Right;
@@ -159,6 +159,11 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/machines/{machine}/query" KEYS, &["consistency"] => commands::query: "Sends a query to a state machine";
         GET "/machines/{machine}/events" KEYS, &["key", "prefix", "after"] => events::listen: "Streams the events of a state machine";
         GET "/machines/{machine}/state" ROOT, PAIRS => state::browse: "Lists the raw pairs of a stored machine";
+        POST "/machines/{machine}/commands/{name}" KEYS, &[] => tables::command: "Runs a command of a state machine with tables";
+        POST "/machines/{machine}/queries/{name}" KEYS, &["consistency"] => tables::query: "Runs a query of a state machine with tables";
+        GET "/machines/{machine}/schema" KEYS, &["consistency"] => tables::schema: "Describes the tables, commands and queries of a state machine, and its jobs";
+        GET "/machines/{machine}/openapi.json" KEYS, &[] => tables::openapi: "Returns the OpenAPI document of a state machine with tables";
+        GET "/machines/{machine}/tables/{name}" ROOT, &["prefix", "after", "limit", "consistency"] => tables::rows: "Lists the rows of a table";
         GET "/machines/{machine}/log" MODULES, &["after", "node"] => modules::log: "Returns what the module of a state machine has logged on a node";
         POST "/machines/{machine}/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over a state machine";
         DELETE "/machines/{machine}/previous" MODULES, &[] => modules::drop_previous, by_leader: "Deletes the state that was kept for a rollback";
@@ -191,8 +196,8 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         DELETE "/roles/{name}" ROOT, &[] => users::delete_role: "Deletes a role";
         PUT "/roles/{name}/keys" ROOT, RANGE => users::grant: "Lets a role read or write keys";
         DELETE "/roles/{name}/keys" ROOT, RANGE => users::revoke: "Takes a range of keys from a role";
-        PUT "/roles/{name}/rights/{right}" ROOT, &["machine"] => users::allow: "Gives a right to a role";
-        DELETE "/roles/{name}/rights/{right}" ROOT, &["machine"] => users::forbid: "Takes a right from a role";
+        PUT "/roles/{name}/rights/{right}" ROOT, &["machine", "only"] => users::allow: "Gives a right to a role";
+        DELETE "/roles/{name}/rights/{right}" ROOT, &["machine", "only"] => users::forbid: "Takes a right from a role";
         GET "/tokens" USER, &[] => users::tokens, by_member: "Lists the tokens";
         POST "/tokens" USER, &["user", "name", "ttl"] => users::add_token: "Makes a token for a program";
         DELETE "/tokens" USER, &["user", "name"] => users::end_token: "Ends tokens of a user";

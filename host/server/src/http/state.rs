@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use rkv_raft::ReadError;
+use rkv_raft::{MachineHandle, ReadError};
 use serde::Serialize;
 
 use super::json::{Key, Value, Values, preview};
@@ -11,6 +11,8 @@ use super::machines::Target;
 use super::parameters::Parameters;
 use super::problem::Problem;
 use crate::kv::Consistency;
+
+pub(super) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// The pairs of a page unless the client wants another number, and the most that it gets.
 const DEFAULT_PAIRS: u32 = 100;
@@ -33,33 +35,53 @@ struct Page<'a> {
     more: bool,
 }
 
-pub(super) async fn browse(
-    Target(machine): Target,
-    parameters: Parameters,
-) -> Result<Response, Problem> {
-    let (prefix, after) = (parameters.bytes("prefix"), parameters.bytes("after"));
-    let most = parameters.limit()?.unwrap_or(DEFAULT_PAIRS).min(MAX_PAIRS);
-    let (values, consistency) = (
-        parameters.values_or(Values::Whole)?,
-        parameters.consistency()?,
-    );
+pub(super) fn page_size(parameters: &Parameters) -> Result<usize, Problem> {
+    Ok(parameters.limit()?.unwrap_or(DEFAULT_PAIRS).min(MAX_PAIRS) as usize)
+}
+
+/// Waits until this node's state is as new as the client wants.
+pub(super) async fn catch_up(
+    machine: &MachineHandle,
+    parameters: &Parameters,
+) -> Result<(), Problem> {
+    let consistency = parameters.consistency()?;
     machine.wait_loaded().await?;
     if consistency == Consistency::Linearizable {
         machine.reads.catch_up().await?;
     }
-    let prefix = prefix.unwrap_or_default();
-    let page = machine
-        .fsm
-        .pairs(&prefix, after.as_deref(), most as usize)
-        .await;
+    Ok(())
+}
+
+/// Some pairs with a prefix, and whether there are more.
+pub(super) async fn pairs(
+    machine: &MachineHandle,
+    prefix: &[u8],
+    after: Option<&[u8]>,
+    most: usize,
+) -> Result<(Pairs, bool), Problem> {
+    let page = machine.fsm.pairs(prefix, after, most).await;
     let page = page.map_err(|error| ReadError::Quarantined(error.to_string()))?;
-    let (pairs, more) = page.ok_or_else(|| {
+    page.ok_or_else(|| {
         let detail = format!(
             "the state machine {} has no map: only its module can read a state that is in its memory",
             machine.fsm.name()
         );
         Problem::new(StatusCode::CONFLICT, "not_stored", "Not a stored machine", detail)
-    })?;
+    })
+}
+
+pub(super) async fn browse(
+    Target(machine): Target,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    let (prefix, after) = (parameters.bytes("prefix"), parameters.bytes("after"));
+    let (most, values) = (
+        page_size(&parameters)?,
+        parameters.values_or(Values::Whole)?,
+    );
+    catch_up(&machine, &parameters).await?;
+    let prefix = prefix.unwrap_or_default();
+    let (pairs, more) = pairs(&machine, &prefix, after.as_deref(), most).await?;
     let items = pairs.iter().map(|(key, value)| Pair {
         key: key.as_slice().into(),
         size: value.len(),

@@ -179,6 +179,9 @@ pub(super) struct Role {
     rights: Vec<&'static str>,
     /// The state machines that it may call without the right `call`.
     machines: Vec<String>,
+    /// Single commands and queries, as `machine/name`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    commands: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -217,6 +220,7 @@ pub(super) async fn roles(api: Api) -> Json<Vec<Role>> {
             .map(|(name, _)| name)
             .collect(),
         machines: role.machines.clone(),
+        commands: role.commands.clone(),
     };
     Json(auth.roles.iter().map(role).collect())
 }
@@ -291,11 +295,28 @@ fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight,
         Some(machine) => Some(machine_name(&machine)?.to_string()),
         None => None,
     };
+    let lists = parameters.texts("only")?;
+    let only: Vec<String> = lists
+        .iter()
+        .flat_map(|it| it.split(','))
+        .map(Into::into)
+        .collect();
+    if let Some(wrong) = only.iter().find(|it| !rkv_schema::is_name(it)) {
+        return Err(Problem::bad_request(format!(
+            "`{wrong:.200}` is not the name of a command or query: only=hold,mine names two"
+        )));
+    }
+    if machine.is_none() && !only.is_empty() {
+        return Err(Problem::bad_request(
+            "`only` needs the right `call` and a machine",
+        ));
+    }
     match RIGHTS.iter().find(|(known, _)| *known == name) {
         Some((_, right)) => Ok(RoleRight {
             role,
             right: (*right).into(),
             machine,
+            only,
         }),
         None => {
             let known = RIGHTS.map(|(name, _)| name).join(", ");

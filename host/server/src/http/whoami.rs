@@ -21,6 +21,9 @@ struct Me<'a> {
     rights: Vec<&'static str>,
     /// The state machines that it may call without the right `call`.
     machines: Vec<&'a str>,
+    /// Single commands and queries, as `machine/name`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    commands: Vec<&'a String>,
     keys: Vec<Range<'a>>,
 }
 
@@ -86,6 +89,7 @@ pub(super) async fn whoami(api: Api) -> Result<Response, Problem> {
             .flat_map(|role| &role.machines)
             .map(String::as_str)
             .collect(),
+        commands: roles.iter().flat_map(|role| &role.commands).collect(),
         keys: match root {
             true => vec![(&all).into()],
             false => permissions.map(Into::into).collect(),

@@ -34,6 +34,7 @@ use rkv_raft::{ClientCommand, Consensus, MachineHandle, ReadError, Reads};
 use rkv_types::config::RequestLimits;
 
 pub(crate) use browse::{Needle, Within};
+pub(crate) use calls::Part;
 pub(crate) use changes::Watch;
 pub(crate) use error::Error;
 pub(crate) use keys::{Found, Known, Precondition};

@@ -73,8 +73,13 @@ export async function rolesTab(done) {
       fields: [
         { name: "right", label: "Right", options: RIGHTS },
         { name: "machine", label: "Only this state machine", hint: "For call. Leave it empty for all." },
+        {
+          name: "only",
+          label: "Only these commands and queries",
+          hint: "Of a service with tables, separated by commas.",
+        },
       ],
-      calls: ({ right, machine }) => [calls.setRight(true, role, right, machine)],
+      calls: ({ right, machine, only }) => [calls.setRight(true, role, right, machine, only.replaceAll(" ", ""))],
       submit: "Grant",
       done: () => done("The right is granted."),
     });
@@ -97,7 +102,7 @@ export async function rolesTab(done) {
     });
 
   /** @param {Role} role */
-  const rightsOf = ({ name, keys, rights, machines }) => [
+  const rightsOf = ({ name, keys, rights, machines, commands: single = [] }) => [
     ...keys.map((range) => {
       const text = keysOf(range);
       if (text === null)
@@ -110,6 +115,7 @@ export async function rolesTab(done) {
     }),
     ...rights.map((right) => granted(name, right, () => calls.setRight(false, name, right))),
     ...machines.map((machine) => granted(name, `call ${machine}`, () => calls.setRight(false, name, "call", machine))),
+    ...single.map((it) => granted(name, `call ${it}`, () => calls.setRight(false, name, "call", ...it.split("/")))),
   ];
   const kind = "quiet";
   const rows = roles.map((role) => [

@@ -14,6 +14,7 @@ import { callTab } from "./call.js";
 import { eventsTab, logTab } from "./feeds.js";
 import { shipTab } from "./ship.js";
 import { stateTab } from "./state.js";
+import { tablesTab } from "./tables.js";
 import { moduleName, versionsTab } from "./versions.js";
 
 /** @type {[id: string, title: string, build: (machine: string) => HTMLElement][]} */
@@ -21,6 +22,7 @@ const TABS = [
   ["versions", "Versions", versionsTab],
   ["ship", "Ship", shipTab],
   ["call", "Commands and queries", callTab],
+  ["tables", "Tables", tablesTab],
   ["state", "State", stateTab],
   ["events", "Events", eventsTab],
   ["log", "Log", logTab],

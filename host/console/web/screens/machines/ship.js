@@ -20,6 +20,7 @@ import {
   problem,
   table,
 } from "../../ui/parts.js";
+import { jobsTable } from "./tables.js";
 import { afterSwitch, isStore, lastCopy, moduleName, shortId } from "./versions.js";
 
 /** @param {string} title @param {Child[]} content */
@@ -74,7 +75,7 @@ const result = (text) =>
   /^\\x\w\w/.test(text) ? ["accepted, with a binary answer ", h("code", "hint", text)] : h("code", "", text);
 
 /** @param {DryRun} tried @returns {Child} */
-function findings({ accepted, reason, state_bytes: bytes, elapsed_ms: ms, state_changed: changed, replay }) {
+function findings({ accepted, reason, state_bytes: bytes, elapsed_ms: ms, state_changed: changed, replay, tables }) {
   if (!accepted) return notice("bad", h("strong", "", "It does not take over the state: "), reason);
   const warnings = [
     changed &&
@@ -82,6 +83,7 @@ function findings({ accepted, reason, state_bytes: bytes, elapsed_ms: ms, state_
     replay?.state_differs && "The same commands lead to another state, under the same schema.",
     replay?.refusals_change_state && "Commands that it refuses change its state, and that is not undone.",
     replay?.reason && `Not all commands were tried: ${replay.reason}`,
+    ...(tables?.warnings ?? []).map((it) => `For clients: ${it}`),
   ];
   const { commands: count = 0, differences = 0 } = replay ?? {};
   const first = replay?.first ?? [];
@@ -93,6 +95,15 @@ function findings({ accepted, reason, state_bytes: bytes, elapsed_ms: ms, state_
       badge("good", "Accepted"),
       ` It takes over the state of ${size(bytes)} in ${digits(ms)} ms. Writes wait about that long at the switch.`,
     ),
+    tables && [
+      tables.changes.length > 0 &&
+        h(
+          "ul",
+          "",
+          tables.changes.map((it) => h("li", "", it)),
+        ),
+      jobsTable(tables.jobs),
+    ],
     count === 0 && h("p", "hint", "The log has no recent commands to compare."),
     count > 0 &&
       h(

@@ -1,0 +1,60 @@
+//! `#[data]`.
+
+use proc_macro2::TokenStream;
+use quote::quote;
+use syn::{Attribute, Fields, Item, Result, parse_quote};
+
+use crate::misplaced;
+
+/// Puts the derives before the author's attributes, which may be theirs.
+pub(crate) fn derive(attributes: &mut Vec<Attribute>) {
+    let derives: [Attribute; 3] = [
+        parse_quote!(#[derive(
+            ::rkv_tables::serde::Serialize,
+            ::rkv_tables::serde::Deserialize,
+            ::rkv_tables::schemars::JsonSchema,
+        )]),
+        parse_quote!(#[serde(crate = "::rkv_tables::serde")]),
+        parse_quote!(#[schemars(crate = "::rkv_tables::schemars")]),
+    ];
+    attributes.splice(..0, derives);
+}
+
+pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStream> {
+    let (name, generics, key) = match item {
+        Item::Struct(it) => {
+            derive(&mut it.attrs);
+            let inner = match &it.fields {
+                Fields::Unnamed(fields) if fields.unnamed.len() == 1 => Some(&fields.unnamed[0].ty),
+                _ => None,
+            };
+            // With a lifetime, a bound that does not hold is no error until the type is used in a key.
+            let bound = quote!(where for<'a> #inner: ::rkv_tables::KeyPart);
+            let pack = quote!(::rkv_tables::KeyPart::pack(&self.0, key));
+            (&it.ident, &it.generics, inner.map(|_| (bound, pack)))
+        }
+        Item::Enum(it) => {
+            derive(&mut it.attrs);
+            let is_plain = it.variants.iter().all(|it| it.fields.is_empty());
+            let pack = quote!(::rkv_tables::generated::pack_variant(self, key));
+            (&it.ident, &it.generics, is_plain.then(|| (quote!(), pack)))
+        }
+        other => return misplaced(other, "`#[data]` belongs above a struct or an enum"),
+    };
+    if !options.is_empty() {
+        return misplaced(
+            options,
+            "`#[data]` has no options; write `#[serde(..)]` below it",
+        );
+    }
+    let Some((bound, pack)) = key.filter(|_| generics.params.is_empty()) else {
+        return Ok(quote!());
+    };
+    Ok(quote! {
+        impl ::rkv_tables::KeyPart for #name #bound {
+            fn pack(&self, key: &mut ::std::vec::Vec<u8>) {
+                #pack;
+            }
+        }
+    })
+}

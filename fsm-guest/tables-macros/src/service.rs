@@ -1,0 +1,254 @@
+//! `#[service]`.
+
+use proc_macro2::TokenStream;
+use quote::{format_ident, quote, quote_spanned};
+use syn::meta::ParseNestedMeta;
+use syn::parse::{Parse, Parser};
+use syn::spanned::Spanned;
+use syn::{
+    Attribute, Expr, FnArg, Ident, ImplItem, ImplItemFn, ItemImpl, Lit, LitStr, Pat, PatType, Path,
+    Result, ReturnType, Signature, Token, Type, Visibility,
+};
+
+use crate::{constant, misplaced, name_of};
+
+const FIRST_PARAMETER: &str =
+    "a command begins with `tx: &mut Tx`, and a query with `db: &Db`; remove `pub` from a helper";
+
+#[derive(Default)]
+struct Options {
+    name: Option<LitStr>,
+    protocols: Vec<LitStr>,
+    tables: Vec<Path>,
+    dropped: Vec<String>,
+    events: Vec<(Ident, Type)>,
+}
+
+impl Options {
+    fn add(&mut self, option: &ParseNestedMeta<'_>) -> Result<()> {
+        match option.path.require_ident()?.to_string().as_str() {
+            "name" => self.name = Some(option.value()?.parse()?),
+            "protocols" => self.protocols.extend(list::<LitStr>(option)?),
+            "tables" => self.tables.extend(list::<Path>(option)?),
+            "drop" => {
+                for name in list::<Ident>(option)? {
+                    self.dropped.push(name_of(&name)?);
+                }
+            }
+            "events" => option.parse_nested_meta(|event| {
+                if !event.input.peek(Token![=]) {
+                    return Err(event.error("name the type of its data, as in `events(sold = Booking)`"));
+                }
+                let name = event.path.require_ident()?.clone();
+                self.events.push((name, event.value()?.parse()?));
+                Ok(())
+            })?,
+            _ => return Err(option.error(
+                "unknown option; there are `tables(..)`, `events(..)`, `drop(..)`, `protocols(..)` and `name = \"..\"`",
+            )),
+        }
+        Ok(())
+    }
+}
+
+fn list<T: Parse>(option: &ParseNestedMeta<'_>) -> Result<Vec<T>> {
+    let content;
+    syn::parenthesized!(content in option.input);
+    let items = content.parse_terminated(T::parse, Token![,])?;
+    Ok(items.into_iter().collect())
+}
+
+pub(crate) fn expand(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
+    let functions = block.items.iter_mut().filter_map(|item| match item {
+        ImplItem::Fn(it) if matches!(it.vis, Visibility::Public(_)) => Some(take_attributes(it)),
+        _ => None,
+    });
+    let functions: Vec<ImplItemFn> = functions.collect();
+    if block.trait_.is_some() || !block.generics.params.is_empty() {
+        let fix = "a service is a plain `impl`, without a trait or generic parameters";
+        return misplaced(&block.self_ty, fix);
+    }
+    let mut parsed = Options::default();
+    syn::meta::parser(|option| parsed.add(&option)).parse2(options)?;
+    let (service, [mut structs, mut commands, mut queries]) =
+        (&block.self_ty, [const { Vec::new() }; 3]);
+    for function in &functions {
+        let calls = if is_command(&function.sig)? {
+            &mut commands
+        } else {
+            &mut queries
+        };
+        calls.push(call(service, function, &mut structs)?);
+    }
+    let (mut constants, mut events) = (Vec::new(), Vec::new());
+    for (ident, data) in &parsed.events {
+        let (name, constant) = (name_of(ident)?, constant("", ident));
+        let doc = format!("The events whose keys begin with `{name}/`.");
+        constants.push(quote! {
+            #[doc = #doc]
+            pub const #constant: ::rkv_tables::Event<#data> = ::rkv_tables::Event::new(#name);
+        });
+        events.push(quote!((#name, ::rkv_tables::generated::referenced::<#data>)));
+    }
+    let name = parsed.name.as_ref();
+    let name = name.map_or(quote!(env!("CARGO_PKG_NAME")), |name| quote!(#name));
+    let (protocols, tables, dropped) = (&parsed.protocols, &parsed.tables, &parsed.dropped);
+    Ok(quote! {
+        impl #service {
+            #(#constants)*
+        }
+
+        const _: () = {
+            #(#structs)*
+
+            #[automatically_derived]
+            impl ::rkv_tables::Service for #service {
+                const DEFINITION: &'static ::rkv_tables::generated::Definition = &::rkv_tables::generated::Definition {
+                    name: #name,
+                    version: env!("CARGO_PKG_VERSION"),
+                    protocols: &[#(#protocols),*],
+                    tables: &[#(::rkv_tables::generated::TableInfo::of::<#tables>()),*],
+                    dropped: &[#(#dropped),*],
+                    commands: &[#(#commands),*],
+                    queries: &[#(#queries),*],
+                    events: &[#(#events),*],
+                };
+            }
+        };
+
+        ::rkv_tables::rkv_fsm::export_stored!(::rkv_tables::Machine<#service>);
+    })
+}
+
+/// Returns a function as it is, and removes the attributes of its parameters that Rust does not know.
+fn take_attributes(function: &mut ImplItemFn) -> ImplItemFn {
+    let whole = function.clone();
+    for parameter in &mut function.sig.inputs {
+        if let FnArg::Typed(parameter) = parameter {
+            let ours = ["arguments", "doc", "schemars", "serde"];
+            let attributes = &mut parameter.attrs;
+            attributes.retain(|it| !ours.iter().any(|name| it.path().is_ident(name)));
+        }
+    }
+    whole
+}
+
+fn is_command(signature: &Signature) -> Result<bool> {
+    let Some(first) = signature.inputs.first() else {
+        return misplaced(&signature.ident, FIRST_PARAMETER);
+    };
+    if let FnArg::Typed(parameter) = first
+        && let Type::Reference(reference) = &*parameter.ty
+        && let Type::Path(path) = &*reference.elem
+        && let Some(last) = path.path.segments.last()
+    {
+        match reference.mutability {
+            Some(_) if last.ident == "Tx" => return Ok(true),
+            None if last.ident == "Db" => return Ok(false),
+            _ => {}
+        }
+    }
+    misplaced(first, FIRST_PARAMETER)
+}
+
+/// The `Call` of a function. Adds the type of its arguments to `structs`.
+fn call(
+    service: &Type,
+    function: &ImplItemFn,
+    structs: &mut Vec<TokenStream>,
+) -> Result<TokenStream> {
+    let signature = &function.sig;
+    if let Some(word) = &signature.asyncness {
+        return misplaced(word, "a command or query cannot wait; remove `async`");
+    }
+    if !signature.generics.params.is_empty() {
+        return misplaced(
+            &signature.generics,
+            "a command or query cannot be generic; name its types",
+        );
+    }
+    let ReturnType::Type(_, returned) = &signature.output else {
+        return misplaced(
+            &signature.ident,
+            "a command or query returns a `Result`; add `-> Result<()>`",
+        );
+    };
+    let parameters = signature.inputs.iter().skip(1).filter_map(|it| match it {
+        FnArg::Typed(parameter) => Some(parameter),
+        FnArg::Receiver(_) => None,
+    });
+    let parameters: Vec<&PatType> = parameters.collect();
+    let (ident, name) = (&signature.ident, name_of(&signature.ident)?);
+    let is_whole = |it: &Attribute| it.path().is_ident("arguments");
+    let whole = parameters.iter().find(|it| it.attrs.iter().any(is_whole));
+    let (arguments, values) = match whole {
+        Some(PatType { ty, .. }) if parameters.len() == 1 => (quote!(#ty), vec![quote!(arguments)]),
+        Some(whole) => {
+            return misplaced(
+                whole,
+                "`#[arguments]` has all arguments; move the others into its struct",
+            );
+        }
+        None => {
+            let type_name = format_ident!("ArgumentsOf_{name}");
+            let names = parameters.iter().map(|it| argument(it));
+            let names = names.collect::<Result<Vec<&Ident>>>()?;
+            let fields = parameters.iter().zip(&names);
+            let fields =
+                fields.map(|(PatType { attrs, ty, .. }, name)| quote!(#(#attrs)* #name: #ty));
+            structs.push(quote! {
+                #[derive(::rkv_tables::serde::Deserialize, ::rkv_tables::schemars::JsonSchema)]
+                #[serde(crate = "::rkv_tables::serde", deny_unknown_fields, expecting = "an object")]
+                #[schemars(crate = "::rkv_tables::schemars")]
+                #[allow(non_camel_case_types, reason = "it has the name of its function")]
+                struct #type_name { #(#fields),* }
+            });
+            (
+                quote!(#type_name),
+                names.iter().map(|name| quote!(arguments.#name)).collect(),
+            )
+        }
+    };
+    let doc = documentation(&function.attrs);
+    let result =
+        quote_spanned!(returned.span()=> <#returned as ::rkv_tables::generated::Outcome>::Value);
+    let reply = quote_spanned!(returned.span()=> ::rkv_tables::generated::reply);
+    Ok(quote!(::rkv_tables::generated::Call {
+        name: #name,
+        doc: #doc,
+        arguments: ::rkv_tables::generated::inline::<#arguments>,
+        result: ::rkv_tables::generated::referenced::<#result>,
+        run: |tables, json| {
+            #[allow(unused_variables, reason = "there may be none")]
+            let arguments: #arguments = ::rkv_tables::generated::arguments(#name, json)?;
+            #reply(<#service>::#ident(tables, #(#values),*))
+        },
+    }))
+}
+
+fn argument(parameter: &PatType) -> Result<&Ident> {
+    if let Type::Reference(_) = &*parameter.ty {
+        let fix = "an argument owns its value; use `String` for `&str`, and `Vec<T>` for `&[T]`";
+        return misplaced(&parameter.ty, fix);
+    }
+    match &*parameter.pat {
+        Pat::Ident(name) => Ok(&name.ident),
+        other => misplaced(
+            other,
+            "clients send an argument by its name; write one here",
+        ),
+    }
+}
+
+fn documentation(attributes: &[Attribute]) -> String {
+    let lines = attributes.iter().filter(|it| it.path().is_ident("doc"));
+    let lines = lines.filter_map(|it| match &it.meta.require_name_value().ok()?.value {
+        Expr::Lit(syn::ExprLit {
+            lit: Lit::Str(line),
+            ..
+        }) => Some(line.value()),
+        _ => None,
+    });
+    let lines: Vec<String> = lines.map(|line| line.trim().to_owned()).collect();
+    lines.join("\n")
+}

@@ -1,0 +1,351 @@
+//! `#[table]`.
+
+use proc_macro2::{TokenStream, TokenTree};
+use quote::{ToTokens, quote, quote_spanned};
+use syn::ext::IdentExt;
+use syn::meta::ParseNestedMeta;
+use syn::parse::Parser;
+use syn::spanned::Spanned;
+use syn::{
+    Attribute, Error, GenericArgument, Ident, ItemStruct, LitInt, LitStr, Path, PathArguments,
+    Result, Token, Type,
+};
+
+use crate::{constant, data, misplaced, name_of};
+
+/// The most fields of a key or an index, as in `rkv_tables::Prefix`.
+const MAX_PARTS: usize = 5;
+
+const MARKS: [&str; 4] = ["key", "index", "unique", "timer"];
+
+#[derive(Clone)]
+struct Field {
+    ident: Ident,
+    stored: String,
+    ty: Type,
+}
+
+struct Index {
+    ident: Ident,
+    stored: String,
+    fields: Vec<Field>,
+    unique: bool,
+    timer: Option<Path>,
+}
+
+#[derive(Default)]
+struct Table {
+    name: Option<Ident>,
+    version: Option<LitInt>,
+    from: Option<Type>,
+    emits_changes: bool,
+    fields: Vec<Field>,
+    key: Vec<Field>,
+    indexes: Vec<Index>,
+}
+
+pub(crate) fn expand(options: TokenStream, row: &mut ItemStruct) -> Result<TokenStream> {
+    let is_mark = |it: &mut Attribute| MARKS.iter().any(|mark| it.path().is_ident(mark));
+    let fields = row.fields.iter_mut();
+    let marks = fields.map(|it| it.attrs.extract_if(.., is_mark).collect());
+    let marks: Vec<Vec<Attribute>> = marks.collect();
+    let own = row.attrs.iter().find(|it| it.path().is_ident("serde"));
+    let own = own.cloned();
+    data::derive(&mut row.attrs);
+    if let Some(attribute) = own {
+        return misplaced(attribute, "a table takes `#[serde(..)]` only on its fields");
+    }
+    if !row.generics.params.is_empty() {
+        return misplaced(&row.generics, "a table cannot be generic; use owned types");
+    }
+    let mut table = Table::default();
+    for (field, marks) in row.fields.iter().zip(marks) {
+        table.add_field(field, &marks)?;
+    }
+    syn::meta::parser(|option| table.add_option(&option)).parse2(options)?;
+    table.check(&row.ident)?;
+    table.implement(row)
+}
+
+impl Table {
+    fn add_field(&mut self, declared: &syn::Field, marks: &[Attribute]) -> Result<()> {
+        let Some(ident) = declared.ident.clone() else {
+            return misplaced(declared, "the fields of a table need names");
+        };
+        let field = Field {
+            stored: stored_name(declared)?.unwrap_or_else(|| ident.unraw().to_string()),
+            ty: declared.ty.clone(),
+            ident,
+        };
+        if let Some(float) = float_in(field.ty.to_token_stream()) {
+            let message = match marks.is_empty() {
+                true => format!("`{float}` cannot be stored, since JSON has no NaN; use `Finite`"),
+                false => format!("`{float}` cannot be part of a key; use an integer or a string"),
+            };
+            return misplaced(float, message);
+        }
+        for mark in marks {
+            let timer = match mark.path().is_ident("timer") {
+                true => Some(timer_of(mark, &field)?),
+                false => mark.meta.require_path_only().map(|_| None).map_err(|_| {
+                    let fix = "this takes no options; for several fields write `#[table(.., index(name(a, b)))]`";
+                    Error::new_spanned(mark, fix)
+                })?,
+            };
+            if mark.path().is_ident("key") {
+                self.key.push(field.clone());
+                continue;
+            }
+            self.indexes.push(Index {
+                ident: field.ident.clone(),
+                stored: field.stored.clone(),
+                fields: vec![field.clone()],
+                unique: mark.path().is_ident("unique"),
+                timer,
+            });
+        }
+        self.fields.push(field);
+        Ok(())
+    }
+
+    fn add_option(&mut self, option: &ParseNestedMeta<'_>) -> Result<()> {
+        let ident = option.path.require_ident()?;
+        let is_word = option.input.is_empty() || option.input.peek(Token![,]);
+        match ident.to_string().as_str() {
+            _ if self.name.is_none() && is_word => self.name = Some(ident.clone()),
+            "changes" if is_word => self.emits_changes = true,
+            "version" => self.version = Some(option.value()?.parse()?),
+            "from" => self.from = Some(option.value()?.parse()?),
+            kind @ ("index" | "unique") => {
+                option.parse_nested_meta(|index| self.add_index(&index, kind == "unique"))?;
+            }
+            _ => return Err(option.error(
+                "unknown option; there are `index(name(a, b))`, `unique(name(a, b))`, `changes`, `version = 2` and `from = Old`",
+            )),
+        }
+        Ok(())
+    }
+
+    fn add_index(&mut self, index: &ParseNestedMeta<'_>, unique: bool) -> Result<()> {
+        let (ident, mut fields) = (index.path.require_ident()?.clone(), Vec::new());
+        if !index.input.peek(syn::token::Paren) {
+            return misplaced(
+                ident,
+                "name the index and its fields, as in `index(name(a, b))`",
+            );
+        }
+        index.parse_nested_meta(|part| {
+            let Some(field) = self.fields.iter().find(|it| part.path.is_ident(&it.ident)) else {
+                let names: Vec<String> =
+                    self.fields.iter().map(|it| it.ident.to_string()).collect();
+                return Err(part.error(format!("no such field; there are {}", names.join(", "))));
+            };
+            fields.push(field.clone());
+            Ok(())
+        })?;
+        self.indexes.push(Index {
+            stored: name_of(&ident)?,
+            ident,
+            fields,
+            unique,
+            timer: None,
+        });
+        Ok(())
+    }
+
+    fn check(&self, row: &Ident) -> Result<()> {
+        if self.key.is_empty() {
+            return misplaced(
+                row,
+                "a table needs a key; write `#[key]` before one or more fields",
+            );
+        }
+        if let Some(field) = self.key.iter().find(|it| optional(&it.ty).is_some()) {
+            return misplaced(
+                &field.ty,
+                "a key cannot be optional; use `#[unique]` for this field",
+            );
+        }
+        let mut lists = self.indexes.iter().map(|it| &it.fields).chain([&self.key]);
+        if let Some(field) = lists.find_map(|fields| fields.get(MAX_PARTS)) {
+            let message = format!("a key or an index has at most {MAX_PARTS} fields");
+            return misplaced(&field.ident, message);
+        }
+        for (at, index) in self.indexes.iter().enumerate() {
+            let is_same = |it: &Index| it.ident == index.ident || it.stored == index.stored;
+            if self.indexes[..at].iter().any(is_same) {
+                let fix = "there is an index of this name already; `#[unique]` and `#[timer]` are indexes, too";
+                return misplaced(&index.ident, fix);
+            }
+            if index.ident == "key" {
+                let fix = "`BY_KEY` is the table's own key; write `#[table(.., index(name(key)))]`";
+                return misplaced(&index.ident, fix);
+            }
+        }
+        match (&self.from, self.version()?) {
+            (_, 0) => misplaced(&self.version, "versions begin at 1"),
+            (Some(from), 1) => misplaced(
+                from,
+                "`from` converts the version before; add `version = 2`",
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    fn version(&self) -> Result<u32> {
+        self.version.as_ref().map_or(Ok(1), LitInt::base10_parse)
+    }
+
+    fn implement(&self, row: &ItemStruct) -> Result<TokenStream> {
+        let (ident, visibility) = (&row.ident, &row.vis);
+        let Some(name) = &self.name else {
+            return misplaced(ident, "the table needs a name, as in `#[table(bookings)]`");
+        };
+        let (name, version, emits_changes) = (name_of(name)?, self.version()?, self.emits_changes);
+        let (key_names, key_types, pack_key) = parts(&self.key);
+        let former = self.from.as_ref().map_or(quote!(None), |old| {
+            quote_spanned!(old.span()=> Some(::rkv_tables::generated::Former {
+                describe: ::rkv_tables::generated::referenced::<#old>,
+                read: |row| ::rkv_tables::serde_json::from_slice::<#old>(row).map(<#ident as From<#old>>::from),
+            }))
+        });
+        let [mut infos, mut constants, mut packs, mut timers] = [const { Vec::new() }; 4];
+        for (at, index) in self.indexes.iter().enumerate() {
+            let (names, types, pack) = parts(&index.fields);
+            let (name, unique, timer) = (&index.stored, index.unique, index.timer.is_some());
+            infos.push(quote!(::rkv_tables::generated::IndexInfo {
+                name: #name, fields: #names, unique: #unique, timer: #timer,
+            }));
+            let (constant, doc) = (
+                constant("BY_", &index.ident),
+                format!("The index `{name}`."),
+            );
+            constants.push(quote! {
+                #[doc = #doc]
+                #visibility const #constant: ::rkv_tables::Index<Self, #types> = ::rkv_tables::Index::new(Some(#at));
+            });
+            packs.push(quote!(if index == #at { #pack }));
+            if let Some(function) = &index.timer {
+                let field = &index.fields[0].ident;
+                timers.push(quote!(if index == #at {
+                    let _: Option<::rkv_tables::Steady> = self.#field.take();
+                    let function: ::rkv_tables::generated::Timer<Self> = #function;
+                    return Some(function);
+                }));
+            }
+        }
+        Ok(quote! {
+            #[allow(dead_code, reason = "a timer or a unique index needs no query")]
+            impl #ident {
+                /// The rows by their own key.
+                #visibility const BY_KEY: ::rkv_tables::Index<Self, #key_types> = ::rkv_tables::Index::new(None);
+                #(#constants)*
+            }
+
+            #[automatically_derived]
+            #[allow(unused_variables, reason = "a table may have no index")]
+            impl ::rkv_tables::Table for #ident {
+                type Key = #key_types;
+                const LAYOUT: &'static ::rkv_tables::generated::Layout = &::rkv_tables::generated::Layout {
+                    name: #name,
+                    version: #version,
+                    key: #key_names,
+                    indexes: &[#(#infos),*],
+                    emits_changes: #emits_changes,
+                };
+                const FORMER: Option<::rkv_tables::generated::Former<Self>> = #former;
+
+                fn pack_key(&self, key: &mut Vec<u8>) {
+                    #pack_key
+                }
+
+                fn pack_index(&self, index: usize, key: &mut Vec<u8>) -> Option<()> {
+                    #(#packs)*
+                    Some(())
+                }
+
+                fn disarm(&mut self, index: usize) -> Option<::rkv_tables::generated::Timer<Self>> {
+                    #(#timers)*
+                    None
+                }
+            }
+        })
+    }
+}
+
+/// The stored names of some fields, the tuple of their types, and the statements that append them to `key`.
+fn parts(fields: &[Field]) -> (TokenStream, TokenStream, TokenStream) {
+    let names = fields.iter().map(|field| &field.stored);
+    let types = fields.iter().map(|it| optional(&it.ty).unwrap_or(&it.ty));
+    let packs = fields.iter().map(|Field { ident, ty, .. }| {
+        let (ty, value) = match optional(ty) {
+            Some(inner) => (inner, quote!(self.#ident.as_ref()?)),
+            None => (ty, quote!(&self.#ident)),
+        };
+        quote!(<#ty as ::rkv_tables::KeyPart>::pack(#value, key);)
+    });
+    (
+        quote!(&[#(#names),*]),
+        quote!((#(#types,)*)),
+        quote!(#(#packs)*),
+    )
+}
+
+/// The `T` of an `Option<T>`.
+fn optional(ty: &Type) -> Option<&Type> {
+    let Type::Path(path) = ty else { return None };
+    let last = path
+        .path
+        .segments
+        .last()
+        .filter(|it| it.ident == "Option")?;
+    match &last.arguments {
+        PathArguments::AngleBracketed(list) => match list.args.first()? {
+            GenericArgument::Type(inner) => Some(inner),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+fn float_in(tokens: TokenStream) -> Option<Ident> {
+    tokens.into_iter().find_map(|token| match token {
+        TokenTree::Ident(ident) if ident == "f32" || ident == "f64" => Some(ident),
+        TokenTree::Group(group) => float_in(group.stream()),
+        _ => None,
+    })
+}
+
+fn timer_of(mark: &Attribute, field: &Field) -> Result<Path> {
+    if optional(&field.ty).is_none() {
+        return misplaced(
+            &field.ty,
+            "a timer is cleared when it is due; use `Option<Steady>`",
+        );
+    }
+    let fix = "name the function that gets the row, as in `#[timer(Seats::expire)]`";
+    mark.parse_args().map_err(|_| Error::new_spanned(mark, fix))
+}
+
+/// The name of `#[serde(rename)]`. Refuses the options with which a row could lack a field, or hold another type than the
+/// schema says.
+fn stored_name(field: &syn::Field) -> Result<Option<String>> {
+    let mut name = None;
+    for attribute in field.attrs.iter().filter(|it| it.path().is_ident("serde")) {
+        attribute.parse_nested_meta(|option| {
+            let has_value = option.input.peek(Token![=]);
+            let value = has_value.then(|| option.value()?.parse::<LitStr>()).transpose()?;
+            match value {
+                _ if option.path.is_ident("default") => {}
+                Some(value) if option.path.is_ident("rename") && value.value() != "$v" => {
+                    name = Some(value.value());
+                }
+                _ => return Err(option.error(
+                    "a field of a table takes only `default` and `rename = \"..\"`; give it a type with `#[data]` for more",
+                )),
+            }
+            Ok(())
+        })?;
+    }
+    Ok(name)
+}

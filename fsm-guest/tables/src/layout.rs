@@ -1,0 +1,92 @@
+//! The keys of the map, as tuples, and the catalog. Later versions must read what this one writes.
+//!
+//! | key | value |
+//! | --- | --- |
+//! | `(0, "catalog")` | the [`Catalog`], which each call reads |
+//! | `(0, "id")` | the last number of `next_id` |
+//! | `(0, "next")` | no timer is due before this steady time |
+//! | `(0, "schema")` | the [schema](crate::schema), for the host |
+//! | `(0, "shapes")` | [what the rows may hold](crate::columns) |
+//! | `(0, "timers")` | the [timers that were set aside](crate::timers) |
+//! | `(table, key…)` | a row |
+//! | `(index, values…, key…)` | empty |
+//!
+//! Values are JSON.
+
+use std::collections::BTreeMap;
+
+use rkv_fsm::stored::Map;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::jobs::{Job, Kind};
+
+pub(crate) const CATALOG: &[u8] = b"\x14\x02catalog\0";
+pub(crate) const LAST_ID: &[u8] = b"\x14\x02id\0";
+pub(crate) const NEXT_TIMER: &[u8] = b"\x14\x02next\0";
+pub(crate) const SCHEMA: &[u8] = b"\x14\x02schema\0";
+pub(crate) const SHAPES: &[u8] = b"\x14\x02shapes\0";
+pub(crate) const TIMERS: &[u8] = b"\x14\x02timers\0";
+
+/// One of our own values, or its default.
+pub(crate) fn read<T: DeserializeOwned + Default>(map: &Map, key: &[u8]) -> T {
+    let parse = |bytes: Vec<u8>| {
+        let value = serde_json::from_slice(&bytes);
+        value.unwrap_or_else(|error| panic!("the value of {}: {error}", key.escape_ascii()))
+    };
+    map.get(key).map(parse).unwrap_or_default()
+}
+
+/// A panic is the way to undo a call.
+pub(crate) fn json(value: &impl Serialize) -> Vec<u8> {
+    let json = serde_json::to_vec(value);
+    json.unwrap_or_else(|error| panic!("a value cannot be written as JSON: {error}"))
+}
+
+/// Where tables and indexes are in the map.
+#[derive(Debug, Default, Clone, Serialize, Deserialize)]
+pub(crate) struct Catalog {
+    /// Also those that the active module does not use.
+    pub(crate) tables: BTreeMap<String, Place>,
+    /// No number is used twice: the keys of a deleted one may still be there.
+    pub(crate) last_id: u32,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) jobs: Vec<Job>,
+    /// The steady time of their next step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) jobs_ms: Option<u64>,
+}
+
+/// The numbers of a table and its indexes.
+#[derive(Debug, Default, Clone, Serialize, Deserialize)]
+pub(crate) struct Place {
+    pub(crate) id: u32,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) indexes: BTreeMap<String, u32>,
+    /// The fields that rows may have, and that the active module does not know.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) kept: Vec<String>,
+}
+
+impl Catalog {
+    pub(crate) fn new_id(&mut self) -> u32 {
+        self.last_id += 1;
+        self.last_id
+    }
+
+    pub(crate) fn is_building(&self, index: u32) -> bool {
+        let mut jobs = self.jobs.iter();
+        jobs.any(|job| job.kind == Kind::Build && job.id == index)
+    }
+
+    /// The job that converts the rows of a table, as long as some are of the version before.
+    pub(crate) fn conversion(&self, table: &str) -> Option<&Job> {
+        let mut jobs = self.jobs.iter();
+        jobs.find(|job| job.kind == Kind::Convert && job.table == table)
+    }
+
+    /// Has the host wake the machine for the next timer, or for the jobs.
+    pub(crate) fn wake(&self, map: &mut Map, timer_ms: Option<u64>) {
+        map.wake_at(timer_ms.into_iter().chain(self.jobs_ms).min());
+    }
+}

@@ -1,0 +1,106 @@
+//! A service as a stored machine.
+
+use std::marker::PhantomData;
+
+use rkv_fsm::stored::{Map, StoredMachine, check_adoptable};
+use rkv_fsm::{Context, Description, Events};
+
+use crate::db::Access;
+use crate::layout::{self, CATALOG, Catalog, json};
+use crate::timers::Timers;
+use crate::{Db, Result, Service, Tx, adopt, call, jobs};
+
+const PROTOCOL: &str = "rkv:tables@1";
+
+/// The stored machine of a service. `#[service]` exports it.
+#[derive(Debug)]
+pub struct Machine<S>(PhantomData<S>);
+
+impl<S: Service> Machine<S> {
+    pub(crate) fn transact<T>(
+        map: &mut Map,
+        now: &Context,
+        events: &mut Events,
+        run: impl FnOnce(&mut Tx<'_>) -> T,
+    ) -> T {
+        let catalog = layout::read(map, CATALOG);
+        let mut tx = Tx::new(map, now, S::DEFINITION, &catalog);
+        let result = run(&mut tx);
+        tx.finish(events);
+        result
+    }
+
+    pub(crate) fn read<T>(map: &Map, now: &Context, run: impl FnOnce(&Db<'_>) -> T) -> T {
+        run(&Db {
+            access: Access::Read(map),
+            now,
+            definition: S::DEFINITION,
+            catalog: &layout::read(map, CATALOG),
+        })
+    }
+}
+
+impl<S: Service> StoredMachine for Machine<S> {
+    fn describe() -> Description {
+        let protocols = S::DEFINITION.protocols.iter().chain([&PROTOCOL]);
+        Description {
+            name: S::DEFINITION.name.to_owned(),
+            version: S::DEFINITION.version.to_owned(),
+            // That of the layout. Each table has a version of its own.
+            schema: 1,
+            reads_schemas: vec![1],
+            protocols: protocols.map(|&name| name.to_owned()).collect(),
+        }
+    }
+
+    fn adopt(map: &mut Map, now: &Context, before: Option<&Description>) -> Result<()> {
+        check_adoptable(&Self::describe(), before)?;
+        adopt::adopt(map, now, S::DEFINITION)
+    }
+
+    fn apply(
+        map: &mut Map,
+        now: &Context,
+        command: Vec<u8>,
+        events: &mut Events,
+    ) -> Result<Vec<u8>> {
+        let (run, arguments) = call::find(S::DEFINITION.commands, "command", &command)?;
+        Self::transact(map, now, events, |tx| run(tx, arguments))
+    }
+
+    /// A trap leaves no trace of its cause, and a third one would stop the clock. So the second attempt does a part of the
+    /// first, and the third only notes what has failed. That takes a smaller step the next time, until one row is left.
+    fn wake(map: &mut Map, now: &Context, traps: u32, events: &mut Events) {
+        let definition = S::DEFINITION;
+        let mut catalog: Catalog = layout::read(map, CATALOG);
+        let mut timers = Timers::read(map);
+        let due = timers.due(map, definition, &catalog, now.steady_ms);
+        let is_job_due = catalog.jobs_ms.is_some_and(|ms| ms <= now.steady_ms);
+        let part = match is_job_due {
+            true => &due[..],
+            false => &due[..due.len() / 2],
+        };
+        let mut tx = Tx::new(map, now, definition, &catalog);
+        match traps {
+            0 => timers.run(&mut tx, &due),
+            1 if is_job_due || !part.is_empty() => timers.run_part(&mut tx, part, due.len()),
+            _ if part.is_empty() => timers.slow_down(&due),
+            _ => timers.slow_down(part),
+        }
+        tx.finish(events);
+        if is_job_due && traps < 2 {
+            match traps {
+                0 => jobs::step(map, now, definition, &mut catalog),
+                _ => jobs::slow_down(&mut catalog),
+            }
+            jobs::plan(map, now, definition, &mut catalog);
+            map.set(CATALOG, &json(&catalog));
+        }
+        timers.save(map, definition, &catalog);
+    }
+
+    fn query(map: &Map, now: &Context, request: Vec<u8>) -> Result<Vec<u8>> {
+        let (run, arguments) = call::find(S::DEFINITION.queries, "query", &request)?;
+        Self::read(map, now, |db| run(db, arguments))
+    }
+}

@@ -1,0 +1,95 @@
+//! Describes a service: for the host in the dialect of OpenAPI 3.0, and as shapes for the next activation.
+
+use std::collections::BTreeMap;
+
+use schemars::generate::SchemaSettings;
+use schemars::{Schema, SchemaGenerator};
+use serde_json::{Map, Value, json};
+
+use crate::definition::{Call, Definition, Describe};
+use crate::shape::{Fields, fields};
+
+/// A service's types.
+#[derive(Debug)]
+pub(crate) struct Described {
+    /// `tables`, `commands`, `queries`, `events` and `types`.
+    pub(crate) schema: Value,
+    /// For each table of the definition: its fields, and those of the version before.
+    pub(crate) tables: Vec<(Fields, Option<Fields>)>,
+    pub(crate) calls: BTreeMap<String, Fields>,
+}
+
+struct Generator(SchemaGenerator);
+
+impl Generator {
+    fn publish(&mut self, describe: Describe) -> Schema {
+        let mut schema = describe(&mut self.0);
+        for transform in self.0.transforms_mut() {
+            transform.transform(&mut schema);
+        }
+        schema
+    }
+
+    fn calls<Run>(&mut self, calls: &[Call<Run>]) -> Map<String, Value> {
+        let describe = |call: &Call<Run>| {
+            let (arguments, result) = (self.publish(call.arguments), self.publish(call.result));
+            let described = json!({ "doc": call.doc, "arguments": arguments, "result": result });
+            (call.name.to_owned(), described)
+        };
+        calls.iter().map(describe).collect()
+    }
+}
+
+pub(crate) fn describe(definition: &Definition) -> Described {
+    // Another generator, so that the types of the version before are not published.
+    let mut plain = SchemaGenerator::default();
+    let mut fields_of = |describe: Describe| {
+        let schema = describe(&mut plain);
+        fields(schema.as_value(), plain.definitions())
+    };
+    let tables = definition.tables.iter();
+    let tables = tables.map(|it| {
+        (
+            fields_of(it.describe),
+            it.describe_former.map(&mut fields_of),
+        )
+    });
+    let tables = tables.collect();
+    let commands = definition.commands.iter();
+    let commands = commands.map(|it| (format!("command {}", it.name), it.arguments));
+    let queries = definition.queries.iter();
+    let queries = queries.map(|it| (format!("query {}", it.name), it.arguments));
+    let calls = commands.chain(queries);
+    Described {
+        schema: schema(definition),
+        tables,
+        calls: calls.map(|(name, it)| (name, fields_of(it))).collect(),
+    }
+}
+
+fn schema(definition: &Definition) -> Value {
+    let mut generator = Generator(SchemaSettings::openapi3().into_generator());
+    let mut tables = Map::new();
+    for table in definition.tables {
+        let layout = table.layout;
+        let indexes: BTreeMap<_, _> = layout.indexes.iter().map(|it| (it.name, it)).collect();
+        let described = json!({
+            "row": generator.publish(table.describe),
+            "key": layout.key,
+            "version": layout.version,
+            "indexes": indexes,
+            "changes": layout.emits_changes,
+        });
+        tables.insert(layout.name.to_owned(), described);
+    }
+    let events = definition.events.iter();
+    let events = events.map(|(name, data)| (name, generator.publish(*data)));
+    let events: BTreeMap<_, _> = events.collect();
+    json!({
+        "tables": tables,
+        "commands": generator.calls(definition.commands),
+        "queries": generator.calls(definition.queries),
+        "events": events,
+        "types": generator.0.take_definitions(true),
+    })
+}

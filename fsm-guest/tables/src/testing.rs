@@ -1,0 +1,188 @@
+//! Runs a service in native tests.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
+
+use rkv_fsm::Context;
+use rkv_fsm::stored::testing::Host;
+use rkv_fsm::testing::context;
+use serde_json::Value;
+
+use crate::key::{numbered, skip, span_of};
+use crate::layout::{self, CATALOG, Catalog, SCHEMA};
+use crate::tx::entry;
+use crate::{Db, Machine, Result, Service, Steady, Tx};
+
+/// So many wakes without any time in between are a timer that is always due.
+const MAX_WAKES_AT_ONCE: u32 = 100_000;
+
+/// A service on a map in memory, with a clock that the test moves. There is no fuel.
+///
+/// After each change it compares all indexes with the rows, and panics if they differ.
+pub struct Test<S> {
+    host: Host<Machine<S>>,
+    now: Context,
+    events: Vec<rkv_fsm::Event>,
+}
+
+impl<S: Service> Test<S> {
+    /// Activates the service with empty tables.
+    ///
+    /// # Panics
+    ///
+    /// If it refuses that.
+    #[must_use]
+    pub fn new() -> Self {
+        let now = Context {
+            steady_ms: 0,
+            ..context(0)
+        };
+        let (host, events) = (Host::new(), Vec::new());
+        Self { host, now, events }
+    }
+
+    /// Makes this user the caller from now on.
+    pub fn user(&mut self, name: &str) -> &mut Self {
+        self.now.caller = Some(name.to_owned());
+        self
+    }
+
+    /// Runs a command.
+    ///
+    /// # Errors
+    ///
+    /// Those of the command. A panic has the code [`TRAPPED`](rkv_fsm::stored::testing::TRAPPED).
+    pub fn run<T>(&mut self, command: impl FnOnce(&mut Tx<'_>) -> Result<T>) -> Result<T> {
+        self.tick();
+        let now = &self.now;
+        let (result, events) =
+            (self.host).run(|map, events| Machine::<S>::transact(map, now, events, command));
+        self.events.extend(events);
+        self.check();
+        result
+    }
+
+    /// Runs a query.
+    pub fn read<T>(&self, query: impl FnOnce(&Db<'_>) -> T) -> T {
+        Machine::<S>::read(self.host.map(), &self.now, query)
+    }
+
+    /// Moves the clock, and runs the timers and jobs at their times.
+    ///
+    /// # Panics
+    ///
+    /// If a timer is due again and again without any time in between.
+    pub fn advance(&mut self, time: Duration) {
+        let (Steady(end_ms), mut at_once) = (Steady(self.now.steady_ms) + time, 0);
+        while let Some(due_ms) = self.host.wake_ms().filter(|due| *due <= end_ms) {
+            at_once = if due_ms > self.now.steady_ms {
+                0
+            } else {
+                at_once + 1
+            };
+            assert!(at_once < MAX_WAKES_AT_ONCE, "a timer is always due");
+            self.move_to(due_ms);
+            self.tick();
+        }
+        self.move_to(end_ms);
+        self.check();
+    }
+
+    /// The keys and data of the events since the last call of this.
+    pub fn events(&mut self) -> Vec<(String, Value)> {
+        let parsed = self.events.drain(..).map(|event| {
+            let data = serde_json::from_slice(&event.data).unwrap_or_default();
+            (String::from_utf8_lossy(&event.key).into_owned(), data)
+        });
+        parsed.collect()
+    }
+
+    /// Activates another version on a copy of the tables. That is also how a rollback works.
+    ///
+    /// # Errors
+    ///
+    /// If that version cannot use the rows.
+    pub fn activate<Next: Service>(&self) -> Result<Test<Next>> {
+        let next = Test {
+            host: self.host.activate(&self.now)?,
+            now: self.now.clone(),
+            events: self.events.clone(),
+        };
+        next.check();
+        Ok(next)
+    }
+
+    /// The schema that the host publishes, with the `changes` and `warnings` of the last activation.
+    #[must_use]
+    pub fn schema(&self) -> Value {
+        layout::read(self.host.map(), SCHEMA)
+    }
+
+    /// Whether an index is being built, or rows are being converted or deleted.
+    #[must_use]
+    pub fn has_jobs(&self) -> bool {
+        let catalog: Catalog = layout::read(self.host.map(), CATALOG);
+        !catalog.jobs.is_empty()
+    }
+
+    /// What it runs on: for commands as JSON, the raw pairs and the quota.
+    pub fn host(&mut self) -> &mut Host<Machine<S>> {
+        &mut self.host
+    }
+
+    fn move_to(&mut self, steady_ms: u64) {
+        let passed = steady_ms.saturating_sub(self.now.steady_ms);
+        self.now.steady_ms += passed;
+        self.now.time_ms = self.now.time_ms.saturating_add(passed);
+    }
+
+    /// Begins the next log entry.
+    fn tick(&mut self) {
+        self.now.index += 1;
+        self.now.seed = context(self.now.index).seed;
+        let now = Context {
+            caller: None,
+            ..self.now.clone()
+        };
+        self.events.extend(self.host.tick(now));
+    }
+
+    fn check(&self) {
+        self.read(|db| {
+            let pairs = |id| db.map().scan(span_of(&numbered(id)));
+            for table in S::DEFINITION.tables {
+                let (layout, place) = (table.layout, &db.catalog.tables[table.layout.name]);
+                let rows = pairs(place.id).filter(|_| !layout.indexes.is_empty());
+                let rows: Vec<_> = rows.collect();
+                for (at, index) in layout.indexes.iter().enumerate() {
+                    let id = place.indexes[index.name];
+                    let job = db.catalog.jobs.iter().find(|job| job.id == id);
+                    let mut entries: BTreeSet<_> = pairs(id).map(|(entry, _)| entry).collect();
+                    let name = format!("{}.{}", layout.name, index.name);
+                    for (key, row) in &rows {
+                        let Some(values) = &(table.values)(db, row)[at] else {
+                            continue;
+                        };
+                        let is_ahead = job.is_some_and(|job| *key >= job.rest(db.catalog).start);
+                        let has_entry = entries.remove(&entry(id, values, skip(key, 1)));
+                        assert!(has_entry || is_ahead, "the index {name} lacks a row");
+                    }
+                    assert!(entries.is_empty(), "the index {name} has a wrong entry");
+                }
+            }
+        });
+    }
+}
+
+impl<S: Service> Default for Test<S> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<S> fmt::Debug for Test<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Test").finish_non_exhaustive()
+    }
+}

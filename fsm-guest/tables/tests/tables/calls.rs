@@ -1,0 +1,163 @@
+//! Commands and queries as JSON, and their description.
+
+use rkv_tables::Test;
+use rkv_tables::failure::MALFORMED;
+use rkv_tables::prelude::*;
+use rkv_tables::rkv_fsm::stored::testing::TRAPPED;
+use rkv_tables::rkv_fsm::testing::{Random, context};
+use serde_json::json;
+
+#[data]
+struct Address {
+    city: String,
+}
+
+struct Post;
+
+#[service]
+impl Post {
+    /// Sends a letter.
+    pub fn send(
+        _: &mut Tx,
+        to: Option<Address>,
+        /// In grams.
+        weight: u8,
+        #[serde(default)] r#type: String,
+    ) -> Result<String> {
+        Ok(format!(
+            "{weight} {type} {}",
+            to.map_or_else(String::new, |it| it.city)
+        ))
+    }
+
+    pub fn rest(_: &mut Tx) -> Result<()> {
+        Ok(())
+    }
+
+    pub fn echo(_: &Db, #[arguments] address: Address) -> Result<Address> {
+        Ok(address)
+    }
+}
+
+struct Changed;
+
+#[service]
+impl Changed {
+    pub fn send(_: &mut Tx, weight: String, stamp: u8, note: Option<u8>) -> Result<String> {
+        Ok(format!("{weight} {stamp} {note:?}"))
+    }
+
+    pub fn echo(_: &Db, city: String) -> Result<String> {
+        Ok(city)
+    }
+}
+
+fn apply(command: &[u8]) -> Result<String> {
+    let response = Test::<Post>::new()
+        .host()
+        .apply(context(1), command)
+        .response;
+    response.map(|json| String::from_utf8(json).unwrap())
+}
+
+#[test]
+fn arguments_are_the_fields_of_one_object() {
+    let send = br#"{"send":{"weight":5,"type":"card","to":{"city":"Bern"}}}"#;
+    assert_eq!(apply(send).unwrap(), r#""5 card Bern""#);
+    for rest in [r#""rest""#, r#"{"rest":{}}"#, r#"{"rest":null}"#] {
+        assert_eq!(apply(rest.as_bytes()).unwrap(), "null");
+    }
+    let echo = Test::<Post>::new()
+        .host()
+        .query(&context(1), r#"{"echo":{"city":"Rome"}}"#);
+    assert_eq!(echo.unwrap(), br#"{"city":"Rome"}"#);
+}
+
+#[test]
+fn a_wrong_name_or_argument_gets_the_right_ones() {
+    const NAMES: &str = "There are: send, rest";
+    const ARGUMENTS: &str = "The arguments of send: to, type, weight";
+    for (command, reason, right) in [
+        (r#"{"sned":{}}"#, "no command `sned`", NAMES),
+        (r#"{"echo":{}}"#, "no command `echo`", NAMES),
+        (
+            r#"{"rest":{},"send":{}}"#,
+            "one name with its arguments",
+            NAMES,
+        ),
+        (r#"{"send":{}}"#, "missing field `weight`", ARGUMENTS),
+        (
+            r#"{"send":{"wieght":1}}"#,
+            "unknown field `wieght`",
+            ARGUMENTS,
+        ),
+        (
+            r#"{"send":{"weight":256}}"#,
+            "weight: invalid value: integer `256`, expected u8",
+            ARGUMENTS,
+        ),
+        (
+            r#"{"send":{"weight":1,"to":{"city":"a","zip":1}}}"#,
+            "unknown field `to.zip`",
+            ARGUMENTS,
+        ),
+    ] {
+        let Failure { code, message } = apply(command.as_bytes()).unwrap_err();
+        assert!(
+            code == MALFORMED && message.contains(reason) && message.ends_with(right),
+            "{message}"
+        );
+    }
+}
+
+#[test]
+fn no_message_traps() {
+    let (mut test, mut random) = (Test::<Post>::new(), Random::new(1));
+    for _ in 0..3_000 {
+        let mut command = br#"{"send":{"weight":5,"type":"\u00e9","to":{"city":"Bern"}}}"#.to_vec();
+        let at = random.below(command.len() as u64) as usize;
+        command.splice(
+            at..command.len().min(at + random.below(4) as usize),
+            random.bytes(3),
+        );
+        if let Err(failure) = test.host().apply(context(1), command).response {
+            assert!(
+                failure.code != TRAPPED && !failure.message.contains('\n'),
+                "{failure:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_schema_has_types_and_documentation() {
+    let schema = Test::<Post>::new().schema();
+    let send = &schema["commands"]["send"];
+    assert_eq!(
+        (&send["doc"], &send["result"]),
+        (&json!("Sends a letter."), &json!({ "type": "string" }))
+    );
+    assert_eq!(send["arguments"]["required"], json!(["weight"]));
+    assert_eq!(
+        send["arguments"]["properties"]["weight"]["description"],
+        "In grams."
+    );
+    assert_eq!(
+        schema["queries"]["echo"]["result"]["$ref"],
+        "#/components/schemas/Address"
+    );
+    assert_eq!(schema["types"]["Address"]["required"], json!(["city"]));
+}
+
+#[test]
+fn changed_commands_only_warn() {
+    let changed = Test::<Post>::new().activate::<Changed>().unwrap();
+    let expected = [
+        "the command rest is removed",
+        "the command send no longer takes `to`",
+        "the command send no longer takes `type`",
+        "the command send now requires `stamp`",
+        "the command send takes another type for `weight`",
+    ];
+    assert_eq!(changed.schema()["warnings"], json!(expected));
+}

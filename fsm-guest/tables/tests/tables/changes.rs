@@ -1,0 +1,271 @@
+//! The table of changes in `docs/tables.md`, a test for each row.
+
+use rkv_tables::Test;
+use rkv_tables::prelude::*;
+use serde_json::json;
+
+use crate::{refusal, version};
+
+version!(base { #[key] pub id: u32, pub count: u16 });
+
+fn base() -> Test<base::V> {
+    let mut test = Test::<base::V>::new();
+    let rows = [(1, 5), (2, 5), (3, 7)].map(|(id, count)| base::Item { id, count });
+    test.run(|tx| rows.iter().try_for_each(|row| tx.put(row)))
+        .unwrap();
+    test
+}
+
+fn seven() -> u8 {
+    7
+}
+
+version!(more { #[key] pub id: u32, pub count: u16, pub note: Option<String>, #[serde(default = "seven")] pub level: u8 });
+
+#[test]
+fn a_new_field_needs_no_rewrite_and_outlasts_a_rollback() {
+    let mut new = base().activate::<more::V>().unwrap();
+    assert_eq!(
+        new.schema()["changes"],
+        json!(["new field items.level", "new field items.note"])
+    );
+    let mut row: more::Item = new.read(|db| db.require(1)).unwrap();
+    assert_eq!((row.count, &row.note, row.level), (5, &None, 7));
+    (row.note, row.level) = (Some("kept".to_owned()), 9);
+    new.run(|tx| tx.put(&row)).unwrap();
+
+    let mut old = new.activate::<base::V>().unwrap();
+    old.run(|tx| tx.put(&base::Item { id: 1, count: 6 }))
+        .unwrap();
+    let again = old.activate::<more::V>().unwrap();
+    assert_eq!(
+        again.read(|db| db.get(1)),
+        Some(more::Item { count: 6, ..row })
+    );
+}
+
+version!(bare { #[key] pub id: u32 });
+version!(defaulted { #[key] pub id: u32, #[serde(default)] pub count: u16 });
+
+#[test]
+fn a_removed_field_keeps_its_values_and_returns_only_with_a_default() {
+    let mut test = base().activate::<bare::V>().unwrap();
+    test.run(|tx| [1, 9].iter().try_for_each(|&id| tx.put(&bare::Item { id })))
+        .unwrap();
+    assert!(
+        refusal::<base::V>(&test).contains("items.count is required, and stored rows may lack it")
+    );
+    let back = test.activate::<defaulted::V>().unwrap();
+    let counts: Vec<u16> =
+        back.read(|db| db.range::<defaulted::Item>(..).map(|it| it.count).collect());
+    assert_eq!(counts, [5, 5, 7, 0]);
+}
+
+version!(wider { #[key] pub id: u64, pub count: i32 });
+version!(signed { #[key] pub id: u32, pub count: i16 });
+version!(optional { #[key] pub id: u32, pub count: Option<u16> });
+version!(two { #[key] pub id: u32, pub state: State } #[data] #[derive(Debug, Default, Clone, PartialEq)] pub enum State { #[default] On, Dim(u8) });
+version!(three { #[key] pub id: u32, pub state: State } #[data] #[derive(Debug, Default, Clone, PartialEq)] pub enum State { Off, /** Documented. */ #[default] On, Dim(u16) });
+
+#[test]
+fn a_wider_type_is_automatic_and_has_no_way_back() {
+    let wide = base().activate::<wider::V>().unwrap();
+    assert_eq!(
+        wide.read(|db| db.get(3)),
+        Some(wider::Item { id: 3, count: 7 })
+    );
+    assert!(
+        refusal::<base::V>(&wide)
+            .contains("items.count is stored as `i32`, which `u16` does not read")
+    );
+    assert!(refusal::<signed::V>(&base()).contains("`u16`, which `i16`"));
+    assert!(
+        refusal::<base::V>(&base().activate::<optional::V>().unwrap()).contains("`u16 | null`")
+    );
+    let variants = Test::<two::V>::new().activate::<three::V>().unwrap();
+    assert!(refusal::<two::V>(&variants).contains(r#""Off""#));
+}
+
+version!(indexed { #[key] pub id: u32, #[index] pub count: u16 });
+version!(unique { #[key] pub id: u32, #[unique] pub count: u16 });
+
+#[test]
+fn an_index_of_a_small_table_is_built_and_deleted_at_once() {
+    let mut test = base().activate::<indexed::V>().unwrap();
+    assert_eq!(
+        test.read(|db| db.find(indexed::Item::BY_COUNT, 5).unwrap().count()),
+        2
+    );
+    let mut back = test.activate::<base::V>().unwrap();
+    let pairs = |map: &rkv_tables::rkv_fsm::stored::Map| {
+        map.count(&rkv_tables::rkv_fsm::stored::Span::all(), 99)
+    };
+    assert_eq!(pairs(test.host().map()) - pairs(back.host().map()), 3);
+    back.run(|tx| tx.put(&base::Item { id: 1, count: 7 }))
+        .unwrap();
+    let again = back.activate::<indexed::V>().unwrap();
+    assert_eq!(
+        again.read(|db| db.find(indexed::Item::BY_COUNT, 7).unwrap().count()),
+        2
+    );
+}
+
+version!(dated { #[key] pub id: u32, pub end: Option<Steady> });
+version!(timed { #[key] pub id: u32, #[timer(end)] pub end: Option<Steady> } fn end(tx: &mut Tx, row: Item) -> Result<()> { tx.delete(&row) });
+
+#[test]
+fn a_new_timer_runs_for_the_stored_rows() {
+    let mut test = Test::<dated::V>::new();
+    test.run(|tx| {
+        tx.put(&dated::Item {
+            id: 1,
+            end: Some(Steady(5)),
+        })
+    })
+    .unwrap();
+    let mut test = test.activate::<timed::V>().unwrap();
+    test.advance(Duration::from_millis(5));
+    assert_eq!(test.read(|db| db.range::<timed::Item>(..).count()), 0);
+}
+
+#[test]
+fn duplicates_refuse_a_unique_index_whether_it_is_new_or_not() {
+    let reason = "items.count cannot be unique: several rows have [5]";
+    assert_eq!(refusal::<unique::V>(&base()), reason);
+    let mut test = base().activate::<indexed::V>().unwrap();
+    assert_eq!(refusal::<unique::V>(&test), reason);
+    test.run(|tx| tx.delete(&indexed::Item { id: 2, count: 0 }))
+        .unwrap();
+    for mut test in [
+        test.activate::<unique::V>().unwrap(),
+        test.activate::<base::V>().unwrap().activate().unwrap(),
+    ] {
+        assert!(
+            test.run(|tx| tx.put(&unique::Item { id: 2, count: 7 }))
+                .is_err()
+        );
+        let mut back = test.activate::<indexed::V>().unwrap();
+        back.run(|tx| tx.put(&indexed::Item { id: 2, count: 7 }))
+            .unwrap();
+    }
+}
+
+version!(misread { #[key] pub id: u32, pub count: String, pub new: u8, #[serde(default)] pub level: u8, pub note: Option<String> });
+version!(renamed { #[key] pub id: u32, pub amount: Option<u16> });
+version!(same_name { #[key] pub id: u32, #[serde(rename = "count")] pub amount: u16 });
+version!(nested { #[key] pub id: u32, pub at: Vec<At> } #[data] #[derive(Debug, Clone, PartialEq)] pub struct At { x: u8, next: Option<Box<At>> });
+version!(deeper { #[key] pub id: u32, pub at: Vec<At> } #[data] #[derive(Debug, Clone, PartialEq)] pub struct At { x: u8, y: Option<u8>, next: Option<Box<At>> });
+version!(floating { #[key] pub id: u32, pub count: u16, pub at: Option<At> } #[data] #[derive(Debug, Clone, PartialEq)] pub struct At { x: f64 });
+
+#[test]
+fn what_would_misread_rows_is_refused_with_all_reasons() {
+    let all = refusal::<misread::V>(&base().activate::<more::V>().unwrap());
+    for reason in [
+        "items.count is stored as `u16`, which `string` does not read",
+        "items.level would read as 0 instead of 7",
+        "items.new is required",
+        "`#[table(items, version = 2, from = Old)]`",
+    ] {
+        assert!(all.contains(reason), "{all}");
+    }
+    assert!(refusal::<renamed::V>(&base()).contains("loses count and gains amount"));
+    assert_eq!(
+        base().activate::<same_name::V>().unwrap().schema()["changes"],
+        json!([])
+    );
+    let nested = Test::<nested::V>::new().activate::<nested::V>().unwrap();
+    assert!(refusal::<deeper::V>(&nested).contains("items.at is stored as"));
+    assert!(refusal::<floating::V>(&base()).contains("use `Finite`"));
+}
+
+macro_rules! converted {
+    ($module:ident, $old:ty, $($mark:meta)?, $id:expr) => {
+        version!($module (version = 2, from = Old) { #[key] pub id: u32, $(#[$mark])? pub count: String }
+            #[data] pub struct Old { id: u32, count: $old }
+            impl From<Old> for Item {
+                fn from(old: Old) -> Self {
+                    Self { id: old.id + $id, count: format!("{} pieces", old.count) }
+                }
+            }
+        );
+    };
+}
+converted!(converted, u16, index, 0);
+converted!(wrong_old, u8, , 0);
+converted!(moving, u16, , 1);
+version!(without_from (version = 2) { #[key] pub id: u32, pub count: String });
+version!(third (version = 3) { #[key] pub id: u32, pub count: String });
+
+#[test]
+fn a_function_converts_rows_and_there_is_no_way_back() {
+    let test = base()
+        .activate::<indexed::V>()
+        .unwrap()
+        .activate::<converted::V>()
+        .unwrap();
+    assert_eq!(
+        test.read(|db| db
+            .find(converted::Item::BY_COUNT, "5 pieces")
+            .unwrap()
+            .count()),
+        2
+    );
+    assert!(refusal::<base::V>(&test).contains("items is stored in version 2"));
+    test.activate::<without_from::V>().unwrap();
+    assert!(refusal::<without_from::V>(&base()).contains("needs `from = Old`"));
+    assert!(refusal::<third::V>(&base()).contains("only versions 1 and 2"));
+    assert!(refusal::<wrong_old::V>(&base()).contains("in `from`, items.count is stored as `u16`"));
+    assert!(refusal::<moving::V>(&base()).contains("changes `id`, which is part of the key"));
+}
+
+version!(rekeyed { #[key] pub id: u32, #[key] pub count: u16 });
+version!(retyped { #[key] pub id: String, pub count: u16 });
+
+#[test]
+fn another_key_is_refused() {
+    for reason in [
+        refusal::<rekeyed::V>(&base()),
+        refusal::<retyped::V>(&base()),
+    ] {
+        assert!(reason.contains("the key of items is (id)"), "{reason}");
+    }
+}
+
+struct Without;
+
+#[service]
+impl Without {}
+
+struct Dropping;
+
+#[service(drop(items))]
+impl Dropping {}
+
+struct Foreign;
+
+#[service(name = "other")]
+impl Foreign {}
+
+#[test]
+fn the_rows_of_a_removed_table_stay_until_it_is_dropped() {
+    let count = |test: Test<indexed::V>| {
+        test.read(|db| db.find(indexed::Item::BY_COUNT, ()).unwrap().count())
+    };
+    let without = base()
+        .activate::<indexed::V>()
+        .unwrap()
+        .activate::<Without>()
+        .unwrap();
+    assert_eq!(count(without.activate().unwrap()), 3);
+    let mut dropped = without.activate::<Dropping>().unwrap();
+    assert_eq!(
+        dropped
+            .host()
+            .map()
+            .count(&rkv_tables::rkv_fsm::stored::Span::prefix([0x15]), 9),
+        0
+    );
+    assert_eq!(count(dropped.activate().unwrap()), 0);
+    dropped.activate::<retyped::V>().unwrap();
+    assert!(refusal::<Foreign>(&without).contains("other reads no state of"));
+}

@@ -1,0 +1,99 @@
+//! Changes of tables that are too large for an activation.
+
+use rkv_tables::Test;
+use rkv_tables::failure::BUILDING;
+use rkv_tables::prelude::*;
+
+use crate::{refusal, version};
+
+const ROWS: u32 = 10_001;
+const STEP: Duration = Duration::from_millis(50);
+const LONG: Duration = Duration::from_secs(10);
+
+version!(base { #[key] pub id: u32, pub count: u32 });
+version!(indexed { #[key] pub id: u32, #[index] pub count: u32 });
+version!(unique { #[key] pub id: u32, #[unique] pub count: u32 });
+
+fn large() -> Test<base::V> {
+    let mut test = Test::<base::V>::new();
+    test.run(|tx| (0..ROWS).try_for_each(|id| tx.put(&base::Item { id, count: id })))
+        .unwrap();
+    test
+}
+
+#[test]
+fn an_index_is_built_in_steps_and_only_then_used_or_made_unique() {
+    let base = large();
+    assert!(refusal::<unique::V>(&base).contains("ship it as an `#[index]` first"));
+    let mut test = base.activate::<indexed::V>().unwrap();
+    let count =
+        |test: &Test<_>| test.read(|db| db.find(indexed::Item::BY_COUNT, ()).map(Iterator::count));
+    test.advance(STEP * 10);
+    assert_eq!(count(&test).unwrap_err().code, BUILDING);
+    assert!(refusal::<unique::V>(&test).contains("wait until that is built"));
+    test.advance(STEP);
+    assert_eq!(count(&test), Ok(ROWS as usize));
+    let mut back = test
+        .activate::<unique::V>()
+        .unwrap()
+        .activate::<base::V>()
+        .unwrap();
+    assert!(back.has_jobs());
+    back.advance(LONG);
+    assert!(!back.has_jobs() && back.host().wake_ms().is_none());
+}
+
+#[test]
+fn a_job_pauses_at_the_quota() {
+    let mut test = large().activate::<indexed::V>().unwrap();
+    let used = test.read(|db| db.usage().used_bytes);
+    test.host().set_quota(used * 12 / 10);
+    test.advance(LONG);
+    assert!(test.has_jobs() && test.read(|db| db.usage().used_bytes) < used * 12 / 10);
+    test.host().set_quota(used * 3);
+    test.advance(LONG);
+    assert!(!test.has_jobs());
+}
+
+macro_rules! converted {
+    ($module:ident, $version:literal, $cursed:expr) => {
+        version!($module (version = $version, from = Old) { #[key] pub id: u32, pub text: String }
+            #[data] pub struct Old { id: u32, count: u32 }
+            impl From<Old> for Item {
+                fn from(Old { id, count }: Old) -> Self {
+                    assert_ne!(id, $cursed);
+                    // Only beyond the rows that an activation tries.
+                    Self { id: id + id / 9_000, text: count.to_string() }
+                }
+            }
+        );
+    };
+}
+converted!(faulty, 2, 5_000);
+converted!(mended, 2, ROWS);
+converted!(third, 3, ROWS);
+version!(hasty (version = 2) { #[key] pub id: u32, pub text: String });
+
+#[test]
+fn a_conversion_that_traps_waits_for_a_module_that_mends_it() {
+    let mut test = large().activate::<faulty::V>().unwrap();
+    let last = faulty::Item {
+        id: 10_000,
+        text: "10000".to_owned(),
+    };
+    assert_eq!(test.read(|db| db.get(10_000)), Some(last));
+    test.advance(LONG);
+    assert!(test.has_jobs() && test.host().wake_ms().is_none() && !test.host().is_clock_held());
+    assert!(refusal::<third::V>(&test).contains("wait for that job"));
+    assert!(refusal::<hasty::V>(&test).contains("keep `from`"));
+    let mut test = test.activate::<mended::V>().unwrap();
+    test.advance(LONG);
+    let test = test.activate::<hasty::V>().unwrap();
+    let is_right = |(id, row): (u32, hasty::Item)| {
+        row == hasty::Item {
+            id,
+            text: id.to_string(),
+        }
+    };
+    assert!(test.read(|db| (0..).zip(db.range(..)).all(is_right)));
+}

@@ -1,0 +1,73 @@
+//! What format 6 has stored. These pairs are also the test vectors of `docs/tables.md`.
+
+use rkv_tables::Test;
+use rkv_tables::rkv_fsm::stored::Span;
+
+use crate::version;
+
+version!(stock { #[key] pub shelf: i64, #[key] pub item: String, #[index] pub sold: bool, #[serde(default)] pub count: u64 });
+
+const PAIRS: [(&[u8], &str); 4] = [
+    (
+        b"\x15\x01\x13\xfe\x02a\0\xffb\0",
+        r#"{"shelf":-1,"item":"a\u0000b","sold":true,"count":0}"#,
+    ),
+    (
+        b"\x15\x01\x16\x01\x00\x02bolt\0",
+        r#"{"shelf":256,"item":"bolt","sold":false,"count":5}"#,
+    ),
+    (b"\x15\x02\x26\x16\x01\x00\x02bolt\0", ""),
+    (b"\x15\x02\x27\x13\xfe\x02a\0\xffb\0", ""),
+];
+
+const CATALOG: &str = r#"{"tables":{"items":{"id":1,"indexes":{"sold":2}}},"last_id":2}"#;
+const SHAPES: &str = include_str!("shapes.json");
+
+fn rows() -> [stock::Item; 2] {
+    let row = |shelf, item: &str, sold, count| stock::Item {
+        shelf,
+        item: item.to_owned(),
+        sold,
+        count,
+    };
+    [row(-1, "a\0b", true, 0), row(256, "bolt", false, 5)]
+}
+
+#[test]
+fn rows_and_entries_have_the_published_bytes() {
+    let mut test = Test::<stock::V>::new();
+    test.run(|tx| rows().iter().try_for_each(|row| tx.put(row)))
+        .unwrap();
+    let map = test.host().map();
+    let pairs: Vec<_> = map.scan(Span::prefix([0x15])).collect();
+    assert_eq!(
+        pairs,
+        PAIRS.map(|(key, value)| (key.to_vec(), value.into()))
+    );
+    let own = |key: &[u8]| String::from_utf8(map.get(key).unwrap()).unwrap();
+    assert_eq!(own(b"\x14\x02catalog\0"), CATALOG);
+    assert_eq!(own(b"\x14\x02shapes\0"), SHAPES.trim());
+}
+
+#[test]
+fn a_map_of_format_6_is_adopted_without_a_change() {
+    let mut test = Test::<stock::V>::new();
+    let own: [(&[u8], &str); 2] = [
+        (b"\x14\x02catalog\0", CATALOG),
+        (b"\x14\x02shapes\0", SHAPES),
+    ];
+    let (written, _) = test.host().run(|map, _| {
+        PAIRS
+            .iter()
+            .chain(&own)
+            .for_each(|(key, value)| map.set(key, value.as_bytes()));
+        Ok(())
+    });
+    written.unwrap();
+    let test = test.activate::<stock::V>().unwrap();
+    assert_eq!(test.schema()["changes"], serde_json::json!([]));
+    assert_eq!(
+        test.read(|db| db.range(..).collect::<Vec<stock::Item>>()),
+        rows()
+    );
+}

@@ -1,0 +1,147 @@
+#!/usr/bin/env python3
+"""Measures services with tables on three nodes.
+
+Usage: hack/bench/tables.py FOLDER ledger [ROUNDS] [SECONDS]   transfers, beside PostgreSQL with two standbys
+       hack/bench/tables.py FOLDER index [ROWS]                how long commands wait while an index is added
+FOLDER has release builds of rkvd and rkv, for example target/release. Needs `hack/setup.sh --bench`. The data is in TMPDIR.
+"""
+
+import http.client
+import json
+import os
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from postgres import Postgres
+from secure import TICKS, Cluster
+
+ROOT = Path(__file__).resolve().parents[2]
+ACCOUNTS, BALANCE, CLIENTS = 20_000, 1_000_000, 64
+
+
+def send(cluster: Cluster, path: str, bodies: Iterable[object], method: str = "POST") -> Any:
+    """Sends requests to the first node, and returns the last answer."""
+    connection, answer = http.client.HTTPConnection("127.0.0.1", cluster.clients[0]), None
+    for body in bodies:
+        connection.request(method, f"/machines/{path}", None if body is None else json.dumps(body).encode())
+        response = connection.getresponse()
+        answer = json.load(response)
+        assert response.status == 200, answer
+    connection.close()
+    return answer
+
+
+def module(cluster: Cluster, folder: str) -> str:
+    """Builds a module, and returns its id once all nodes have compiled it."""
+    environment = os.environ | cluster.certified
+    uploaded: str = cluster.rkv("fsm", "upload", str(ROOT / "fsm-guest" / folder), environment=environment).strip()
+    while not all(uploaded in node["ready"] for node in send(cluster, "main", [None], "GET")["nodes"]):
+        time.sleep(0.2)
+    return uploaded
+
+
+def load(cluster: Cluster, clients: int, seconds: int, *arguments: object) -> Callable[[], dict[str, float]]:
+    """Starts wrk. The result waits for its figures."""
+    command = ["wrk", "-t1", f"-c{clients}", f"-d{seconds}s", "--timeout", "10s", "-s", str(ROOT / "hack/bench/tables.lua")]
+    command += [f"http://127.0.0.1:{cluster.clients[0]}", "--", *map(str, arguments)]
+    wrk = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+
+    def figures() -> dict[str, float]:
+        found: dict[str, float] = json.loads(wrk.communicate()[0].splitlines()[-1])
+        assert found["errors"] == 0, found
+        return found | {"rate": found["requests"] / found["seconds"]}
+
+    return figures
+
+
+def busy_seconds() -> float:
+    """The CPU time of the whole machine, since PostgreSQL's processes end with their connections."""
+    user, nice, system, _, _, irq, softirq = map(int, Path("/proc/stat").read_text(encoding="ascii").split()[1:8])
+    return (user + nice + system + irq + softirq) / int(TICKS)
+
+
+def with_cpu(measure: Callable[[], float], seconds: int) -> tuple[float, float]:
+    """A rate, and the microseconds of CPU time for each request."""
+    before = busy_seconds()
+    rate = measure()
+    return rate, (busy_seconds() - before) / (rate * seconds) * 1e6
+
+
+def ledger(cluster: Cluster, stack: ExitStack, rounds: int = 5, seconds: int = 5) -> None:
+    cluster.rkv("machine", "add", "ledger", module(cluster, "examples/ledger"))
+
+    def open_accounts(first: int) -> None:
+        names = [str(number + 1) for number in range(first, ACCOUNTS, 16)]
+        send(cluster, "ledger/commands/open", ({"account": name} for name in names))
+        send(cluster, "ledger/commands/deposit", ({"account": name, "amount": BALANCE} for name in names))
+
+    with ThreadPoolExecutor(16) as pool:
+        list(pool.map(open_accounts, range(16)))
+    postgres = Postgres(stack.enter_context(tempfile.TemporaryDirectory(prefix="rkv-postgres-")))
+    stack.callback(postgres.stop)
+    postgres.start(ACCOUNTS, BALANCE)
+
+    def transfers(payees: int) -> float:
+        return load(cluster, CLIENTS, seconds, "transfer", ACCOUNTS, payees)()["rate"]
+
+    for name, payees in [("spread", ACCOUNTS), ("into ten", 10)]:
+        systems = [partial(transfers, payees), partial(postgres.transfers, ACCOUNTS, payees, CLIENTS, seconds)]
+        figures = [[with_cpu(system, seconds) for system in systems] for _ in range(rounds)]
+        for at, system in enumerate(["rkv", "PostgreSQL"]):
+            rate, cpu = (statistics.median(turn[at][column] for turn in figures) for column in range(2))
+            print(f"{name:<9} {system:<11} {rate:7.0f} a second {cpu:6.0f} us of CPU time")
+        ratios = sorted(ours[0] / theirs[0] for ours, theirs in figures)
+        print(f"{name:<9} ratio {statistics.median(ratios):.2f}, from {ratios[0]:.2f} to {ratios[-1]:.2f}", flush=True)
+    total, after = 0, ""
+    while page := send(cluster, "ledger/queries/accounts", [{"after": after}]):
+        total, after = total + sum(page.values()), max(page)
+    assert total == int(postgres.sql("SELECT sum(balance) FROM accounts")) == ACCOUNTS * BALANCE
+
+
+def index(cluster: Cluster, _: ExitStack, rows: int = 1_000_000) -> None:
+    first, second = module(cluster, "examples/seats"), module(cluster, "seats-2")
+    cluster.rkv("machine", "add", "seats", first)
+    seats = [str(seat) for seat in range(1_000)]
+    send(cluster, "seats/commands/hold", ({"show": show, "seats": seats} for show in range(rows // 1_000)))
+
+    def report(name: str, turns: list[dict[str, float]]) -> None:
+        rate, p99 = (statistics.median(turn[column] for turn in turns) for column in ["rate", "p99_ms"])
+        slowest = max(turn["max_ms"] for turn in turns)
+        print(f"{name:<28} {rate:6.0f} a second, p99 {p99:5.1f} ms, the slowest {slowest:4.0f} ms", flush=True)
+
+    # The commands are for shows behind all others, so the job also has to pass their rows.
+    shows = iter(range(rows, 2 * rows))
+    report("before", [load(cluster, 8, 5, "hold", next(shows))() for _ in range(3)])
+    running = load(cluster, 8, 5, "hold", next(shows))
+    time.sleep(1)
+    began = time.monotonic()
+    cluster.rkv("fsm", "activate", second, "--machine", "seats")
+    report("with the activation", [running()])
+    turns = []
+    while send(cluster, "seats/schema", [None], "GET")["jobs"]:
+        turns.append(load(cluster, 8, 5, "hold", next(shows))())
+    report(f"while it is built, {time.monotonic() - began:.0f} s", turns)
+    print(send(cluster, "seats/queries/priced", [{"euros": 0}]), "rows are in the index")
+
+
+def main() -> None:
+    scenarios: dict[str, Callable[..., None]] = {"ledger": ledger, "index": index}
+    if len(sys.argv) < 3 or sys.argv[2] not in scenarios or not all(it.isdigit() for it in sys.argv[3:]):
+        sys.exit((__doc__ or "").strip())
+    with ExitStack() as stack:
+        cluster = Cluster(sys.argv[1], stack.enter_context(tempfile.TemporaryDirectory(prefix="rkv-tables-")), False)
+        stack.callback(cluster.stop)
+        scenarios[sys.argv[2]](cluster, stack, *map(int, sys.argv[3:]))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,124 @@
+//! The schema of a service, for people.
+
+use std::collections::BTreeSet;
+
+use rkv_client::Client;
+use rkv_client::tables::{Schema, Table};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::output::{Output, shown};
+use crate::tables;
+
+pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<()> {
+    let json: Value = client.schema().await?;
+    let schema = Schema::deserialize(&json)?;
+    Ok(output.print(&json, |_| text(&schema))?)
+}
+
+fn text(schema: &Schema) -> String {
+    let mut lines = Vec::new();
+    for (name, table) in &schema.tables {
+        lines.extend(table_lines(schema, name, table));
+    }
+    for (kind, functions) in [("command", &schema.commands), ("query", &schema.queries)] {
+        for (name, function) in functions {
+            let result = Some(type_of(&function.result)).filter(|it| it != "null");
+            let result = result.map(|it| format!(" -> {it}")).unwrap_or_default();
+            let arguments = fields(&function.arguments).join(", ");
+            lines.push(format!("{kind} {name}({arguments}){result}"));
+            lines.extend(function.doc.lines().map(|line| format!("  {line}")));
+        }
+    }
+    let events = schema.events.iter();
+    lines.extend(events.map(|(name, data)| format!("event {name}: {}", type_of(data))));
+    let rows: BTreeSet<String> = schema.tables.values().map(|it| type_of(&it.row)).collect();
+    let types = schema
+        .types
+        .iter()
+        .filter(|(name, _)| !rows.contains(*name));
+    lines.extend(types.map(|(name, it)| format!("type {name} = {}", type_of(it))));
+    let unused = schema.unused_tables.iter();
+    lines.extend(unused.map(|name| format!("unused table {name}: its rows are kept")));
+    for row in &schema.set_aside {
+        let (table, timer, key) = (&row.table, &row.timer, &row.key);
+        lines.push(format!(
+            "set aside: the timer {table}.{timer} has trapped on the row {key}"
+        ));
+        lines.extend(
+            row.stopped
+                .then(|| format!("stopped: the timer {table}.{timer} traps too often")),
+        );
+    }
+    let lines = lines.iter().map(|line| shown(line.as_bytes()));
+    let lines: Vec<String> = lines.chain(schema.jobs.iter().map(tables::job)).collect();
+    lines.join("\n")
+}
+
+fn table_lines(schema: &Schema, name: &str, table: &Table) -> Vec<String> {
+    let row = type_of(&table.row);
+    let version = (table.version > 1).then(|| format!(", version {}", table.version));
+    let (key, version) = (table.key.join(", "), version.unwrap_or_default());
+    let mut lines = vec![format!("table {name}: {row}, key ({key}){version}")];
+    let fields = fields(schema.types.get(&row).unwrap_or(&table.row));
+    lines.extend(fields.iter().map(|field| format!("  {field}")));
+    for (name, index) in &table.indexes {
+        let kind = match (index.timer, index.unique) {
+            (true, _) => "timer",
+            (_, true) => "unique",
+            _ => "index",
+        };
+        lines.push(format!("  {kind} {name}({})", index.fields.join(", ")));
+    }
+    lines
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// The required ones come first, in the order of the author. Another one has its default, or a question mark.
+fn fields(object: &Value) -> Vec<String> {
+    let properties = object["properties"].as_object().into_iter().flatten();
+    let place = |name: &str| items(&object["required"]).position(|it| it == name);
+    let mut properties: Vec<_> = properties
+        .map(|(name, it)| (place(name), name, it))
+        .collect();
+    properties.sort_by_key(|(place, ..)| place.unwrap_or(usize::MAX));
+    let field = |(place, name, it): (Option<usize>, &String, &Value)| match (place, &it["default"])
+    {
+        (Some(_), _) => format!("{name}: {}", type_of(it)),
+        (None, Value::Null) => format!("{name}?: {}", type_of(it).trim_end_matches(" | null")),
+        (None, default) => format!("{name}: {} = {default}", type_of(it)),
+    };
+    properties.into_iter().map(field).collect()
+}
+
+fn type_of(schema: &Value) -> String {
+    if let Some(name) = schema["$ref"].as_str().and_then(|it| it.rsplit('/').next()) {
+        return name.to_owned();
+    }
+    let variants = ["oneOf", "anyOf", "allOf"]
+        .into_iter()
+        .flat_map(|it| items(&schema[it]));
+    let constants = items(&schema["enum"]).map(Value::to_string);
+    let forms: Vec<String> = variants.map(type_of).chain(constants).collect();
+    let own = match schema["format"].as_str().or(schema["type"].as_str()) {
+        _ if !forms.is_empty() => return forms.join(" | "),
+        Some("array") if schema["items"].is_array() => {
+            let parts: Vec<String> = items(&schema["items"]).map(type_of).collect();
+            format!("[{}]", parts.join(", "))
+        }
+        Some("array") => format!("[{}]", type_of(&schema["items"])),
+        Some("object") if schema["additionalProperties"].is_object() => {
+            format!("{{string: {}}}", type_of(&schema["additionalProperties"]))
+        }
+        Some("object") => format!("{{{}}}", fields(schema).join(", ")),
+        other => other.unwrap_or("any").to_owned(),
+    };
+    if schema["nullable"] == true {
+        own + " | null"
+    } else {
+        own
+    }
+}

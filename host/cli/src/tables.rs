@@ -1,0 +1,103 @@
+//! Services with tables: their functions and their rows.
+
+use std::io::{self, Write};
+use std::path::Path;
+
+use rkv_client::Client;
+use rkv_client::tables::{Job, Schema};
+use serde_json::value::RawValue;
+
+use crate::keys::read;
+use crate::output::{Output, shown};
+
+/// Rows in one request.
+const PAGE_ROWS: u64 = 1_000;
+
+pub(crate) async fn call(
+    client: &Client,
+    output: Output,
+    function: &str,
+    arguments: String,
+) -> anyhow::Result<()> {
+    let arguments = match arguments.as_str() {
+        "-" => read(Path::new("-"))?,
+        _ => arguments.into_bytes(),
+    };
+    let schema: Schema = client.schema().await?;
+    let result = match schema.queries.contains_key(function) {
+        true => Some(client.ask_bytes(function, arguments).await?),
+        // The node names the right ones if it is neither.
+        false => output.response(client.command_bytes(function, arguments).await)?,
+    };
+    match result {
+        Some(result) if output.json || result != "null" => {
+            print_json(&String::from_utf8_lossy(&result))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Each page is of its own moment.
+pub(crate) async fn print_rows(
+    client: &Client,
+    table: &str,
+    prefix: &str,
+    limit: Option<u64>,
+) -> anyhow::Result<()> {
+    let (mut left, mut after) = (limit.unwrap_or(u64::MAX), None);
+    while left > 0 {
+        let most = left.min(PAGE_ROWS) as u32;
+        let page = client.rows::<Box<RawValue>>(table, prefix, after.as_deref(), most);
+        let page = page.await?;
+        page.items
+            .iter()
+            .try_for_each(|row| print_json(row.get()))?;
+        after = page.next;
+        left = after.as_ref().map_or(0, |_| left - page.items.len() as u64);
+    }
+    Ok(())
+}
+
+/// Prints the same value in one line, without the control characters that JSON allows.
+fn print_json(json: &str) -> anyhow::Result<()> {
+    let mut line = String::with_capacity(json.len());
+    for character in json.chars() {
+        match character {
+            '\n' | '\r' | '\t' => line.push(' '),
+            it if it.is_control() => line += &format!("\\u{:04x}", u32::from(it)),
+            it => line.push(it),
+        }
+    }
+    Ok(writeln!(io::stdout(), "{line}")?)
+}
+
+/// A job in a line.
+pub(crate) fn job(job: &Job) -> String {
+    let what = match &job.index {
+        Some(index) => format!("the index {}.{index}", job.table),
+        None => format!("the rows of {}", job.table),
+    };
+    let state = match job.state.as_str() {
+        "full" => "waits for room: raise --quota-mb, or delete rows",
+        "unused" => "waits for a module that has the table",
+        "failed" => "has trapped, and waits for the next activation: see `rkv fsm log`",
+        other => other,
+    };
+    let line = format!(
+        "job: {} {what}, {} rows so far, {state}",
+        job.kind, job.rows
+    );
+    shown(line.as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_that_waits_says_what_for() {
+        let json = r#"{"kind":"build","table":"a\n","index":"b","state":"full","rows":5}"#;
+        let line = job(&serde_json::from_str(json).unwrap());
+        assert!(line.starts_with("job: build the index a\\n.b, 5 rows so far, waits for room"));
+    }
+}

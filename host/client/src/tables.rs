@@ -1,0 +1,249 @@
+//! State machines with tables: commands and queries by name, the schema, and rows.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::call::Repeat;
+use crate::keys::{encoded, to_json};
+use crate::machine::parse;
+use crate::machines::MAIN;
+use crate::transport::Call;
+use crate::{Client, Error};
+
+/// What a state machine with tables has. Types are JSON Schema in the dialect of OpenAPI 3.0.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Schema {
+    /// By name, as all that follow.
+    pub tables: BTreeMap<String, Table>,
+    /// Its commands.
+    pub commands: BTreeMap<String, Function>,
+    /// Its queries.
+    pub queries: BTreeMap<String, Function>,
+    /// The types of the data of its events.
+    pub events: BTreeMap<String, Value>,
+    /// What the others refer to.
+    pub types: BTreeMap<String, Value>,
+    /// The tables whose rows are kept, although the active module does not use them.
+    pub unused_tables: Vec<String>,
+    /// What goes on in the background.
+    pub jobs: Vec<Job>,
+    /// The rows on which a timer has trapped since the last activation.
+    pub set_aside: Vec<Aside>,
+}
+
+/// A table.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Table {
+    /// The type of its rows.
+    pub row: Value,
+    /// The fields of its key.
+    pub key: Vec<String>,
+    /// From 1.
+    pub version: u32,
+    /// With its timers.
+    pub indexes: BTreeMap<String, Index>,
+}
+
+/// An index.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Index {
+    /// What it sorts by.
+    pub fields: Vec<String>,
+    /// Whether two rows must differ in these.
+    pub unique: bool,
+    /// Whether a function is called at the time in its field.
+    pub timer: bool,
+}
+
+/// A command or query.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Function {
+    /// Its documentation.
+    pub doc: String,
+    /// The type of the object with its arguments.
+    pub arguments: Value,
+    /// The type of its result.
+    pub result: Value,
+}
+
+/// Work on all rows of a table, in steps.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Job {
+    /// `build`, `convert` or `delete`.
+    pub kind: String,
+    /// The table.
+    pub table: String,
+    /// The index that it builds or deletes.
+    pub index: Option<String>,
+    /// `running`, `queued`, `full`, `unused` or `failed`.
+    pub state: String,
+    /// How many it has done.
+    pub rows: u64,
+}
+
+/// A row on which a timer has trapped.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Aside {
+    /// The table.
+    pub table: String,
+    /// The timer.
+    pub timer: String,
+    /// The row's key. Null for a caller without the role root.
+    pub key: Value,
+    /// Whether the timer runs for no other row either.
+    pub stopped: bool,
+}
+
+/// What an activation does to tables.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Outlook {
+    /// For people.
+    pub changes: Vec<String>,
+    /// The requests of clients that the module would no longer take.
+    pub warnings: Vec<String>,
+    /// What goes on after it.
+    pub jobs: Vec<Job>,
+}
+
+/// Some rows of a table.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Rows<Row> {
+    /// In the order of their keys.
+    pub items: Vec<Row>,
+    /// The `after` of the next page, if there is one.
+    pub next: Option<String>,
+}
+
+/// What the API says of a module.
+#[derive(Deserialize)]
+struct Described {
+    name: String,
+    protocols: Vec<String>,
+}
+
+impl Described {
+    fn service(self) -> Option<String> {
+        let has_tables = self.protocols.iter().any(|it| it == "rkv:tables@1");
+        has_tables.then_some(self.name)
+    }
+}
+
+impl Client {
+    /// [Uploads](Self::upload) a module, and returns its name if it has tables.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn upload_service(&self, module: impl Into<Bytes>) -> Result<Option<String>, Error> {
+        #[derive(Deserialize)]
+        struct Uploaded {
+            description: Option<Described>,
+        }
+        let call = Call::post("/fsm/modules", module);
+        let Uploaded { description } = self.call(call, Repeat::Safe).await?.json()?;
+        Ok(description.and_then(Described::service))
+    }
+
+    /// The name of the module that is active in this client's state machine, if it has tables.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn service(&self) -> Result<Option<String>, Error> {
+        #[derive(Deserialize)]
+        struct Overview {
+            active: Option<Described>,
+        }
+        let Overview { active } = self.get_json(&self.path()).await?;
+        Ok(active.and_then(Described::service))
+    }
+
+    /// Runs a command of this client's [state machine](Self::machine). It takes effect once.
+    ///
+    /// # Errors
+    /// As [`apply_bytes`](Self::apply_bytes).
+    pub async fn command<R: DeserializeOwned>(
+        &self,
+        name: &str,
+        arguments: &impl Serialize,
+    ) -> Result<R, Error> {
+        parse(&self.command_bytes(name, to_json(arguments)).await?)
+    }
+
+    /// As [`command`](Self::command), with JSON as it is.
+    ///
+    /// # Errors
+    /// As [`apply_bytes`](Self::apply_bytes).
+    pub async fn command_bytes(
+        &self,
+        name: &str,
+        arguments: impl Into<Bytes>,
+    ) -> Result<Bytes, Error> {
+        let call = Call::post(
+            self.named(&format!("commands/{}", encoded(name))),
+            arguments,
+        );
+        Ok(self.call(call.once(), Repeat::Safe).await?.body)
+    }
+
+    /// Runs a query of this client's state machine.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn ask<A: DeserializeOwned>(
+        &self,
+        name: &str,
+        arguments: &impl Serialize,
+    ) -> Result<A, Error> {
+        parse(&self.ask_bytes(name, to_json(arguments)).await?)
+    }
+
+    /// As [`ask`](Self::ask), with JSON as it is.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn ask_bytes(&self, name: &str, arguments: impl Into<Bytes>) -> Result<Bytes, Error> {
+        let call = Call::post(self.named(&format!("queries/{}", encoded(name))), arguments);
+        Ok(self.call(call, Repeat::Read).await?.body)
+    }
+
+    /// The [`Schema`] of this client's state machine, or another type that reads its JSON.
+    ///
+    /// # Errors
+    /// See [`Error`]. A state machine without tables refuses.
+    pub async fn schema<S: DeserializeOwned>(&self) -> Result<S, Error> {
+        self.get_json(&self.named("schema")).await
+    }
+
+    /// Up to `limit` rows whose key begins with `prefix`, a JSON array or nothing. Needs the role root.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn rows<Row: DeserializeOwned>(
+        &self,
+        table: &str,
+        prefix: &str,
+        after: Option<&str>,
+        limit: u32,
+    ) -> Result<Rows<Row>, Error> {
+        let [table, prefix, after] = [table, prefix, after.unwrap_or_default()].map(encoded);
+        let rest = format!("tables/{table}?limit={limit}&prefix={prefix}&after={after}");
+        self.get_json(&self.named(&rest)).await
+    }
+
+    /// A route that `/fsm` does not have.
+    fn named(&self, rest: &str) -> String {
+        let machine = encoded(self.machine.as_deref().unwrap_or(MAIN));
+        format!("/machines/{machine}/{rest}")
+    }
+}

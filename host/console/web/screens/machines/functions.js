@@ -1,0 +1,72 @@
+// A form for each command and query of a service with tables.
+
+import { send } from "../../lib/api.js";
+import * as calls from "../../lib/calls.js";
+import { fill, h } from "../../lib/dom.js";
+import { forFunction } from "../../lib/rights.js";
+import { choicesOf, fieldsOf, resolved } from "../../lib/schema.js";
+import { empty, forbidden, input } from "../../ui/parts.js";
+import { sender } from "./sender.js";
+
+/**
+ * The field of an argument, and what makes JSON of its text.
+ * @param {Schema} schema @param {ReturnType<typeof fieldsOf>[0]} argument @param {number} at
+ */
+function fieldOf(schema, [label, declared, isRequired], at) {
+  const type = resolved(schema, declared);
+  const choices = choicesOf(type);
+  const isText = type.type === "string" && !choices;
+  const example = { array: type.items?.type === "string" ? '["a", "b"]' : "[1, 2]", object: '{"name": "value"}' }[
+    type.type ?? ""
+  ];
+  const kind = isText ? "Text" : example ? `JSON, as in ${example}` : (type.format ?? type.type ?? "JSON");
+  const optional = declared.default === undefined ? "Optional" : `Default: ${JSON.stringify(declared.default)}`;
+  const hint = [declared.description?.replace(/\.$/, ""), !choices && kind, !isRequired && optional];
+  /** @type {[string, string][] | undefined} */
+  const options = choices?.map((it) => [JSON.stringify(it), String(it)]);
+  if (!isRequired) options?.unshift(["", "(none)"]);
+  // An empty text is a value, too.
+  const required = isRequired && !isText;
+  /** @param {string} text */
+  const member = (text) => {
+    if (!text && !isRequired) return [];
+    try {
+      if (!isText) JSON.parse(text);
+    } catch {
+      throw new Error(`${label} is not JSON.`);
+    }
+    return [`${JSON.stringify(label)}:${isText ? JSON.stringify(text) : text.trim()}`];
+  };
+  return {
+    element: input({ name: `argument-${at}`, label, options, required, hint: hint.filter(Boolean).join(". ") }),
+    member,
+  };
+}
+
+/** @param {string} machine @param {Schema} schema @param {string} name */
+function formOf(machine, schema, name) {
+  const lacks = forFunction(machine, name);
+  if (lacks) return forbidden(lacks, `call ${name}`);
+  const isQuery = Object.keys(schema.queries).includes(name);
+  const { doc, arguments: type } = (isQuery ? schema.queries : schema.commands)[name];
+  const fields = fieldsOf(schema, type).map((argument, at) => fieldOf(schema, argument, at));
+  return sender([doc && h("p", "", doc.replaceAll("\n", " ")), fields.map((it) => it.element)], (values) => {
+    const members = fields.flatMap((it, at) => it.member(values[`argument-${at}`]));
+    return calls.run(machine, name, isQuery, `{${members.join(",")}}`);
+  });
+}
+
+/** @param {string} machine @param {AbortSignal} signal */
+export async function functions(machine, signal) {
+  /** @type {Schema} */
+  const schema = await send(calls.schema(machine), { signal });
+  /** @type {[string, string][]} */
+  const options = [];
+  for (const name of Object.keys(schema.queries)) options.push([name, `${name}: query`]);
+  for (const name of Object.keys(schema.commands)) options.push([name, `${name}: command`]);
+  if (!options.length) return empty("This service has no commands or queries");
+  const chosen = h("div", "stack", formOf(machine, schema, options[0][0]));
+  /** @param {{ target: HTMLSelectElement }} event */
+  const change = ({ target }) => fill(chosen, formOf(machine, schema, target.value));
+  return [h("div", { change }, input({ name: "function", label: "Command or query", options })), chosen];
+}

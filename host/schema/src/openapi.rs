@@ -1,0 +1,75 @@
+//! The OpenAPI document of a state machine. It has version 3.0.3: some generators fail on the nullable types of 3.1.
+
+use serde_json::{Map, Value, json};
+
+use crate::schema::Function;
+use crate::{Kind, Schema};
+
+/// No type of Rust has a dot in its name.
+const PROBLEM: &str = "rkv.Problem";
+
+impl Schema {
+    /// One operation for each command and query of the state machine `machine`. `problem` is the schema of errors.
+    pub fn openapi(&self, machine: &str, version: &str, problem: Value) -> Value {
+        let mut paths = Map::new();
+        for kind in [Kind::Command, Kind::Query] {
+            for (name, function) in self.functions(kind) {
+                let path = format!("/machines/{machine}/{}/{name}", kind.plural());
+                paths.insert(path, json!({ "post": operation(kind, name, function) }));
+            }
+        }
+        let mut types = self.types.clone();
+        types.insert(PROBLEM.to_owned(), problem);
+        json!({
+            "openapi": "3.0.3",
+            "info": { "title": machine, "version": version },
+            "paths": paths,
+            "security": [{}, { "token": [] }],
+            "components": {
+                "schemas": types,
+                "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
+            },
+        })
+    }
+}
+
+fn operation(kind: Kind, name: &str, function: &Function) -> Value {
+    let parameter = match kind {
+        Kind::Command => json!({
+            "name": "Idempotency-Key",
+            "in": "header",
+            "description": "A command that is repeated with the same key takes effect once",
+            "schema": { "type": "string" },
+        }),
+        Kind::Query => json!({
+            "name": "consistency",
+            "in": "query",
+            "schema": { "type": "string", "enum": ["linearizable", "stale"] },
+        }),
+    };
+    let mut done = json!({ "description": "Done" });
+    // Generators know no type for null alone.
+    if function.result.get("enum") != Some(&json!([null])) {
+        done["content"] = json!({ "application/json": { "schema": function.result } });
+    }
+    let problem = |description: &str| {
+        let schema = json!({ "$ref": format!("#/components/schemas/{PROBLEM}") });
+        json!({ "description": description, "content": { "application/problem+json": { "schema": schema } } })
+    };
+    json!({
+        "operationId": name,
+        "tags": [kind.plural()],
+        "summary": function.doc.lines().next().unwrap_or(name),
+        "description": function.doc,
+        "parameters": [parameter],
+        "requestBody": {
+            "required": true,
+            "content": { "application/json": { "schema": function.arguments } },
+        },
+        "responses": {
+            "200": done,
+            "422": problem("Refused by the state machine: `failure` has its code and message"),
+            "default": problem("Another error: `outcome` tells whether a command may have taken effect"),
+        },
+    })
+}

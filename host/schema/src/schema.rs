@@ -1,0 +1,182 @@
+//! The schema of a state machine.
+
+use std::collections::BTreeMap;
+
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::{Broken, parse};
+
+const MAX_SCHEMA_BYTES: usize = 1 << 20;
+
+/// What a reference to one of the `types` begins with.
+const TYPES: &str = "#/components/schemas/";
+
+/// A chain of references is cut off after this many, since it may be a circle.
+const MAX_REFERENCES: usize = 16;
+
+/// Whether a function writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// It goes through the log.
+    Command,
+    /// It only reads.
+    Query,
+}
+
+impl Kind {
+    /// Its word in paths.
+    pub fn plural(self) -> &'static str {
+        match self {
+            Self::Command => "commands",
+            Self::Query => "queries",
+        }
+    }
+}
+
+/// Tables, commands, queries and events. Their types are JSON Schema in the dialect of OpenAPI 3.0.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Schema {
+    pub(crate) tables: BTreeMap<String, Table>,
+    commands: BTreeMap<String, Function>,
+    queries: BTreeMap<String, Function>,
+    events: Map<String, Value>,
+    pub(crate) types: Map<String, Value>,
+    /// What the last activation has done, for people.
+    pub(crate) changes: Vec<String>,
+    /// What it may have broken for clients.
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) row: Value,
+    pub(crate) key: Vec<String>,
+    #[serde(default = "first_version")]
+    pub(crate) version: u32,
+    #[serde(default)]
+    indexes: BTreeMap<String, Index>,
+    #[serde(default)]
+    changes: bool,
+}
+
+fn first_version() -> u32 {
+    1
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Index {
+    fields: Vec<String>,
+    unique: bool,
+    timer: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Function {
+    pub(crate) doc: String,
+    pub(crate) arguments: Map<String, Value>,
+    pub(crate) result: Map<String, Value>,
+}
+
+impl Schema {
+    /// Reads the value of [`SCHEMA_KEY`](crate::SCHEMA_KEY).
+    ///
+    /// # Errors
+    /// If it is missing, too large or malformed, or refers to anything but its own types.
+    pub fn parse(json: Option<&[u8]>) -> Result<Self, Broken> {
+        let json = json.ok_or_else(|| Broken("it has written no schema".to_owned()))?;
+        if json.len() > MAX_SCHEMA_BYTES {
+            return Err(Broken("its schema has more than 1 MiB".to_owned()));
+        }
+        let schema: Self = parse("its schema", json)?;
+        schema.check_references(&parse("its schema", json)?)?;
+        let functions = schema.commands.keys().chain(schema.queries.keys());
+        let mut names = functions.chain(schema.tables.keys());
+        if let Some(name) = names.find(|it| !is_name(it)) {
+            let rule = "which is not made of letters, digits, _ and -";
+            return Err(Broken(format!(
+                "its schema has the name {name:.100?}, {rule}"
+            )));
+        }
+        // A right names one of them.
+        if let Some(name) = (schema.commands.keys()).find(|it| schema.queries.contains_key(*it)) {
+            return Err(Broken(format!("`{name}` is a command and a query")));
+        }
+        Ok(schema)
+    }
+
+    /// A generator of clients would fetch what another reference names.
+    fn check_references(&self, value: &Value) -> Result<(), Broken> {
+        if let Some(target) = value["$ref"]
+            .as_str()
+            .filter(|_| self.referred(value).is_none())
+        {
+            let rule = "which is none of its types";
+            return Err(Broken(format!(
+                "its schema refers to {target:.100?}, {rule}"
+            )));
+        }
+        let items = value.as_array().into_iter().flatten();
+        let mut parts = items.chain(value.as_object().into_iter().flat_map(Map::values));
+        parts.try_for_each(|part| self.check_references(part))
+    }
+
+    fn referred(&self, schema: &Value) -> Option<&Value> {
+        self.types
+            .get(schema["$ref"].as_str()?.strip_prefix(TYPES)?)
+    }
+
+    /// The schema that one stands for, if it is a reference.
+    pub(crate) fn resolve<'a>(&'a self, schema: &'a Value) -> &'a Value {
+        let next = |it: &&'a Value| self.referred(it).or_else(|| it["allOf"].get(0));
+        let chain = std::iter::successors(Some(schema), next);
+        chain.take(MAX_REFERENCES).last().unwrap_or(schema)
+    }
+
+    pub(crate) fn functions(&self, kind: Kind) -> &BTreeMap<String, Function> {
+        match kind {
+            Kind::Command => &self.commands,
+            Kind::Query => &self.queries,
+        }
+    }
+
+    /// Whether it has this command or query.
+    pub fn has(&self, kind: Kind, name: &str) -> bool {
+        self.functions(kind).contains_key(name)
+    }
+
+    /// The names of its commands or queries.
+    pub fn names(&self, kind: Kind) -> impl Iterator<Item = &str> {
+        self.functions(kind).keys().map(String::as_str)
+    }
+
+    /// The names of its tables.
+    pub fn table_names(&self) -> impl Iterator<Item = &str> {
+        self.tables.keys().map(String::as_str)
+    }
+}
+
+/// Whether a command, a query or a table can have this name.
+pub fn is_name(text: &str) -> bool {
+    let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
+    (1..=200).contains(&text.len()) && text.bytes().all(is_part)
+}
+
+/// The command or query for a function of a schema: `{"name":ARGUMENTS}`. No arguments are `{}`.
+///
+/// # Errors
+/// Unless the arguments are exactly one JSON object. With anything else they could name another function.
+pub fn message(name: &str, arguments: &[u8]) -> Result<Vec<u8>, String> {
+    let arguments = match arguments.trim_ascii() {
+        [] => b"{}",
+        object @ [b'{', ..] => object,
+        _ => return Err("it does not begin with `{`".to_owned()),
+    };
+    let text = str::from_utf8(arguments).map_err(|error| error.to_string())?;
+    serde_json::from_str::<IgnoredAny>(text).map_err(|error| error.to_string())?;
+    Ok(format!("{{{}:{text}}}", Value::from(name)).into_bytes())
+}

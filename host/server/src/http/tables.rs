@@ -1,0 +1,223 @@
+//! The routes of a state machine with tables: one for each command and query, its schema, and its rows.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use parking_lot::RwLock;
+use rkv_raft::MachineHandle;
+use rkv_schema::{CATALOG_KEY, Catalog, Kind, Listing, PROTOCOL, SCHEMA_KEY, Schema, TIMERS_KEY};
+use rkv_types::LogIndex;
+use serde::Serialize;
+
+use super::Api;
+use super::machines::{Name, Target};
+use super::openapi::problem;
+use super::options::Forwarded;
+use super::parameters::Parameters;
+use super::problem::Problem;
+use super::state::{catch_up, page_size, pairs};
+use crate::access::Needs;
+use crate::kv::Part;
+
+const JSON: [(header::HeaderName, &str); 1] = [(header::CONTENT_TYPE, "application/json")];
+
+/// The schemas of the active modules, by the log index of their activation.
+#[derive(Debug, Default)]
+pub(super) struct Schemas(RwLock<HashMap<LogIndex, Arc<Schema>>>);
+
+fn active_since(machine: &MachineHandle) -> Option<LogIndex> {
+    machine.fsm.view().active.as_ref().map(|it| it.since)
+}
+
+/// The schema of the module that is active on this node.
+async fn schema_of(api: &Api, machine: &MachineHandle) -> Result<Arc<Schema>, Problem> {
+    machine.wait_loaded().await?;
+    let since = active_since(machine).unwrap_or_default();
+    if let Some(known) = api.schemas.0.read().get(&since) {
+        return Ok(Arc::clone(known));
+    }
+    if machine.fsm.view().speaks(PROTOCOL) != Some(true) {
+        let name = machine.fsm.name();
+        let detail = format!(
+            "the module of {name} has no tables, so it has no schema: it takes its own encoding at \
+             /machines/{name}/apply and /query"
+        );
+        let problem = Problem::new(StatusCode::CONFLICT, "no_schema", "No schema", detail);
+        return Err(problem.not_applied());
+    }
+    let schema = Arc::new(Schema::parse(value(machine, SCHEMA_KEY).await?.as_deref())?);
+    let machines = api.consensus.machines();
+    let active: Vec<LogIndex> = machines.iter().filter_map(|it| active_since(it)).collect();
+    let mut schemas = api.schemas.0.write();
+    schemas.insert(since, Arc::clone(&schema));
+    schemas.retain(|since, _| active.contains(since));
+    Ok(schema)
+}
+
+async fn value(machine: &MachineHandle, key: &[u8]) -> Result<Option<Vec<u8>>, Problem> {
+    let (mut first, _) = pairs(machine, key, None, 1).await?;
+    Ok(first.pop().filter(|it| it.0 == key).map(|it| it.1))
+}
+
+fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let names = names.collect::<Vec<_>>().join(", ");
+    if names.is_empty() {
+        "none".to_owned()
+    } else {
+        names
+    }
+}
+
+/// The message for the module, if it has this function and the caller may use it.
+async fn message(
+    api: &Api,
+    machine: &MachineHandle,
+    (kind, name): (Kind, &str),
+    arguments: &[u8],
+) -> Result<Bytes, Problem> {
+    // First, since a refusal tells of the schema.
+    (api.kv.confirm_right_to_call(machine, Part::Function(name))).await?;
+    if !(schema_of(api, machine).await).is_ok_and(|it| it.has(kind, name)) {
+        // Its module may have been activated on another node just now.
+        let caught_up = machine.reads.catch_up().await;
+        caught_up.map_err(|error| Problem::from(error).not_applied())?;
+        let schema = schema_of(api, machine)
+            .await
+            .map_err(Problem::not_applied)?;
+        if !schema.has(kind, name) {
+            let [commands, queries] =
+                [Kind::Command, Kind::Query].map(|it| listed(schema.names(it)));
+            let (machine, kind) = (machine.fsm.name(), kind.plural());
+            let detail = format!(
+                "`{name:.200}` is none of the {kind} of {machine}. Its commands: {commands}. Its queries: {queries}"
+            );
+            let (status, title) = (StatusCode::NOT_FOUND, "No such command or query");
+            return Err(Problem::new(status, "no_such_function", title, detail).not_applied());
+        }
+    }
+    let message = rkv_schema::message(name, arguments).map(Bytes::from);
+    message.map_err(|reason| {
+        Problem::bad_request(format!(
+            "the body is one JSON object with the arguments of {name}: {reason}"
+        ))
+    })
+}
+
+pub(super) async fn command(
+    api: Api,
+    Target(machine): Target,
+    Name(name): Name,
+    Forwarded(client): Forwarded,
+    body: Body,
+) -> Result<Response, Problem> {
+    let limit = api.limits.max_body_bytes;
+    let body = api.bodies.read(body, "the command", limit).await?;
+    let command = message(&api, &machine, (Kind::Command, &name), &body.bytes).await?;
+    let result = api
+        .kv
+        .apply(&machine, Part::Function(&name), command, client);
+    Ok((JSON, result.await?).into_response())
+}
+
+pub(super) async fn query(
+    api: Api,
+    Target(machine): Target,
+    Name(name): Name,
+    parameters: Parameters,
+    body: Body,
+) -> Result<Response, Problem> {
+    let limit = api.limits.max_body_bytes;
+    let body = api.bodies.read(body, "the query", limit).await?;
+    let consistency = parameters.consistency()?;
+    let query = message(&api, &machine, (Kind::Query, &name), &body.bytes).await?;
+    let result = api
+        .kv
+        .query(&machine, Part::Function(&name), query, consistency);
+    Ok((JSON, result.await?).into_response())
+}
+
+/// The schema, for a caller that may use any of its functions.
+async fn described(
+    api: &Api,
+    machine: &MachineHandle,
+    parameters: &Parameters,
+) -> Result<Arc<Schema>, Problem> {
+    api.kv.confirm_right_to_call(machine, Part::Schema).await?;
+    catch_up(machine, parameters).await?;
+    schema_of(api, machine).await
+}
+
+pub(super) async fn schema(
+    api: Api,
+    Target(machine): Target,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    #[derive(Serialize)]
+    struct Status<'a, Aside> {
+        #[serde(flatten)]
+        schema: &'a Schema,
+        #[serde(flatten)]
+        catalog: &'a Catalog,
+        unused_tables: Vec<&'a str>,
+        set_aside: Aside,
+    }
+    let schema = &described(&api, &machine, &parameters).await?;
+    let catalog = &Catalog::parse(value(&machine, CATALOG_KEY).await?.as_deref())?;
+    let timers = value(&machine, TIMERS_KEY).await?;
+    let may_read_rows = api.kv.caller().expect(&api.consensus.auth(), Needs::Root);
+    let status = Status {
+        schema,
+        catalog,
+        unused_tables: catalog.unused(schema).collect(),
+        set_aside: rkv_schema::set_aside(timers.as_deref(), may_read_rows.is_ok())?,
+    };
+    Ok(Json(status).into_response())
+}
+
+pub(super) async fn openapi(
+    api: Api,
+    Target(machine): Target,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    let schema = described(&api, &machine, &parameters).await?;
+    let (name, view) = (machine.fsm.name().to_string(), machine.fsm.view());
+    let version = view
+        .active
+        .as_ref()
+        .map_or("", |it| &it.description.version);
+    Ok(Json(schema.openapi(&name, version, problem())).into_response())
+}
+
+pub(super) async fn rows(
+    api: Api,
+    Target(machine): Target,
+    Name(name): Name,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    let most = page_size(&parameters)?;
+    catch_up(&machine, &parameters).await?;
+    let schema = schema_of(&api, &machine).await?;
+    let catalog = Catalog::parse(value(&machine, CATALOG_KEY).await?.as_deref())?;
+    let listing = Listing::of(&schema, &catalog, &name).ok_or_else(|| {
+        let (machine, tables) = (machine.fsm.name(), listed(schema.table_names()));
+        let detail = format!("{machine} has no table `{name:.200}`. Its tables: {tables}");
+        Problem::new(
+            StatusCode::NOT_FOUND,
+            "no_such_table",
+            "No such table",
+            detail,
+        )
+    })??;
+    let key = |parameter: &str| {
+        let key = listing.key(parameters.text(parameter)?.as_deref());
+        key.map_err(|error| Problem::bad_request(format!("{parameter}: {error}")))
+    };
+    let (prefix, after) = (key("prefix")?, key("after")?);
+    let (rows, more) = pairs(&machine, &prefix, Some(&after), most).await?;
+    Ok(Json(listing.page(&prefix, &rows, more)?).into_response())
+}

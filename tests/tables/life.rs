@@ -1,0 +1,106 @@
+//! Jobs and timers across restarts, joins and restores.
+
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{NodeSpec, run_program};
+
+use super::*;
+
+async fn expect_index(client: &Client, rows: u32) {
+    until("the index is built", TIMEOUT, async || {
+        let path = format!("{SEATS}/queries/priced");
+        let priced = client.post(&path, r#"{"euros":0}"#).await;
+        check(priced.text() == rows.to_string(), || priced.to_string())
+    })
+    .await;
+    assert_eq!(get(client, "schema").await["jobs"], json!([]));
+}
+
+#[tokio::test]
+async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
+    let (mut cluster, client) =
+        start(1, &["--snapshot-entries", "20", "--keep-entries", "2"]).await;
+    hold(&client, 1, 0..12_000).await;
+    let module = upload(&client, "rkv-seats-2").await;
+    let with_quota = |mb: u32| format!("{SEATS}/activate?module={module}&quota_mb={mb}");
+    // The rows take 2.4 MiB, and the index 0.5.
+    client
+        .post_until_final(&with_quota(3), "")
+        .await
+        .expect(200);
+    until("the job waits half way", TIMEOUT, async || {
+        let job = &get(&client, "schema").await["jobs"][0];
+        check(job["state"] == "full" && job["rows"] != 0, || {
+            job.to_string()
+        })
+    })
+    .await;
+    let building = client
+        .post(&format!("{SEATS}/queries/priced"), r#"{"euros":0}"#)
+        .await;
+    assert!(
+        building
+            .problem(422)
+            .detail
+            .ends_with("still being built (code 8)")
+    );
+    hold(&client, 0, ["behind the job"]).await;
+    let backup = cluster.folder().join("backup.rkv");
+    std::fs::write(&backup, client.get("/backup").await.expect(200).body).expect("writes");
+
+    cluster.node_mut(1).kill9();
+    cluster.restart(1).await;
+    cluster.grow_to(2).await;
+    client
+        .post_until_final(&with_quota(100), "")
+        .await
+        .expect(200);
+    expect_index(&cluster.client(2), 12_001).await;
+    cluster.assert_equal_digests().await;
+
+    let mut restored = Cluster::empty(&[]);
+    let id = restored.prepare();
+    let mut restore = NodeSpec::bare_command();
+    restore
+        .arg("restore")
+        .arg(&backup)
+        .args(["--id", "1", "--data-dir"])
+        .arg(restored.data_dir(id));
+    run_program(restore).await;
+    restored.restart(id).await;
+    let client = restored.client(id);
+    client
+        .post_until_final(&with_quota(100), "")
+        .await
+        .expect(200);
+    expect_index(&client, 12_001).await;
+}
+
+#[tokio::test]
+async fn a_timer_that_panics_is_listed_and_runs_with_the_next_module() {
+    let (mut cluster, client) = start(1, &[]).await;
+    activate(&client, "rkv-seats-2").await.expect(200);
+    let seats = json!({ "show": 1, "seats": ["a", "b", "cursed", "d", "e"], "seconds": 0 });
+    command(&client, "hold", seats).await.expect(200);
+    let expect_left = async |count: usize| {
+        until("the holds have expired", TIMEOUT, async || {
+            let left = rows(&client).await;
+            check(left.len() == count, || format!("{left:?}"))
+        })
+        .await;
+    };
+    expect_left(1).await;
+    cluster.node_mut(1).kill9();
+    cluster.restart(1).await;
+    let later = json!({ "show": 2, "seats": ["a"], "seconds": 0 });
+    command(&client, "hold", later).await.expect(200);
+    expect_left(1).await;
+    let aside =
+        json!([{ "table": "bookings", "timer": "until", "key": [1, "cursed"], "stopped": false }]);
+    assert_eq!(get(&client, "schema").await["set_aside"], aside);
+    client
+        .post_until_final(&format!("{SEATS}/rollback"), "")
+        .await
+        .expect(200);
+    expect_left(0).await;
+    assert_eq!(get(&client, "schema").await["set_aside"], json!([]));
+}
