@@ -5,6 +5,7 @@
 //! machine `counter` (`fsm-guest/faulty`) that has counted to 3. In format 3 it got `break-restore` on the way, so that its
 //! part of the snapshots lags. Format 4 was restarted with `--secure --tls-clients optional`, and has the user `ann` and a
 //! rotation of the CAs after its second step. In format 5 the key `changed` was `before` at an activation of the store, and is `after`.
+//! Format 6 has the example `seats` with one seat sold, and a role that may only `hold`.
 
 use std::fs;
 use std::path::Path;
@@ -43,6 +44,18 @@ async fn expect_all(cluster: &Cluster, archive: &Path) {
             let answer = client.get(path).await.expect(200);
             assert!(answer.text().contains(part), "{answer}");
         }
+    }
+    if archive.ends_with("6.tar.gz") {
+        let seats = rkv_tests::guest("rkv-example-seats");
+        let module = client.post_until_final("/fsm/modules", seats).await;
+        let module = module.json::<serde_json::Value>()["module"].clone();
+        let module = module.as_str().expect("a module");
+        // Also with today's SDK.
+        let path = format!("/machines/seats/activate?module={module}");
+        client.post_until_final(&path, "").await.expect(200);
+        let mine = client.post("/machines/seats/queries/mine", "").await;
+        assert!(mine.text().contains("\"T-1\""), "{mine}");
+        assert!(client.get("/roles").await.text().contains("seats/hold"));
     }
     if archive.ends_with("5.tar.gz") {
         assert_eq!(client.value("changed").await.expect("a value"), "after");
