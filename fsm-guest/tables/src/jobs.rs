@@ -5,7 +5,7 @@ use rkv_fsm::{Context, log};
 use serde::{Deserialize, Serialize};
 
 use crate::definition::Definition;
-use crate::key::{numbered, skip, span_of};
+use crate::key::{numbered, shown, skip, span_of};
 use crate::layout::Catalog;
 use crate::row::{self, Carried};
 use crate::{Cursor, Tx};
@@ -215,9 +215,11 @@ pub(crate) fn slow_down(catalog: &mut Catalog) {
     };
     if job.pace.rows() == 1 {
         job.state = State::Failed;
+        let last = job.after.as_ref().map_or(&[][..], |it| skip(&it.0, 1));
         log::error(&format!(
-            "a job has trapped after {} rows of {}, and waits for the next activation",
-            job.rows, job.table
+            "a job has trapped on the row of {} that follows {}, and waits for the next activation",
+            job.table,
+            shown(last)
         ));
     }
     job.pace.set(job.pace.rows() / 2);

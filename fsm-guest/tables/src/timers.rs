@@ -150,8 +150,14 @@ impl Timers {
             if earlier == 0 {
                 self.pace = Pace::default();
             }
+            let stopped = earlier + 1 == MAX_ASIDE;
+            if stopped {
+                log::error(&format!(
+                    "the timer {table}.{timer} runs for no row until the next activation"
+                ));
+            }
             self.aside.push(Aside {
-                stopped: earlier + 1 == MAX_ASIDE,
+                stopped,
                 table: table.to_owned(),
                 timer: timer.to_owned(),
                 key: to_json(due.key()),

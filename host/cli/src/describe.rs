@@ -42,13 +42,19 @@ fn text(schema: &Schema) -> String {
     lines.extend(unused.map(|name| format!("unused table {name}: its rows are kept")));
     for row in &schema.set_aside {
         let (table, timer, key) = (&row.table, &row.timer, &row.key);
+        let place = if key.is_null() {
+            "a row".to_owned()
+        } else {
+            format!("the row {key}")
+        };
         lines.push(format!(
-            "set aside: the timer {table}.{timer} has trapped on the row {key}"
+            "set aside: the timer {table}.{timer} has trapped on {place}"
         ));
-        lines.extend(
-            row.stopped
-                .then(|| format!("stopped: the timer {table}.{timer} traps too often")),
-        );
+        if row.stopped {
+            lines.push(format!(
+                "stopped: the timer {table}.{timer} runs for no row until the next activation"
+            ));
+        }
     }
     let lines = lines.iter().map(|line| shown(line.as_bytes()));
     let lines: Vec<String> = lines.chain(schema.jobs.iter().map(tables::job)).collect();

@@ -78,21 +78,29 @@ fn replay(replay: &Replay) -> Vec<String> {
 }
 
 fn difference(difference: &Difference) -> String {
+    let pairs = difference.new.chars().zip(difference.old.chars());
+    let same = pairs.take_while(|(new, old)| new == old).count();
+    // So that the place where they differ is shown, with a little before it.
+    let skipped = if same > MAX_SHOWN / 2 {
+        same - MAX_SHOWN / 3
+    } else {
+        0
+    };
     format!(
         "{}\t{}\t{}\tinstead of\t{}",
         difference.index,
         shown(difference.what.as_bytes()),
-        brief(&difference.new),
-        brief(&difference.old)
+        brief(&difference.new, skipped),
+        brief(&difference.old, skipped)
     )
 }
 
-fn brief(text: &str) -> String {
-    let mut brief: String = text.chars().take(MAX_SHOWN).collect();
-    if brief.len() < text.len() {
-        brief.push_str("...");
-    }
-    shown(brief.as_bytes())
+fn brief(text: &str, skipped: usize) -> String {
+    let mut rest = text.chars().skip(skipped);
+    let part: String = rest.by_ref().take(MAX_SHOWN).collect();
+    let dots = |has_more| if has_more { "..." } else { "" };
+    let (before, after) = (dots(skipped > 0), dots(rest.next().is_some()));
+    format!("{before}{}{after}", shown(part.as_bytes()))
 }
 
 #[cfg(test)]
@@ -149,6 +157,16 @@ mod tests {
             replay.reason = Some("5 s are over".to_owned());
         }
         assert!(summary(&cut).ends_with("\nnot all: 5 s are over"));
+    }
+
+    #[test]
+    fn long_results_are_shown_where_they_differ() {
+        let [old, new] = ["}", ",new}"].map(|end| "x".repeat(100) + end);
+        let (text, same) = (summary(&tried(1, &[(&old, &new)])), "x".repeat(20));
+        assert!(
+            text.ends_with(&format!("\t...{same},new}}\tinstead of\t...{same}}}")),
+            "{text}"
+        );
     }
 
     #[test]

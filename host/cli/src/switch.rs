@@ -44,11 +44,13 @@ impl Target {
         };
         let owner = self.seen.history.last().map(|it| &it.description.name);
         let active = self.seen.active.as_ref().map(|it| &it.description.name);
+        // A state that is kept within a map has no size of its own.
+        let size = (kept.bytes > 0).then(|| format!(" ({} bytes)", kept.bytes));
         let state = format!(
-            "the state that {} had with the module {} ({} bytes)",
+            "the state that {} had with the module {}{}",
             self.name,
             shown(owner.unwrap_or(&kept.module).as_bytes()),
-            kept.bytes
+            size.unwrap_or_default()
         );
         let way_back = self.way_back();
         match kept.last_copy {

@@ -201,7 +201,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn upload(&self, module: impl Into<Bytes>) -> Result<Module, Error> {
-        let call = Call::post("/fsm/modules", module);
+        let call = Call::post("/fsm/modules", module).slow(self.timeout);
         self.call(call, Repeat::Safe).await?.json()
     }
 
@@ -257,7 +257,7 @@ impl Client {
         if let Some(commands) = commands {
             target += &format!("?commands={commands}");
         }
-        let call = Call::new(Method::POST, target);
+        let call = Call::new(Method::POST, target).slow(self.timeout);
         let answer = self.call(call, Repeat::Read).await?.body;
         let all: Value = parse(&answer)?;
         Ok(Trial {

@@ -82,7 +82,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn upload_bundled(&self) -> Result<Module, Error> {
-        let call = Call::post("/fsm/bundled", Vec::new());
+        let call = Call::post("/fsm/bundled", Vec::new()).slow(self.timeout);
         self.call(call, Repeat::Safe).await?.json()
     }
 }

@@ -150,7 +150,7 @@ impl Client {
         struct Uploaded {
             description: Option<Described>,
         }
-        let call = Call::post("/fsm/modules", module);
+        let call = Call::post("/fsm/modules", module).slow(self.timeout);
         let Uploaded { description } = self.call(call, Repeat::Safe).await?.json()?;
         Ok(description.and_then(Described::service))
     }

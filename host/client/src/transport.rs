@@ -119,6 +119,11 @@ impl Call {
         }
     }
 
+    /// For a request that keeps a node busy: another node would only begin the same work again.
+    pub(crate) fn slow(self, hold: Duration) -> Self {
+        Self { hold, ..self }
+    }
+
     /// With an idempotency key: it takes effect once, however often it is sent.
     pub(crate) fn once(self) -> Self {
         self.header(IDEMPOTENCY_KEY, &format!("{:032x}", fastrand::u128(..)))

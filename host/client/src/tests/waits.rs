@@ -162,3 +162,27 @@ async fn a_backup_may_take_longer_than_the_timeout_to_begin() {
         () = serve => {}
     }
 }
+
+#[tokio::test]
+async fn a_dry_run_is_not_given_up_after_the_share_of_one_attempt() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = client(&[&listener.local_addr().unwrap().to_string()]);
+    let client = client.with_timeout(Duration::from_secs(4));
+    // Only the first dry run gets an answer, and later than a quarter of the timeout.
+    let node = async move {
+        loop {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut request = [0; 1_024];
+            let length = stream.read(&mut request).await.unwrap_or(0);
+            if String::from_utf8_lossy(&request[..length]).contains("dry-run") {
+                tokio::time::sleep(Duration::from_millis(1_300)).await;
+                let body = r#"{"accepted":true,"state_bytes":1,"elapsed_ms":1}"#;
+                let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}", body.len());
+                let answer = format!("{head}\r\nconnection: close\r\n\r\n{body}");
+                return stream.write_all(answer.as_bytes()).await;
+            }
+        }
+    };
+    let (tried, _) = tokio::join!(client.dry_run("m"), node);
+    assert!(tried.unwrap().accepted);
+}
