@@ -14,15 +14,14 @@ const PIECE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 4 << 20 };
 
 /// A file is shrunk if it has more than this many times its data, and more than flushes need for their pages.
 const MAX_FACTOR: u64 = 3;
-const FLUSH_BYTES: u64 = 256 << 20;
 
 /// Whether a copy would be much smaller than the file, and the disk has room for it.
 pub(crate) fn is_worth_shrinking(home: &Home, accounts: &Accounts) -> bool {
     let data: u64 = accounts.tallies().iter().map(Tally::used_bytes).sum();
     home.folder.space().is_ok_and(|space| {
-        let slack = FLUSH_BYTES.min(space.floor());
-        let is_large = home.allocated() > (MAX_FACTOR * data).max(2 * data + slack);
-        is_large && space.free > 2 * data + space.floor() && home.may_shrink()
+        let copy = 2 * data + space.floor();
+        let is_large = home.allocated() > (MAX_FACTOR * data).max(copy);
+        is_large && space.free > copy && home.may_shrink()
     })
 }
 

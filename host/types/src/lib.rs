@@ -109,6 +109,13 @@ pub struct Description {
     pub stored: bool,
 }
 
+impl Description {
+    /// Whether it lists a protocol.
+    pub fn speaks(&self, protocol: &str) -> bool {
+        self.protocols.iter().any(|it| it == protocol)
+    }
+}
+
 /// An error that the module returned. Deterministic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {

@@ -174,8 +174,7 @@ fn migrate(
 }
 
 fn has_tables(state: &Saved) -> bool {
-    let mut protocols = state.description().protocols.iter();
-    protocols.any(|it| it == rkv_schema::PROTOCOL)
+    state.description().speaks(rkv_schema::PROTOCOL)
 }
 
 /// What a module with tables has written when it took over the state.

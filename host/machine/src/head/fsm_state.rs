@@ -119,8 +119,8 @@ impl FsmState {
 
     /// Whether the active module has tables.
     pub(crate) fn has_tables(&self) -> bool {
-        let mut protocols = self.active.iter().flat_map(|it| &it.description.protocols);
-        protocols.any(|it| it == rkv_schema::PROTOCOL)
+        let active = self.active.as_ref();
+        active.is_some_and(|active| active.description.speaks(rkv_schema::PROTOCOL))
     }
 
     /// The first entry whose snapshot a replay can start from: none from before the present state, or of a stored machine.

@@ -74,10 +74,7 @@ pub fn history(commands: Vec<Vec<u8>>, rng: &mut Rng) -> Vec<Entry> {
 
 /// Whether a module supports the commands and queries of the key-value store.
 pub(super) fn speaks_kv(description: &Description) -> bool {
-    description
-        .protocols
-        .iter()
-        .any(|spoken| spoken == PROTOCOL)
+    description.speaks(PROTOCOL)
 }
 
 /// Generates commands for a module: those of the key-value store if it supports them, variations of
