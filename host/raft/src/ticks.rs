@@ -13,6 +13,9 @@ use rkv_wire::Proposal;
 /// The pause between two looks at the clock, and between two ticks of a module that always wants to run.
 const INTERVAL: Duration = Duration::from_millis(50);
 
+/// How many ticks follow each other without that pause, while the module has more to do than fits into one.
+const MAX_BURST: u32 = 256;
+
 /// How long a state machine that waits for a time goes without a command. A new leader adds no more than [`MAX_STEP`] to
 /// the steady time of the last one, so its timers are late by the rest: at most this share of the time that they had left,
 /// and within these bounds.
@@ -46,11 +49,30 @@ pub(super) fn ahead_ms(view: &View) -> u64 {
     elapsed_ms.saturating_sub(MIN_SILENCE_MS)
 }
 
+/// Counts the ticks since the module last had nothing left to do.
+#[derive(Debug, Default)]
+struct Burst(u32);
+
+impl Burst {
+    /// Whether the next tick follows at once, given the view after a tick.
+    fn goes_on(&mut self, view: &View) -> bool {
+        let is_overdue = wake_ms(view).is_some_and(|ms| ms <= view.steady_ms);
+        self.0 = match is_overdue {
+            true => self.0.saturating_add(1),
+            false => 0,
+        };
+        (1..=MAX_BURST).contains(&self.0)
+    }
+}
+
 impl Commands {
     /// Sends ticks for as long as this node runs and has the state machine.
     pub(super) async fn send_ticks(self) {
+        let (mut burst, mut is_urgent) = (Burst::default(), false);
         while self.fsm.is_alive() {
-            tokio::time::sleep(INTERVAL).await;
+            if !std::mem::take(&mut is_urgent) {
+                tokio::time::sleep(INTERVAL).await;
+            }
             if self.node.expect_leader().is_err() || self.fsm.is_loading() {
                 continue;
             }
@@ -64,7 +86,7 @@ impl Commands {
                 continue;
             }
             match self.tick().await {
-                Ok(()) => {}
+                Ok(()) => is_urgent = burst.goes_on(&self.fsm.view()),
                 Err(ProposeError::Trapped(kind)) => {
                     tracing::error!(%kind, wake_ms, "the module failed when it had to do what is due");
                     // Every command would fail on it, too. Needs all nodes to run a build that knows the entry.
@@ -86,6 +108,17 @@ impl Commands {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_module_that_always_wants_to_run_gets_one_burst() {
+        let (mut burst, mut view) = (Burst::default(), View::default());
+        view.steady_ms = 1_000;
+        for (wake_ms, at_once) in [(1_000, MAX_BURST), (0, 0), (1_001, 0), (0, MAX_BURST)] {
+            view.usage.wake_ms = Some(wake_ms);
+            let ticks = (0..1_000).filter(|_| burst.goes_on(&view));
+            assert_eq!(ticks.count(), at_once as usize);
+        }
+    }
 
     #[test]
     fn far_timers_need_few_ticks() {
