@@ -155,6 +155,33 @@ async fn machines_survive_restarts_and_reach_new_nodes() {
     cluster.assert_equal_digests().await;
 }
 
+/// It was ready as soon as the entries were in the machine's queue.
+#[tokio::test]
+async fn a_new_node_is_ready_only_when_a_slow_machine_has_caught_up() {
+    let mut cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client
+        .add_machine("slow", faulty(), "fuel=3000000000")
+        .await;
+    // More than one batch, so that the machine shows its module before it gets to the slow command.
+    for _ in 0..22 {
+        join_all((0..50).map(|_| apply(&client, "slow", "add"))).await;
+    }
+    let spun = client.post_until_final("/machines/slow/apply", "spin");
+    spun.await.problem(422);
+    let id = cluster.prepare();
+    cluster.node_mut(id).start();
+    let new = cluster.client(id);
+    until("the new node is ready", TIMEOUT, async || {
+        let answer = new.try_send(reqwest::Method::GET, "/readyz", "").await;
+        let answer = answer.map_err(|error| error.to_string())?;
+        check(answer.status == 200, || answer.to_string())
+    })
+    .await;
+    let stats: Value = new.get("/stats").await.expect(200).json();
+    assert_eq!(stats["machines"]["slow"]["traps"], 1, "{stats}");
+}
+
 /// The spinning command is still running when the others are answered.
 #[tokio::test]
 async fn the_trouble_of_a_machine_delays_no_other() {

@@ -154,13 +154,13 @@ impl Queue {
         self.more.notify_one();
     }
 
-    /// Notes that everything passed so far was applied before, by an earlier process.
+    /// Lets the machine count as loading until everything passed so far is done.
     pub(crate) fn mark_loading(&self) {
         let mut waiting = self.waiting.lock();
         waiting.loads_until = waiting.seen.map(|id| id.index);
     }
 
-    /// Whether the machine has not got back to where this node was before.
+    /// Whether the machine has not got to where this node or its cluster was at the start.
     pub(crate) fn is_loading(&self) -> bool {
         let waiting = self.waiting.lock();
         waiting.done() < waiting.loads_until

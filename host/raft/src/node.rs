@@ -209,6 +209,8 @@ impl RaftNode {
             }
         };
         self.machines.wait_dispatched(committed.index).await;
+        // The entries may still wait in the queue of a machine.
+        self.machines.mark_loading();
         self.has_caught_up.store(true, Ordering::Relaxed);
         self.has_joined.send_replace(true);
     }

@@ -115,7 +115,7 @@ impl FsmHandle {
         self.0.queue.done()
     }
 
-    /// Whether its view tells nothing yet: it restores a snapshot, applies the log again after a start, or has not reached
+    /// Whether its view tells nothing yet: it restores a snapshot, applies the log after a start or a join, or has not reached
     /// the activation of its first module.
     pub fn is_loading(&self) -> bool {
         let queue = &self.0.queue;

@@ -200,7 +200,7 @@ impl Machines {
         Ok(due.unwrap_or_else(|| dispatch.freeze()))
     }
 
-    /// Notes that an earlier process has applied everything so far. A machine serves once it has got there again.
+    /// Lets each machine serve only once it has applied everything so far, which an earlier process or the cluster has.
     pub fn mark_loading(&self) {
         for machine in self.all() {
             machine.0.queue.mark_loading();
