@@ -497,3 +497,19 @@ tests:
             exp_annotations:
               summary: The state cannot be written, because the disk is full.
               description: 'Cluster rkv: free some space on the disk of b. The node then goes on by itself.'
+
+  # A warning that lasts, and one that ends.
+  - interval: 1m
+    input_series:
+      - series: 'rkv_fsm_warnings{job="rkv",instance="a",machine="seats"}'
+        values: '1+0x20'
+      - series: 'rkv_fsm_warnings{job="rkv",instance="a"}'
+        values: '1+0x5 0+0x15'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: RkvMachineNeedsAttention
+        exp_alerts:
+          - exp_labels: { severity: warning, job: rkv, instance: a, machine: seats }
+            exp_annotations:
+              summary: A state machine has a problem, such as a timer that panics or a job that waits.
+              description: 'Cluster rkv: `rkv status` and /readyz of a say what it is.'

@@ -155,6 +155,15 @@ groups:
           summary: The state machine is nearly full.
           description: 'Cluster {{ $labels.job }}: {{ $value | humanizePercentage }} of the module''s memory is in use on {{ $labels.instance }}. Commands are refused from 90% on.'
 
+      - alert: RkvMachineNeedsAttention
+        expr: rkv_fsm_warnings > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: A state machine has a problem, such as a timer that panics or a job that waits.
+          description: 'Cluster {{ $labels.job }}: `rkv status` and /readyz of {{ $labels.instance }} say what it is.'
+
       - alert: RkvQuotaNearLimit
         expr: rkv_map_used_bytes / rkv_map_quota_bytes > 0.8
         for: 10m

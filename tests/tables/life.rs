@@ -15,6 +15,22 @@ async fn expect_index(client: &Client, rows: u32) {
     assert_eq!(get(client, "schema").await["jobs"], json!([]));
 }
 
+/// Waits until `/readyz` has one warning about the service with this beginning, or none, and compares the metric.
+async fn expect_warning(client: &Client, begin: Option<&str>) {
+    until("the node warns", TIMEOUT, async || {
+        let ready = client.get("/readyz").await;
+        let lines = ready.text().lines();
+        let mut all = lines.filter_map(|line| line.strip_prefix("[!]machine seats: "));
+        let is_expected = begin.is_none_or(|it| all.next().is_some_and(|one| one.starts_with(it)));
+        check(is_expected && all.next().is_none(), || ready.to_string())
+    })
+    .await;
+    let count = u8::from(begin.is_some());
+    let metric = format!("\nrkv_fsm_warnings{{machine=\"seats\"}} {count}\n");
+    let metrics = client.get("/metrics").await.expect(200);
+    assert!(metrics.text().contains(&metric), "{metrics}");
+}
+
 #[tokio::test]
 async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
     let (mut cluster, client) =
@@ -34,6 +50,7 @@ async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
         })
     })
     .await;
+    expect_warning(&client, Some("jobs: a job waits")).await;
     let building = client
         .post(&format!("{SEATS}/queries/priced"), r#"{"euros":0}"#)
         .await;
@@ -55,6 +72,7 @@ async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
         .await
         .expect(200);
     expect_index(&cluster.client(2), 12_001).await;
+    expect_warning(&cluster.client(2), None).await;
     cluster.assert_equal_digests().await;
 
     let mut restored = Cluster::empty(&[]);
@@ -65,7 +83,8 @@ async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
         .arg(&backup)
         .args(["--id", "1", "--data-dir"])
         .arg(restored.data_dir(id));
-    run_program(restore).await;
+    let said = run_program(restore).await;
+    assert!(said.contains("\nmachine seats: seats 0."), "{said}");
     restored.restart(id).await;
     let client = restored.client(id);
     client
@@ -89,8 +108,10 @@ async fn a_timer_that_panics_is_listed_and_runs_with_the_next_module() {
         .await;
     };
     expect_left(1).await;
+    expect_warning(&client, Some("timers: 1 row is set aside")).await;
     cluster.node_mut(1).kill9();
     cluster.restart(1).await;
+    expect_warning(&client, Some("timers: 1 row is set aside")).await;
     let later = json!({ "show": 2, "seats": ["a"], "seconds": 0 });
     command(&client, "hold", later).await.expect(200);
     expect_left(1).await;
@@ -103,4 +124,5 @@ async fn a_timer_that_panics_is_listed_and_runs_with_the_next_module() {
         .expect(200);
     expect_left(0).await;
     assert_eq!(get(&client, "schema").await["set_aside"], json!([]));
+    expect_warning(&client, None).await;
 }

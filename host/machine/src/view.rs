@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use rkv_map::MapFile;
+use rkv_map::{MapError, MapFile, Span};
+use rkv_schema::{CATALOG_KEY, TIMERS_KEY};
 use rkv_state::Usage;
 use rkv_types::{Crash, LogIndex, Mark, ModuleId, StateDigest};
 
@@ -77,6 +78,8 @@ pub struct View {
     pub held_ms: Option<u64>,
     /// A warning, if the module could not write its last snapshot or read that back.
     pub(crate) snapshot_fault: Option<String>,
+    /// Warnings about the timers and jobs of a module with tables.
+    of_tables: Vec<String>,
     /// The activation of which this process has read back a large snapshot.
     pub(crate) proven_since: Option<LogIndex>,
     /// What the module uses, and when it wants to run next.
@@ -109,7 +112,10 @@ impl View {
     /// The next view, of the present state of `machine`.
     pub(crate) fn next(&self, machine: &Machine) -> Self {
         let fsm = &machine.fsm;
-        let applied = fsm.applied.map(|id| id.index);
+        let (applied, usage) = (fsm.applied.map(|id| id.index), machine.usage());
+        // Timers and jobs change in a wake, and the last wake of a series asks for another time.
+        let has_same_tables = (self.usage.wake_ms, self.loads) == (usage.wake_ms, machine.loads)
+            && self.active.as_ref().map_or(0, |it| it.since) == fsm.active_since();
         Self {
             applied,
             active: fsm.active.clone(),
@@ -129,8 +135,13 @@ impl View {
             wall_ms: fsm.time.wall_ms,
             held_ms: fsm.held_ms,
             snapshot_fault: self.snapshot_fault.clone(),
+            of_tables: match has_same_tables {
+                true => self.of_tables.clone(),
+                // Damage is reported by the module's next call, which reads the catalog too.
+                false => warnings_of_tables(machine).unwrap_or_default(),
+            },
             proven_since: self.proven_since,
-            usage: machine.usage(),
+            usage,
             file: machine.map().and_then(|map| map.file().cloned()),
             loads: machine.loads,
             needed: fsm.needed_modules(),
@@ -162,8 +173,7 @@ impl View {
 
     /// Whether the active module supports a protocol. `None` without a module.
     pub fn speaks(&self, protocol: &str) -> Option<bool> {
-        let protocols = &self.active.as_ref()?.description.protocols;
-        Some(protocols.iter().any(|spoken| spoken == protocol))
+        Some(self.active.as_ref()?.description.speaks(protocol))
     }
 
     /// Whether a module is active, or needed for a rollback.
@@ -224,7 +234,8 @@ impl View {
         let file = self.file.as_ref();
         let damage = file.and_then(|file| Some(format!("disk: {}", file.check().err()?)));
         let warnings = [timers, self.snapshot_fault.clone(), full, damage];
-        warnings.into_iter().flatten().collect()
+        let warnings = warnings.into_iter().flatten();
+        warnings.chain(self.of_tables.clone()).collect()
     }
 
     /// The digest of all outcomes at the checkpoint at `index`, if it is remembered.
@@ -260,6 +271,26 @@ impl View {
         self.diverged = diverged;
         self.snapshots = Arc::default();
     }
+}
+
+fn warnings_of_tables(machine: &Machine) -> Result<Vec<String>, MapError> {
+    let Some(map) = machine.map().filter(|_| machine.fsm.has_tables()) else {
+        return Ok(Vec::new());
+    };
+    let value = |start: &[u8]| {
+        let span = Span {
+            start,
+            ..Span::default()
+        };
+        let mut found = None;
+        let read = map.scan(span, |key, value| {
+            found = (key == start).then(|| value.to_vec());
+            false
+        });
+        read.map(|()| found)
+    };
+    let (catalog, timers) = (value(CATALOG_KEY)?, value(TIMERS_KEY)?);
+    Ok(rkv_schema::warnings(catalog.as_deref(), timers.as_deref()))
 }
 
 fn digest_at(marks: &[Mark], index: LogIndex) -> Option<StateDigest> {

@@ -198,6 +198,11 @@ fn write_fsm(handle: &FsmHandle, status: &NodeStatus, page: &mut Page) {
         "Whether this node's state is wrong or missing.",
         each(|fsm| f64::from(u8::from(fsm.quarantine.is_some()))),
     );
+    page.gauges(
+        "rkv_fsm_warnings",
+        "Warnings about the state machine, which /readyz lists.",
+        each(|fsm| fsm.warnings.len() as f64),
+    );
     write_maps(&machines, page);
     let modules: Vec<_> = machines
         .iter()

@@ -10,7 +10,7 @@ mod tests;
 
 pub use rows::{BadKey, Listing};
 pub use schema::{Kind, Schema, is_name, message};
-pub use status::{Catalog, Outlook, set_aside};
+pub use status::{Catalog, Outlook, set_aside, warnings};
 
 /// The protocol of a module that writes a schema.
 pub const PROTOCOL: &str = "rkv:tables@1";

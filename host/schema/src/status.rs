@@ -58,21 +58,56 @@ struct Aside {
     stopped: bool,
 }
 
-/// The list in the value of [`TIMERS_KEY`](crate::TIMERS_KEY). The keys of the rows are null unless it `has_keys`.
-///
-/// # Errors
-/// If it is malformed.
-pub fn set_aside(json: Option<&[u8]>, has_keys: bool) -> Result<impl Serialize + use<>, Broken> {
+fn rows_aside(json: Option<&[u8]>) -> Result<Vec<Aside>, Broken> {
     #[derive(Default, Deserialize)]
     #[serde(default)]
     struct Timers {
         aside: Vec<Aside>,
     }
-    let Timers { mut aside } = parse("its list of timers", json.unwrap_or(b"{}"))?;
+    let Timers { aside } = parse("its list of timers", json.unwrap_or(b"{}"))?;
+    Ok(aside)
+}
+
+/// The list in the value of [`TIMERS_KEY`](crate::TIMERS_KEY). The keys of the rows are null unless it `has_keys`.
+///
+/// # Errors
+/// If it is malformed.
+pub fn set_aside(json: Option<&[u8]>, has_keys: bool) -> Result<impl Serialize + use<>, Broken> {
+    let mut aside = rows_aside(json)?;
     for row in aside.iter_mut().filter(|_| !has_keys) {
         row.key = Value::Null;
     }
     Ok(aside)
+}
+
+/// What waits for an operator, by the values of [`CATALOG_KEY`](crate::CATALOG_KEY) and [`TIMERS_KEY`](crate::TIMERS_KEY).
+/// Anybody can read warnings, so they have nothing that the module has written.
+pub fn warnings(catalog: Option<&[u8]>, timers: Option<&[u8]>) -> Vec<String> {
+    let (Ok(catalog), Ok(aside)) = (Catalog::parse(catalog), rows_aside(timers)) else {
+        return vec!["tables: the catalog or the list of timers is malformed".to_owned()];
+    };
+    let timers = match aside.len() {
+        0 => None,
+        _ if aside.iter().any(|row| row.stopped) => {
+            Some("timers: a timer has panicked on so many rows that it has stopped".to_owned())
+        }
+        1 => Some("timers: 1 row is set aside, because its timer has panicked".to_owned()),
+        rows => Some(format!(
+            "timers: {rows} rows are set aside, because their timers have panicked"
+        )),
+    };
+    let has_job = |state: &str| catalog.jobs.iter().any(|job| job.state == state);
+    let failed = has_job("failed").then(|| "jobs: a job has panicked on a row".to_owned());
+    let full = has_job("full").then(|| {
+        "jobs: a job waits, because nine tenths of the quota are used: delete rows, or activate the module again \
+         with a higher quota_mb"
+            .to_owned()
+    });
+    let panics = timers.into_iter().chain(failed);
+    panics
+        .map(|what| format!("{what}: see `rkv machine describe`, and activate a fixed module"))
+        .chain(full)
+        .collect()
 }
 
 /// What an activation does to the tables.
