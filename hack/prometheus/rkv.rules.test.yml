@@ -511,5 +511,5 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: rkv, instance: a, machine: seats }
             exp_annotations:
-              summary: A state machine has a problem, such as a timer that panics or a job that waits.
+              summary: A state machine has a problem, such as a timer or job that panics.
               description: 'Cluster rkv: `rkv status` and /readyz of a say what it is.'

@@ -161,7 +161,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A state machine has a problem, such as a timer that panics or a job that waits.
+          summary: A state machine has a problem, such as a timer or job that panics.
           description: 'Cluster {{ $labels.job }}: `rkv status` and /readyz of {{ $labels.instance }} say what it is.'
 
       - alert: RkvQuotaNearLimit

@@ -50,7 +50,7 @@ async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
         })
     })
     .await;
-    expect_warning(&client, Some("jobs: a job waits")).await;
+    expect_warning(&client, Some("quota: ")).await;
     let building = client
         .post(&format!("{SEATS}/queries/priced"), r#"{"euros":0}"#)
         .await;

@@ -80,7 +80,7 @@ pub fn set_aside(json: Option<&[u8]>, has_keys: bool) -> Result<impl Serialize +
     Ok(aside)
 }
 
-/// What waits for an operator, by the values of [`CATALOG_KEY`](crate::CATALOG_KEY) and [`TIMERS_KEY`](crate::TIMERS_KEY).
+/// What waits for a fixed module, by the values of [`CATALOG_KEY`](crate::CATALOG_KEY) and [`TIMERS_KEY`](crate::TIMERS_KEY).
 /// Anybody can read warnings, so they have nothing that the module has written.
 pub fn warnings(catalog: Option<&[u8]>, timers: Option<&[u8]>) -> Vec<String> {
     let (Ok(catalog), Ok(aside)) = (Catalog::parse(catalog), rows_aside(timers)) else {
@@ -96,17 +96,11 @@ pub fn warnings(catalog: Option<&[u8]>, timers: Option<&[u8]>) -> Vec<String> {
             "timers: {rows} rows are set aside, because their timers have panicked"
         )),
     };
-    let has_job = |state: &str| catalog.jobs.iter().any(|job| job.state == state);
-    let failed = has_job("failed").then(|| "jobs: a job has panicked on a row".to_owned());
-    let full = has_job("full").then(|| {
-        "jobs: a job waits, because nine tenths of the quota are used: delete rows, or activate the module again \
-         with a higher quota_mb"
-            .to_owned()
-    });
-    let panics = timers.into_iter().chain(failed);
+    let has_failed = catalog.jobs.iter().any(|job| job.state == "failed");
+    let jobs = has_failed.then(|| "jobs: a job has panicked on a row".to_owned());
+    let panics = timers.into_iter().chain(jobs);
     panics
         .map(|what| format!("{what}: see `rkv machine describe`, and activate a fixed module"))
-        .chain(full)
         .collect()
 }
 

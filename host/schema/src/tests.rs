@@ -170,7 +170,7 @@ fn no_schema_makes_the_host_panic_or_loop() {
 }
 
 #[test]
-fn only_what_waits_for_an_operator_is_a_warning() {
+fn only_what_waits_for_a_fixed_module_is_a_warning() {
     let of = |states: &[&str], stopped: &[bool]| {
         let job = |state| json!({ "table": "secret", "state": state });
         let row = |stopped| json!({ "table": "secret", "key": ["secret"], "stopped": stopped });
@@ -178,14 +178,14 @@ fn only_what_waits_for_an_operator_is_a_warning() {
         let timers = json!({ "aside": Value::from_iter(stopped.iter().map(row)) }).to_string();
         warnings(Some(catalog.as_bytes()), Some(timers.as_bytes())).join("\n")
     };
-    assert_eq!(of(&["running", "queued", "unused"], &[]), "");
+    // A full quota has its own warning.
+    assert_eq!(of(&["running", "queued", "unused", "full"], &[]), "");
     assert_eq!(warnings(None, None), [""; 0]);
     for (text, begin) in [
         (of(&[], &[false]), "timers: 1 row is set aside"),
         (of(&[], &[false; 2]), "timers: 2 rows are set aside"),
         (of(&[], &[false, true]), "timers: a timer has panicked on"),
         (of(&["failed"], &[]), "jobs: a job has panicked"),
-        (of(&["full", "full"], &[]), "jobs: a job waits"),
         (warnings(Some(b"secret"), None).concat(), "tables: "),
     ] {
         assert!(text.starts_with(begin) && !text.contains('\n'), "{text}");
