@@ -1,6 +1,6 @@
 //! Processes that are killed, paused and restarted.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rkv_tests::wait::TIMEOUT;
 use tokio::time::sleep;
@@ -9,6 +9,9 @@ use super::Nemesis;
 
 /// In milliseconds, up to more than a heartbeat interval.
 const SHORT_PAUSE_MS: std::ops::Range<u64> = 0..150;
+
+/// A debug build compiles a dozen modules, beside the load.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Nemesis {
     /// A short pause, so that an operation has begun but is not complete.
@@ -100,11 +103,25 @@ impl Nemesis {
             for id in self.ids() {
                 self.terminate(id).await;
                 self.start_armed(id, build.clone());
-                self.short_pause().await;
+                self.wait_ready(id).await;
             }
             self.long_pause().await;
         }
         true
+    }
+
+    /// As an operator does before the next node: another engine has to compile all modules again.
+    async fn wait_ready(&mut self, id: u64) {
+        let (node, started) = (self.cluster.client(id), Instant::now());
+        while let Err(seen) = node.passes("/readyz").await
+            && !self.run.is_over()
+        {
+            if started.elapsed() > COMPILE_TIMEOUT {
+                let late = format!("node {id} is not ready within {COMPILE_TIMEOUT:?}: {seen}");
+                return self.run.violation(late);
+            }
+            self.short_pause().await;
+        }
     }
 
     /// The failpoints of all nodes, and others.
