@@ -173,9 +173,7 @@ async fn a_new_node_is_ready_only_when_a_slow_machine_has_caught_up() {
     cluster.node_mut(id).start();
     let new = cluster.client(id);
     until("the new node is ready", TIMEOUT, async || {
-        let answer = new.try_send(reqwest::Method::GET, "/readyz", "").await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        check(answer.status == 200, || answer.to_string())
+        new.passes("/readyz").await
     })
     .await;
     let stats: Value = new.get("/stats").await.expect(200).json();
