@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, SmallDisk, Workload, assert_exit};
+use rkv_tests::{Client, Cluster, SmallDisk, Workload, assert_exit, guest};
 use serde_json::Value;
 
 use crate::tools::{contents, files, fill, restore, run, verify};
@@ -262,4 +262,35 @@ async fn a_small_disk_that_its_own_keys_have_filled_recovers_after_deletes() {
         check(answer.status == 200, || answer.to_string())
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_removed_machine_leaves_the_disks_of_a_quiet_cluster() {
+    let mut cluster = Cluster::start_with(3, &FLAGS).await;
+    let leader = cluster.leader().await;
+    let client = cluster.client(leader);
+    client
+        .add_machine("rows", guest("rkv-rows-stored"), "")
+        .await;
+    write_until_purged(&cluster, leader).await;
+    let away = cluster.follower().await;
+    let maps = |cluster: &Cluster, id| files(&cluster.data_dir(id).join("maps"), "redb").len();
+    assert_eq!(maps(&cluster, leader), 2);
+    cluster.node_mut(away).kill9();
+    client.delete("/machines/rows").await.expect(200);
+    for id in cluster.ids().into_iter().filter(|id| *id != away) {
+        until("the map is deleted", TIMEOUT, async || {
+            check(maps(&cluster, id) == 1, || format!("not on node {id}"))
+        })
+        .await;
+    }
+    cluster.node_mut(away).start();
+    until("the node that was away deletes it", TIMEOUT, async || {
+        client.put("any", "entry").await;
+        check(maps(&cluster, away) == 1, String::new)
+    })
+    .await;
+    cluster.restart_with(leader, None).await;
+    assert_eq!(cluster.client(away).keys().await, ["any", "filler"]);
+    cluster.assert_equal_digests().await;
 }

@@ -156,6 +156,14 @@ impl Machines {
         self.0.hold.is_held()
     }
 
+    /// Whether a snapshot has a machine that was removed since, and so keeps its state on the disk.
+    pub fn keeps_removed(&self) -> bool {
+        let dispatched = self.dispatched();
+        let present: Vec<LogIndex> = self.all().iter().map(FsmHandle::since).collect();
+        let is_removed = |since| Some(since) <= dispatched && !present.contains(&since);
+        self.shelf().machines().any(is_removed)
+    }
+
     pub(crate) fn hold(&self) -> &Hold {
         &self.0.hold
     }

@@ -158,6 +158,14 @@ impl Shelf {
         Some(lowest)
     }
 
+    /// The machines of which the snapshots have something, by the entries that added them. With repetitions.
+    pub(crate) fn machines(&self) -> impl Iterator<Item = LogIndex> {
+        self.unverified().flat_map(|contents| {
+            let machines = contents.sections().filter_map(|it| it.label.machine);
+            machines.collect::<Vec<_>>()
+        })
+    }
+
     /// Deletes the maps that neither a snapshot nor a machine needs.
     pub(crate) fn retain_maps(&self) {
         let retain = || {

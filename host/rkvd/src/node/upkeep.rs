@@ -142,7 +142,12 @@ pub(super) async fn take_snapshots(consensus: Arc<Consensus>, mut policy: Snapsh
         let is_held = consensus.node.machines.holds_snapshots();
         let is_copying = consensus.node.network.copies.tidy_up();
         let is_due = |growth: Growth| growth.is_due(&policy) && !is_copying;
-        if consensus.node.view().is_leader() && (switched || is_held || is_due(growth)) {
+        // A removal is meant to free the disk, and without room no writes make a snapshot due. One snapshot at a time,
+        // until both that had the machine are replaced.
+        let frees_disk =
+            !is_copying && snapshot >= tried && consensus.node.machines.keeps_removed();
+        let is_leader = consensus.node.view().is_leader();
+        if is_leader && (switched || is_held || frees_disk || is_due(growth)) {
             tried = applied;
             if let Err(error) = consensus.main.checkpoints.propose(true).await {
                 tracing::debug!(%error, "cannot propose a checkpoint");
@@ -154,7 +159,9 @@ pub(super) async fn take_snapshots(consensus: Arc<Consensus>, mut policy: Snapsh
         let is_asked = is_missing && *due.borrow_and_update() > snapshot;
         let is_slow_to_start =
             !is_copying && machines.iter().any(|fsm| growth.delays_start_of(fsm));
-        if is_asked || is_due(growth.half()) || is_slow_to_start {
+        // A follower that was away, or slow, takes one snapshot for both of the leader's checkpoints.
+        let frees_late = frees_disk && !is_leader && growth.entries > 0;
+        if is_asked || is_due(growth.half()) || is_slow_to_start || frees_late {
             if consensus.node.raft.trigger().snapshot().await.is_err() {
                 return;
             }
