@@ -201,6 +201,23 @@ async fn a_new_version_is_tried_on_the_last_commands_and_rolled_back_with_the_pr
 }
 
 #[tokio::test]
+async fn a_quota_outlasts_a_memory_machine() {
+    let mut cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    let stored = guest("rkv-rows-stored");
+    client
+        .add_machine("rows", stored.clone(), "&quota_mb=7")
+        .await;
+    for bytes in [guest("rkv-rows"), next_version(&stored)] {
+        let module = upload(&mut cluster, bytes).await.module;
+        let path = format!("/machines/rows/activate?module={module}");
+        client.post(&path, "").await.expect(200);
+    }
+    let stats: Value = client.get("/stats").await.json();
+    assert_eq!(stats["machines"]["rows"]["map"]["quota_bytes"], 7 << 20);
+}
+
+#[tokio::test]
 async fn a_module_without_transfer_does_not_take_over_a_state_in_memory() {
     let mut cluster = Cluster::start(1).await;
     let client = cluster.client(1);

@@ -1,5 +1,8 @@
 //! The limits with which the leader activates a module.
 
+use std::iter::once;
+use std::sync::Arc;
+
 use rkv_types::Limits;
 use rkv_wire::versions;
 
@@ -65,6 +68,11 @@ impl Activations {
         let description = self.fsm.registry().description(request.module);
         let not_ready = || ModuleCallError::NotReady(vec![self.node.local.id]);
         let refuse = |reason: &str| Err(ModuleCallError::Conflict(reason.to_owned()));
+        // A memory machine has none, so look behind those.
+        let history = Arc::clone(&self.fsm.view().history);
+        let earlier = history.iter().rev().map(|it| &it.limits);
+        let mut quotas = once(known).chain(earlier).map(|it| it.quota_bytes);
+        let last = quotas.find(|bytes| *bytes > 0);
         match (
             description.ok_or_else(not_ready)?.stored,
             request.quota_bytes,
@@ -77,15 +85,16 @@ impl Activations {
                 "a stored machine needs log version 8: update all nodes, and run `rkv upgrade finish`",
             ),
             (true, Some(wanted)) => Ok(wanted),
-            (true, None) if known.quota_bytes > 0 => Ok(known.quota_bytes),
-            (true, None) => {
-                let disks = members.iter().filter_map(NodeStatus::disk);
-                let smallest = disks.map(|disk| disk.total / DISK_SHARE).min();
-                let memories = members.iter().map(|it| it.fsm.memory_available_bytes);
-                let small = memories.filter(|bytes| *bytes < MAP_MEMORY_BYTES);
-                let quotas = small.map(|bytes| bytes / 2);
-                Ok(quotas.fold(smallest.unwrap_or(FALLBACK_QUOTA_BYTES), u64::min))
-            }
+            (true, None) => Ok(last.unwrap_or_else(|| default_quota(members))),
         }
     }
+}
+
+fn default_quota(members: &[NodeStatus]) -> u64 {
+    let disks = members.iter().filter_map(NodeStatus::disk);
+    let smallest = disks.map(|disk| disk.total / DISK_SHARE).min();
+    let memories = members.iter().map(|it| it.fsm.memory_available_bytes);
+    let small = memories.filter(|bytes| *bytes < MAP_MEMORY_BYTES);
+    let quotas = small.map(|bytes| bytes / 2);
+    quotas.fold(smallest.unwrap_or(FALLBACK_QUOTA_BYTES), u64::min)
 }
