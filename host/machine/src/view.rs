@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use rkv_map::{MapError, MapFile, Span};
+use rkv_map::{MapError, MapFile};
 use rkv_schema::{CATALOG_KEY, TIMERS_KEY};
 use rkv_state::Usage;
 use rkv_types::{Crash, LogIndex, Mark, ModuleId, StateDigest};
@@ -277,19 +277,7 @@ fn warnings_of_tables(machine: &Machine) -> Result<Vec<String>, MapError> {
     let Some(map) = machine.map().filter(|_| machine.fsm.has_tables()) else {
         return Ok(Vec::new());
     };
-    let value = |start: &[u8]| {
-        let span = Span {
-            start,
-            ..Span::default()
-        };
-        let mut found = None;
-        let read = map.scan(span, |key, value| {
-            found = (key == start).then(|| value.to_vec());
-            false
-        });
-        read.map(|()| found)
-    };
-    let (catalog, timers) = (value(CATALOG_KEY)?, value(TIMERS_KEY)?);
+    let (catalog, timers) = (map.peek(CATALOG_KEY)?, map.peek(TIMERS_KEY)?);
     Ok(rkv_schema::warnings(catalog.as_deref(), timers.as_deref()))
 }
 

@@ -128,6 +128,15 @@ impl Map {
         self.read(&live_key(key))
     }
 
+    /// As [`Self::get`], for a reader that writes nothing.
+    pub fn peek(&self, key: &[u8]) -> Result<Option<Data>, MapError> {
+        let key = live_key(key);
+        match self.top.writes.get(&key[..]) {
+            Some(value) => Ok(value.clone()),
+            None => self.below().get(&key),
+        }
+    }
+
     fn read(&mut self, key: &[u8]) -> Result<Option<Data>, MapError> {
         if let Some(Note(_, value)) = self.last_read.as_ref().filter(|it| *it.0 == *key) {
             return Ok(value.clone());
