@@ -1,6 +1,7 @@
 //! An HTTP client of one node.
 
-use std::collections::BTreeMap;
+mod calls;
+
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -13,8 +14,7 @@ use crate::credentials::Credentials;
 use crate::event_stream::EventStream;
 use crate::names::Names;
 use crate::transport::{REQUEST_TIMEOUT, Transport, Unreachable, read};
-use crate::views::{ClusterStats, Server, Stats};
-use crate::wait::{self, TIMEOUT, check};
+use crate::wait::check;
 
 /// Connect timeout for hosts with a name. Nothing answers at the old address of a removed
 /// container, and the system's own timeout is many seconds.
@@ -104,7 +104,7 @@ impl Client {
         &self.base
     }
 
-    /// Whether the node answers a health check such as `/readyz` with 200. For [`wait::until`].
+    /// Whether the node answers a health check such as `/readyz` with 200. For [`crate::wait::until`].
     ///
     /// # Errors
     ///
@@ -298,154 +298,6 @@ impl Client {
         Ok(Err(read(request, response).await?))
     }
 
-    /// Writes a key through the leader. Retries if the write was refused and can be repeated, for
-    /// example during an election.
-    ///
-    /// # Panics
-    ///
-    /// If the write is refused permanently, or not acknowledged within [`TIMEOUT`].
-    pub async fn put(&self, key: &str, value: impl Into<Bytes>) {
-        self.write(Method::POST, key, value.into()).await;
-    }
-
-    /// Removes a key through the leader, like [`Self::put`].
-    ///
-    /// # Panics
-    ///
-    /// If the write is refused permanently, or not acknowledged within [`TIMEOUT`].
-    pub async fn remove(&self, key: &str) {
-        self.write(Method::DELETE, key, Bytes::new()).await;
-    }
-
-    /// `POST` through the leader. Retries as [`Self::put`] does, and returns the first answer that
-    /// is final.
-    ///
-    /// # Panics
-    ///
-    /// If there is none within [`TIMEOUT`].
-    pub async fn post_until_final(&self, path: &str, body: impl Into<Bytes>) -> Answer {
-        self.retry(Method::POST, path, body.into()).await
-    }
-
-    async fn write(&self, method: Method, key: &str, body: Bytes) {
-        let answer = self.retry(method, &key_path(key), body).await;
-        answer.expect(200);
-    }
-
-    async fn retry(&self, method: Method, path: &str, body: Bytes) -> Answer {
-        wait::until("the request has a final answer", TIMEOUT, async || {
-            let answer = self.follow(method.clone(), path, body.clone()).await;
-            match answer.status {
-                200..300 => Ok(answer),
-                // The nodes do not agree on a leader yet.
-                307 => Err(answer.to_string()),
-                status => {
-                    let problem = answer.problem(status);
-                    let is_unknown = problem.outcome.as_deref() == Some("unknown");
-                    let can_retry = problem.retryable && !is_unknown;
-                    check(!can_retry, || answer.to_string())?;
-                    Ok(answer)
-                }
-            }
-        })
-        .await
-    }
-
-    /// Uploads a module and adds a state machine with it, with these further parameters, such as `&fuel=1000000`.
-    ///
-    /// # Panics
-    ///
-    /// If that does not succeed within [`TIMEOUT`].
-    pub async fn add_machine(&self, name: &str, module: Bytes, limits: &str) {
-        wait::until("a machine is added", TIMEOUT, async || {
-            let uploaded = self.follow(Method::POST, "/fsm/modules", module.clone());
-            let uploaded = uploaded.await;
-            check([200, 201].contains(&uploaded.status), || {
-                uploaded.to_string()
-            })?;
-            let module = uploaded.json::<serde_json::Value>()["module"].clone();
-            let module = module.as_str().ok_or("no module")?;
-            let target = format!("/machines/{name}?module={module}{limits}");
-            let added = self.follow(Method::PUT, &target, "").await;
-            check([200, 201].contains(&added.status), || added.to_string())
-        })
-        .await;
-    }
-
-    /// Reads a key linearizably.
-    pub async fn value(&self, key: &str) -> Option<Bytes> {
-        found(self.get(&key_path(key)).await)
-    }
-
-    /// Reads a key from this node's local state.
-    pub async fn stale_value(&self, key: &str) -> Option<Bytes> {
-        found(
-            self.get(&format!("{}?consistency=stale", key_path(key)))
-                .await,
-        )
-    }
-
-    /// Lists all keys linearizably.
-    pub async fn keys(&self) -> Vec<String> {
-        self.get("/keys").await.expect(200).json()
-    }
-
-    /// Lists all keys of this node's local state.
-    pub async fn stale_keys(&self) -> Vec<String> {
-        self.get("/keys?consistency=stale").await.expect(200).json()
-    }
-
-    /// Reads all keys with their values linearizably, in one request.
-    ///
-    /// # Panics
-    ///
-    /// If the list is not complete, or a key or value is not text.
-    pub async fn pairs(&self) -> BTreeMap<String, String> {
-        #[derive(serde::Deserialize)]
-        struct Pair {
-            key: String,
-            value: String,
-        }
-        let pair = |line: String| {
-            let pair: Pair = serde_json::from_str(&line).unwrap_or_else(|_| panic!("{line}"));
-            (pair.key, pair.value)
-        };
-        self.lines("linearizable")
-            .await
-            .into_iter()
-            .map(pair)
-            .collect()
-    }
-
-    /// A line of JSON for each key, with its value and revisions.
-    pub(crate) async fn lines(&self, consistency: &str) -> Vec<String> {
-        let path = format!("/keys?values=true&consistency={consistency}");
-        let headers = [("accept", "application/x-ndjson")];
-        let list = self
-            .send_with(Method::GET, &path, &headers, "")
-            .await
-            .expect(200);
-        let mut lines = list.text().lines();
-        let last = lines.next_back().unwrap_or_default();
-        assert!(last.contains(r#""complete":true"#), "{last:.500}");
-        lines.map(str::to_owned).collect()
-    }
-
-    /// `GET /servers`.
-    pub async fn servers(&self) -> Vec<Server> {
-        self.get("/servers").await.expect(200).json()
-    }
-
-    /// `GET /stats`.
-    pub async fn stats(&self) -> Stats {
-        self.get("/stats").await.expect(200).json()
-    }
-
-    /// `GET /stats?scope=cluster`.
-    pub async fn cluster_stats(&self) -> ClusterStats {
-        self.get("/stats?scope=cluster").await.expect(200).json()
-    }
-
     async fn exchange(
         &self,
         method: Method,
@@ -456,14 +308,6 @@ impl Client {
         let sent = self.http.request(method, url).body(body);
         self.transport.answer(request, sent).await
     }
-}
-
-fn found(answer: Answer) -> Option<Bytes> {
-    if answer.status == 404 {
-        answer.problem(404);
-        return None;
-    }
-    Some(answer.expect(200).body)
 }
 
 #[cfg(test)]

@@ -235,10 +235,20 @@ impl Nemesis {
     pub(super) async fn expect<T>(
         &mut self,
         what: &str,
+        probe: impl AsyncFnMut(&mut Self) -> Result<T, String>,
+    ) -> Option<T> {
+        self.expect_within(what, TIMEOUT, probe).await
+    }
+
+    /// As [`Self::expect`], with another timeout.
+    pub(super) async fn expect_within<T>(
+        &mut self,
+        what: &str,
+        timeout: Duration,
         mut probe: impl AsyncFnMut(&mut Self) -> Result<T, String>,
     ) -> Option<T> {
         let run = Arc::clone(&self.run);
-        let result = try_until(what, TIMEOUT, async || {
+        let result = try_until(what, timeout, async || {
             // The run was stopped for another reason.
             if run.is_over() {
                 return Ok(None);

@@ -1,6 +1,6 @@
 //! Processes that are killed, paused and restarted.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rkv_tests::wait::TIMEOUT;
 use tokio::time::sleep;
@@ -112,16 +112,9 @@ impl Nemesis {
 
     /// As an operator does before the next node: another engine has to compile all modules again.
     async fn wait_ready(&mut self, id: u64) {
-        let (node, started) = (self.cluster.client(id), Instant::now());
-        while let Err(seen) = node.passes("/readyz").await
-            && !self.run.is_over()
-        {
-            if started.elapsed() > COMPILE_TIMEOUT {
-                let late = format!("node {id} is not ready within {COMPILE_TIMEOUT:?}: {seen}");
-                return self.run.violation(late);
-            }
-            self.short_pause().await;
-        }
+        let (node, what) = (self.cluster.client(id), format!("node {id} is ready"));
+        let is_ready = async |_: &mut Self| node.passes("/readyz").await;
+        self.expect_within(&what, COMPILE_TIMEOUT, is_ready).await;
     }
 
     /// The failpoints of all nodes, and others.

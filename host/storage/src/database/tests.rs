@@ -1,0 +1,138 @@
+use super::*;
+
+fn database() -> (tempfile::TempDir, Database) {
+    let temp = tempfile::tempdir().unwrap();
+    let database = Database::open(temp.path().join("node.redb")).unwrap();
+    (temp, database)
+}
+
+#[test]
+fn the_identity_is_durable() {
+    let (temp, database) = database();
+    assert_eq!(database.identity().unwrap(), None);
+    database.create_identity(7, Origin::Join).unwrap();
+    let identity = database.adopt_cluster(ClusterId([3; 16])).unwrap();
+    drop(database);
+    let database = Database::open(temp.path().join("node.redb")).unwrap();
+    assert_eq!(database.identity_of(7).unwrap(), Some(identity.clone()));
+    assert_ne!(identity.instance, InstanceId::default());
+    assert_eq!(identity.origin, Origin::Join);
+}
+
+#[test]
+fn a_new_password_is_kept_until_it_is_set() {
+    let (_temp, database) = database();
+    assert_eq!(database.new_password().unwrap(), None);
+    let user = NewUser::new("root".to_owned(), Some("hash".to_owned()));
+    database.set_new_password(Some(&user)).unwrap();
+    assert_eq!(database.new_password().unwrap(), Some(user));
+    database.set_new_password(None).unwrap();
+    assert_eq!(database.new_password().unwrap(), None);
+}
+
+#[test]
+fn a_database_of_another_node_is_refused_with_both_ids() {
+    let (_temp, database) = database();
+    database.create_identity(7, Origin::Bootstrap).unwrap();
+    for error in [
+        database.identity_of(8).unwrap_err(),
+        database.create_identity(8, Origin::Join).unwrap_err(),
+    ] {
+        assert!(
+            matches!(
+                error,
+                StorageError::OtherNode {
+                    found: 7,
+                    wanted: 8
+                }
+            ),
+            "{error}"
+        );
+    }
+    assert!(matches!(
+        database.create_identity(7, Origin::Join),
+        Err(StorageError::Refused(_))
+    ));
+}
+
+#[test]
+fn the_cluster_id_cannot_change() {
+    let (_temp, database) = database();
+    let first = ClusterId([1; 16]);
+    assert!(matches!(
+        database.adopt_cluster(first),
+        Err(StorageError::Refused(_))
+    ));
+    database.create_identity(1, Origin::Join).unwrap();
+    database.adopt_cluster(first).unwrap();
+    database.adopt_cluster(first).unwrap();
+    let error = database.adopt_cluster(ClusterId([2; 16])).unwrap_err();
+    assert!(
+        matches!(error, StorageError::OtherCluster { .. }),
+        "{error}"
+    );
+    assert_eq!(database.identity().unwrap().unwrap().cluster, Some(first));
+}
+
+#[test]
+fn a_database_that_older_builds_refuse_opens() {
+    let (temp, database) = database();
+    drop(database);
+    // Formats 1 and 2 know up to 4, formats 3 and 4 up to 5.
+    for (log_version, schema) in [(5, 4), (6, 5), (7, 5), (8, 6), (6, 6)] {
+        let open = || Database::open(temp.path().join("node.redb")).unwrap();
+        open().shut_out_older_builds(log_version).unwrap();
+        let database = open();
+        let transaction = database.begin_write().unwrap();
+        let meta = open_meta(&transaction).unwrap();
+        assert_eq!(
+            meta.get(SCHEMA).unwrap().unwrap().value(),
+            [schema, 0, 0, 0]
+        );
+    }
+}
+
+#[test]
+fn a_database_of_a_newer_release_is_refused() {
+    let (temp, database) = database();
+    let transaction = database.begin_write().unwrap();
+    let version = (SCHEMA_OF_FORMAT_6 + 1).to_le_bytes();
+    open_meta(&transaction)
+        .unwrap()
+        .insert(SCHEMA, version.as_slice())
+        .unwrap();
+    transaction.commit().unwrap();
+    drop(database);
+    let error = Database::open(temp.path().join("node.redb")).unwrap_err();
+    assert!(
+        matches!(
+            error,
+            StorageError::NewerFormat {
+                found: 8,
+                known: 7,
+                ..
+            }
+        ),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_file_that_is_not_a_database_is_refused() {
+    let temp = tempfile::tempdir().unwrap();
+    let path = temp.path().join("node.redb");
+    std::fs::write(&path, [7; 9000]).unwrap();
+    assert!(Database::open(&path).is_err());
+}
+
+/// redb would create a new database in it, and the node would forget its votes.
+#[test]
+fn an_empty_file_is_not_taken_for_a_new_database() {
+    let temp = tempfile::tempdir().unwrap();
+    let path = temp.path().join("node.redb");
+    std::fs::write(&path, []).unwrap();
+    let error = Database::open(&path).unwrap_err();
+    assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
+    assert!(error.to_string().contains("forgotten its votes"), "{error}");
+    assert_eq!(path.metadata().unwrap().len(), 0);
+}
