@@ -61,6 +61,8 @@ async fn a_service_is_shipped_beside_the_keys_described_called_and_listed() {
         told.contains("\nnew index bookings.euros\nwarning: the query mine is removed"),
         "{told}"
     );
+    let told = warned(&nodes, &["fsm", "rollback"], 1).await;
+    assert!(told.contains("--machine seats rolls that one"), "{told}");
 }
 
 #[tokio::test]
@@ -82,6 +84,12 @@ async fn a_role_may_call_single_commands() {
     };
     said(&nodes, &right("grant", "hold,mine"), 0).await;
     warned(&nodes, &right("grant", ""), 1).await;
+    let told = warned(&nodes, &right("grant", "hold,by"), 0).await;
+    assert!(
+        told.contains("has no `by` at present, only buy, hold, mine"),
+        "{told}"
+    );
+    said(&nodes, &right("revoke", "by"), 0).await;
     let listed = "app\tcall --machine seats --only hold, call --machine seats --only mine\n";
     assert_eq!(said(&nodes, &["role", "ls"], 0).await, listed);
     for (user, role) in [("root", "root"), ("shop", "app")] {
@@ -105,8 +113,12 @@ async fn a_role_may_call_single_commands() {
     .await;
     let revoke = [&right("revoke", "hold")[..], &["--user", "root:password"]].concat();
     said(&nodes, &revoke, 0).await;
+    let told = warned(&nodes, &hold, 1).await;
+    assert!(
+        told.contains("the right `call --machine seats --only hold`"),
+        "{told}"
+    );
     for denied in [
-        hold,
         as_shop(&["machine", "call", "seats", "buy"]),
         as_shop(&["machine", "rows", "seats", "bookings"]),
         as_shop(&["fsm", "query", "--machine", "seats", "\"mine\""]),
@@ -126,4 +138,16 @@ async fn a_generated_client_books_a_seat() {
     script.arg(addresses(&cluster)[0].to_string());
     run_program(script).await;
     assert_eq!(rows(&client).await[0]["ticket"], "T-1");
+}
+
+#[tokio::test]
+async fn a_machine_that_a_refusal_leaves_empty_is_reported_and_can_be_added_again() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let module = upload(&cluster.client(1), "rkv-example-seats").await;
+    let add = ["machine", "add", "seats", &module];
+    let told = warned(&nodes, &[&add[..], &["--memory-mb", "1"]].concat(), 1).await;
+    assert!(told.contains("`rkv machine rm seats`"), "{told}");
+    said(&nodes, &add, 0).await;
+    hold(&cluster.client(1), 1, ["A1"]).await;
 }

@@ -72,7 +72,10 @@ pub(crate) async fn run(client: &Client, output: Output, fsm: Fsm) -> anyhow::Re
             yes,
             on,
         } => {
-            let target = Target::find(client, &context::machine(on)).await?;
+            let target = Target::find(client, &context::machine(on.clone())).await?;
+            if context::named_machine(on).is_none() {
+                target.expect_meant(yes).await?;
+            }
             target.roll_back(output, previous, force, yes).await?;
         }
         Fsm::Check { source, options } => {

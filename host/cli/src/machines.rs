@@ -1,7 +1,7 @@
 //! The state machines of the cluster.
 
-use rkv_client::Client;
 use rkv_client::machines::Details;
+use rkv_client::{Client, Error};
 
 use crate::args::{Machine, Room};
 use crate::component::Component;
@@ -99,8 +99,22 @@ pub(crate) async fn add(
         false => with_flags(detail),
     };
     let added = client.add_machine_as(name, module, room.options());
-    let added = added.await.map_err(|error| reworded(error, reword))?;
-    Ok(report(output, &added)?)
+    let added = added.await.map_err(|error| reworded(error, reword));
+    if matches!(added, Err(Error::Refused { .. })) {
+        let all = client.single_round().machine_details().await;
+        let is_left = |it: &Details| it.machine.machine == name && is_empty(it);
+        if all.is_ok_and(|all| all.iter().any(is_left)) {
+            eprintln!(
+                "warning: {name} stays without a module until you add it again, or run `rkv machine rm {name}`"
+            );
+        }
+    }
+    Ok(report(output, &added?)?)
+}
+
+/// Whether it has no module. One that a node is loading or repairing shows none, and has a state.
+pub(crate) fn is_empty(it: &Details) -> bool {
+    it.machine.module.is_none() && it.machine.quarantine.is_none() && !it.loading
 }
 
 /// The column of troubles is empty if there are none: scripts look at it.

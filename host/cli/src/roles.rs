@@ -3,6 +3,7 @@
 use anyhow::{Context as _, bail};
 use rkv_client::Client;
 use rkv_client::keys::encoded;
+use rkv_client::tables::Schema;
 use serde::{Deserialize, Serialize};
 
 use crate::Outcome;
@@ -109,7 +110,27 @@ impl Grant {
                 _ => {}
             }
         }
-        send(client, "PUT", &self.path(&self.right)?, "").await
+        send(client, "PUT", &self.path(&self.right)?, "").await?;
+        self.warn_of_unknown_names(client).await;
+        Ok(())
+    }
+
+    /// No error, since a right may be granted before its command is shipped.
+    async fn warn_of_unknown_names(&self, client: &Client) {
+        let (Some(machine), Some(only)) = (&self.machine, &self.only) else {
+            return;
+        };
+        let service = client.machine(machine).single_round();
+        let Ok(schema) = service.schema::<Schema>().await else {
+            return;
+        };
+        let known = schema.commands.keys().chain(schema.queries.keys());
+        let known: Vec<&str> = known.map(String::as_str).collect();
+        for name in only.split(',').filter(|name| !known.contains(name)) {
+            let known = known.join(", ");
+            let text = format!("{machine} has no `{name}` at present, only {known}");
+            eprintln!("warning: {}", shown(text.as_bytes()));
+        }
     }
 
     /// The cluster removes a range whatever access is named.

@@ -29,7 +29,8 @@ pub(crate) async fn run(client: &Client, output: Output, ship: Ship) -> anyhow::
     // Every node has the main one, and an older one knows no others.
     if name != MAIN {
         let all = client.machine_details().await?;
-        if is_new(&all, &name) {
+        let found = all.iter().find(|it| it.machine.machine == name);
+        if found.is_none_or(machines::is_empty) {
             return add(client, output, component.path(), &name, &all, &ship).await;
         }
     }
@@ -54,14 +55,6 @@ async fn own_machine(client: &Client, file: &Path, ship: &Ship) -> anyhow::Resul
     Ok(match !exists && (is_main || ship.how.reset) {
         true => MAIN.to_owned(),
         false => name,
-    })
-}
-
-/// A machine that a node is loading or repairing shows no module, and has a state.
-fn is_new(all: &[Details], name: &str) -> bool {
-    let found = all.iter().find(|it| it.machine.machine == name);
-    found.is_none_or(|it| {
-        it.machine.module.is_none() && it.machine.quarantine.is_none() && !it.loading
     })
 }
 

@@ -1,6 +1,7 @@
 //! Activations and rollbacks, and what is asked before one costs data.
 
 use std::io;
+use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use rkv_client::machine::Start;
@@ -11,6 +12,9 @@ use rkv_client::{Client, Error};
 use crate::args::{Replace, Room};
 use crate::output::{Output, ask_on_terminal, shown};
 use crate::wording::{reworded, with_flags};
+
+/// For requests whose answers only lead to a warning.
+const ADVICE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A state machine whose module is to be replaced.
 pub(crate) struct Target {
@@ -136,6 +140,33 @@ impl Target {
         self.client.finish_upgrade().await?;
         let done = self.client.activate_with(&module, room.options()).await;
         Ok(report(output, &done.map_err(|error| self.explain(error))?)?)
+    }
+
+    /// `ship` finds the machine of a service by itself, so one who names none for a rollback may mean that one.
+    pub(crate) async fn expect_meant(&self, yes: bool) -> anyhow::Result<()> {
+        let switched_at =
+            |it: &Overview| it.history.last().and(it.active.as_ref()).map(|it| it.since);
+        let own = switched_at(&self.seen);
+        // Only advice, and a rollback may be what repairs a cluster that cannot answer this.
+        let brief = self.client.with_timeout(ADVICE_TIMEOUT).single_round();
+        let mut latest = (own, None);
+        for other in brief.machines().await.unwrap_or_default() {
+            if let Ok(seen) = brief.machine(&other.machine).overview().await
+                && switched_at(&seen) > latest.0
+            {
+                latest = (switched_at(&seen), Some(shown(other.machine.as_bytes())));
+            }
+        }
+        let (_, Some(other)) = latest else {
+            return Ok(());
+        };
+        eprintln!(
+            "warning: this is about {MAIN}, but the last switch was in {other}: --machine {other} rolls that one back"
+        );
+        match own {
+            Some(_) => ask_on_terminal(&format!("Roll back {MAIN}?"), yes),
+            None => Ok(()),
+        }
     }
 
     pub(crate) async fn roll_back(

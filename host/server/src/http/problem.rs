@@ -128,6 +128,12 @@ impl Problem {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, code, title, detail).retryable()
     }
 
+    /// Adds to the detail what helps.
+    pub(super) fn advise(mut self, advice: &str) -> Self {
+        self.0.detail = format!("{}: {advice}", self.0.detail);
+        self
+    }
+
     pub(super) fn retryable(mut self) -> Self {
         self.0.retryable = true;
         self

@@ -21,7 +21,7 @@ use super::options::Forwarded;
 use super::parameters::Parameters;
 use super::problem::Problem;
 use super::state::{catch_up, page_size, pairs};
-use crate::access::Needs;
+use crate::access::{Needs, Refused};
 use crate::kv::Part;
 
 const JSON: [(header::HeaderName, &str); 1] = [(header::CONTENT_TYPE, "application/json")];
@@ -73,6 +73,16 @@ fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
     }
 }
 
+fn denial(refused: Refused, machine: &MachineHandle, function: &str) -> Problem {
+    if refused != Refused::Denied {
+        return refused.into();
+    }
+    let only = machine.fsm.name().beside_main();
+    let only = only.map(|machine| format!(" --machine {machine} --only {function:.200}"));
+    let advice = format!("it needs the right `call{}`", only.unwrap_or_default());
+    Problem::from(refused).advise(&advice)
+}
+
 /// The message for the module, if it has this function and the caller may use it.
 async fn message(
     api: &Api,
@@ -81,7 +91,8 @@ async fn message(
     arguments: &[u8],
 ) -> Result<Bytes, Problem> {
     // First, since a refusal tells of the schema.
-    (api.kv.confirm_right_to_call(machine, Part::Function(name))).await?;
+    let allowed = api.kv.confirm_right_to_call(machine, Part::Function(name));
+    allowed.await.map_err(|it| denial(it, machine, name))?;
     if !(schema_of(api, machine).await).is_ok_and(|it| it.has(kind, name)) {
         // Its module may have been activated on another node just now.
         let caught_up = machine.reads.catch_up().await;
