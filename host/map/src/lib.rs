@@ -25,6 +25,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod undo;
 mod view;
 mod walk;
 
@@ -32,9 +33,10 @@ pub use accounts::{Accounts, Former, MAX_FORMER_BYTES, Tally};
 pub use error::MapError;
 pub use file::{Cut, FileUsage, Head, MapFile};
 pub use folder::{Folder, OsFolder, Space};
-pub use map::{Map, Mark, Undo};
+pub use map::{Map, Mark};
 pub use maps::{Flushing, MapId, Maps, inspect};
 pub use stream::{Export, Import};
+pub use undo::Undo;
 pub use view::{Span, View};
 
 /// A key or a value. Clones share it.

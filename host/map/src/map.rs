@@ -7,10 +7,7 @@ use std::sync::atomic::Ordering;
 
 use crate::accounts::{FORMER, MAX_FORMER_BYTES, former_key, live_key};
 use crate::view::Layer;
-use crate::{Accounts, Cut, Data, Former, Head, MapError, MapFile, Span, View};
-
-/// What a note takes beside its key and its value, in bytes.
-const NOTE_BYTES: usize = 64;
+use crate::{Accounts, Cut, Data, Former, Head, MapError, MapFile, Span, Undo, View};
 
 /// The memory of writes from which a cut is due. Results depend on where cuts are, so a change needs a log version.
 const CUT_BYTES: u64 = 32 << 20;
@@ -50,21 +47,6 @@ impl fmt::Debug for Note {
     }
 }
 
-/// What takes back the writes between two cuts.
-#[derive(Debug, Default)]
-pub struct Undo {
-    before: Accounts,
-    notes: Vec<Note>,
-}
-
-impl Undo {
-    /// Its memory in bytes.
-    pub fn bytes(&self) -> usize {
-        let bytes = |Note(key, old): &Note| key.len() + old.as_ref().map_or(0, |old| old.len());
-        self.notes.iter().map(|it| bytes(it) + NOTE_BYTES).sum()
-    }
-}
-
 /// A moment since the last cut, to which a map can be set back.
 #[derive(Debug, Clone, Copy)]
 pub struct Mark {
@@ -89,10 +71,7 @@ impl Map {
         Self {
             below,
             accounts,
-            undo: Undo {
-                before: accounts,
-                notes: Vec::new(),
-            },
+            undo: Undo::after(accounts),
             ..Self::default()
         }
     }
@@ -186,10 +165,10 @@ impl Map {
             if let Some(tally) = self.accounts.tally_of(key) {
                 tally.replace(key, old.as_deref(), value);
             }
+            self.undo.note(key, old.as_deref());
             let known = self.last_read.take_if(|it| *it.0 == *key);
             let key = known.map_or_else(|| key.into(), |Note(key, _)| key);
-            self.top.write(Arc::clone(&key), value.map(Data::from));
-            self.undo.notes.push(Note(key, old.clone()));
+            self.top.write(key, value.map(Data::from));
             if let Some(file) = self.file() {
                 file.uncut_bytes.store(self.top.bytes, Ordering::Relaxed);
             }
@@ -214,24 +193,21 @@ impl Map {
     /// The present moment.
     pub fn mark(&self) -> Mark {
         Mark {
-            notes: self.undo.notes.len(),
+            notes: self.undo.count(),
             accounts: self.accounts,
         }
     }
 
     /// Takes back all since a mark. There must have been no cut in between.
     pub fn undo(&mut self, mark: Mark) {
-        let notes = self.undo.notes.split_off(mark.notes);
-        self.take_back(&Undo {
-            before: mark.accounts,
-            notes,
-        });
+        let undo = self.undo.split_off(mark.notes, mark.accounts);
+        self.take_back(&undo);
     }
 
     /// Takes back the newest writes.
     pub fn take_back(&mut self, undo: &Undo) {
-        for Note(key, old) in undo.notes.iter().rev() {
-            self.top.write(Arc::clone(key), old.clone());
+        for (key, old) in undo.newest_first() {
+            self.top.write(key.into(), old.map(Data::from));
         }
         (self.accounts, self.last_read) = (undo.before, None);
     }
@@ -292,11 +268,8 @@ impl Map {
     /// Hands the writes since the last cut to the file, and returns what takes them back. Without a head, the file cannot
     /// be opened again until a later cut has one. Waits only if too much is not flushed yet.
     pub fn cut(&mut self, head: Option<Head>) -> Result<Undo, MapError> {
-        let next = Undo {
-            before: self.accounts,
-            notes: Vec::new(),
-        };
-        let undo = std::mem::replace(&mut self.undo, next);
+        let mut undo = std::mem::replace(&mut self.undo, Undo::after(self.accounts));
+        undo.shrink();
         match &self.below {
             Below::File(file) => file.add(std::mem::take(&mut self.top), self.accounts, head)?,
             Below::Fixed(_) => self.top.bytes = 0,

@@ -106,6 +106,9 @@ fn a_map_behaves_as_a_btree_map_through_undos_cuts_flushes_scrubs_and_restarts()
                 0..55 => write(rng, &mut map, &mut model),
                 55..70 => compare_a_scan(rng, &map, &model),
                 70..78 => {
+                    let probed = key(rng);
+                    let peeked = map.peek(&probed).unwrap();
+                    assert_eq!(peeked.as_deref(), model.get(&probed).map(|it| &it[..]));
                     let (mark, accounts, mut undone) = (map.mark(), *map.accounts(), model.clone());
                     (0..5).for_each(|_| write(rng, &mut map, &mut undone));
                     map.wake_at(Some(step));
