@@ -266,7 +266,8 @@ async fn a_small_disk_that_its_own_keys_have_filled_recovers_after_deletes() {
 
 #[tokio::test]
 async fn a_removed_machine_leaves_the_disks_of_a_quiet_cluster() {
-    let mut cluster = Cluster::start_with(3, &FLAGS).await;
+    // With the usual interval of checkpoints, whose task uses the machine until after both snapshots.
+    let mut cluster = Cluster::start_with(3, &FLAGS[..4]).await;
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
     client

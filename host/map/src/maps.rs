@@ -177,11 +177,19 @@ impl Maps {
         self.open.lock().values().cloned().collect()
     }
 
-    /// Deletes the files of all maps that are neither `named` nor in use.
-    pub fn retain(&self, named: &BTreeSet<MapId>) -> io::Result<()> {
+    /// Whether a map is open that nobody uses.
+    pub fn has_idle(&self) -> bool {
+        self.open.lock().values().any(is_idle)
+    }
+
+    /// Deletes the files of all maps that are neither in use nor `named`. Who names a map must use it until `named` has it.
+    pub fn retain(&self, named: impl FnOnce() -> io::Result<BTreeSet<MapId>>) -> io::Result<()> {
         let mut open = self.open.lock();
-        let is_unused =
-            |id: &MapId, file: &mut Opened| !named.contains(id) && Arc::strong_count(file) == 1;
+        // In this order, or a map could be named and released in between.
+        let idle = open.iter().filter(|(_, file)| is_idle(file));
+        let idle: BTreeSet<MapId> = idle.map(|(id, _)| *id).collect();
+        let named = named()?;
+        let is_unused = |id: &MapId, _: &mut Opened| idle.contains(id) && !named.contains(id);
         let unused: Vec<_> = open.extract_if(.., is_unused).collect();
         let named = named.iter().map(|id| id.file_name());
         let copies = open.keys().map(|id| id.copy_name());
@@ -218,6 +226,10 @@ impl Maps {
     pub fn stop_waiting(&self) {
         self.all().iter().for_each(|file| file.stop_waiting());
     }
+}
+
+fn is_idle(file: &Opened) -> bool {
+    Arc::strong_count(file) == 1
 }
 
 fn missing(id: MapId) -> impl Fn(io::Error) -> MapError {

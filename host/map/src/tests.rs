@@ -338,7 +338,7 @@ fn maps_are_deleted_once_they_are_neither_named_nor_used() {
     let [named, used, other] = [(); 3].map(|()| maps.create().unwrap());
     let ids = [&named, &used].map(id_of);
     drop((named, other));
-    maps.retain(&BTreeSet::from([ids[0]])).unwrap();
+    maps.retain(|| Ok(BTreeSet::from([ids[0]]))).unwrap();
     let left: BTreeSet<String> = OsFolder(folder.path().into())
         .list()
         .unwrap()

@@ -164,6 +164,14 @@ impl Machines {
         self.shelf().machines().any(is_removed)
     }
 
+    /// Deletes the maps that neither a snapshot nor a machine needs. Each snapshot does that too, but one may be in use
+    /// for a moment longer. Blocks on the disk.
+    pub fn delete_unused_maps(&self) {
+        if self.maps().has_idle() {
+            self.shelf().retain_maps();
+        }
+    }
+
     pub(crate) fn hold(&self) -> &Hold {
         &self.0.hold
     }

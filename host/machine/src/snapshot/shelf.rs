@@ -168,14 +168,14 @@ impl Shelf {
 
     /// Deletes the maps that neither a snapshot nor a machine needs.
     pub(crate) fn retain_maps(&self) {
-        let retain = || {
+        let named = || -> Result<_, StorageError> {
             let mut named = BTreeSet::new();
             for file in self.stores.snapshots.unverified() {
                 named.extend(self.contents(file)?.maps()?.iter().map(|name| name.id));
             }
-            self.stores.maps.retain(&named)
+            Ok(named)
         };
-        if let Err(error) = retain() {
+        if let Err(error) = self.stores.maps.retain(|| Ok(named()?)) {
             tracing::warn!(%error, "cannot delete the maps that are no longer needed");
         }
     }

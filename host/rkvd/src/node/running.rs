@@ -136,6 +136,7 @@ impl Node {
         let http = tokio::spawn(server.serve(http_listener, relayed, DRAIN_TIMEOUT));
         let snapshots = upkeep::take_snapshots(Arc::clone(&consensus), config.snapshots.clone());
         tasks.spawn("snapshots", snapshots);
+        tasks.spawn("maps", upkeep::delete_unused_maps(Arc::clone(&consensus)));
         let follow_machines = Arc::clone(&consensus).follow_machines(config.checkpoint_interval);
         tasks.spawn("machines", follow_machines);
         let timeouts = config.timing.election_timeout_min..config.timing.election_timeout_max;

@@ -1,4 +1,4 @@
-//! Background tasks of a node: one follows changes of the cluster, the other takes snapshots.
+//! Background tasks of a node: they follow changes of the cluster, take snapshots, and delete unused maps.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,11 @@ use rkv_types::config::SnapshotPolicy;
 use rkv_types::{LogIndex, NodeId};
 use rkv_wire::StoredMembership;
 
-/// Interval of the checks in both tasks.
+/// Interval of the checks of the cluster and of the log.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Interval of the looks for unused maps.
+const MAPS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Snapshots only name maps, and are small. The log grows to this share of the maps all the same, so that a node that was
 /// away for a while needs no copy of them.
@@ -171,6 +174,16 @@ pub(super) async fn take_snapshots(consensus: Arc<Consensus>, mut policy: Snapsh
             }
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Frees the disk of the maps of removed machines and of replaced states.
+pub(super) async fn delete_unused_maps(consensus: Arc<Consensus>) {
+    loop {
+        tokio::time::sleep(MAPS_INTERVAL).await;
+        let machines = consensus.node.machines.clone();
+        // Fails only if the node stops.
+        let _ = tokio::task::spawn_blocking(move || machines.delete_unused_maps()).await;
     }
 }
 
