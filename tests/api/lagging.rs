@@ -1,4 +1,4 @@
-//! A change of users takes effect with the next request, also on a node that has not applied it yet.
+//! A change of users or modules takes effect with the next request, also on a node that has not applied it yet.
 
 use futures::future::join_all;
 use reqwest::Method;
@@ -165,4 +165,25 @@ async fn a_node_that_cannot_catch_up_denies_nobody_a_right() {
         assert_eq!(refused.problem(503).code, "no_quorum");
     }
     late.get("/fsm/modules").await.expect(401);
+}
+
+#[tokio::test]
+async fn a_module_can_be_tried_and_read_right_after_its_upload() {
+    let mut cluster = Cluster::start(2).await;
+    let (leader, module) = (cluster.client(1), guest("rkv-faulty"));
+    leader.add_machine("counter", module.clone(), "").await;
+    cluster.set_failpoints(Some("module-before-store=sleep(1000)".to_owned()));
+    cluster.grow_to(3).await;
+    let late = cluster.client(3);
+    let known = late.post_until_final("/machines/counter/query", "get");
+    known.await.expect(200);
+    // The same code under another id.
+    let next = [&module[..], b"\0\x05\x04next"].concat();
+    let uploaded: Value = leader.post("/fsm/modules", next).await.expect(201).json();
+    let id = uploaded["module"].as_str().expect("an id");
+    let dry_run = format!("/machines/counter/modules/{id}/dry-run");
+    let read = format!("/fsm/modules/{}", &id[..12]);
+    let (tried, read) = tokio::join!(late.post(&dry_run, ""), late.get(&read));
+    tried.expect(200);
+    read.expect(200);
 }

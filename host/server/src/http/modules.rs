@@ -228,7 +228,7 @@ pub(super) async fn inspect(
     Path(id): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let module = find_module(&api, &id)?;
+    let module = find_uploaded(&api, &id).await?;
     let modules = &api.consensus.main.modules;
     if headers
         .get(header::ACCEPT)
@@ -260,14 +260,22 @@ pub(super) async fn dry_run(
         ))
     })?;
     machine.wait_loaded().await?;
-    let tried = api
-        .admin
-        .dry_run(&machine, find_module(&api, &id)?, commands);
-    Ok(Json(tried.await?))
+    let module = find_uploaded(&api, &id).await?;
+    Ok(Json(api.admin.dry_run(&machine, module, commands).await?))
 }
 
 pub(super) async fn drop_previous(Target(machine): Target) -> Result<(), Problem> {
     Ok(machine.modules.drop_previous().await?)
+}
+
+/// As [`find_module`], for a node that may not have applied the upload yet.
+async fn find_uploaded(api: &Api, text: &str) -> Result<ModuleId, Problem> {
+    let is_known = |module| api.consensus.main.modules.find(module).is_ok();
+    if !find_module(api, text).is_ok_and(is_known) {
+        // Without a leader, it answers with what it knows.
+        let _ = api.consensus.catch_up().await;
+    }
+    find_module(api, text)
 }
 
 /// The module with this id, or the only one whose id begins like this.
