@@ -113,14 +113,19 @@ async fn a_role_may_call_single_commands() {
     .await;
     let revoke = [&right("revoke", "hold")[..], &["--user", "root:password"]].concat();
     said(&nodes, &revoke, 0).await;
-    let told = warned(&nodes, &hold, 1).await;
-    assert!(
-        told.contains("the right `call --machine seats --only hold`"),
-        "{told}"
-    );
+    for (denied, needs) in [
+        (hold, "the right `call --machine seats --only hold`"),
+        (as_shop(&["machine", "rm", "seats"]), "the right `modules`"),
+        (
+            as_shop(&["machine", "rows", "seats", "bookings"]),
+            "the role root",
+        ),
+    ] {
+        let told = warned(&nodes, &denied, 1).await;
+        assert!(told.contains(needs), "{denied:?}: {told}");
+    }
     for denied in [
         as_shop(&["machine", "call", "seats", "buy"]),
-        as_shop(&["machine", "rows", "seats", "bookings"]),
         as_shop(&["fsm", "query", "--machine", "seats", "\"mine\""]),
         as_shop(&["fsm", "call", "--machine", "seats", "\"mine\""]),
         as_shop(&["fsm", "events", "--machine", "seats"]),

@@ -100,7 +100,7 @@ pub(crate) async fn add(
     };
     let added = client.add_machine_as(name, module, room.options());
     let added = added.await.map_err(|error| reworded(error, reword));
-    if matches!(added, Err(Error::Refused { .. })) {
+    if !matches!(added, Ok(_) | Err(Error::Unknown { .. })) {
         let all = client.single_round().machine_details().await;
         let is_left = |it: &Details| it.machine.machine == name && is_empty(it);
         if all.is_ok_and(|all| all.iter().any(is_left)) {

@@ -121,8 +121,13 @@ impl Grant {
             return;
         };
         let service = client.machine(machine).single_round();
-        let Ok(schema) = service.schema::<Schema>().await else {
-            return;
+        let schema: Schema = match service.schema().await {
+            Ok(schema) => schema,
+            Err(error) if matches!(error.code(), Some("no_such_machine" | "no_schema")) => {
+                let machine = shown(machine.as_bytes());
+                return eprintln!("warning: there is no service {machine} at present");
+            }
+            Err(_) => return,
         };
         let known = schema.commands.keys().chain(schema.queries.keys());
         let known: Vec<&str> = known.map(String::as_str).collect();

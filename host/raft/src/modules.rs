@@ -40,7 +40,9 @@ pub enum ModuleCallError {
     #[error("module {0} was not uploaded")]
     Unknown(ModuleId),
     /// Some voters cannot run the module yet.
-    #[error("nodes {0:?} are not ready for it yet (still compiling, or behind), or do not answer")]
+    #[error(
+        "nodes {0:?} are not ready for it yet (still compiling, or behind), or do not answer. Every voter must be ready: start or remove one that is down"
+    )]
     NotReady(Vec<NodeId>),
     /// The change contradicts the state of the cluster.
     #[error("{0}")]

@@ -74,6 +74,16 @@ impl From<admin::Error> for Problem {
     }
 }
 
+impl Problem {
+    /// A refusal that says what the caller lacks, if it is a denial.
+    pub(super) fn refused(refused: Refused, needs: Option<String>) -> Self {
+        match needs.filter(|_| refused == Refused::Denied) {
+            Some(needs) => Self::from(refused).advise(&format!("it needs {needs}")),
+            None => refused.into(),
+        }
+    }
+}
+
 impl From<Refused> for Problem {
     fn from(refused: Refused) -> Self {
         let (status, code, title, detail) = match refused {

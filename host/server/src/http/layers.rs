@@ -14,8 +14,9 @@ use super::problem::Problem;
 use super::route::{Route, RouteTable};
 use super::routes;
 use super::tls::Tls;
+use super::users::RIGHTS;
 use super::{body, content};
-use crate::access::Access;
+use crate::access::{Access, Needs};
 use crate::admin;
 use crate::audit::{self, Notes};
 use rkv_metrics::HttpMetrics;
@@ -178,11 +179,20 @@ async fn identify(
     };
     // etcd's API has a table and errors of its own.
     let allowed = match route {
-        Some(route) => access.admit(&caller, route.needs).await,
+        Some(route) => (access.admit(&caller, route.needs).await)
+            .map_err(|refused| Problem::refused(refused, privilege(route.needs))),
         None => Ok(()),
     };
     request.extensions_mut().insert(caller);
-    Ok(allowed?)
+    allowed
+}
+
+fn privilege(needs: Needs) -> Option<String> {
+    let right = RIGHTS
+        .iter()
+        .find(|(_, right)| needs == Needs::Right(*right));
+    let right = right.map(|(name, _)| format!("the right `{name}`"));
+    right.or_else(|| (needs == Needs::Root).then(|| "the role root".to_owned()))
 }
 
 fn is_grpc(headers: &HeaderMap) -> bool {

@@ -21,7 +21,7 @@ use super::options::Forwarded;
 use super::parameters::Parameters;
 use super::problem::Problem;
 use super::state::{catch_up, page_size, pairs};
-use crate::access::{Needs, Refused};
+use crate::access::Needs;
 use crate::kv::Part;
 
 const JSON: [(header::HeaderName, &str); 1] = [(header::CONTENT_TYPE, "application/json")];
@@ -43,10 +43,13 @@ async fn schema_of(api: &Api, machine: &MachineHandle) -> Result<Arc<Schema>, Pr
     }
     if machine.fsm.view().speaks(PROTOCOL) != Some(true) {
         let name = machine.fsm.name();
-        let detail = format!(
-            "the module of {name} has no tables, so it has no schema: it takes its own encoding at \
-             /machines/{name}/apply and /query"
-        );
+        let detail = match machine.fsm.active() {
+            None => format!("{name} has no module on this node, so it has no schema"),
+            Some(_) => format!(
+                "the module of {name} has no tables, so it has no schema: it takes its own encoding at \
+                 /machines/{name}/apply and /query"
+            ),
+        };
         let problem = Problem::new(StatusCode::CONFLICT, "no_schema", "No schema", detail);
         return Err(problem.not_applied());
     }
@@ -73,14 +76,24 @@ fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
     }
 }
 
-fn denial(refused: Refused, machine: &MachineHandle, function: &str) -> Problem {
-    if refused != Refused::Denied {
-        return refused.into();
-    }
-    let only = machine.fsm.name().beside_main();
-    let only = only.map(|machine| format!(" --machine {machine} --only {function:.200}"));
-    let advice = format!("it needs the right `call{}`", only.unwrap_or_default());
-    Problem::from(refused).advise(&advice)
+/// Fails unless the caller may call this function or, without a name, any.
+async fn expect_right(
+    api: &Api,
+    machine: &MachineHandle,
+    name: Option<&str>,
+) -> Result<(), Problem> {
+    let part = name.map_or(Part::Schema, Part::Function);
+    let allowed = api.kv.confirm_right_to_call(machine, part).await;
+    allowed.map(drop).map_err(|refused| {
+        let only = name.map(|name| format!(" --only {name:.200}"));
+        let needs = machine.fsm.name().beside_main().map(|machine| {
+            format!(
+                "the right `call --machine {machine}{}`",
+                only.unwrap_or_default()
+            )
+        });
+        Problem::refused(refused, needs)
+    })
 }
 
 /// The message for the module, if it has this function and the caller may use it.
@@ -91,8 +104,7 @@ async fn message(
     arguments: &[u8],
 ) -> Result<Bytes, Problem> {
     // First, since a refusal tells of the schema.
-    let allowed = api.kv.confirm_right_to_call(machine, Part::Function(name));
-    allowed.await.map_err(|it| denial(it, machine, name))?;
+    expect_right(api, machine, Some(name)).await?;
     if !(schema_of(api, machine).await).is_ok_and(|it| it.has(kind, name)) {
         // Its module may have been activated on another node just now.
         let caught_up = machine.reads.catch_up().await;
@@ -158,7 +170,7 @@ async fn described(
     machine: &MachineHandle,
     parameters: &Parameters,
 ) -> Result<Arc<Schema>, Problem> {
-    api.kv.confirm_right_to_call(machine, Part::Schema).await?;
+    expect_right(api, machine, None).await?;
     catch_up(machine, parameters).await?;
     schema_of(api, machine).await
 }
