@@ -200,15 +200,15 @@ impl Map {
 
     /// Takes back all since a mark. There must have been no cut in between.
     pub fn undo(&mut self, mark: Mark) {
-        let undo = self.undo.split_off(mark.notes, mark.accounts);
-        self.take_back(&undo);
+        let newer = self.undo.count() - mark.notes;
+        self.top.write_all(self.undo.newest_first().take(newer));
+        self.undo.truncate(mark.notes);
+        (self.accounts, self.last_read) = (mark.accounts, None);
     }
 
     /// Takes back the newest writes.
     pub fn take_back(&mut self, undo: &Undo) {
-        for (key, old) in undo.newest_first() {
-            self.top.write(key.into(), old.map(Data::from));
-        }
+        self.top.write_all(undo.newest_first());
         (self.accounts, self.last_read) = (undo.before, None);
     }
 
@@ -268,8 +268,7 @@ impl Map {
     /// Hands the writes since the last cut to the file, and returns what takes them back. Without a head, the file cannot
     /// be opened again until a later cut has one. Waits only if too much is not flushed yet.
     pub fn cut(&mut self, head: Option<Head>) -> Result<Undo, MapError> {
-        let mut undo = std::mem::replace(&mut self.undo, Undo::after(self.accounts));
-        undo.shrink();
+        let undo = std::mem::replace(&mut self.undo, Undo::after(self.accounts));
         match &self.below {
             Below::File(file) => file.add(std::mem::take(&mut self.top), self.accounts, head)?,
             Below::Fixed(_) => self.top.bytes = 0,

@@ -8,16 +8,36 @@ use crate::view::Write;
 /// What a note takes beside its key and its value once it is taken back, in bytes.
 const NOTE_BYTES: usize = 64;
 
+/// Below the size from which the allocator maps memory: larger buffers make it keep more of what is freed.
+const BLOCK_BYTES: usize = 64 << 10;
+
 /// What takes back the writes between two cuts.
 ///
-/// All is in one buffer: commands wait while it is dropped, and to free each note by itself takes up to 100 ms.
+/// Notes share blocks: commands wait while this is dropped, and to free each note by itself takes up to 100 ms.
 #[derive(Default)]
 pub struct Undo {
     pub(crate) before: Accounts,
+    /// None is without notes.
+    blocks: Vec<Block>,
+    count: usize,
+}
+
+struct Block {
     /// Each key of the file, followed by what it was.
     data: Vec<u8>,
     /// The lengths of those. `None` if the key did not exist.
-    notes: Vec<(usize, Option<usize>)>,
+    lengths: Vec<(usize, Option<usize>)>,
+}
+
+impl Block {
+    fn newest_first(&self) -> impl Iterator<Item = Write<'_>> {
+        let mut rest = &self.data[..];
+        self.lengths.iter().rev().map(move |&(key, old)| {
+            let note;
+            (rest, note) = rest.split_at(rest.len() - key - old.unwrap_or(0));
+            (&note[..key], old.map(|_| &note[key..]))
+        })
+    }
 }
 
 impl Undo {
@@ -29,56 +49,80 @@ impl Undo {
         }
     }
 
-    /// Its memory in bytes, at most.
+    /// Its memory in bytes.
     pub fn bytes(&self) -> usize {
-        self.data.len() + self.notes.len() * NOTE_BYTES
+        let data: usize = self.blocks.iter().map(|block| block.data.capacity()).sum();
+        data + self.count * NOTE_BYTES
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.notes.len()
+        self.count
     }
 
     pub(crate) fn note(&mut self, key: &[u8], old: Option<&[u8]>) {
-        self.data.extend_from_slice(key);
-        self.data.extend_from_slice(old.unwrap_or_default());
-        self.notes.push((key.len(), old.map(<[u8]>::len)));
+        let (parts, lengths) = (
+            [key, old.unwrap_or_default()],
+            (key.len(), old.map(<[u8]>::len)),
+        );
+        let bytes = parts[0].len() + parts[1].len();
+        let has_room = |block: &mut Block| block.data.capacity() - block.data.len() >= bytes;
+        let mut block = self.blocks.pop_if(has_room).unwrap_or_else(|| Block {
+            data: Vec::with_capacity(bytes.max(BLOCK_BYTES)),
+            lengths: Vec::new(),
+        });
+        parts.iter().for_each(|it| block.data.extend_from_slice(it));
+        block.lengths.push(lengths);
+        self.blocks.push(block);
+        self.count += 1;
     }
 
-    /// Takes away all notes but the first `count`, at which the map had the accounts `before`.
-    pub(crate) fn split_off(&mut self, count: usize, before: Accounts) -> Self {
-        let notes = self.notes.split_off(count);
-        let bytes: usize = notes.iter().map(|(key, old)| key + old.unwrap_or(0)).sum();
-        Self {
-            before,
-            data: self.data.split_off(self.data.len() - bytes),
-            notes,
+    /// Forgets all notes but the first `count`.
+    pub(crate) fn truncate(&mut self, count: usize) {
+        while self.count > count
+            && let Some(block) = self.blocks.last_mut()
+            && let Some((key, old)) = block.lengths.pop()
+        {
+            let end = block.data.len() - key - old.unwrap_or(0);
+            block.data.truncate(end);
+            self.blocks.pop_if(|block| block.lengths.is_empty());
+            self.count -= 1;
         }
     }
 
     /// The writes that take it back, in their order.
     pub(crate) fn newest_first(&self) -> impl Iterator<Item = Write<'_>> {
-        let mut end = self.data.len();
-        self.notes.iter().rev().map(move |&(key, old)| {
-            let (start, value) = (end - old.unwrap_or(0) - key, end - old.unwrap_or(0));
-            let write = (
-                &self.data[start..value],
-                old.map(|_| &self.data[value..end]),
-            );
-            end = start;
-            write
-        })
-    }
-
-    /// Gives back the room for further notes.
-    pub(crate) fn shrink(&mut self) {
-        self.data.shrink_to_fit();
-        self.notes.shrink_to_fit();
+        self.blocks.iter().rev().flat_map(Block::newest_first)
     }
 }
 
 /// Without the content, which is user data.
 impl fmt::Debug for Undo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} notes", self.notes.len())
+        write!(f, "{} notes", self.count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notes_of_any_size_come_back_newest_first() {
+        let (mut rng, mut undo) = (fastrand::Rng::with_seed(1), Undo::default());
+        let mut model: Vec<(Vec<u8>, Option<Vec<u8>>)> = Vec::new();
+        for step in 0..=u8::MAX {
+            let bytes = [0, 1, BLOCK_BYTES / 3, BLOCK_BYTES + 1][rng.usize(..4)];
+            let key = vec![!step; rng.usize(..3)];
+            let old = (rng.u8(..4) > 0).then(|| vec![step; bytes]);
+            undo.note(&key, old.as_deref());
+            model.push((key, old));
+            if rng.u8(..5) == 0 {
+                model.truncate(model.len().saturating_sub(rng.usize(..8)));
+                undo.truncate(model.len());
+            }
+            let expected = model.iter().rev().map(|it| (&it.0[..], it.1.as_deref()));
+            assert!(undo.newest_first().eq(expected), "step {step}");
+            assert_eq!(undo.count(), model.len());
+        }
     }
 }

@@ -36,6 +36,10 @@ impl Layer {
         self.bytes += (key.len() + value.as_ref().map_or(0, |it| it.len())) as u64 + WRITE_BYTES;
         self.writes.insert(key, value);
     }
+
+    pub(crate) fn write_all<'a>(&mut self, writes: impl Iterator<Item = Write<'a>>) {
+        writes.for_each(|(key, value)| self.write(key.into(), value.map(Data::from)));
+    }
 }
 
 /// Without the content, which is user data.
