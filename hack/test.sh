@@ -10,7 +10,7 @@ source hack/lib/results.sh
 source hack/lib/tested.sh
 
 # The commits whose clusters must be able to upgrade to this one. docs/upgrades.md names their formats.
-readonly RELEASED=(bfa9e47 ab93f48)
+readonly RELEASED=(bfa9e47 ab93f48 0b9493d)
 readonly SEED=1
 readonly JUNIT=target/nextest/default/junit.xml
 

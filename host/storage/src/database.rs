@@ -15,7 +15,7 @@ use super::identity::random_bytes;
 use super::new_database::NewDatabase;
 use super::schema::{
     AUTHORITIES, IDENTITY, META, NEW_PASSWORD, SCHEMA, SCHEMA_OF_FORMAT_3, SCHEMA_OF_FORMAT_5,
-    SCHEMA_OF_FORMAT_6, SCHEMA_VERSION, decode_value, encode_value,
+    SCHEMA_OF_FORMAT_6, SCHEMA_OF_FORMAT_7, SCHEMA_VERSION, decode_value, encode_value,
 };
 use super::{Identity, Origin, StorageError};
 use rkv_auth::{Authorities, NewUser};
@@ -95,12 +95,12 @@ impl Database {
                 )?),
             };
             match version {
-                Some(SCHEMA_VERSION..=SCHEMA_OF_FORMAT_6) => {}
+                Some(SCHEMA_VERSION..=SCHEMA_OF_FORMAT_7) => {}
                 Some(found) if found > SCHEMA_VERSION => {
                     return Err(StorageError::NewerFormat {
                         what: "the database node.redb".into(),
                         found,
-                        known: SCHEMA_OF_FORMAT_6,
+                        known: SCHEMA_OF_FORMAT_7,
                     });
                 }
                 Some(found) => {
@@ -125,6 +125,7 @@ impl Database {
     /// module in it, and a founder would activate an empty store.
     pub fn shut_out_older_builds(&self, log_version: u32) -> Result<(), StorageError> {
         let schema = match log_version {
+            versions::HAS_BOUNDS.. => SCHEMA_OF_FORMAT_7,
             versions::HAS_COMMAND_RIGHTS.. => SCHEMA_OF_FORMAT_6,
             versions::HAS_MAPS.. => SCHEMA_OF_FORMAT_5,
             versions::HAS_PARTS.. => SCHEMA_OF_FORMAT_3,

@@ -36,6 +36,9 @@ pub(super) const SCHEMA_OF_FORMAT_5: u32 = 6;
 /// And in one that builds of format 5 must not open: they would let a role call more than its commands.
 pub(super) const SCHEMA_OF_FORMAT_6: u32 = 7;
 
+/// The same tables, in a data directory that builds of format 6 must not open: they would compute other results.
+pub(super) const SCHEMA_OF_FORMAT_7: u32 = 8;
+
 const VALUE_FORMAT: u8 = 2;
 
 pub(super) fn encode_value(value: &impl Wire) -> Vec<u8> {

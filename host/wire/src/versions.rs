@@ -51,8 +51,12 @@ pub const HAS_MAPS: u32 = 8;
 /// still. It includes those before, so it is not raised unasked either.
 pub const HAS_COMMAND_RIGHTS: u32 = 9;
 
+/// The log version that bounds the host's memory and work for each call of a module. Its rules change results, so only
+/// `rkv upgrade finish` raises a cluster to it.
+pub const HAS_BOUNDS: u32 = 10;
+
 /// The log version with which a cluster is founded.
-pub const FOUNDING_LOG: u32 = HAS_COMMAND_RIGHTS;
+pub const FOUNDING_LOG: u32 = HAS_BOUNDS;
 
 /// The newest supported protocol version.
 pub fn newest_protocol() -> u32 {
@@ -61,7 +65,7 @@ pub fn newest_protocol() -> u32 {
 
 /// The newest supported log version.
 pub fn newest_log() -> u32 {
-    HAS_COMMAND_RIGHTS + u32::from(is_next())
+    HAS_BOUNDS + u32::from(is_next())
 }
 
 /// Whether this build simulates the next release, for upgrade tests.

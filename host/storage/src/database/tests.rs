@@ -79,7 +79,7 @@ fn a_database_that_older_builds_refuse_opens() {
     let (temp, database) = database();
     drop(database);
     // Formats 1 and 2 know up to 4, formats 3 and 4 up to 5.
-    for (log_version, schema) in [(5, 4), (6, 5), (7, 5), (8, 6), (6, 6)] {
+    for (log_version, schema) in [(5, 4), (6, 5), (7, 5), (8, 6), (6, 6), (9, 7), (10, 8)] {
         let open = || Database::open(temp.path().join("node.redb")).unwrap();
         open().shut_out_older_builds(log_version).unwrap();
         let database = open();
@@ -96,7 +96,7 @@ fn a_database_that_older_builds_refuse_opens() {
 fn a_database_of_a_newer_release_is_refused() {
     let (temp, database) = database();
     let transaction = database.begin_write().unwrap();
-    let version = (SCHEMA_OF_FORMAT_6 + 1).to_le_bytes();
+    let version = (SCHEMA_OF_FORMAT_7 + 1).to_le_bytes();
     open_meta(&transaction)
         .unwrap()
         .insert(SCHEMA, version.as_slice())
@@ -108,8 +108,8 @@ fn a_database_of_a_newer_release_is_refused() {
         matches!(
             error,
             StorageError::NewerFormat {
-                found: 8,
-                known: 7,
+                found: 9,
+                known: 8,
                 ..
             }
         ),
