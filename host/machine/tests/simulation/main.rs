@@ -2,6 +2,7 @@
 //! each, and a plain model that applies each entry once. `tests/README.md` says how to run it.
 //!
 //! ```text
+//! golden                        a fixed log, whose results are pinned for each log version
 //! world                         the log, the model and the replicas; picks the steps
 //! clients  operator  fates      the steps: commands, administration, what happens to one replica
 //! maps  scenes                  with stored machines: flushes, lost files, repairs; fixed walks
@@ -14,6 +15,7 @@
 mod checks;
 mod clients;
 mod fates;
+mod golden;
 mod history;
 mod keys;
 mod maps;

@@ -67,6 +67,10 @@ impl Transfer {
         Ok(Self { id, bytes })
     }
 
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
     /// The last entry that it covers.
     pub(crate) fn index(&self) -> LogIndex {
         self.id.last_log_id.map_or(0, |id| id.index)
