@@ -19,6 +19,10 @@ impl MapError {
         Self::Damaged(reason.to_string())
     }
 
+    pub(crate) fn out_of_order() -> Self {
+        Self::damaged("its keys are out of order")
+    }
+
     /// An error of redb while it writes.
     pub(crate) fn writing(error: impl Into<redb::Error>) -> Self {
         match error.into() {

@@ -15,7 +15,7 @@ use crate::accounts::{FORMER, former_key};
 use crate::maps::Home;
 use crate::tree::{Reader, Tree};
 use crate::view::{Layer, merged};
-use crate::walk::{self, Walk};
+use crate::walk::Walk;
 use crate::{Accounts, MapError, MapId, View};
 
 /// Writes wait while more than this is not flushed, in bytes of memory.
@@ -76,6 +76,8 @@ pub struct MapFile {
     writing: Mutex<Writing>,
     failure: OnceLock<MapError>,
     wants_scrub: AtomicBool,
+    /// Whether its name no longer refers to the open file.
+    is_lost: AtomicBool,
     /// The memory of the writes since the last cut.
     pub(crate) uncut_bytes: AtomicU64,
     /// Wakes the thread, if there is one.
@@ -126,6 +128,7 @@ impl MapFile {
             }),
             failure: OnceLock::new(),
             wants_scrub: AtomicBool::new(false),
+            is_lost: AtomicBool::new(false),
             uncut_bytes: AtomicU64::new(0),
             more: OnceLock::new(),
         }))
@@ -146,9 +149,18 @@ impl MapFile {
         self.home.as_ref().map(|home| home.id)
     }
 
-    /// Fails if a flush has failed, or damage was found in the background.
+    /// Fails if a flush has failed, or any reader has found damage.
     pub fn check(&self) -> Result<(), MapError> {
-        self.failure.get().cloned().map_or(Ok(()), Err)
+        self.failure.get().cloned().map_or(Ok(()), Err)?;
+        let reader = self.queue.lock().view.tree.clone();
+        reader.map_or(Ok(()), |reader| reader.damage().check())
+    }
+
+    /// What the operator has to know of the file, in one line.
+    pub fn warning(&self) -> Option<String> {
+        let is_lost = |_: &&Home| self.is_lost.load(Ordering::Relaxed);
+        let damage = self.check().err().map(|error| error.to_string());
+        damage.or_else(|| self.home.as_ref().filter(is_lost).map(Home::loss_warning))
     }
 
     /// What it takes.
@@ -178,7 +190,8 @@ impl MapFile {
         self.wake();
     }
 
-    pub(crate) fn stop_waiting(&self) {
+    /// Lets a flush fail that waits for room, now or later.
+    pub fn stop_waiting(&self) {
         if let Some(home) = &self.home {
             home.patience.waits.store(false, Ordering::Relaxed);
         }
@@ -345,16 +358,20 @@ impl MapFile {
         Ok(true)
     }
 
-    /// Does a step of a scrub or of the copy that shrinks the file. Returns whether one is under way.
+    /// Does a step of a scrub or of the copy that replaces the file. Returns whether one is under way.
     fn walk(&self, writing: &mut Writing) -> Result<bool, MapError> {
         let Some(home) = &self.home else {
             return Ok(false);
         };
+        let is_lost = home.is_lost();
+        if !self.is_lost.swap(is_lost, Ordering::Relaxed) && is_lost {
+            tracing::warn!("{}", home.loss_warning());
+        }
         if writing.walk.is_none() {
             let is_due = self.wants_scrub.swap(false, Ordering::Relaxed)
                 || Instant::now() >= writing.next_scrub;
-            let shrinks = walk::is_worth_shrinking(home, &writing.accounts);
-            writing.walk = (shrinks || is_due).then(|| Walk::begin(shrinks.then_some(home)));
+            let copying = Walk::copying(home, &writing.accounts, is_lost);
+            writing.walk = copying.or_else(|| is_due.then(Walk::default));
         }
         let Some(walk) = &mut writing.walk else {
             return Ok(false);

@@ -5,12 +5,13 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use redb::StorageBackend;
+
+use crate::maps::Home;
 
 /// Bytes between two syncs. Otherwise the system would write a whole flush at its end, and commits of the log would wait.
 const SYNC_BYTES: u64 = 4 << 20;
@@ -49,10 +50,14 @@ pub trait Folder: Debug + Send + Sync {
     fn replace(&self, name: &str, by: &str) -> io::Result<()>;
     /// Deletes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
-    /// The names of all files.
+    /// The names of all files, without folders and links.
     fn list(&self) -> io::Result<Vec<String>>;
     /// What a file takes of the disk, in bytes. Files have holes, so that can be far less than its length.
     fn allocated(&self, name: &str) -> io::Result<u64>;
+    /// A number that changes when another file takes this name.
+    fn inode(&self, name: &str) -> io::Result<u64> {
+        self.allocated(name).map(|_| 0)
+    }
     /// The disk.
     fn space(&self) -> io::Result<Space>;
 }
@@ -103,10 +108,18 @@ impl Folder for OsFolder {
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        let name = |entry: fs::DirEntry| entry.file_name().to_string_lossy().into_owned();
-        fs::read_dir(&self.0)?
-            .map(|entry| entry.map(name))
-            .collect()
+        let mut names = Vec::new();
+        for entry in fs::read_dir(&self.0)? {
+            let entry = entry?;
+            if entry.file_type().is_ok_and(|kind| kind.is_file()) {
+                names.extend(entry.file_name().into_string());
+            }
+        }
+        Ok(names)
+    }
+
+    fn inode(&self, name: &str) -> io::Result<u64> {
+        Ok(fs::metadata(self.0.join(name))?.ino())
     }
 
     fn allocated(&self, name: &str) -> io::Result<u64> {
@@ -175,39 +188,34 @@ impl Patience {
 #[derive(Debug)]
 pub(crate) struct Patient {
     file: Box<dyn StorageBackend>,
-    folder: Arc<dyn Folder>,
-    name: String,
-    patience: Arc<Patience>,
+    home: Home,
     unsynced: AtomicU64,
     /// What the file took of the disk at the last look.
     allocated: AtomicU64,
 }
 
 impl Patient {
-    pub(crate) fn new(
-        file: Box<dyn StorageBackend>,
-        (folder, name): (&Arc<dyn Folder>, &str),
-        patience: &Arc<Patience>,
-    ) -> Self {
+    pub(crate) fn new(file: Box<dyn StorageBackend>, home: &Home) -> Self {
         Self {
             file,
-            allocated: folder.allocated(name).unwrap_or_default().into(),
-            folder: Arc::clone(folder),
-            name: name.to_owned(),
-            patience: Arc::clone(patience),
+            home: home.clone(),
             unsynced: AtomicU64::new(0),
+            allocated: home.allocated_by_writer().into(),
         }
     }
 
     fn with_room(&self, attempt: impl Fn() -> io::Result<()>) -> io::Result<()> {
-        let is_waiting = &self.patience.is_waiting;
+        let (patience, is_waiting) = (&self.home.patience, &self.home.patience.is_waiting);
         let is_full = |error: &io::Error| {
             use io::ErrorKind::{QuotaExceeded, StorageFull};
-            matches!(error.kind(), StorageFull | QuotaExceeded) && self.patience.has_some()
+            matches!(error.kind(), StorageFull | QuotaExceeded) && patience.has_some()
         };
         let mut result = attempt();
         if result.as_ref().is_err_and(is_full) {
-            tracing::error!(file = self.name, "the disk is full: a flush waits for room");
+            tracing::error!(
+                file = self.home.name(),
+                "the disk is full: a flush waits for room"
+            );
             is_waiting.store(true, Ordering::Relaxed);
             while result.as_ref().is_err_and(is_full) {
                 std::thread::sleep(FULL_PAUSE);
@@ -220,11 +228,11 @@ impl Patient {
 
     /// A file that grows leaves some room to the log, without which the node would stop.
     fn leave_room(&self) -> io::Result<()> {
-        let allocated = self.folder.allocated(&self.name).unwrap_or_default();
+        let allocated = self.home.allocated_by_writer();
         if self.allocated.swap(allocated, Ordering::Relaxed) >= allocated {
             return Ok(());
         }
-        self.with_room(|| match self.folder.space()? {
+        self.with_room(|| match self.home.folder.space()? {
             space if space.free < space.floor() => Err(io::ErrorKind::StorageFull.into()),
             _ => Ok(()),
         })

@@ -8,6 +8,10 @@
 //! walk      reads a whole file between flushes: the scrub, and the copy that shrinks it
 //! view      a map at one moment: layers in memory above the tree
 //! tree      redb
+//! budget    how the disk is divided, and what each operation needs of it
+//! pages     verifies each page that redb reads
+//! damage    remembers that a file is damaged
+//! budget    how much of the disk each operation needs
 //! folder    files, on a disk that may be full
 //! accounts  size and hash, and the parts of the key space
 //! ```
@@ -16,11 +20,16 @@
 //! *head* that says how far the map is. So a file always has the state of some cut, and the log is its write-ahead log.
 
 mod accounts;
+mod budget;
+mod damage;
+#[cfg(test)]
+mod damage_tests;
 mod error;
 mod file;
 mod folder;
 mod map;
 mod maps;
+mod pages;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -30,12 +39,14 @@ mod view;
 mod walk;
 
 pub use accounts::{Accounts, Former, MAX_FORMER_BYTES, Tally};
+pub use budget::{Budget, Operation, Reservation, Shortage};
 pub use error::MapError;
 pub use file::{Cut, FileUsage, Head, MapFile};
 pub use folder::{Folder, OsFolder, Space};
 pub use map::{Map, Mark};
 pub use maps::{Flushing, MapId, Maps, inspect};
-pub use stream::{Export, Import};
+pub use stream::{Export, Import, ImportCheck};
+pub use tree::is_catching_panics;
 pub use undo::Undo;
 pub use view::{Span, View};
 

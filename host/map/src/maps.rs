@@ -5,18 +5,16 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
 use crate::file::view_of;
 use crate::folder::{OsFile, Patience, Patient, Untouched};
-use crate::tree::Tree;
-use crate::walk::Walk;
-use crate::{Folder, Map, MapError, MapFile, Space, View};
-
-const EXTENSION: &str = "redb";
+use crate::tree::{Check, Tree};
+use crate::walk::scrub;
+use crate::{Budget, Export, Folder, Map, MapError, MapFile, Space, View};
 
 /// The least time from one attempt to shrink a file to the next. Flushes may fill it again at once.
 const SHRINK_INTERVAL: Duration = Duration::from_secs(60);
@@ -28,12 +26,24 @@ pub struct MapId(pub u64);
 impl MapId {
     /// The name of its file.
     pub fn file_name(self) -> String {
-        format!("{self}.{EXTENSION}")
+        format!("{self}.redb")
     }
 
     /// The name of the copy that shrinks the file.
     fn copy_name(self) -> String {
         format!("{self}.copy")
+    }
+
+    /// The name of the empty file that records damage.
+    pub fn marker_name(self) -> String {
+        format!("{self}.damaged")
+    }
+
+    /// The map to which a file belongs. `None` if rkv does not create files with this name.
+    pub fn of_file(name: &str) -> Option<Self> {
+        let id = Self(u64::from_str_radix(name.split_once('.')?.0, 16).ok()?);
+        let names = [id.file_name(), id.copy_name(), id.marker_name()];
+        names.iter().any(|own| own == name).then_some(id)
     }
 }
 
@@ -61,6 +71,9 @@ pub(crate) struct Home {
     pub(crate) id: MapId,
     pub(crate) patience: Arc<Patience>,
     last_shrink: Arc<Mutex<Option<Instant>>>,
+    /// Of the open file.
+    inode: Arc<AtomicU64>,
+    pub(crate) budget: Budget,
 }
 
 impl Home {
@@ -76,13 +89,59 @@ impl Home {
         self.folder.allocated(&self.name()).unwrap_or_default()
     }
 
+    /// What the file that is being written takes of the disk: the map's own, or its copy.
+    pub(crate) fn allocated_by_writer(&self) -> u64 {
+        let name = match self.patience.is_copying.load(Ordering::Relaxed) {
+            true => self.name_of_copy(),
+            false => self.name(),
+        };
+        self.folder.allocated(&name).unwrap_or_default()
+    }
+
     pub(crate) fn create_copy(&self) -> io::Result<Patient> {
         let file = self.folder.create(&self.name_of_copy())?;
-        Ok(Patient::new(
-            file,
-            (&self.folder, &self.name()),
-            &self.patience,
-        ))
+        Ok(Patient::new(file, self))
+    }
+
+    /// Notes that the name refers to the open file at present.
+    pub(crate) fn note_inode(&self) {
+        let inode = self.folder.inode(&self.name()).unwrap_or_default();
+        self.inode.store(inode, Ordering::Relaxed);
+    }
+
+    /// Whether somebody has deleted, moved or replaced the open file.
+    pub(crate) fn is_lost(&self) -> bool {
+        match self.folder.inode(&self.name()) {
+            Ok(inode) => inode != self.inode.load(Ordering::Relaxed),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        }
+    }
+
+    pub(crate) fn loss_warning(&self) -> String {
+        format!(
+            "maps/{} was deleted or replaced while in use. This node still has the state, and writes the file again \
+             if the disk has room. A restart before then loses the state: take a backup first",
+            self.name()
+        )
+    }
+
+    /// Opens the file. After damage was recorded, all of it must pass a check first.
+    fn open(&self) -> Result<Tree, MapError> {
+        let file = self.folder.open(&self.name()).map_err(missing(self.id))?;
+        let (file, marker) = (Patient::new(file, self), self.id.marker_name());
+        let check = match self.folder.allocated(&marker) {
+            Ok(_) => Check::AllPages,
+            Err(_) => Check::OnDemand,
+        };
+        let tree = Tree::open(file, Some(self), check)?;
+        tree.expect_id(self.id)?;
+        if check == Check::OnDemand {
+            return Ok(tree);
+        }
+        check_pairs(&tree)?;
+        tracing::info!(map = %self.id, "a map that was recorded as damaged has passed a complete check");
+        self.folder.remove(&marker)?;
+        Ok(tree)
     }
 
     pub(crate) fn may_shrink(&self) -> bool {
@@ -101,6 +160,7 @@ pub struct Maps {
     folder: Arc<dyn Folder>,
     flushing: Flushing,
     open: Arc<Mutex<BTreeMap<MapId, Opened>>>,
+    budget: Budget,
 }
 
 /// A file stays open until [`Maps::retain`] deletes it: views outlive their map, and redb must not have it open twice.
@@ -110,6 +170,7 @@ impl Maps {
     /// The maps in a folder.
     pub fn new(folder: Arc<dyn Folder>, flushing: Flushing) -> Self {
         Self {
+            budget: Budget::new(Arc::clone(&folder)),
             folder,
             flushing,
             open: Arc::default(),
@@ -128,7 +189,7 @@ impl Maps {
         let Some(folder) = folder else {
             return Ok(Map::default());
         };
-        let tree = Tree::create(OsFile(tempfile::tempfile_in(folder)?))?;
+        let tree = Tree::create(OsFile(tempfile::tempfile_in(folder)?), None)?;
         Ok(Map::of(MapFile::new(tree, None)?))
     }
 
@@ -152,18 +213,22 @@ impl Maps {
         if let Some(file) = open.get(&id) {
             return Ok(Arc::clone(file));
         }
-        let (name, patience) = (id.file_name(), Arc::<Patience>::default());
-        let patient = |file| Patient::new(file, (&self.folder, &name), &patience);
-        let tree = match is_new {
-            true => Tree::create(patient(self.folder.create(&name)?))?,
-            false => Tree::open(patient(self.folder.open(&name).map_err(missing(id))?))?,
-        };
+        let patience = Arc::<Patience>::default();
         let home = Home {
             folder: Arc::clone(&self.folder),
             id,
             patience: Arc::clone(&patience),
             last_shrink: Arc::default(),
+            inode: Arc::default(),
+            budget: self.budget.clone(),
         };
+        let tree = if is_new {
+            let file = Patient::new(self.folder.create(&home.name())?, &home);
+            Tree::create(file, Some(&home))?
+        } else {
+            home.open()?
+        };
+        home.note_inode();
         let file = MapFile::new(tree, Some(home))?;
         if self.flushing == Flushing::Threads {
             patience.waits.store(true, Ordering::Relaxed);
@@ -191,21 +256,36 @@ impl Maps {
         let named = named()?;
         let is_unused = |id: &MapId, _: &mut Opened| idle.contains(id) && !named.contains(id);
         let unused: Vec<_> = open.extract_if(.., is_unused).collect();
-        let named = named.iter().map(|id| id.file_name());
-        let copies = open.keys().map(|id| id.copy_name());
-        let in_use = open.keys().map(|id| id.file_name());
-        let kept: BTreeSet<String> = named.chain(in_use).chain(copies).collect();
+        let is_unused = |name: &String| {
+            MapId::of_file(name).is_some_and(|id| {
+                !open.contains_key(&id) && (!named.contains(&id) || *name == id.copy_name())
+            })
+        };
         let mut names = self.folder.list()?;
+        names.retain(is_unused);
         drop(open);
         drop(unused);
-        names.retain(|name| !kept.contains(name));
-        names.iter().try_for_each(|name| self.folder.remove(name))
+        let mut result = Ok(());
+        for name in names {
+            tracing::debug!(file = name, "deleting a file of an unused map");
+            match self.folder.remove(&name) {
+                // Closing a map deletes its copy.
+                Err(error) if error.kind() != io::ErrorKind::NotFound => result = Err(error),
+                _ => {}
+            }
+        }
+        result
     }
 
     /// Does a step of the work of each open map. Returns whether any had some.
     pub fn work(&self) -> bool {
         let worked = self.all().into_iter().map(|file| file.work());
         worked.filter(|worked| matches!(worked, Ok(true))).count() > 0
+    }
+
+    /// The reservations of the operations that are using the disk.
+    pub fn budget(&self) -> &Budget {
+        &self.budget
     }
 
     /// The disk.
@@ -236,15 +316,32 @@ fn missing(id: MapId) -> impl Fn(io::Error) -> MapError {
     move |error| MapError::damaged(format!("cannot open maps/{}: {error}", id.file_name()))
 }
 
-/// Reads a file that no node uses, and does not change it. Returns the map and its head. With `scrubs`, checks all pairs.
-pub fn inspect(path: &Path, scrubs: bool) -> Result<(View, Vec<u8>), MapError> {
-    let file = Untouched::open(path).map_err(MapError::damaged)?;
-    let tree = Tree::open(file)?;
-    let (view, head) = view_of(tree.read()?)?;
-    if scrubs {
-        let (mut walk, reader) = (Walk::default(), tree.read()?);
-        while walk.step(&reader)? {}
-        walk.finish(&reader, &view.accounts)?;
+/// Checks all pairs of the last commit, as a scrub and a backup would.
+fn check_pairs(tree: &Tree) -> Result<(), MapError> {
+    let (view, _) = view_of(tree.read()?)?;
+    scrub(&tree.read()?, &view.accounts)?;
+    if view.accounts.former.is_some() {
+        let mut export = Export::new(view);
+        while export.read(1 << 20)?.is_some() {}
     }
-    Ok((view, head))
+    Ok(())
+}
+
+/// Reads a file that no node uses, and does not change it. Returns the map and its head. With `scrubs`, checks all pages
+/// and pairs.
+pub fn inspect(path: &Path, scrubs: bool) -> Result<(View, Vec<u8>), MapError> {
+    let open = |check| {
+        let file = Untouched::open(path).map_err(MapError::damaged)?;
+        Tree::open(file, None, check)
+    };
+    if scrubs {
+        let tree = open(Check::AllPages)?;
+        let name = path.file_name().and_then(|name| name.to_str());
+        if let Some(id) = name.and_then(MapId::of_file) {
+            tree.expect_id(id)?;
+        }
+        check_pairs(&tree)?;
+    }
+    // As a node opens it.
+    view_of(open(Check::OnDemand)?.read()?)
 }

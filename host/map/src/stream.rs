@@ -73,12 +73,20 @@ impl Export {
         {
             self.read_from(&start, max_bytes)?;
             if self.next.is_none() {
-                compare(&self.found, &self.view.accounts)?;
+                compare(&self.found, &self.view.accounts).map_err(|error| self.blame(error))?;
             }
         }
         let rest = self.unread.split_off(max_bytes.min(self.unread.len()));
         let chunk = std::mem::replace(&mut self.unread, rest);
         Ok((!chunk.is_empty()).then_some(chunk))
+    }
+
+    /// Records damage for the file of the view.
+    fn blame(&self, error: MapError) -> MapError {
+        match &self.view.tree {
+            Some(tree) => tree.damage().explain(error),
+            None => error,
+        }
     }
 
     fn read_from(&mut self, start: &[u8], max_bytes: usize) -> Result<(), MapError> {
@@ -106,26 +114,28 @@ impl Export {
     }
 }
 
-/// Fills an empty map with the bytes of an [`Export`].
-#[derive(Debug)]
-pub struct Import {
-    map: Map,
-    unread: Vec<u8>,
-    written: Option<Accounts>,
+/// What the bytes of an [`Export`] contain.
+enum Item<'a> {
+    /// The accounts of the map before its first pair.
+    Start(Accounts),
+    Pair(&'a [u8], &'a [u8]),
 }
 
-impl Import {
-    /// Begins with an empty map.
-    pub fn new(map: Map) -> Self {
-        Self {
-            map,
-            unread: Vec::new(),
-            written: None,
-        }
-    }
+/// Splits the bytes of an [`Export`] into items, and checks the order of the keys.
+#[derive(Debug, Default)]
+struct Parser {
+    unread: Vec<u8>,
+    written: Option<Accounts>,
+    /// No key of a file is empty.
+    last_key: Vec<u8>,
+}
 
-    /// Takes the next bytes, which can end anywhere.
-    pub fn write(&mut self, chunk: &[u8]) -> Result<(), MapError> {
+impl Parser {
+    fn write(
+        &mut self,
+        chunk: &[u8],
+        mut take: impl FnMut(Item<'_>) -> Result<(), MapError>,
+    ) -> Result<(), MapError> {
         self.unread.extend_from_slice(chunk);
         let mut rest = &self.unread[..];
         if self.written.is_none() {
@@ -137,15 +147,53 @@ impl Import {
                 return Err(MapError::damaged("a copy has an unknown format"));
             }
             let written = *self.written.insert(Accounts::decode(accounts));
-            self.map.set_accounts(without_pairs(written));
+            take(Item::Start(without_pairs(written)))?;
             rest = pairs;
         }
         while let Some((key, value, later)) = first_pair(rest) {
-            self.map.write(key, Some(value))?;
+            if *key <= *self.last_key {
+                return Err(MapError::out_of_order());
+            }
+            key.clone_into(&mut self.last_key);
+            take(Item::Pair(key, value))?;
             rest = later;
         }
         let used = self.unread.len() - rest.len();
         self.unread.drain(..used);
+        Ok(())
+    }
+
+    /// Fails unless the bytes were complete, and announced the accounts that were `found`.
+    fn finish(self, found: &Accounts) -> Result<(), MapError> {
+        let written = self.written.filter(|_| self.unread.is_empty());
+        let written = written.ok_or_else(|| MapError::damaged("a copy is cut short"))?;
+        compare(found, &written)
+    }
+}
+
+/// Fills an empty map with the bytes of an [`Export`].
+#[derive(Debug)]
+pub struct Import {
+    map: Map,
+    parser: Parser,
+}
+
+impl Import {
+    /// Begins with an empty map.
+    pub fn new(map: Map) -> Self {
+        let parser = Parser::default();
+        Self { map, parser }
+    }
+
+    /// Takes the next bytes, which can end anywhere.
+    pub fn write(&mut self, chunk: &[u8]) -> Result<(), MapError> {
+        self.parser.write(chunk, |item| {
+            match item {
+                Item::Start(accounts) => self.map.set_accounts(accounts),
+                Item::Pair(key, value) => drop(self.map.write(key, Some(value))?),
+            }
+            Ok(())
+        })?;
         if self.map.needs_cut() {
             self.map.cut(None)?;
         }
@@ -154,10 +202,37 @@ impl Import {
 
     /// The map, if the bytes were complete and match their sum.
     pub fn finish(self) -> Result<Map, MapError> {
-        let written = self.written.filter(|_| self.unread.is_empty());
-        let written = written.ok_or_else(|| MapError::damaged("a copy is cut short"))?;
-        compare(self.map.accounts(), &written)?;
+        self.parser.finish(self.map.accounts())?;
         Ok(self.map)
+    }
+}
+
+/// Accepts the same bytes as an [`Import`], and keeps none of them.
+#[derive(Debug, Default)]
+pub struct ImportCheck {
+    found: Accounts,
+    parser: Parser,
+}
+
+impl ImportCheck {
+    /// Takes the next bytes, which can end anywhere.
+    pub fn write(&mut self, chunk: &[u8]) -> Result<(), MapError> {
+        self.parser.write(chunk, |item| {
+            match item {
+                Item::Start(accounts) => self.found = accounts,
+                Item::Pair(key, value) => {
+                    if let Some(tally) = self.found.tally_of(key) {
+                        tally.replace(key, None, Some(value));
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Fails unless the bytes were complete and match their sum.
+    pub fn finish(self) -> Result<(), MapError> {
+        self.parser.finish(&self.found)
     }
 }
 

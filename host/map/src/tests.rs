@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -13,9 +13,9 @@ use tempfile::TempDir;
 
 use super::*;
 
-type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
+pub(super) type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
 
-fn maps_in(folder: &TempDir, flushing: Flushing) -> Maps {
+pub(super) fn maps_in(folder: &TempDir, flushing: Flushing) -> Maps {
     Maps::new(Arc::new(OsFolder(folder.path().into())), flushing)
 }
 
@@ -23,23 +23,23 @@ fn head(byte: u8) -> Option<Head> {
     Some(Box::new(move || Ok(vec![byte])))
 }
 
-fn id_of(map: &Map) -> MapId {
+pub(super) fn id_of(map: &Map) -> MapId {
     map.file().unwrap().id().unwrap()
 }
 
-fn flush(map: &mut Map) {
+pub(super) fn flush(map: &mut Map) {
     map.cut(head(0)).unwrap();
     map.last_cut().unwrap().flushed().unwrap();
 }
 
-fn pairs_of(map: &Map) -> Pairs {
+pub(super) fn pairs_of(map: &Map) -> Pairs {
     let mut pairs = Pairs::new();
     let read = |key: &[u8], value: &[u8]| pairs.insert(key.into(), value.into()).is_none();
     map.scan(Span::default(), read).unwrap();
     pairs
 }
 
-fn copy_of(view: View, chunk_bytes: usize) -> Result<Map, MapError> {
+pub(super) fn copy_of(view: View, chunk_bytes: usize) -> Result<Map, MapError> {
     let expected = Export::bytes_of(view.accounts());
     let (mut export, mut import, mut bytes) = (Export::new(view), Import::new(Map::default()), 0);
     while let Some(chunk) = export.read(chunk_bytes)? {
@@ -216,54 +216,6 @@ fn filled(folder: &TempDir) -> (MapId, PathBuf) {
     (id_of(&map), folder.path().join(id_of(&map).file_name()))
 }
 
-/// Changes the last byte of each place that has `text`.
-fn damage(path: &Path, text: &[u8]) {
-    let mut bytes = fs::read(path).unwrap();
-    let places = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text));
-    for at in places.collect::<Vec<_>>() {
-        bytes[at + text.len() - 1] ^= 0x40;
-    }
-    fs::write(path, bytes).unwrap();
-}
-
-#[test]
-fn a_damaged_pair_is_never_served() {
-    let folder = TempDir::new().unwrap();
-    let (id, path) = filled(&folder);
-    damage(&path, b"value-0500");
-    let (mut map, _) = maps_in(&folder, Flushing::ByHand).resume(id).unwrap();
-    assert_eq!(*map.get(b"key-0499").unwrap().unwrap(), *b"value-0499");
-    assert!(matches!(map.get(b"key-0500"), Err(MapError::Damaged(_))));
-    assert!(
-        map.scan(Span::default(), |_, value| value != b"value-050p")
-            .is_err()
-    );
-    assert!(copy_of(map.view(), 1 << 20).is_err());
-}
-
-#[test]
-fn the_scrub_finds_a_damaged_key_that_reads_take_for_missing() {
-    let folder = TempDir::new().unwrap();
-    let (id, path) = filled(&folder);
-    assert!(inspect(&path, true).is_ok());
-    damage(&path, b"key-0500");
-    let before = fs::read(&path).unwrap();
-    assert!(inspect(&path, false).is_ok() && inspect(&path, true).is_err());
-    assert!(
-        before == fs::read(&path).unwrap(),
-        "an inspection writes nothing"
-    );
-    let maps = maps_in(&folder, Flushing::ByHand);
-    let (mut map, _) = maps.resume(id).unwrap();
-    assert_eq!(map.get(b"key-0500").unwrap(), None);
-    map.file().unwrap().scrub();
-    while maps.work() {}
-    assert!(matches!(
-        map.file().unwrap().check(),
-        Err(MapError::Damaged(_))
-    ));
-}
-
 #[test]
 fn the_scrub_finds_a_pair_that_the_tree_has_lost() {
     let folder = TempDir::new().unwrap();
@@ -273,7 +225,7 @@ fn the_scrub_finds_a_pair_that_the_tree_has_lost() {
         .write(true)
         .open(&path)
         .unwrap();
-    let tree = tree::Tree::open(folder::OsFile(file)).unwrap();
+    let tree = tree::Tree::open(folder::OsFile(file), None, tree::Check::OnDemand).unwrap();
     tree.commit(|writer| writer.write(b"\0key-0500", None))
         .unwrap();
     drop(tree);
@@ -318,8 +270,17 @@ fn damaged_copies_are_refused() {
     let whole = Export::new(map.view()).read(1 << 20).unwrap().unwrap();
     let import = |bytes: &[u8]| {
         let mut import = Import::new(Map::default());
-        import.write(bytes).and_then(|()| import.finish())
+        let imported = import.write(bytes).and_then(|()| import.finish());
+        let mut check = ImportCheck::default();
+        let checked = check.write(bytes).and_then(|()| check.finish());
+        assert_eq!(checked.is_ok(), imported.is_ok());
+        imported
     };
+    // Each pair has 13 bytes. The sum does not depend on their order.
+    let mut swapped = whole.clone();
+    swapped[whole.len() - 26..].rotate_left(13);
+    let error = import(&swapped).unwrap_err().to_string();
+    assert!(error.contains("out of order"), "{error}");
     for at in 0..whole.len() {
         assert!(import(&whole[..at]).is_err(), "cut at {at}");
         let mut bytes = whole.clone();

@@ -4,27 +4,35 @@
 //! table  key              value
 //! pairs  see `accounts`   the value, then 4 bytes of the hash of the pair
 //! head   0, 1, 2...       pieces of: FORMAT, the accounts, the head, then 4 bytes of the hash of these
+//! name   0                the id of the map. Earlier releases ignore this table, and do not write it
 //! ```
 //!
-//! redb checks no page when it reads, and may panic on a damaged one.
+//! [`Verified`] checks each page that redb reads. The checksums of pairs and the order of keys find what that cannot: damage
+//! in memory, and damage that an earlier release has copied into a new page.
 
+use std::cell::Cell;
 use std::fmt;
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use redb::{
-    Builder, Database, ReadOnlyTable, ReadableDatabase, ReadableTable, StorageBackend, Table,
-    TableDefinition,
+    AccessGuard, Builder, Database, ReadOnlyTable, ReadableDatabase, ReadableTable, StorageBackend,
+    Table, TableDefinition, TableError,
 };
 
 use crate::accounts::hash;
-use crate::{Accounts, Data, MapError};
+use crate::damage::Damage;
+use crate::maps::Home;
+use crate::pages::Verified;
+use crate::{Accounts, Data, MapError, MapId};
 
 type Bytes = &'static [u8];
 
 const PAIRS: TableDefinition<'_, Bytes, Bytes> = TableDefinition::new("pairs");
 const HEAD: TableDefinition<'_, u32, Bytes> = TableDefinition::new("head");
+
+const NAME: TableDefinition<'_, u8, u64> = TableDefinition::new("name");
 
 const FORMAT: u8 = 1;
 
@@ -32,14 +40,27 @@ const FORMAT: u8 = 1;
 const HEAD_PIECE_BYTES: usize = (256 << 10) - 128;
 
 /// redb's cache for one map, in bytes. The system's page cache does the rest.
-const CACHE_BYTES: usize = 128 << 20;
+const CACHE_BYTES: usize = if cfg!(test) { 32 << 10 } else { 128 << 20 };
 
 /// Keys of the file, from one bound to another.
 pub(crate) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
-fn guarded<T>(work: impl FnOnce() -> Result<T, MapError>) -> Result<T, MapError> {
+thread_local! {
+    static IS_GUARDED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Whether a panic of this thread would be reported as damage of a map. For a panic hook.
+pub fn is_catching_panics() -> bool {
+    IS_GUARDED.get()
+}
+
+/// redb may panic on a file that it does not expect.
+fn guarded<T>(damage: &Damage, work: impl FnOnce() -> Result<T, MapError>) -> Result<T, MapError> {
     let unreadable = |_| Err(MapError::damaged("a page of its tree cannot be read"));
-    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(unreadable)
+    let was_guarded = IS_GUARDED.replace(true);
+    let result = catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(unreadable);
+    IS_GUARDED.set(was_guarded);
+    result.map_err(|error| damage.explain(error))
 }
 
 fn checksum(key: &[u8], value: &[u8]) -> [u8; 4] {
@@ -53,45 +74,90 @@ fn checked<'a>(key: &[u8], stored: &'a [u8]) -> Result<&'a [u8], MapError> {
     }
 }
 
+/// How much of a file is checked when it is opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Check {
+    /// Each page, when it is first needed.
+    OnDemand,
+    /// All pages in use, at once.
+    AllPages,
+}
+
 /// An open database. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Tree(Arc<Database>);
+pub(crate) struct Tree {
+    database: Arc<Database>,
+    damage: Arc<Damage>,
+    id: Option<MapId>,
+}
 
 impl Tree {
-    /// Makes a database in an empty file.
-    pub(crate) fn create(file: impl StorageBackend) -> Result<Self, MapError> {
-        let tree = Self::with(file)?;
+    /// Makes a database in an empty file. Damage is recorded in `home`.
+    pub(crate) fn create(file: impl StorageBackend, home: Option<&Home>) -> Result<Self, MapError> {
+        let tree = Self::with(file, home, Check::OnDemand)?;
         tree.commit(|writer| writer.set_head(None))?;
         Ok(tree)
     }
 
-    pub(crate) fn open(file: impl StorageBackend) -> Result<Self, MapError> {
+    pub(crate) fn open(
+        file: impl StorageBackend,
+        home: Option<&Home>,
+        check: Check,
+    ) -> Result<Self, MapError> {
         match file.len()? {
             0 => Err(MapError::damaged("its file is empty")),
-            _ => Self::with(file),
+            _ => Self::with(file, home, check),
         }
     }
 
-    fn with(file: impl StorageBackend) -> Result<Self, MapError> {
-        guarded(|| {
-            let mut builder = Builder::new();
-            let builder = builder.set_cache_size(CACHE_BYTES);
-            // That would read the whole file.
-            let opened = builder
-                .set_check_integrity_on_open(false)
+    fn with(
+        file: impl StorageBackend,
+        home: Option<&Home>,
+        check: Check,
+    ) -> Result<Self, MapError> {
+        let damage = Arc::new(Damage::new(home));
+        let file = Verified::new(file, Arc::clone(&damage))?;
+        let database = guarded(&damage, || {
+            let opened = Builder::new()
+                .set_cache_size(CACHE_BYTES)
+                .set_check_integrity_on_open(check == Check::AllPages)
                 .create_with_backend(file);
-            Ok(Self(Arc::new(opened.map_err(MapError::writing)?)))
+            opened.map(Arc::new).map_err(MapError::writing)
+        })?;
+        Ok(Self {
+            database,
+            damage,
+            id: home.map(|home| home.id),
+        })
+    }
+
+    /// Fails if the file was written for another map than `id`.
+    pub(crate) fn expect_id(&self, id: MapId) -> Result<(), MapError> {
+        guarded(&self.damage, || {
+            let transaction = self.database.begin_read().map_err(MapError::damaged)?;
+            let table = match transaction.open_table(NAME) {
+                Err(TableError::TableDoesNotExist(_)) => return Ok(()),
+                table => table.map_err(MapError::damaged)?,
+            };
+            let found = ReadableTable::get(&table, 0).map_err(MapError::damaged)?;
+            match found.map(|found| MapId(found.value())) {
+                Some(found) if found != id => Err(MapError::damaged(format!(
+                    "it is a copy of {}, which belongs to another machine or node",
+                    found.file_name()
+                ))),
+                _ => Ok(()),
+            }
         })
     }
 
     /// The last commit. The file cannot reuse what later ones replace until this is dropped.
     pub(crate) fn read(&self) -> Result<Reader, MapError> {
-        guarded(|| {
-            let transaction = self.0.begin_read().map_err(MapError::damaged)?;
+        guarded(&self.damage, || {
+            let transaction = self.database.begin_read().map_err(MapError::damaged)?;
             Ok(Reader {
                 pairs: transaction.open_table(PAIRS).map_err(MapError::damaged)?,
                 head: transaction.open_table(HEAD).map_err(MapError::damaged)?,
-                _tree: self.clone(),
+                tree: self.clone(),
             })
         })
     }
@@ -101,10 +167,16 @@ impl Tree {
         &self,
         write: impl FnOnce(&mut Writer<'_>) -> Result<(), MapError>,
     ) -> Result<(), MapError> {
-        guarded(|| {
-            let mut transaction = self.0.begin_write().map_err(MapError::writing)?;
+        guarded(&self.damage, || {
+            let mut transaction = self.database.begin_write().map_err(MapError::writing)?;
             // Otherwise a start after a crash would read the whole file.
             transaction.set_quick_repair(true);
+            if let Some(id) = self.id {
+                let mut name = transaction.open_table(NAME).map_err(MapError::writing)?;
+                if name.get(0).map_err(MapError::writing)?.is_none() {
+                    name.insert(0, id.0).map_err(MapError::writing)?;
+                }
+            }
             write(&mut Writer {
                 pairs: transaction.open_table(PAIRS).map_err(MapError::writing)?,
                 head: transaction.open_table(HEAD).map_err(MapError::writing)?,
@@ -120,14 +192,21 @@ pub(crate) struct Reader {
     pairs: ReadOnlyTable<Bytes, Bytes>,
     head: ReadOnlyTable<u32, Bytes>,
     /// Reads fail once the database is closed.
-    _tree: Tree,
+    tree: Tree,
 }
 
 impl Reader {
+    /// The damage that was found in its file.
+    pub(crate) fn damage(&self) -> &Damage {
+        &self.tree.damage
+    }
+
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Data>, MapError> {
-        guarded(|| match self.pairs.get(key).map_err(MapError::damaged)? {
-            Some(stored) => Ok(Some(checked(key, stored.value())?.into())),
-            None => Ok(None),
+        guarded(self.damage(), || {
+            match self.pairs.get(key).map_err(MapError::damaged)? {
+                Some(stored) => Ok(Some(checked(key, stored.value())?.into())),
+                None => Ok(None),
+            }
         })
     }
 
@@ -138,18 +217,29 @@ impl Reader {
         backwards: bool,
         mut visit: impl FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<bool, MapError> {
-        guarded(|| {
+        guarded(self.damage(), || {
             let range = ReadableTable::range::<&[u8]>(&self.pairs, bounds);
             let mut range = range.map_err(MapError::damaged)?;
+            let mut previous: Option<AccessGuard<'_, Bytes>> = None;
             while let Some(pair) = if backwards {
                 range.next_back()
             } else {
                 range.next()
             } {
                 let (key, stored) = pair.map_err(MapError::damaged)?;
-                if !visit(key.value(), checked(key.value(), stored.value())?) {
+                let value = checked(key.value(), stored.value())?;
+                let is_in_order = match &previous {
+                    Some(previous) if backwards => key.value() < previous.value(),
+                    Some(previous) => key.value() > previous.value(),
+                    None => RangeBounds::<[u8]>::contains(&bounds, key.value()),
+                };
+                if !is_in_order {
+                    return Err(MapError::out_of_order());
+                }
+                if !visit(key.value(), value) {
                     return Ok(false);
                 }
+                previous = Some(key);
             }
             Ok(true)
         })
@@ -158,7 +248,7 @@ impl Reader {
     /// What the last flush has said of the pairs. `None` while the map is being filled.
     pub(crate) fn head(&self) -> Result<Option<(Accounts, Vec<u8>)>, MapError> {
         let mut stored = Vec::new();
-        guarded(|| {
+        guarded(self.damage(), || {
             for piece in self.head.iter().map_err(MapError::damaged)? {
                 stored.extend_from_slice(piece.map_err(MapError::damaged)?.1.value());
             }

@@ -7,22 +7,16 @@ use crate::accounts::LIVE;
 use crate::maps::Home;
 use crate::tree::{Reader, Tree, Writer};
 use crate::view::Write;
-use crate::{Accounts, MapError, Tally};
+use crate::{Accounts, MapError, Operation, Reservation, Tally};
 
 /// What one step reads, in bytes.
 const PIECE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 4 << 20 };
 
-/// A file is shrunk if it has more than this many times its data, and more than flushes need for their pages.
-const MAX_FACTOR: u64 = 3;
-
-/// Whether a copy would be much smaller than the file, and the disk has room for it.
-pub(crate) fn is_worth_shrinking(home: &Home, accounts: &Accounts) -> bool {
-    let data: u64 = accounts.tallies().iter().map(Tally::used_bytes).sum();
-    home.folder.space().is_ok_and(|space| {
-        let copy = 2 * data + space.floor();
-        let is_large = home.allocated() > (MAX_FACTOR * data).max(copy);
-        is_large && space.free > copy && home.may_shrink()
-    })
+/// Checks a whole commit: the checksum, the order and the reachability of each pair, and their sum.
+pub(crate) fn scrub(reader: &Reader, accounts: &Accounts) -> Result<(), MapError> {
+    let mut walk = Walk::default();
+    while walk.step(reader)? {}
+    walk.finish(reader, accounts).map(drop)
 }
 
 #[derive(Debug, Default)]
@@ -39,12 +33,15 @@ pub(crate) struct Walk {
 struct Copy {
     tree: Tree,
     home: Home,
+    room: Reservation,
 }
 
 impl Copy {
     /// Returns whether that has succeeded. A failure ends only the copy.
-    fn commit(&self, write: impl FnOnce(&mut Writer<'_>) -> Result<(), MapError>) -> bool {
+    fn commit(&mut self, write: impl FnOnce(&mut Writer<'_>) -> Result<(), MapError>) -> bool {
         let written = self.home.patience.suspended(|| self.tree.commit(write));
+        let taken = self.home.folder.allocated(&self.home.name_of_copy());
+        self.room.written(taken.unwrap_or_default());
         written.inspect_err(give_up).is_ok()
     }
 }
@@ -57,20 +54,22 @@ impl Drop for Copy {
 }
 
 impl Walk {
-    /// With a home, it makes a copy there.
-    pub(crate) fn begin(home: Option<&Home>) -> Self {
-        let copy = |home: &Home| {
-            home.postpone_shrinking();
-            let tree = home
-                .patience
-                .suspended(|| Tree::create(home.create_copy()?))?;
-            let home = home.clone();
-            Ok(Copy { tree, home })
-        };
-        Self {
-            copy: home.and_then(|home| copy(home).inspect_err(give_up).ok()),
-            ..Self::default()
+    /// A walk that copies the file in `home`, if that is lost or far larger than its data, and the disk has room.
+    pub(crate) fn copying(home: &Home, accounts: &Accounts, is_lost: bool) -> Option<Self> {
+        let data: u64 = accounts.tallies().iter().map(Tally::used_bytes).sum();
+        let is_bloated = home.folder.space().ok()?.is_bloated(home.allocated(), data);
+        if !(is_bloated || is_lost) || !home.may_shrink() {
+            return None;
         }
+        let room = home.budget.reserve(Operation::Shrink { data }).ok()?;
+        home.postpone_shrinking();
+        let create = || Tree::create(home.create_copy()?, Some(home));
+        let tree = home.patience.suspended(create).inspect_err(give_up).ok()?;
+        let home = home.clone();
+        Some(Self {
+            copy: Some(Copy { tree, home, room }),
+            ..Self::default()
+        })
     }
 
     fn write_copy(&mut self, writes: &[Write<'_>]) {
@@ -98,6 +97,7 @@ impl Walk {
     /// Reads a piece. Returns whether there is more.
     pub(crate) fn step(&mut self, reader: &Reader) -> Result<bool, MapError> {
         let (mut piece, mut bytes, mut next) = (Vec::new(), 0, None);
+        let mut is_reachable = true;
         reader.scan((Included(&self.next), Unbounded), false, |key, value| {
             if bytes >= PIECE_BYTES {
                 next = Some(key.to_vec());
@@ -107,15 +107,23 @@ impl Walk {
             if key.starts_with(&[LIVE]) {
                 self.tally.replace(key, None, Some(value));
             }
+            // A scan ignores the keys in branch pages, which a lookup follows.
+            is_reachable = matches!(reader.get(key), Ok(Some(_)));
             piece.extend(self.copy.is_some().then(|| (key.to_vec(), value.to_vec())));
-            true
+            is_reachable
         })?;
+        if !is_reachable {
+            let error = MapError::damaged("a lookup does not find one of its keys");
+            return Err(reader.damage().explain(error));
+        }
         let piece = piece
             .iter()
             .map(|(key, value)| (&key[..], Some(&value[..])));
         self.write_copy(&piece.collect::<Vec<_>>());
         match next {
-            Some(next) if next <= self.next => Err(MapError::damaged("its keys are out of order")),
+            Some(next) if next <= self.next => {
+                Err(reader.damage().explain(MapError::out_of_order()))
+            }
             Some(next) => {
                 self.next = next;
                 Ok(true)
@@ -126,17 +134,17 @@ impl Walk {
 
     /// Checks the sum, and returns the copy if that has taken the place of the file.
     pub(crate) fn finish(
-        self,
+        mut self,
         reader: &Reader,
         accounts: &Accounts,
     ) -> Result<Option<Tree>, MapError> {
         if self.tally != accounts.live {
-            return Err(MapError::damaged(format!(
+            return Err(reader.damage().explain(MapError::damaged(format!(
                 "its {} pairs do not have the sum of the {} that were written",
                 self.tally.pairs, accounts.live.pairs
-            )));
+            ))));
         }
-        let Some(copy) = &self.copy else {
+        let Some(copy) = &mut self.copy else {
             return Ok(None);
         };
         let head = reader.head()?;
@@ -146,11 +154,12 @@ impl Walk {
         }
         let (home, before) = (&copy.home, copy.home.allocated());
         home.folder.replace(&home.name(), &home.name_of_copy())?;
-        tracing::info!(map = %home.id, before, after = home.allocated(), "shrank a map's file");
+        home.note_inode();
+        tracing::info!(map = %home.id, before, after = home.allocated(), "replaced a map's file by a compact copy");
         Ok(Some(copy.tree.clone()))
     }
 }
 
 fn give_up(error: &MapError) {
-    tracing::warn!(%error, "cannot shrink a map's file");
+    tracing::warn!(%error, "cannot copy a map's file");
 }

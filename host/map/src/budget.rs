@@ -1,0 +1,292 @@
+//! The budget of a node's disk: how it is divided, and how much free space each operation needs.
+//!
+//! ```text
+//! reserve   stays free, for the log and for flushes of writes that were already acknowledged
+//! log       LOG_FACTOR times the size at which a snapshot is due
+//! fixed     modules, their native code, and the node's own snapshots
+//! maps      FILE_FACTOR times the data
+//! work      WORK_FACTOR times the data, for the largest operation
+//! ```
+//!
+//! The default quota is the amount of data for which all five fit. `docs/sizing.md` has a table of the results.
+
+use std::fmt;
+use std::io;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::{Folder, MapId, Space};
+
+const MIB: u64 = 1 << 20;
+
+/// A new file has up to this many times its data: redb rounds a large value up to a power of two, and splits pages in
+/// the middle.
+const FILL_FACTOR: u64 = 2;
+
+/// A file with more than this many times its data is shrunk.
+const FILE_FACTOR: u64 = 3;
+
+/// The largest operation is a new file beside the old one. Two snapshot files, such as a backup and a transfer, take
+/// the same.
+const WORK_FACTOR: u64 = FILL_FACTOR;
+
+/// The log reaches back to the older of two snapshots, keeps some entries before that one for slow followers, and
+/// grows while the next snapshot is written.
+const LOG_FACTOR: u64 = 4;
+
+/// A snapshot is due when the log has grown by this share of the disk, at the latest.
+const SNAPSHOT_SHARE: u64 = 16;
+
+/// The same limit in bytes, for large disks.
+const MAX_SNAPSHOT_INTERVAL: u64 = 256 * MIB;
+
+/// Room for the files that do not grow with the data.
+const FIXED_BYTES: u64 = 8 * MIB;
+
+/// The default quota on a disk that is too small for the budget.
+const MIN_QUOTA: u64 = MIB;
+
+/// Work that takes disk space for a while. All sizes are in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Operation {
+    /// Writing changes to the file of a map.
+    Flush {
+        /// The size of the changes.
+        unflushed: u64,
+    },
+    /// Copying a map into a smaller file.
+    Shrink {
+        /// The data of the map.
+        data: u64,
+    },
+    /// Writing a backup, which stays on the disk until the client has read it.
+    Backup {
+        /// The size of the file.
+        size: u64,
+    },
+    /// Writing a complete snapshot for another node.
+    Send {
+        /// The size of the file.
+        size: u64,
+    },
+    /// Receiving a complete snapshot, deleting the old state, and filling new maps. A node that joins does this too.
+    Receive {
+        /// The size of the file.
+        size: u64,
+        /// The part of the file that an earlier attempt has stored.
+        arrived: u64,
+        /// The maps and snapshots that are deleted once the file has arrived.
+        replaced: u64,
+    },
+    /// Creating a data directory from a backup, and starting a node on it.
+    Restore {
+        /// The size of the backup.
+        size: u64,
+    },
+}
+
+impl Operation {
+    /// The most that the operation adds to the disk at any moment.
+    pub fn bytes(self) -> u64 {
+        // Sizes can come from a peer.
+        let with_maps = |size: u64| size.saturating_mul(1 + FILL_FACTOR);
+        match self {
+            Self::Flush { unflushed: data } | Self::Shrink { data } => {
+                data.saturating_mul(FILL_FACTOR)
+            }
+            Self::Backup { size } | Self::Send { size } => size,
+            Self::Receive {
+                size,
+                arrived,
+                replaced,
+            } => {
+                let peak = with_maps(size).saturating_sub(replaced).max(size);
+                peak.saturating_sub(arrived)
+            }
+            Self::Restore { size } => with_maps(size).saturating_add(FIXED_BYTES),
+        }
+    }
+
+    /// The space that must remain free beside [`Self::bytes`].
+    fn margin(self, disk: Space) -> u64 {
+        match self {
+            // Clients must not lose their writes to a backup.
+            Self::Backup { .. } => disk.reserve(),
+            // A node whose disk is full of old data can only get rid of it by receiving the smaller state.
+            Self::Receive { size, replaced, .. } if replaced / (1 + FILL_FACTOR) >= size => {
+                MIB.min(disk.floor())
+            }
+            _ => disk.floor(),
+        }
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Flush { .. } => "a flush",
+            Self::Shrink { .. } => "shrinking a map",
+            Self::Backup { .. } => "a backup",
+            Self::Send { .. } => "sending a snapshot",
+            Self::Receive { .. } => "receiving a snapshot",
+            Self::Restore { .. } => "restoring this backup",
+        })
+    }
+}
+
+/// An operation does not fit the disk. Nothing was written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{operation} needs {} MiB of free disk space, and {} MiB are available: {}",
+    .needed.div_ceil(MIB),
+    .available / MIB,
+    remedy(*.operation)
+)]
+pub struct Shortage {
+    /// The operation.
+    pub operation: Operation,
+    /// The free space that the operation needs, with its margin, in bytes.
+    pub needed: u64,
+    /// The free space that no other operation has reserved, in bytes.
+    pub available: u64,
+}
+
+fn remedy(operation: Operation) -> &'static str {
+    match operation {
+        Operation::Restore { .. } => "choose a --data-dir on a larger disk",
+        Operation::Backup { .. } => {
+            "take the backup from a node with more room, enlarge this disk, or delete data and run `rkv compact`"
+        }
+        _ => "enlarge the disk, or delete data and run `rkv compact`",
+    }
+}
+
+impl Space {
+    /// Checks that an operation fits this disk.
+    ///
+    /// # Errors
+    /// The space that is needed, and the space that is available.
+    pub fn check(self, operation: Operation) -> Result<(), Shortage> {
+        let needed = operation.bytes().saturating_add(operation.margin(self));
+        match needed <= self.free {
+            true => Ok(()),
+            false => Err(Shortage {
+                operation,
+                needed,
+                available: self.free,
+            }),
+        }
+    }
+
+    /// The growth of the log after which a snapshot is due at the latest, in bytes.
+    pub fn snapshot_interval(self) -> u64 {
+        (self.total / SNAPSHOT_SHARE).min(MAX_SNAPSHOT_INTERVAL)
+    }
+
+    /// The log's part of the budget, in bytes.
+    pub fn log_budget(self) -> u64 {
+        LOG_FACTOR * self.snapshot_interval()
+    }
+
+    /// How many more bytes a log of `log_bytes` may take. The file of the log never shrinks, so on a small disk the
+    /// budget is a hard limit. On a large disk the log may also use the space that `data` does not need for an operation.
+    pub fn log_room(self, log_bytes: u64, data: u64) -> u64 {
+        let needed = self.reserve() + (FILE_FACTOR - FILL_FACTOR + WORK_FACTOR) * data;
+        let spare = self.free.saturating_sub(needed);
+        let allowed = match self.snapshot_interval() < MAX_SNAPSHOT_INTERVAL {
+            true => self.log_budget(),
+            false => self.log_budget().max(log_bytes + spare),
+        };
+        allowed.saturating_sub(log_bytes)
+    }
+
+    /// The amount of data for which the whole budget fits this disk, in bytes.
+    pub fn default_quota(self) -> u64 {
+        let taken = self.reserve() + self.log_budget() + FIXED_BYTES;
+        (self.total.saturating_sub(taken) / (FILE_FACTOR + WORK_FACTOR)).max(MIN_QUOTA)
+    }
+
+    /// Whether a file of `file_bytes` is so much larger than its `data` that a copy is worth writing.
+    pub fn is_bloated(self, file_bytes: u64, data: u64) -> bool {
+        file_bytes > (FILE_FACTOR * data).max(FILL_FACTOR * data + self.floor())
+    }
+}
+
+/// Keeps operations that run at the same time from counting on the same free space. Clones share the reservations.
+#[derive(Debug, Clone)]
+pub struct Budget {
+    folder: Arc<dyn Folder>,
+    reserved: Arc<Mutex<u64>>,
+}
+
+/// Space that an operation has yet to write. Dropping the reservation releases the space.
+#[derive(Debug)]
+pub struct Reservation {
+    reserved: Arc<Mutex<u64>>,
+    total: u64,
+    left: u64,
+}
+
+impl Budget {
+    /// The budget of the disk that has this folder.
+    pub fn new(folder: Arc<dyn Folder>) -> Self {
+        let reserved = Arc::default();
+        Self { folder, reserved }
+    }
+
+    /// The disk, less the space that is reserved.
+    ///
+    /// # Errors
+    /// If the system does not report the size of the disk.
+    pub fn unreserved(&self) -> io::Result<Space> {
+        self.less(*self.reserved.lock())
+    }
+
+    /// The disk space that the file of a map takes, in bytes. 0 if there is no such file.
+    pub fn allocated(&self, id: MapId) -> u64 {
+        self.folder.allocated(&id.file_name()).unwrap_or_default()
+    }
+
+    fn less(&self, reserved: u64) -> io::Result<Space> {
+        let disk = self.folder.space()?;
+        let free = disk.free.saturating_sub(reserved);
+        Ok(Space { free, ..disk })
+    }
+
+    /// Reserves the space for an operation. On a file system that reports no size, every operation is allowed.
+    ///
+    /// # Errors
+    /// If the operation does not fit beside those that are running.
+    pub fn reserve(&self, operation: Operation) -> Result<Reservation, Shortage> {
+        let mut reserved = self.reserved.lock();
+        let total = match self.less(*reserved) {
+            Ok(disk) if disk.total > 0 => disk.check(operation).map(|()| operation.bytes())?,
+            _ => 0,
+        };
+        *reserved += total;
+        Ok(Reservation {
+            reserved: Arc::clone(&self.reserved),
+            total,
+            left: total,
+        })
+    }
+}
+
+impl Reservation {
+    /// Notes that the operation has written `bytes` since it began. The free space of the disk now reflects them.
+    pub fn written(&mut self, bytes: u64) {
+        let left = self.total.saturating_sub(bytes).min(self.left);
+        *self.reserved.lock() -= self.left - left;
+        self.left = left;
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.written(u64::MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,86 @@
+use super::*;
+use crate::OsFolder;
+
+fn disk(total_mib: u64, free_mib: u64) -> Space {
+    Space {
+        total: total_mib * MIB,
+        free: free_mib * MIB,
+    }
+}
+
+#[test]
+fn every_operation_fits_beside_the_default_quota_and_a_full_log() {
+    for total_mib in [32, 64, 128, 1 << 10, 4 << 10, 100 << 10, 4 << 20] {
+        let empty = disk(total_mib, total_mib);
+        let size = empty.default_quota();
+        let file = FILE_FACTOR * size;
+        let free = empty.total - empty.log_budget() - FIXED_BYTES - file;
+        let full = Space { free, ..empty };
+        let receive = Operation::Receive {
+            size,
+            arrived: 0,
+            replaced: file,
+        };
+        for operation in [
+            Operation::Shrink { data: size },
+            Operation::Backup { size },
+            Operation::Send { size },
+            receive,
+        ] {
+            assert_eq!(full.check(operation), Ok(()), "{total_mib} MiB");
+            let left = free - operation.bytes();
+            assert!(left >= full.reserve(), "{operation} on {total_mib} MiB");
+        }
+        assert_eq!(empty.check(Operation::Restore { size }), Ok(()));
+    }
+}
+
+#[test]
+fn a_refusal_has_both_numbers_and_a_remedy() {
+    let backup = Operation::Backup { size: 24 * MIB };
+    assert_eq!(disk(128, 40).check(backup), Ok(()));
+    let refusal = disk(128, 39).check(backup).unwrap_err().to_string();
+    let expected =
+        "a backup needs 40 MiB of free disk space, and 39 MiB are available: take the backup";
+    assert!(refusal.starts_with(expected), "{refusal}");
+}
+
+#[test]
+fn a_node_that_is_full_of_old_data_can_receive_a_small_state() {
+    let receive = |size_mib, replaced_mib| Operation::Receive {
+        size: size_mib * MIB,
+        arrived: 0,
+        replaced: replaced_mib * MIB,
+    };
+    assert_eq!(disk(128, 3).check(receive(2, 90)), Ok(()));
+    assert!(disk(128, 3).check(receive(3, 90)).is_err());
+    // A node that joins needs room for the file and the maps.
+    assert!(disk(128, 75).check(receive(24, 0)).is_err());
+    assert_eq!(disk(128, 76).check(receive(24, 0)), Ok(()));
+}
+
+#[test]
+fn only_a_large_disk_lets_the_log_exceed_its_budget() {
+    assert_eq!(disk(128, 90).log_room(30 * MIB, 0), 2 * MIB);
+    assert_eq!(disk(128, 80).log_room(40 * MIB, 0), 0);
+    let large = disk(100_000, 3_612);
+    assert_eq!(large.log_room(2_000 * MIB, 1_000 * MIB), 100 * MIB);
+    assert_eq!(large.log_room(1_000 * MIB, 2_000 * MIB), 24 * MIB);
+}
+
+#[test]
+fn two_operations_do_not_count_on_the_same_space() {
+    let folder = tempfile::tempdir().unwrap();
+    let budget = Budget::new(Arc::new(OsFolder(folder.path().to_owned())));
+    let disk = budget.unreserved().unwrap();
+    let size = (disk.free - disk.floor()) / 4 * 3;
+    let send = Operation::Send { size };
+
+    let mut first = budget.reserve(send).unwrap();
+    assert!(budget.clone().reserve(send).is_err());
+    // Nothing was really written, so the space is free again.
+    first.written(size);
+    let second = budget.reserve(send).unwrap();
+    drop((first, second));
+    assert_eq!(*budget.reserved.lock(), 0);
+}

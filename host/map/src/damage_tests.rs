@@ -1,0 +1,378 @@
+//! Maps whose files are damaged, deleted, or share their folder with other files.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use fastrand::Rng;
+use redb::{StorageBackend, TableDefinition};
+use tempfile::TempDir;
+
+use super::tests::{Pairs, copy_of, flush, id_of, maps_in, pairs_of};
+use super::*;
+
+const PAGE_BYTES: usize = 4096;
+
+fn key(number: usize) -> Vec<u8> {
+    format!("key-{number:04}").into_bytes()
+}
+
+fn fill(map: &mut Map, pairs: usize, value_bytes: usize) -> Pairs {
+    for number in 0..pairs {
+        let value = format!("value-{number:04}{:value_bytes$}", "");
+        map.set(&key(number), Some(value.as_bytes())).unwrap();
+    }
+    flush(map);
+    pairs_of(map)
+}
+
+/// The file of a map that no process has open.
+struct Sample {
+    folder: TempDir,
+    id: MapId,
+    path: PathBuf,
+    pairs: Pairs,
+}
+
+impl Sample {
+    /// With `is_killed`, the file is as a crash leaves it.
+    fn new(pairs: usize, is_killed: bool) -> Self {
+        let folder = TempDir::new().unwrap();
+        let mut map = maps_in(&folder, Flushing::ByHand).create().unwrap();
+        let (id, pairs) = (id_of(&map), fill(&mut map, pairs, 30));
+        let path = folder.path().join(id.file_name());
+        // So that the commit before the last one has the same pairs.
+        flush(&mut map);
+        let open = fs::read(&path).unwrap();
+        drop(map);
+        if is_killed {
+            fs::write(&path, open).unwrap();
+        }
+        Self {
+            folder,
+            id,
+            path,
+            pairs,
+        }
+    }
+
+    fn resume(&self) -> Result<Map, MapError> {
+        Ok(maps_in(&self.folder, Flushing::ByHand).resume(self.id)?.0)
+    }
+
+    fn marker(&self) -> PathBuf {
+        self.folder.path().join(self.id.marker_name())
+    }
+
+    /// Reads and writes the map in every way. Panics at a wrong answer.
+    fn exercise(&self, map: &mut Map) -> Result<(), MapError> {
+        for (key, value) in &self.pairs {
+            assert_eq!(map.peek(key)?.as_deref(), Some(&value[..]));
+            assert_eq!(map.peek(&[key, &b"-absent"[..]].concat())?, None);
+        }
+        for backwards in [false, true] {
+            let (mut expected, mut found) = (Vec::from_iter(self.pairs.clone()), Vec::new());
+            let span = Span {
+                backwards,
+                ..Span::default()
+            };
+            map.scan(span, |key, value| {
+                found.push((key.to_vec(), value.to_vec()));
+                true
+            })?;
+            if backwards {
+                expected.reverse();
+            }
+            assert!(found == expected, "a scan is wrong");
+        }
+        map.set(b"later", Some(b"value"))?;
+        map.cut(Some(Box::new(|| Ok(vec![0]))))?;
+        let file = Arc::clone(map.file().unwrap());
+        file.scrub();
+        while file.work()? {}
+        copy_of(map.view(), 1 << 20).map(drop)
+    }
+}
+
+/// Flips a bit in the last byte of each occurrence of `text`.
+fn damage(path: &Path, text: &[u8]) {
+    let mut bytes = fs::read(path).unwrap();
+    let places = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text));
+    for at in places.collect::<Vec<_>>() {
+        bytes[at + text.len() - 1] ^= 0x40;
+    }
+    fs::write(path, bytes).unwrap();
+}
+
+/// Lowers a key in the middle of each branch page, so that lookups pass the keys before it.
+fn damage_branches(path: &Path) {
+    let mut bytes = fs::read(path).unwrap();
+    for page in bytes.chunks_mut(PAGE_BYTES).filter(|page| page[0] == 2) {
+        let keys = (0..page.len()).filter(|at| page[*at..].starts_with(b"key-"));
+        let keys: Vec<usize> = keys.collect();
+        if let Some(at) = keys.get(keys.len() / 2) {
+            page[at + 5] ^= 0x10;
+        }
+    }
+    fs::write(path, bytes).unwrap();
+}
+
+#[test]
+fn flipped_bits_give_right_answers_or_an_error_and_the_inspection_agrees() {
+    let (rng, mut outcomes) = (&mut Rng::with_seed(60), [0; 2]);
+    for is_killed in [false, true] {
+        let sample = Sample::new(300, is_killed);
+        let good = fs::read(&sample.path).unwrap();
+        // Each page in use is equally likely, so that the header and the branches get their share.
+        let used = good
+            .chunks(PAGE_BYTES)
+            .enumerate()
+            .filter_map(|(number, page)| {
+                let start = number * PAGE_BYTES;
+                Some(start..=start + page.iter().rposition(|byte| *byte != 0)?)
+            });
+        let used: Vec<_> = used.collect();
+        for _ in 0..500 {
+            let page = used[rng.usize(..used.len())].clone();
+            let (at, bit, mut bytes) = (rng.usize(page), rng.u8(..8), good.clone());
+            println!("bit {bit} of byte {at}, killed: {is_killed}");
+            bytes[at] ^= 1 << bit;
+            fs::write(&sample.path, bytes).unwrap();
+            let inspected = inspect(&sample.path, true).map(drop);
+            let used = sample.resume().and_then(|mut it| sample.exercise(&mut it));
+            assert!(!matches!(used, Err(MapError::Unwritable(_))), "{used:?}");
+            assert_eq!(inspected.is_ok(), used.is_ok(), "{inspected:?}, {used:?}");
+            assert_eq!(fs::remove_file(sample.marker()).is_ok(), used.is_err());
+            outcomes[usize::from(used.is_ok())] += 1;
+        }
+    }
+    println!("refused and harmless: {outcomes:?}");
+    assert!(outcomes.iter().all(|count| *count > 20), "{outcomes:?}");
+}
+
+#[test]
+fn a_damaged_key_or_branch_never_hides_a_pair() {
+    let damages: [fn(&Path); 3] = [
+        |path| damage(path, b"value-0500"),
+        |path| damage(path, b"key-0500"),
+        damage_branches,
+    ];
+    for damage in damages {
+        let sample = Sample::new(3_000, false);
+        damage(&sample.path);
+        let used = sample.resume().and_then(|mut it| sample.exercise(&mut it));
+        assert!(matches!(used, Err(MapError::Damaged(_))), "{used:?}");
+    }
+}
+
+#[test]
+fn damage_under_an_open_map_is_found_by_the_first_read() {
+    for is_rewritten in [false, true] {
+        let sample = Sample::new(3_000, false);
+        let mut map = sample.resume().unwrap();
+        if is_rewritten {
+            // All pages are then this process's own.
+            fill(&mut map, 3_000, 1);
+        }
+        damage(&sample.path, b"key-1500");
+        assert!(matches!(map.get(&key(1_500)), Err(MapError::Damaged(_))));
+        assert!(matches!(
+            map.file().unwrap().check(),
+            Err(MapError::Damaged(_))
+        ));
+        assert!(sample.marker().exists());
+    }
+}
+
+/// Earlier releases did not verify pages, and a flush gave a damaged branch a new checksum.
+#[test]
+fn a_scrub_finds_keys_that_a_lookup_cannot_reach_and_a_restart_remembers_that() {
+    let sample = Sample::new(1_000, false);
+    let good = fs::read(&sample.path).unwrap();
+    damage_branches(&sample.path);
+    let database = redb::Database::open(&sample.path).unwrap();
+    let transaction = database.begin_write().unwrap();
+    let pairs = TableDefinition::<&[u8], &[u8]>::new("pairs");
+    let mut table = transaction.open_table(pairs).unwrap();
+    let first = &b"\0key-0000"[..];
+    let value = table.remove(first).unwrap().unwrap().value().to_vec();
+    table.insert(first, &value[..]).unwrap();
+    drop(table);
+    transaction.commit().unwrap();
+    drop(database);
+
+    let before = fs::read(&sample.path).unwrap();
+    let error = inspect(&sample.path, true).unwrap_err().to_string();
+    assert!(error.contains("a lookup does not find"), "{error}");
+    assert!(before == fs::read(&sample.path).unwrap() && !sample.marker().exists());
+    let file = Arc::clone(sample.resume().unwrap().file().unwrap());
+    file.scrub();
+    while let Ok(true) = file.work() {}
+    assert!(matches!(file.check(), Err(MapError::Damaged(_))));
+    drop(file);
+    assert!(matches!(sample.resume(), Err(MapError::Damaged(_))));
+
+    fs::write(&sample.path, good).unwrap();
+    sample.exercise(&mut sample.resume().unwrap()).unwrap();
+    assert!(!sample.marker().exists());
+}
+
+#[test]
+fn a_file_that_is_deleted_or_replaced_while_in_use_is_written_again() {
+    for is_replaced in [false, true] {
+        let sample = Sample::new(300, false);
+        let map = sample.resume().unwrap();
+        let file = Arc::clone(map.file().unwrap());
+        file.work().unwrap();
+        assert_eq!(file.warning(), None);
+        fs::remove_file(&sample.path).unwrap();
+        if is_replaced {
+            fs::write(&sample.path, "other").unwrap();
+        }
+        file.work().unwrap();
+        assert!(file.warning().unwrap().contains("take a backup"));
+        while file.work().unwrap() {}
+        assert_eq!(file.warning(), None);
+        drop((map, file));
+        sample.exercise(&mut sample.resume().unwrap()).unwrap();
+    }
+}
+
+#[test]
+fn the_file_of_another_map_is_refused() {
+    let (ours, theirs) = (Sample::new(10, false), Sample::new(20, false));
+    fs::copy(&theirs.path, &ours.path).unwrap();
+    for error in [
+        ours.resume().unwrap_err(),
+        inspect(&ours.path, true).unwrap_err(),
+    ] {
+        assert!(
+            error.to_string().contains(&theirs.id.file_name()),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn only_the_files_of_unused_maps_are_deleted() {
+    let sample = Sample::new(1, false);
+    let (folder, name) = (sample.folder.path(), sample.id.file_name());
+    let foreign = [
+        format!("{name}.bak"),
+        "notes.txt".to_owned(),
+        "1.redb".to_owned(),
+        "00000000000000AB.redb".to_owned(),
+    ];
+    for name in foreign.iter().chain([&sample.id.marker_name()]) {
+        fs::write(folder.join(name), "").unwrap();
+    }
+    let folders = ["lost+found".to_owned(), MapId(7).file_name()];
+    for name in &folders {
+        fs::create_dir(folder.join(name)).unwrap();
+    }
+    let maps = maps_in(&sample.folder, Flushing::ByHand);
+    maps.retain(|| Ok(BTreeSet::from([sample.id]))).unwrap();
+    assert!(sample.path.exists() && sample.marker().exists());
+    maps.retain(|| Ok(BTreeSet::new())).unwrap();
+    let name = |entry: io::Result<fs::DirEntry>| entry.unwrap().file_name().into_string().unwrap();
+    let left: BTreeSet<String> = fs::read_dir(folder).unwrap().map(name).collect();
+    assert_eq!(left, foreign.into_iter().chain(folders).collect());
+}
+
+/// A disk that has `room` bytes for copies.
+#[derive(Debug)]
+struct SmallDisk {
+    folder: OsFolder,
+    room: u64,
+}
+
+fn copies_in(folder: &OsFolder) -> usize {
+    let names = folder.list().unwrap();
+    names.iter().filter(|name| name.ends_with(".copy")).count()
+}
+
+impl Folder for SmallDisk {
+    fn create(&self, name: &str) -> io::Result<Box<dyn StorageBackend>> {
+        self.folder.create(name)
+    }
+    fn open(&self, name: &str) -> io::Result<Box<dyn StorageBackend>> {
+        self.folder.open(name)
+    }
+    fn replace(&self, name: &str, by: &str) -> io::Result<()> {
+        self.folder.replace(name, by)
+    }
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.folder.remove(name)
+    }
+    fn list(&self) -> io::Result<Vec<String>> {
+        self.folder.list()
+    }
+    /// Every map looks worth shrinking.
+    fn allocated(&self, name: &str) -> io::Result<u64> {
+        let padding = if name.ends_with(".redb") { 1 << 30 } else { 0 };
+        Ok(self.folder.allocated(name)? + padding)
+    }
+    fn space(&self) -> io::Result<Space> {
+        let mut disk = Space {
+            total: 1 << 30,
+            free: self.room,
+        };
+        disk.free += disk.floor();
+        for copy in self
+            .folder
+            .list()?
+            .iter()
+            .filter(|it| it.ends_with(".copy"))
+        {
+            disk.free -= self.folder.allocated(copy)?;
+        }
+        Ok(disk)
+    }
+}
+
+fn small_disk(folder: &TempDir, room: u64) -> Maps {
+    let disk = SmallDisk {
+        folder: OsFolder(folder.path().into()),
+        room,
+    };
+    Maps::new(Arc::new(disk), Flushing::ByHand)
+}
+
+#[test]
+fn two_copies_do_not_count_on_the_same_free_space() {
+    let folder = TempDir::new().unwrap();
+    let maps = small_disk(&folder, 3 << 20);
+    let mut all = [(); 2].map(|()| maps.create().unwrap());
+    for map in &mut all {
+        fill(map, 30, 30_000);
+    }
+    let mut most = 0;
+    while maps.work() {
+        most = most.max(copies_in(&OsFolder(folder.path().into())));
+    }
+    assert_eq!(most, 1);
+    assert!(all.iter().all(|it| it.file().unwrap().usage().scrubs == 1));
+}
+
+#[test]
+fn a_copy_gives_up_before_it_takes_the_room_of_the_log() {
+    let folder = TempDir::new().unwrap();
+    let maps = small_disk(&folder, 1 << 20);
+    let mut map = maps.create().unwrap();
+    fill(&mut map, 100, 30);
+    let os = OsFolder(folder.path().into());
+    let name = id_of(&map).file_name();
+    let inode = || os.inode(&name).unwrap();
+    let before = inode();
+    assert!(maps.work() && copies_in(&os) == 1);
+    // Keys in the part that the copy has passed.
+    for number in 0..100 {
+        map.set(&[number], Some(&[0; 60_000])).unwrap();
+    }
+    flush(&mut map);
+    while maps.work() {}
+    assert_eq!((inode(), copies_in(&os)), (before, 0));
+    assert_eq!(pairs_of(&map).len(), 200);
+}
