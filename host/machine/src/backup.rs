@@ -13,6 +13,7 @@ use crate::error::FsmError;
 use crate::head::{FsmState, Header};
 use crate::log::{ClusterState, MAIN, Step};
 use crate::snapshot::{Contents, Kind, MapName, TailWriter};
+use rkv_map::{ImportCheck, MapError};
 use rkv_storage::{SnapshotFile, SnapshotStore, SnapshotWriter, StorageError};
 use rkv_types::{ClusterId, LogIndex, MachineName, NodeId, NodeInfo};
 use rkv_wire::{LogId, Proposal, SnapshotMeta, StoredMembership};
@@ -133,13 +134,20 @@ impl Backup {
         let mut modules = BTreeMap::new();
         for section in contents.sections() {
             let (kind, bytes, mut sha256) = (section.label.kind, section.bytes, Sha256::new());
+            let since = section.label.machine.unwrap_or(MAIN);
+            let mut map = has_map(&contents, since, kind)?.then(ImportCheck::default);
+            let wrong_map = |error: MapError| incomplete(format!("a stored machine: {error}"));
             for piece in section {
                 let piece = piece?;
                 on_read(piece.len() as u64);
                 if matches!(kind, Kind::Module(_)) {
                     sha256.update(&piece);
                 }
+                if let Some(map) = &mut map {
+                    map.write(&piece).map_err(wrong_map)?;
+                }
             }
+            map.map_or(Ok(()), ImportCheck::finish).map_err(wrong_map)?;
             if let Kind::Module(module) = kind {
                 if sha256.finalize()[..] != module.0 {
                     let reason = format!("module {module} does not match its checksum");
@@ -402,6 +410,16 @@ impl Founding {
         }
         fsm
     }
+}
+
+/// Whether a section has the pairs of a map.
+fn has_map(contents: &Contents, since: LogIndex, kind: Kind) -> Result<bool, StorageError> {
+    let saved = match kind {
+        Kind::State => contents.part(since)?.state,
+        Kind::Previous => contents.part(since)?.previous,
+        _ => None,
+    };
+    Ok(saved.is_some_and(|saved| saved.description().stored))
 }
 
 fn for_each_step(

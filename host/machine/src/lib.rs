@@ -3,6 +3,7 @@
 //! ```text
 //! raft_state_machine   openraft's traits
 //! writer/  backup      write snapshots and backups; found a cluster from one
+//! consistency          checks at a start that the files of a node belong together
 //! dry_run/             try a module beside the live one
 //! machines             the dispatcher
 //! handle  queue  view  a state machine as the node uses it
@@ -16,6 +17,7 @@
 //! nothing runs unasked, which is how `tests/simulation` repeats a seed.
 
 mod backup;
+mod consistency;
 mod dry_run;
 mod error;
 mod events;
@@ -35,6 +37,7 @@ mod view;
 mod writer;
 
 pub use backup::{Backup, BackupError, Provenance};
+pub use consistency::{Mismatch, NodeFiles};
 pub use dry_run::{Candidate, Comparison, Difference, Differing, DryRun};
 pub use error::FsmError;
 pub use events::{

@@ -232,7 +232,7 @@ impl View {
             ),
         });
         let file = self.file.as_ref();
-        let damage = file.and_then(|file| Some(format!("disk: {}", file.check().err()?)));
+        let damage = file.and_then(|file| Some(format!("disk: {}", file.warning()?)));
         let warnings = [timers, self.snapshot_fault.clone(), full, damage];
         let warnings = warnings.into_iter().flatten();
         warnings.chain(self.of_tables.clone()).collect()

@@ -36,6 +36,8 @@ pub struct Local {
     pub(crate) tls: NodeTls,
     /// Updated by the daemon's task `certificates`.
     pub security: Mutex<Security>,
+    /// A warning for each file that was deleted while in use. Updated by the daemon's task `files`.
+    pub lost_files: Mutex<Vec<String>>,
     /// When this process has founded the cluster, if it has.
     pub(crate) founded_at: OnceLock<Instant>,
     cluster: OnceLock<ClusterId>,
@@ -60,6 +62,7 @@ impl Local {
             origin: identity.origin,
             tls: NodeTls::default(),
             security: Mutex::default(),
+            lost_files: Mutex::default(),
             founded_at: OnceLock::new(),
             cluster,
             database,

@@ -35,6 +35,9 @@ fn main() -> ExitCode {
         // All other files have data, and most have keys.
         rustix::process::umask(Mode::RWXG | Mode::RWXO);
     }
+    if matches!(invocation, Invocation::Tool(_)) {
+        hide_panics_of_redb();
+    }
     let (result, failure) = match invocation {
         Invocation::Node(settings) => match settings.config() {
             Ok(config) => (run(config, settings.logging()), 1),
@@ -75,6 +78,16 @@ fn main() -> ExitCode {
         }
     };
     result.unwrap_or_else(|error| failed(&*error, failure))
+}
+
+/// redb panics on some damaged files. A map catches that, and reports the damage as an error.
+fn hide_panics_of_redb() {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if !rkv_map::is_catching_panics() {
+            print(panic);
+        }
+    }));
 }
 
 /// Prints an error, which contains its causes.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::StorageError;
 use super::files::{Files, OsFiles};
+use super::own_files::Place;
 
 /// Why a node whose log is missing must not start, and what to do.
 pub(super) const LOST_VOTES: &str = "the node has forgotten its votes: remove this node from the \
@@ -36,8 +37,8 @@ pub(super) const CRASHES: &str = "crashes";
 pub struct DataDir {
     path: PathBuf,
     pub(super) files: Arc<dyn Files>,
-    /// Holds the lock. The system releases it when the process ends.
-    _lock: File,
+    /// The system releases the locks when the process ends.
+    _locks: Vec<File>,
 }
 
 impl DataDir {
@@ -62,11 +63,13 @@ impl DataDir {
     /// [`StorageError::NoNode`], or as [`DataDir::open`].
     pub fn inspect(path: impl AsRef<Path>) -> Result<Self, StorageError> {
         let path = path.as_ref();
-        if !path.join(LOCK).is_file() {
+        let has = |name| path.join(name).is_file();
+        if ![LOCK, "node.redb", "log.wal"].into_iter().any(has) {
             return Err(StorageError::NoNode { dir: path.into() });
         }
+        let mut options = OpenOptions::new();
         Ok(Self {
-            _lock: lock_dir(path, OpenOptions::new().read(true))?,
+            _locks: lock_dir(path, has(LOCK).then_some(&*options.read(true)))?,
             path: path.to_path_buf(),
             files: Arc::new(OsFiles),
         })
@@ -78,7 +81,7 @@ impl DataDir {
         let mut options = OpenOptions::new();
         let options = options.write(true).create(true).truncate(false);
         Ok(Self {
-            _lock: lock_dir(path, options)?,
+            _locks: lock_dir(path, Some(options))?,
             path: path.to_path_buf(),
             files,
         })
@@ -96,16 +99,10 @@ impl DataDir {
     /// entries could help to elect a leader that lacks acknowledged entries.
     pub(super) fn check_complete(&self) -> Result<(), StorageError> {
         let database = self.database();
-        let used = |folder: &Path| {
-            let mut entries = match std::fs::read_dir(folder) {
-                // The folder is not created for reading.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-                entries => entries.map_err(StorageError::io("list", folder))?,
-            };
-            Ok::<_, StorageError>(entries.next().is_some())
-        };
         let new = || {
-            let new = !self.log().exists() && !used(&self.snapshots())? && !used(&self.modules())?;
+            let new = !self.log().exists()
+                && Place::Snapshots.list(&self.snapshots())?.is_empty()
+                && Place::Modules.list(&self.modules())?.is_empty();
             Ok::<_, StorageError>(new)
         };
         if !database.exists() && !new()? {
@@ -170,15 +167,24 @@ impl DataDir {
     }
 }
 
-/// Locks the directory `path`.
-fn lock_dir(path: &Path, options: &OpenOptions) -> Result<File, StorageError> {
+/// Locks the directory `path` itself, since its file `LOCK` may have been deleted. With `options`, also opens and locks
+/// that file, which is all that earlier releases and some network file systems support.
+fn lock_dir(path: &Path, options: Option<&OpenOptions>) -> Result<Vec<File>, StorageError> {
+    let locked = || StorageError::Locked { dir: path.into() };
+    let dir = File::open(path).map_err(StorageError::io("open", path))?;
+    if let Err(TryLockError::WouldBlock) = dir.try_lock() {
+        return Err(locked());
+    }
+    let Some(options) = options else {
+        return Ok(vec![dir]);
+    };
     let lock_path = path.join(LOCK);
     let lock = options
         .open(&lock_path)
         .map_err(StorageError::io("open", &lock_path))?;
     match lock.try_lock() {
-        Ok(()) => Ok(lock),
-        Err(TryLockError::WouldBlock) => Err(StorageError::Locked { dir: path.into() }),
+        Ok(()) => Ok(vec![dir, lock]),
+        Err(TryLockError::WouldBlock) => Err(locked()),
         Err(TryLockError::Error(error)) => Err(StorageError::io("lock", &lock_path)(error)),
     }
 }
@@ -223,6 +229,9 @@ mod tests {
             error.to_string().contains(path.to_str().unwrap()),
             "{error}"
         );
+        std::fs::remove_file(path.join(LOCK)).unwrap();
+        let error = DataDir::open(&path).unwrap_err();
+        assert!(matches!(error, StorageError::Locked { .. }), "{error}");
         drop(first);
         DataDir::open(&path).unwrap();
     }

@@ -14,12 +14,13 @@ use super::files::{Files, OsFiles, sync_parent};
 use super::identity::random_bytes;
 use super::new_database::NewDatabase;
 use super::schema::{
-    AUTHORITIES, IDENTITY, META, NEW_PASSWORD, SCHEMA, SCHEMA_OF_FORMAT_3, SCHEMA_OF_FORMAT_5,
+    AUTHORITIES, IDENTITY, LOG, META, NEW_PASSWORD, SCHEMA, SCHEMA_OF_FORMAT_3, SCHEMA_OF_FORMAT_5,
     SCHEMA_OF_FORMAT_6, SCHEMA_OF_FORMAT_7, SCHEMA_VERSION, decode_value, encode_value,
 };
 use super::{Identity, Origin, StorageError};
 use rkv_auth::{Authorities, NewUser};
 use rkv_types::{ClusterId, InstanceId, NodeId};
+use rkv_wal::FileId;
 use rkv_wire::{Wire, versions};
 
 const NO_NODE_ID: &str = "this data directory has no node id yet";
@@ -225,6 +226,33 @@ impl Database {
                 Ok(identity)
             }
         }
+    }
+
+    /// The id of the log file that belongs to this database. `None` until [`Self::adopt_log`] was called.
+    pub fn log_file_id(&self) -> Result<Option<FileId>, StorageError> {
+        let transaction = self.begin_read()?;
+        let meta = transaction
+            .open_table(META)
+            .map_err(StorageError::database("open the meta table"))?;
+        let value = ReadableTable::get(&meta, LOG)
+            .map_err(StorageError::database("read the meta table"))?;
+        let id = value.map(|value| FileId::try_from(value.value()));
+        id.transpose()
+            .map_err(|_| StorageError::damaged("the stored id of the log", "it is not 16 bytes"))
+    }
+
+    /// Stores the id of the log file, unless one is stored already. Durable on return.
+    pub fn adopt_log(&self, id: FileId) -> Result<(), StorageError> {
+        if self.log_file_id()?.is_some() {
+            return Ok(());
+        }
+        let transaction = self.begin_write()?;
+        open_meta(&transaction)?
+            .insert(LOG, id.as_slice())
+            .map_err(StorageError::database("write the meta table"))?;
+        transaction
+            .commit()
+            .map_err(StorageError::database("commit the meta table"))
     }
 
     /// The certificate authorities of the cluster, as this node last knew them.

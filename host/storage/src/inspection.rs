@@ -1,12 +1,13 @@
 //! Reads a data directory without changing it, while no node uses it.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::data_dir::LOST_VOTES;
 use super::log::{decode_entry, from_wal_id, from_wal_vote};
-use super::{DataDir, Database, Identity, StorageError, TrapLedger};
+use super::own_files::Place;
+use super::{DataDir, Database, Identity, LogFile, LogLimits, LogStore, StorageError, TrapLedger};
 use rkv_wal::Wal;
 use rkv_wire::{Entry, LogId, Vote};
 
@@ -68,16 +69,26 @@ impl Inspection {
         self.dir.log().metadata().map_or(0, |file| file.len())
     }
 
-    /// Reads and checks the whole log. Calls `on_entry` for each entry.
-    pub fn log(&self, mut on_entry: impl FnMut(&Entry)) -> Result<LogSummary, StorageError> {
+    fn log_file(&self) -> Result<File, StorageError> {
         let path = self.dir.log();
-        let file = File::open(&path).map_err(|error| match error.kind() {
+        File::open(&path).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => {
                 StorageError::damaged(path.display(), format!("it is gone, and {LOST_VOTES}"))
             }
             _ => StorageError::io("open", &path)(error),
-        })?;
-        let wal = Wal::open(Box::new(file), path)?;
+        })
+    }
+
+    /// A copy of the database in memory, and the log for reading only.
+    pub fn stores(&self) -> Result<(Database, LogStore), StorageError> {
+        let database = Database::open_copy(&self.dir.database())?;
+        let file = LogFile::read_only(self.log_file()?, self.dir.log());
+        Ok((database, LogStore::open(file, LogLimits::DEFAULT)?))
+    }
+
+    /// Reads and checks the whole log. Calls `on_entry` for each entry.
+    pub fn log(&self, mut on_entry: impl FnMut(&Entry)) -> Result<LogSummary, StorageError> {
+        let wal = Wal::open(Box::new(self.log_file()?), self.dir.log())?;
         let state = wal.state();
         let purged = state.purged.map(from_wal_id);
         let (mut first, mut last) = (None, purged);
@@ -98,9 +109,9 @@ impl Inspection {
         })
     }
 
-    /// All files in the folder of snapshots.
+    /// The files of rkv in the folder of snapshots.
     pub fn snapshots(&self) -> Result<Vec<PathBuf>, StorageError> {
-        list(&self.dir.snapshots())
+        Place::Snapshots.list(&self.dir.snapshots())
     }
 
     /// The folder of maps.
@@ -108,20 +119,8 @@ impl Inspection {
         self.dir.maps()
     }
 
-    /// All files in the folder of modules.
+    /// The files of rkv in the folder of modules.
     pub fn modules(&self) -> Result<Vec<PathBuf>, StorageError> {
-        list(&self.dir.modules())
+        Place::Modules.list(&self.dir.modules())
     }
-}
-
-fn list(folder: &Path) -> Result<Vec<PathBuf>, StorageError> {
-    let entries = match fs::read_dir(folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries,
-    };
-    let paths: io::Result<Vec<_>> =
-        entries.and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
-    let mut paths = paths.map_err(StorageError::io("list", folder))?;
-    paths.sort();
-    Ok(paths)
 }

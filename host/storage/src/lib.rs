@@ -30,6 +30,7 @@ mod machine_folders;
 mod map_crash_tests;
 mod module_store;
 mod new_database;
+mod own_files;
 mod restoration;
 mod schema;
 mod snapshot;
@@ -47,6 +48,7 @@ pub use inspection::{Inspection, LogSummary};
 pub use log::{LogFile, LogLimits, LogStore, PurgeFloor, WriterStats};
 pub use machine_folders::MachineFolders;
 pub use module_store::ModuleStore;
+pub use own_files::foreign_files;
 pub use restoration::Restoration;
 #[doc(hidden)]
 pub use snapshot::encode_header;

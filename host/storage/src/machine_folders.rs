@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::data_dir::{CRASHES, create_private};
 use super::files::{Files, remove};
+use super::own_files::Place;
 use super::snapshot::PREVIOUS_EXTENSION;
 use super::{CrashRecord, DataDir, StorageError};
 use rkv_types::LogIndex;
@@ -45,8 +46,7 @@ impl MachineFolders {
         }
         let folder = self.path.join(since.to_string());
         create_private(&*self.files, &folder)?;
-        for entry in fs::read_dir(&folder).map_err(StorageError::io("list", &folder))? {
-            let path = entry.map_err(StorageError::io("list", &folder))?.path();
+        for path in Place::Machine.list(&folder)? {
             if path.extension() == Some(OsStr::new(PREVIOUS_EXTENSION)) {
                 remove(&*self.files, &path)?;
             }
@@ -55,7 +55,7 @@ impl MachineFolders {
     }
 
     /// Deletes the folders of machines that were added up to the entry `upto` and are not among `machines`. Later ones
-    /// stay, because a node that replays its log needs their crash records.
+    /// stay, because a node that replays its log needs their crash records. So does a folder with foreign files.
     ///
     /// # Errors
     /// If the disk fails.
@@ -64,16 +64,20 @@ impl MachineFolders {
         machines: &BTreeSet<LogIndex>,
         upto: LogIndex,
     ) -> Result<(), StorageError> {
-        let entries = match fs::read_dir(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            entries => entries.map_err(StorageError::io("list", &self.path))?,
-        };
-        for entry in entries {
-            let path = entry.map_err(StorageError::io("list", &self.path))?.path();
-            let since = path.file_name().and_then(OsStr::to_str);
-            let since = since.and_then(|name| name.parse().ok());
-            if since.is_some_and(|since: LogIndex| since <= upto && !machines.contains(&since)) {
-                fs::remove_dir_all(&path).map_err(StorageError::io("delete", &path))?;
+        for folder in Place::Machines.list(&self.path)? {
+            let name = folder.file_name().and_then(OsStr::to_str);
+            let is_removed = |since: LogIndex| {
+                name == Some(&since.to_string()) && since <= upto && !machines.contains(&since)
+            };
+            if !name.and_then(|it| it.parse().ok()).is_some_and(is_removed) {
+                continue;
+            }
+            for path in Place::Machine.list(&folder)? {
+                fs::remove_file(&path).map_err(StorageError::io("delete", &path))?;
+            }
+            match fs::remove_dir(&folder) {
+                Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {}
+                removed => removed.map_err(StorageError::io("delete", &folder))?,
             }
         }
         Ok(())

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use sha2::{Digest, Sha256};
 
 use super::files::{Files, publish, remove, sync_dir};
+use super::own_files::Place;
 use super::{DataDir, StorageError};
 use rkv_types::ModuleId;
 
@@ -114,9 +115,7 @@ impl ModuleStore {
     }
 
     fn paths(&self) -> Result<Vec<PathBuf>, StorageError> {
-        fs::read_dir(&self.folder)
-            .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect())
-            .map_err(StorageError::io("list", &self.folder))
+        Place::Modules.list(&self.folder)
     }
 }
 
@@ -184,7 +183,7 @@ mod tests {
     #[test]
     fn unfinished_files_are_deleted_at_the_next_start() {
         let (_temp, dir, _) = store();
-        let left = dir.modules().join("half.0.tmp");
+        let left = dir.modules().join(format!("{}.0.tmp", ModuleId([1; 32])));
         fs::write(&left, b"half").unwrap();
         ModuleStore::open(&dir).unwrap();
         assert!(!left.exists());

@@ -4,8 +4,6 @@
 //! marks the other files as safe to delete.
 
 use std::ffi::OsStr;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,6 +11,7 @@ use super::data_dir::LOCK;
 use super::files::{Files, OsFiles, remove, sync_dir};
 use super::log::{create_log, to_wal_id, to_wal_vote};
 use super::new_database::NewDatabase;
+use super::own_files::Place;
 use super::{DataDir, Identity, Origin, SnapshotFile, SnapshotStore, StorageError, random_bytes};
 use rkv_types::failpoint;
 use rkv_types::{ClusterId, NodeId};
@@ -33,7 +32,7 @@ impl Restoration {
     /// Creates the data directory of node `node_id` at `path`, with a new cluster id.
     ///
     /// # Errors
-    /// [`StorageError::NotEmpty`] if there are other files, [`StorageError::Locked`], or an I/O
+    /// [`StorageError::NotEmpty`] if it has files of another node, [`StorageError::Locked`], or an I/O
     /// error.
     pub fn begin(path: &Path, node_id: NodeId) -> Result<Self, StorageError> {
         Self::begin_in(Arc::new(OsFiles), path, node_id)
@@ -100,7 +99,7 @@ impl Restoration {
 
 /// The files that an interrupted restore into `path` has left.
 fn leftovers(path: &Path) -> Result<Vec<PathBuf>, StorageError> {
-    let names = list(path)?;
+    let names = Place::Top.list(path)?;
     let has = |name: &str| {
         names
             .iter()
@@ -112,9 +111,11 @@ fn leftovers(path: &Path) -> Result<Vec<PathBuf>, StorageError> {
         match entry.file_name().and_then(OsStr::to_str) {
             Some(LOCK) => {}
             Some("node.tmp") if unfinished => {}
-            Some("snapshots" | "modules" | "maps" | "cache") if entry.is_dir() => {
-                found.extend(list(entry)?)
-            }
+            Some("snapshots") => found.extend(Place::Snapshots.list(entry)?),
+            Some("modules") => found.extend(Place::Modules.list(entry)?),
+            Some("maps") => found.extend(Place::Maps.list(entry)?),
+            // A node checks these before it uses them.
+            Some("cache" | "machines") => {}
             Some("log.wal" | "log.tmp") if unfinished => found.push(entry.clone()),
             _ => return Err(not_empty(path, entry)),
         }
@@ -122,15 +123,6 @@ fn leftovers(path: &Path) -> Result<Vec<PathBuf>, StorageError> {
     match found.first() {
         Some(first) if !unfinished => Err(not_empty(path, first)),
         _ => Ok(found),
-    }
-}
-
-fn list(path: &Path) -> Result<Vec<PathBuf>, StorageError> {
-    match fs::read_dir(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        entries => entries
-            .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect())
-            .map_err(StorageError::io("list", path)),
     }
 }
 
@@ -144,6 +136,8 @@ fn not_empty(dir: &Path, found: &Path) -> StorageError {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use fastrand::Rng;
 
     use super::super::testing::{Fault, TestFiles, seeds};
@@ -185,8 +179,13 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_with_other_files_is_refused_and_not_changed() {
-        for name in ["node.redb", "log.wal", "notes.txt", "snapshots/x.snap"] {
+    fn a_directory_with_files_of_a_node_is_refused_and_not_changed() {
+        for name in [
+            "node.redb",
+            "log.wal",
+            "maps/00000000000000ab.redb",
+            "snapshots/00000000000000000001-00000000000000000001.snap",
+        ] {
             let temp = tempfile::tempdir().unwrap();
             let path = temp.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();

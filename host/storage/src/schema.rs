@@ -4,6 +4,7 @@
 //! table  key                   value
 //! meta   "schema"              SCHEMA_VERSION, 4 bytes, little-endian
 //!        "identity"            Identity
+//!        "log"                 the id of the log's file, 16 bytes
 //!        "authorities"         Authorities, so that a node that starts knows the others before it knows their log
 //!        "new_password"        NewUser, whose password the node sets in its cluster: see rkvd reset-root
 //! traps  activation and entry  TrapKind (trap_ledger.rs)
@@ -20,6 +21,7 @@ use rkv_wire::Wire;
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 pub(super) const SCHEMA: &str = "schema";
 pub(super) const IDENTITY: &str = "identity";
+pub(super) const LOG: &str = "log";
 pub(super) const AUTHORITIES: &str = "authorities";
 pub(super) const NEW_PASSWORD: &str = "new_password";
 

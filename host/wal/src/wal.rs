@@ -103,6 +103,11 @@ impl Wal {
         self.state
     }
 
+    /// The random id of the file.
+    pub fn file_id(&self) -> super::FileId {
+        self.file.superblock.id
+    }
+
     /// A reader for the same log.
     pub fn reader(&self) -> WalReader {
         WalReader::new(Arc::clone(&self.file), Arc::clone(&self.index))

@@ -96,10 +96,7 @@ impl CompiledCache {
         let mut entries = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
             let path = entry?.path();
-            if path
-                .extension()
-                .is_some_and(|extension| extension == "cwasm" || extension == "tmp")
-            {
+            if is_entry(&path) {
                 let modified = fs::metadata(&path)?.modified()?;
                 entries.push((path, modified));
             }
@@ -115,6 +112,15 @@ impl CompiledCache {
             .skip(ENTRIES)
             .try_for_each(|(path, _)| fs::remove_file(path))
     }
+}
+
+/// Whether the cache has created this file. Its name then begins with the id of a module.
+fn is_entry(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let id = name.split_once('-').map(|(id, _)| id.parse::<ModuleId>());
+    let unfinished = name.strip_suffix(".tmp").and_then(|it| it.rsplit_once('.'));
+    let is_unfinished = unfinished.is_some_and(|(_, write)| write.parse::<u64>().is_ok());
+    matches!(id, Some(Ok(_))) && (name.ends_with(".cwasm") || is_unfinished) && path.is_file()
 }
 
 fn read_entry(path: &Path) -> io::Result<Vec<u8>> {

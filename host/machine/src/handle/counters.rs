@@ -16,7 +16,9 @@ pub(crate) struct Counters {
 
 impl Counters {
     pub(crate) fn count_batch(&self, replies: &[Reply]) {
-        let commands = replies.iter().filter(|reply| **reply != Reply::Done);
+        let commands = replies
+            .iter()
+            .filter(|reply| !matches!(reply, Reply::Done | Reply::Unapplied(_)));
         let traps = replies
             .iter()
             .filter(|reply| matches!(reply, Reply::Trapped(_)));

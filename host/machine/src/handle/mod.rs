@@ -214,6 +214,19 @@ impl FsmHandle {
         }
     }
 
+    /// Halts the machine if its map is known to be damaged. Otherwise only its next command or query would.
+    pub async fn halt_if_damaged(&self) {
+        let file = self.view().file.clone();
+        if file.is_some_and(|file| file.check().is_err()) {
+            let halt = |machine: &mut Machine| {
+                machine.halt_if_damaged();
+                Ok(())
+            };
+            // Fails only for a machine that has ended.
+            let _ = self.call(halt).await;
+        }
+    }
+
     /// The events that commands emitted.
     pub fn events(&self) -> &Events {
         &self.0.published.events

@@ -46,6 +46,14 @@ impl Machine {
         self.crashes.give_up();
     }
 
+    /// Halts if anything has found damage in the map.
+    pub(crate) fn halt_if_damaged(&mut self) {
+        let failure = self.map().and_then(|map| map.file()?.check().err());
+        if let Some(error @ FsmError::Damaged(_)) = failure.map(FsmError::from) {
+            self.halt(error);
+        }
+    }
+
     /// Applies a step without a state.
     pub(super) fn follow(&mut self, step: &Step) -> Result<Reply, FsmError> {
         let reply = match &step.proposal {

@@ -24,6 +24,8 @@ impl Machine {
         (self.state, self.halt, self.cuts, self.resumed_at) = (None, None, None, None);
         (self.fsm, self.previous) = (part.fsm, part.previous);
         self.loads += 1;
+        // Nor two maps on the disk.
+        self.place.shelf.retain_maps();
         if let Some(base) = base {
             match self.resume(base, script.log_version(), part.state, part.map) {
                 Ok(()) => {}

@@ -181,9 +181,10 @@ impl Machine {
         let mut applied = Applied::default();
         applied.replies.reserve(steps.len());
         let known = steps.partition_point(|step| Some(step.index()) <= self.resumed_at);
-        if !failpoint::is_armed("flushed-steps-applied-again") {
-            // Nobody waits for these: they were applied by an earlier process.
-            applied.replies.resize(known, Reply::Done);
+        if known > 0 && !failpoint::is_armed("flushed-steps-applied-again") {
+            // Nobody should wait for these. Their outcomes are not known here, so none is reported as a success.
+            let skipped = Reply::Unapplied("an earlier process has applied this entry".to_owned());
+            applied.replies.resize(known, skipped);
         }
         while let rest @ [first, ..] = &steps[applied.replies.len()..] {
             if let Some(Proposal::LeaveOut { index }) = first.proposal {

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use rkv_machine::BackupError;
+use rkv_machine::{BackupError, Mismatch};
 use rkv_storage::StorageError;
 use rkv_types::{LogIndex, NodeId};
 use rkv_wasm::EngineError;
@@ -20,6 +20,12 @@ pub enum RecoveryError {
     /// The file is not a valid backup.
     #[error("{0}; nothing was written: try another copy of the backup")]
     Backup(BackupError),
+    /// The files of the data directory do not belong together.
+    #[error("{0}; nothing was changed: {remedy}", remedy = .0.remedy())]
+    Files(Mismatch),
+    /// A backup does not fit the disk.
+    #[error(transparent)]
+    Room(#[from] rkv_map::Shortage),
     /// The node never joined a cluster.
     #[error("the node in {} has not joined a cluster yet: there is nothing to recover", dir.display())]
     NoCluster {

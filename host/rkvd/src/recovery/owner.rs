@@ -3,7 +3,9 @@
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, lchown};
-use std::path::{Path, absolute};
+use std::path::{Path, PathBuf, absolute};
+
+use rkv_storage::foreign_files;
 
 use super::error::RecoveryError;
 use super::report::line;
@@ -32,7 +34,11 @@ pub fn for_owner<T>(
     let result = tool(out);
     let is_root = rustix::process::geteuid().is_root();
     if let (Some(owner @ (uid @ 1.., _)), true, Ok(top)) = (owner, is_root, top.canonicalize())
-        && hand_over(&top, owner)?
+        && hand_over(
+            &top,
+            owner,
+            &foreign_files(&dir.canonicalize().unwrap_or_else(|_| dir.clone()))?,
+        )?
     {
         line(
             out,
@@ -45,12 +51,15 @@ pub fn for_owner<T>(
 }
 
 /// Returns whether anything was root's. Follows no link, as the owner can have put any there.
-fn hand_over(path: &Path, (uid, gid): (u32, u32)) -> io::Result<bool> {
+fn hand_over(path: &Path, (uid, gid): (u32, u32), foreign: &[PathBuf]) -> io::Result<bool> {
+    if foreign.iter().any(|it| it == path) {
+        return Ok(false);
+    }
     let found = fs::symlink_metadata(path)?;
     let mut has_changed = false;
     if found.is_dir() {
         for entry in fs::read_dir(path)? {
-            has_changed |= hand_over(&entry?.path(), (uid, gid))?;
+            has_changed |= hand_over(&entry?.path(), (uid, gid), foreign)?;
         }
     }
     if found.uid() == 0 && (found.is_dir() || found.is_file() && found.nlink() == 1) {

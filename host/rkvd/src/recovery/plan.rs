@@ -10,7 +10,7 @@ use super::error::RecoveryError;
 use super::first_index::first_index_after;
 use super::report::line;
 use crate::progress::Progress;
-use rkv_machine::Backup;
+use rkv_machine::{Backup, Mismatch, NodeFiles};
 use rkv_storage::{Inspection, LogSummary, NewCluster, SnapshotFile, StorageError};
 use rkv_types::{InstanceId, LogIndex, NodeId, NodeInfo};
 use rkv_wire::{Entry, LogId, StoredMembership, Vote};
@@ -26,6 +26,8 @@ pub(super) struct Plan {
     log: LogSummary,
     /// The last entry that the newest valid snapshot covers.
     covered: Option<LogId>,
+    /// The last entry that another file has, if the log is older than that file.
+    pub(super) ahead: Option<LogId>,
     /// Time of the latest command, in ms since 1970.
     written_ms: u64,
 }
@@ -73,13 +75,20 @@ impl Plan {
         let info = membership.membership().get_node(&id);
         let known = [InstanceId::default(), identity.instance];
         let info = info.filter(|node| known.contains(&node.instance));
+        let info = info.cloned().ok_or_else(|| RecoveryError::NotMember {
+            id,
+            members: members.clone(),
+        })?;
+        let ahead = match compare_files(inspection, snapshot.as_ref().map(Backup::file)) {
+            Ok(()) => None,
+            Err(Mismatch::LogBehind { reached, .. }) => Some(reached),
+            Err(mismatch) => return Err(RecoveryError::Files(mismatch)),
+        };
         Ok(Self {
             id,
             cluster: cluster.to_string(),
-            info: info.cloned().ok_or_else(|| RecoveryError::NotMember {
-                id,
-                members: members.clone(),
-            })?,
+            info,
+            ahead,
             is_voter: membership.voter_ids().any(|voter| voter == id),
             members,
             log,
@@ -90,13 +99,21 @@ impl Plan {
 
     /// Whether the node is the only member already, and its log is complete.
     pub(super) fn is_alone(&self) -> bool {
-        self.is_voter && self.members == [self.id] && self.log.last >= self.covered
+        let is_complete = self.log.last >= self.covered && self.ahead.is_none();
+        self.is_voter && self.members == [self.id] && is_complete
+    }
+
+    /// Whether a map has entries that neither the log nor a snapshot has.
+    pub(super) fn has_gap(&self) -> bool {
+        self.ahead > self.covered
     }
 
     /// A vote in a new term, and the entry at `index` that makes the node the only member.
     fn alone_at(&self, index: LogIndex) -> (Vote, Entry) {
         let id = self.id;
-        let terms = [self.log.last, self.covered].into_iter().flatten();
+        let terms = [self.log.last, self.covered, self.ahead]
+            .into_iter()
+            .flatten();
         let terms = terms.map(|id| **id.committed_leader_id());
         let voted = self.log.vote.map_or(0, |vote| vote.leader_id().term);
         let term = terms.fold(voted, u64::max) + 1;
@@ -109,7 +126,7 @@ impl Plan {
     /// The vote and the first entry of the new cluster. Its index is above all that the old one can
     /// have used.
     pub(super) fn founding(&self, now_ms: u64) -> (Vote, Entry) {
-        let last = self.log.last.max(self.covered);
+        let last = self.log.last.max(self.covered).max(self.ahead);
         let last = last.map_or(0, |last| last.index);
         self.alone_at(first_index_after(last, self.written_ms, now_ms))
     }
@@ -159,6 +176,14 @@ impl Plan {
             ),
         };
         line(out, "keeps", kept)?;
+        if self.has_gap() {
+            let gap = format!(
+                "a map has entries up to {}, which the log lacks. Each stored machine keeps what its map has; users, \
+                 modules and all other machines stay as they were at the end of the log",
+                index(self.ahead)
+            );
+            line(out, "gap", gap)?;
+        }
         let lost = if self.is_voter {
             "writes that other members acknowledged and this one never received; this node cannot know \
              whether there are any"
@@ -168,6 +193,24 @@ impl Plan {
         };
         line(out, "loses", lost)
     }
+}
+
+/// Checks that the files belong together, as a start does. `snapshot` is the newest valid one.
+pub(super) fn compare_files(
+    inspection: &Inspection,
+    snapshot: Option<&SnapshotFile>,
+) -> Result<(), Mismatch> {
+    let (database, log) = inspection.stores()?;
+    let files = NodeFiles {
+        database: &database,
+        log: &log,
+        snapshot,
+    };
+    let compared = files.check(|id| {
+        let path = inspection.maps().join(id.file_name());
+        Some(rkv_map::inspect(&path, false).ok()?.1)
+    });
+    compared.map(drop)
 }
 
 /// The newest snapshot that is not damaged.

@@ -8,7 +8,7 @@ use super::error::RecoveryError;
 use super::plan::Plan;
 use super::replica::Replica;
 use super::report::line;
-use rkv_storage::{DataDir, Inspection, force_new_cluster};
+use rkv_storage::{DataDir, Inspection, StorageError, force_new_cluster};
 use rkv_types::clock::now_ms;
 use rkv_types::{ClusterId, LogIndex};
 
@@ -44,6 +44,10 @@ pub fn recover(options: &RecoverOptions, out: &mut impl Write) -> Result<Outcome
             "it is the only member of its cluster already: nothing to do",
         )?;
         return Ok(Outcome::Good);
+    }
+    if options.keep_log && plan.has_gap() {
+        let refusal = "--keep-log needs a complete log; nothing was changed: repeat the command without that flag";
+        return Err(StorageError::Refused(refusal.to_owned()).into());
     }
     if !options.confirmed {
         let would = "make the node the only member of a new cluster; the other members cannot come back, and \
@@ -92,6 +96,9 @@ fn found(dir: &DataDir, plan: &Plan) -> Result<(ClusterId, LogIndex), RecoveryEr
     // State machines block their threads, which a runtime with only one does not allow.
     crate::node::runtime()?.block_on(async {
         let replica = Replica::open(dir).await?;
+        if let Some(ahead) = plan.ahead.filter(|_| plan.has_gap()) {
+            replica.skip_to(ahead).await?;
+        }
         let (vote, founding) = plan.founding(now_ms());
         let (cluster, covered) = replica.found(founding, &vote).await?;
         Ok((cluster, covered.index))

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use openraft::EntryPayload;
+use openraft::entry::RaftEntry;
 use openraft::storage::RaftLogStorage;
 
 use super::error::RecoveryError;
@@ -82,6 +83,17 @@ impl Replica {
             let applied = self.machines.apply(entries.collect()).await;
             applied.map_err(RecoveryError::state)?;
         }
+    }
+
+    /// Passes over the entries up to `last`, which the log lacks and a map has.
+    pub(super) async fn skip_to(&self, last: LogId) -> Result<(), RecoveryError> {
+        let applied = self
+            .machines
+            .apply(vec![(Entry::new_blank(last), None)])
+            .await;
+        applied.map_err(RecoveryError::state)?;
+        self.machines.settle().await;
+        self.check()
     }
 
     /// Fails if the main state machine has lost its state. The snapshot has all that the others need to get theirs back.

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::io::{self, Write};
 
+use super::Outcome;
 use crate::progress::Progress;
 use rkv_storage::StorageError;
 
@@ -20,9 +21,9 @@ pub(super) struct Findings<'o, W> {
     out: &'o mut W,
     progress: Progress,
     /// Number of damaged items.
-    pub(super) damaged: usize,
+    damaged: usize,
     /// Number of items that could not be checked.
-    pub(super) unread: usize,
+    unread: usize,
 }
 
 impl<'o, W: Write> Findings<'o, W> {
@@ -32,6 +33,15 @@ impl<'o, W: Write> Findings<'o, W> {
             progress,
             damaged: 0,
             unread: 0,
+        }
+    }
+
+    /// The result of all checks so far.
+    pub(super) fn outcome(&self) -> Outcome {
+        match (self.damaged, self.unread) {
+            (0, 0) => Outcome::Good,
+            (0, _) => Outcome::Open,
+            _ => Outcome::Damaged,
         }
     }
 

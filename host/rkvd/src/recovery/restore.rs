@@ -1,7 +1,7 @@
 //! `rkvd restore`: creates a new cluster from a backup.
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf, absolute};
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::Outcome;
@@ -10,6 +10,7 @@ use super::first_index::first_index_after;
 use super::report::line;
 use crate::progress::Progress;
 use rkv_machine::{Backup, BackupError};
+use rkv_map::{Folder, Operation, OsFolder};
 use rkv_storage::{DataDir, Database, Restoration, SnapshotFile};
 use rkv_types::clock::now_ms;
 use rkv_types::config;
@@ -25,7 +26,7 @@ pub struct RestoreOptions {
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
 
-    /// Data directory of the new node. Must be empty or not exist
+    /// Data directory of the new node. Must not have the files of a node
     #[arg(long, env = "RKV_DATA_DIR", value_name = "DIR")]
     pub data_dir: PathBuf,
 
@@ -47,6 +48,7 @@ pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome
     backup.expect_whole().map_err(RecoveryError::Backup)?;
     progress.suspend(|| describe(&backup, out))?;
 
+    expect_room(&options.data_dir, backup.file().size())?;
     let fingerprint = Engine::new(None)?.fingerprint();
     let restoration = Restoration::begin(&options.data_dir, options.id)?;
     let identity = restoration.identity().clone();
@@ -91,6 +93,18 @@ pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome
         format_args!("rkvd --id {id} --data-dir {dir}, with its other flags"),
     )?;
     Ok(Outcome::Good)
+}
+
+/// Fails unless the disk of `dir`, which may not exist yet, has room for a node with a backup of `size` bytes.
+fn expect_room(dir: &Path, size: u64) -> Result<(), RecoveryError> {
+    let dir = absolute(dir)?;
+    let disk = dir
+        .ancestors()
+        .find_map(|it| OsFolder(it.into()).space().ok());
+    match disk.filter(|disk| disk.total > 0) {
+        Some(disk) => Ok(disk.check(Operation::Restore { size })?),
+        None => Ok(()),
+    }
 }
 
 /// The last entry that the new cluster's first snapshot covers. Its index is above all that the old

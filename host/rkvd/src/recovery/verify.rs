@@ -1,4 +1,4 @@
-//! `rkvd verify`: checks a data directory for damage.
+//! `rkvd verify`: checks a data directory or a backup for damage.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -9,13 +9,13 @@ use sha2::{Digest, Sha256};
 
 use super::Outcome;
 use super::error::RecoveryError;
+use super::plan::compare_files;
 use super::report::{Fault, Findings};
 use crate::progress::Progress;
-use rkv_machine::{Backup, BackupError, FsmError, MapName, head_of_map};
+use rkv_machine::{Backup, BackupError, FsmError, MapName, Mismatch, head_of_map};
 use rkv_map::MapId;
-use rkv_storage::{Inspection, LogSummary};
+use rkv_storage::{Identity, Inspection, LogSummary, SnapshotFile, foreign_files};
 use rkv_types::ModuleId;
-use rkv_wire::LogId;
 
 /// Size of the buffer for reading a module.
 const READ_BYTES: usize = 256 << 10;
@@ -24,24 +24,53 @@ const REPLACE_NODE: &str = "remove this node from its cluster and replace it by 
                             --id and an empty --data-dir; if it is the last node, restore a backup";
 const SNAPSHOT: &str = "delete it if another snapshot is valid and reaches the first entry of the log; \
                         otherwise replace the node";
-const MAP: &str = "delete it and start the node: it takes the state from another node; if it is the last node, \
+const MAP: &str = "start the node: it takes the state from a healthy member by itself; if there is none, \
                    restore a backup";
+const BACKUP: &str = "use another copy of the backup, or take a new one";
 const MODULE: &str = "delete it: the node restores it from its snapshot, its log or another node";
+
+/// How many foreign files are named.
+const MAX_FOREIGN: usize = 20;
 
 /// Options of `rkvd verify`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct VerifyOptions {
     /// Data directory of a node. The node must not run
-    #[arg(long, env = "RKV_DATA_DIR", value_name = "DIR")]
-    pub data_dir: PathBuf,
+    #[arg(
+        long,
+        env = "RKV_DATA_DIR",
+        value_name = "DIR",
+        required_unless_present = "backup"
+    )]
+    pub data_dir: Option<PathBuf>,
+
+    /// Check this backup instead, as `rkvd restore` would
+    #[arg(long, value_name = "FILE")]
+    pub backup: Option<PathBuf>,
 }
 
-/// Checks every file in a data directory and prints the results. Changes nothing.
+/// Checks a backup, or every file in a data directory, and prints the results. Changes nothing.
 ///
 /// # Errors
 /// If a node uses the directory, or it does not belong to one.
 pub fn verify(options: &VerifyOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
-    let inspection = Inspection::open(&options.data_dir)?;
+    match &options.backup {
+        Some(file) => verify_backup(file, out),
+        None => verify_dir(&options.data_dir.clone().unwrap_or_default(), out),
+    }
+}
+
+fn verify_backup(path: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
+    let total = path.metadata().map_or(0, |file| file.len()) * Backup::PASSES;
+    let mut findings = Findings::new(out, Progress::bytes("verifying", total));
+    let backup = Backup::open(path, |bytes| findings.advance(bytes));
+    let found = backup.and_then(|backup| backup.expect_whole().map(|()| describe(&backup)));
+    findings.add(&path.display().to_string(), found.map_err(fault), BACKUP)?;
+    Ok(findings.outcome())
+}
+
+fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
+    let inspection = Inspection::open(dir)?;
     let (snapshots, modules) = (inspection.snapshots()?, inspection.modules()?);
     let size = |path: &Path| path.metadata().map_or(0, |file| file.len());
     let total = inspection.log_bytes()
@@ -52,14 +81,18 @@ pub fn verify(options: &VerifyOptions, out: &mut impl Write) -> Result<Outcome, 
         + modules.iter().map(|path| size(path)).sum::<u64>();
     let mut findings = Findings::new(out, Progress::bytes("verifying", total));
 
-    findings.add("node.redb", identity(&inspection), REPLACE_NODE)?;
-    let mut log = None;
-    let entries = inspection.log(|_| ()).map_err(Fault::from);
-    let entries = entries.and_then(|summary| {
-        log = Some(summary.clone());
-        describe_log(&summary)
+    let (mut identity, mut log) = (None, None);
+    let described = inspection.identity().map(|(found, traps)| {
+        identity = Some(found.clone());
+        describe_identity(found.as_ref(), traps)
     });
-    findings.add("log.wal", entries, REPLACE_NODE)?;
+    findings.add("node.redb", described.map_err(Fault::from), REPLACE_NODE)?;
+    // A node creates its log before its identity.
+    if identity != Some(None) || inspection.log_bytes() > 0 {
+        let entries = inspection.log(|_| ()).map_err(Fault::from);
+        let entries = entries.and_then(|summary| describe_log(log.insert(summary)));
+        findings.add("log.wal", entries, REPLACE_NODE)?;
+    }
     findings.advance(inspection.log_bytes());
     if log.as_ref().is_some_and(|log| log.is_torn) {
         findings.note(
@@ -68,22 +101,10 @@ pub fn verify(options: &VerifyOptions, out: &mut impl Write) -> Result<Outcome, 
         )?;
     }
     let mut maps = BTreeMap::new();
-    let covered = verify_snapshots(&inspection, &mut findings, &mut maps)?;
+    let newest = verify_snapshots(&inspection, &mut findings, &mut maps)?;
     for named in maps.into_values() {
         let path = inspection.maps().join(named.id.file_name());
         findings.add(&name("maps", &path), map(&path, named), MAP)?;
-    }
-    if covered.is_some() && log.as_ref().is_some_and(|log| log.last.is_none()) {
-        let text = "it is empty, although there are snapshots".to_owned();
-        findings.add("log.wal", Err(Fault::Damaged(text)), REPLACE_NODE)?;
-    }
-    if let Some(purged) = log
-        .and_then(|log| log.purged)
-        .filter(|purged| covered < Some(*purged))
-    {
-        let text =
-            format!("the log begins behind entry {purged}, and no valid snapshot reaches it");
-        findings.add("snapshots", Err(Fault::Damaged(text)), REPLACE_NODE)?;
     }
     for path in &modules {
         if has_extension(path, "wasm") {
@@ -91,33 +112,42 @@ pub fn verify(options: &VerifyOptions, out: &mut impl Write) -> Result<Outcome, 
             findings.add(&name("modules", path), found, MODULE)?;
         }
     }
-    Ok(match (findings.damaged, findings.unread) {
-        (0, 0) => Outcome::Good,
-        (0, _) => Outcome::Open,
-        _ => Outcome::Damaged,
-    })
+    let identity = identity.flatten();
+    if identity.is_some()
+        && log.is_some()
+        && let Err(mismatch) = compare_files(&inspection, newest.as_ref())
+    {
+        let (text, remedy) = (mismatch.to_string(), mismatch.remedy());
+        let (name, fault) = match mismatch {
+            Mismatch::LogBehind { .. } => ("log.wal", Fault::Damaged(text)),
+            Mismatch::Uncovered { .. } => ("snapshots", Fault::Damaged(text)),
+            Mismatch::Foreign { .. } => ("directory", Fault::Damaged(text)),
+            Mismatch::Storage(error) => ("directory", error.into()),
+        };
+        findings.add(name, Err(fault), &remedy)?;
+    }
+    for path in foreign_files(dir)?.iter().take(MAX_FOREIGN) {
+        let path = path.strip_prefix(dir).unwrap_or(path).display();
+        findings.note(format_args!(
+            "{path}: is not part of the node's data, and is ignored"
+        ))?;
+    }
+    Ok(findings.outcome())
 }
 
-fn identity(inspection: &Inspection) -> Result<String, Fault> {
-    let (identity, traps) = inspection.identity()?;
+fn describe_identity(identity: Option<&Identity>, traps: usize) -> String {
     let Some(identity) = identity else {
-        return Ok("no node yet".to_owned());
+        return "no node yet".to_owned();
     };
     let (id, instance) = (identity.node_id, identity.instance);
     let cluster = match identity.cluster {
         Some(cluster) => format!("cluster {cluster}"),
         None => "no cluster yet".to_owned(),
     };
-    Ok(format!(
-        "node {id} (instance {instance}) of {cluster}, {traps} trapped commands"
-    ))
+    format!("node {id} (instance {instance}) of {cluster}, {traps} trapped commands")
 }
 
 fn describe_log(log: &LogSummary) -> Result<String, Fault> {
-    if log.committed > log.last {
-        let text = "entries that were committed are missing";
-        return Err(Fault::Damaged(text.to_owned()));
-    }
     let term = log.last.map_or(0, |last| **last.committed_leader_id());
     let voted = log.vote.map_or(0, |vote| vote.leader_id().term);
     if voted < term {
@@ -137,20 +167,20 @@ fn describe_log(log: &LogSummary) -> Result<String, Fault> {
     ))
 }
 
-/// Returns the last entry that a valid snapshot covers. Adds the maps that those name, each with its latest cut.
+/// Returns the newest valid snapshot. Adds the maps that the valid ones name, each with its latest cut.
 fn verify_snapshots(
     inspection: &Inspection,
     findings: &mut Findings<'_, impl Write>,
     maps: &mut BTreeMap<MapId, MapName>,
-) -> Result<Option<LogId>, RecoveryError> {
-    let mut covered = None;
+) -> Result<Option<SnapshotFile>, RecoveryError> {
+    let mut valid = Vec::new();
     for path in inspection.snapshots()? {
         let name = name("snapshots", &path);
         if has_extension(&path, "snap") {
-            let found = snapshot(&path, findings).map(|(last, named, text)| {
+            let found = snapshot(&path, findings).map(|(backup, named)| {
                 maps.extend(named.into_iter().map(|name| (name.id, name)));
-                covered = covered.max(Some(last));
-                text
+                valid.push(backup.file().clone());
+                describe(&backup)
             });
             findings.add(&name, found, SNAPSHOT)?;
         } else if has_extension(&path, "bad") {
@@ -159,33 +189,41 @@ fn verify_snapshots(
             ))?;
         }
     }
-    Ok(covered)
+    Ok(valid.into_iter().max_by_key(|file| file.meta().last_log_id))
 }
 
 fn snapshot(
     path: &Path,
     findings: &Findings<'_, impl Write>,
-) -> Result<(LogId, Vec<MapName>, String), Fault> {
+) -> Result<(Backup, Vec<MapName>), Fault> {
     let backup = Backup::open(path, |bytes| findings.advance(bytes));
-    let backup = backup.map_err(|error| match error {
-        BackupError::Fsm(FsmError::Storage(error)) => error.into(),
-        error => Fault::Damaged(error.to_string()),
-    })?;
+    let backup = backup.map_err(fault)?;
     if !backup.file().has_expected_name() {
         let text = "it has the name of another snapshot".to_owned();
         return Err(Fault::Damaged(text));
     }
-    let (last, modules) = (backup.covered(), backup.cluster().modules.len());
-    let bytes = backup.state_bytes();
-    let text = format!(
-        "up to entry {}, {modules} modules, {bytes} bytes of state",
-        last.index
-    );
-    Ok((last, backup.maps()?, text))
+    let maps = backup.maps()?;
+    Ok((backup, maps))
 }
 
-/// Checks every pair, and their sum.
+fn describe(backup: &Backup) -> String {
+    let (last, modules) = (backup.covered().index, backup.cluster().modules.len());
+    let bytes = backup.state_bytes();
+    format!("up to entry {last}, {modules} modules, {bytes} bytes of state")
+}
+
+fn fault(error: BackupError) -> Fault {
+    match error {
+        BackupError::Fsm(FsmError::Storage(error)) => error.into(),
+        error => Fault::Damaged(error.to_string()),
+    }
+}
+
+/// Checks every page and every pair.
 fn map(path: &Path, named: MapName) -> Result<String, Fault> {
+    if !path.exists() {
+        return Err(Fault::Damaged("it is gone".to_owned()));
+    }
     let read = || {
         let (view, head) = rkv_map::inspect(path, true)?;
         let head = head_of_map(head)?;

@@ -45,6 +45,12 @@ impl LogFile {
         })
     }
 
+    /// A file that was opened without write access.
+    pub(crate) fn read_only(file: File, path: PathBuf) -> Self {
+        let storage = Box::new(file);
+        Self { storage, path }
+    }
+
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn with_storage(storage: impl Storage + 'static) -> Self {
         Self {

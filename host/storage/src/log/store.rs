@@ -16,7 +16,7 @@ use crate::StorageError;
 use rkv_metrics::LogMetrics;
 use rkv_types::LogIndex;
 use rkv_types::failpoint;
-use rkv_wal::{Wal, WalReader};
+use rkv_wal::{FileId, Wal, WalReader};
 use rkv_wire::{Entry, LogId, TypeConfig, Vote};
 
 /// Bounds the memory that the log uses.
@@ -59,6 +59,7 @@ pub struct LogStore {
 #[derive(Debug)]
 pub(super) struct Inner {
     writer: Writer,
+    file_id: FileId,
     pub(super) wal: WalReader,
     pub(super) tail: Arc<Mutex<Tail>>,
     saved: Mutex<Saved>,
@@ -76,7 +77,7 @@ impl LogStore {
     /// Opens the log in `file`, which must not be open already, and starts the writer thread.
     pub fn open(file: LogFile, limits: LogLimits) -> Result<Self, StorageError> {
         let wal = Wal::open(file.storage, file.path)?;
-        let (state, reader) = (wal.state(), wal.reader());
+        let (state, reader, file_id) = (wal.state(), wal.reader(), wal.file_id());
         let purged = state.purged.map(from_wal_id);
         let (last, position) = match last_entry(&reader.lock())? {
             Some((entry, end)) => (Some(entry.log_id), end),
@@ -91,6 +92,7 @@ impl LogStore {
         };
         let inner = Inner {
             writer,
+            file_id,
             wal: reader,
             tail,
             saved: Mutex::new(saved),
@@ -144,6 +146,33 @@ impl LogStore {
     /// still be read afterwards.
     pub fn close(&self) -> Result<(), StorageError> {
         self.inner.writer.close()
+    }
+
+    /// The random id of the log's file.
+    pub fn file_id(&self) -> FileId {
+        self.inner.file_id
+    }
+
+    /// The last entry that was purged.
+    pub fn purged(&self) -> Option<LogId> {
+        self.inner.tail.lock().state().last_purged_log_id
+    }
+
+    /// The last entry, which may be purged.
+    pub fn last(&self) -> Option<LogId> {
+        self.inner.tail.lock().state().last_log_id
+    }
+
+    /// The last entry that is known to be committed.
+    pub fn committed(&self) -> Option<LogId> {
+        self.inner.saved.lock().committed
+    }
+
+    /// The id of the entry at `index`, if the log knows it. May block on the disk.
+    pub fn id_at(&self, index: LogIndex) -> Result<Option<LogId>, StorageError> {
+        let entries = self.read_blocking(index, index + 1)?;
+        let ids = entries.iter().map(|entry| entry.log_id);
+        Ok(ids.chain(self.purged()).find(|id| id.index == index))
     }
 
     /// The last vote that is on disk.

@@ -15,6 +15,7 @@ use rkv_wal::{Storage, new_file};
 use rkv_wire::{Command, Entry, LogId, Proposal, TypeConfig, Vote};
 
 mod crash;
+mod flips;
 mod flush;
 mod purge;
 

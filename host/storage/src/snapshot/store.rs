@@ -1,5 +1,5 @@
 use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,6 +10,7 @@ use super::file::stem;
 use super::writer::Kind;
 use super::{IncomingSnapshot, SnapshotFile, SnapshotId, SnapshotWriter};
 use crate::files::{Files, publish, remove, sync_dir};
+use crate::own_files::Place;
 use crate::{DataDir, PurgeFloor, StorageError};
 use rkv_types::LogIndex;
 use rkv_wire::{LogId, SnapshotMeta};
@@ -185,6 +186,20 @@ impl SnapshotStore {
         Ok(added)
     }
 
+    /// Deletes the snapshots that cover less than the entry `covered`. A snapshot of that entry must be durable.
+    pub fn delete_before(&self, covered: LogId) -> Result<(), StorageError> {
+        let is_older = |file: &mut SnapshotFile| file.meta().last_log_id < Some(covered);
+        let older: Vec<_> = self.folder.kept.lock().extract_if(.., is_older).collect();
+        for file in &older {
+            remove(&*self.folder.files, file.path())?;
+        }
+        // Their maps are deleted next. A snapshot must not come back without its maps after a power failure.
+        match older.is_empty() {
+            true => Ok(()),
+            false => sync_dir(&*self.folder.files, &self.folder.path),
+        }
+    }
+
     /// The last entry that each snapshot covers, oldest first.
     pub fn indexes(&self) -> Vec<LogIndex> {
         let kept = self.folder.kept.lock();
@@ -338,9 +353,7 @@ impl Folder {
     }
 
     fn list(&self) -> Result<Vec<PathBuf>, StorageError> {
-        fs::read_dir(&self.path)
-            .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect())
-            .map_err(StorageError::io("list", &self.path))
+        Place::Snapshots.list(&self.path)
     }
 }
 

@@ -367,7 +367,7 @@ impl Process {
             }
             let is_excused = match reply {
                 // A machine skips the steps that its map has.
-                Reply::Done => index < self.resumed,
+                Reply::Unapplied(_) if index < self.resumed => true,
                 // The snapshot that has overtaken a removed machine may have replaced what that needs.
                 Reply::Unapplied(_) => self.is_damaged || is_overtaken,
                 _ => false,

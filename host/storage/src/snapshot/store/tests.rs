@@ -218,7 +218,14 @@ fn an_unfinished_snapshot_is_deleted() {
     drop(writer);
     assert!(fixture.names("tmp").is_empty());
 
-    fs::write(fixture.dir.snapshots().join("left.7.tmp"), b"unfinished").unwrap();
+    fs::write(
+        fixture
+            .dir
+            .snapshots()
+            .join(format!("{0:020}-{0:020}.7.tmp", 1)),
+        b"unfinished",
+    )
+    .unwrap();
     fixture.reopen();
     assert!(fixture.names("tmp").is_empty());
     assert!(fixture.store.newest_good().unwrap().is_none());
