@@ -196,9 +196,9 @@ fn a_scrub_finds_keys_that_a_lookup_cannot_reach_and_a_restart_remembers_that() 
     let transaction = database.begin_write().unwrap();
     let pairs = TableDefinition::<&[u8], &[u8]>::new("pairs");
     let mut table = transaction.open_table(pairs).unwrap();
-    let first = &b"\0key-0000"[..];
-    let value = table.remove(first).unwrap().unwrap().value().to_vec();
-    table.insert(first, &value[..]).unwrap();
+    let last = &b"\0key-0999"[..];
+    let value = table.remove(last).unwrap().unwrap().value().to_vec();
+    table.insert(last, &value[..]).unwrap();
     drop(table);
     transaction.commit().unwrap();
     drop(database);

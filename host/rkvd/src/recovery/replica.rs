@@ -142,9 +142,10 @@ impl Replica {
             return Err(StorageError::Refused("the first entry has no members".to_owned()).into());
         };
         let fingerprint = self.machines.main().registry().fingerprint();
+        // First, because a start refuses a snapshot from a later term than the vote.
+        self.log.save_vote(vote).await?;
         copy.recover(&self.snapshots, (founding.log_id, alone), fingerprint)?;
         failpoint::crash_at("recover-before-purge");
-        self.log.save_vote(vote).await?;
         self.log.purge(founding.log_id).await?;
         Ok(self.log.close()?)
     }
