@@ -75,7 +75,7 @@ impl FsmState {
         };
         let mut outcomes = outcomes.into_iter();
         let mut handled = Vec::with_capacity(plan.len());
-        for planned in plan {
+        for (planned, step) in plan.into_iter().zip(steps) {
             let was_executed = planned.reply.is_none();
             let (reply, events) = match planned.reply {
                 Some(reply) => (reply, Vec::new()),
@@ -90,6 +90,10 @@ impl FsmState {
             if let Some(key) = &planned.key {
                 let (bytes, at) = (&planned.command.bytes, (context.index, planned.key_ms));
                 self.replies.add(key, bytes, at, &reply, rules);
+            }
+            // Every flush writes all keys, so commands without a key drop the expired ones too.
+            if step.log_version >= versions::HAS_BOUNDS {
+                self.replies.age(planned.key_ms, rules);
             }
             let has_trapped = was_executed && matches!(reply, Reply::Trapped(_));
             handled.push(Handled {
@@ -199,6 +203,7 @@ mod tests {
     use rkv_wire::Proposal;
 
     use super::*;
+    use crate::head::replies::KEPT_MS;
 
     struct Done;
 
@@ -213,9 +218,20 @@ mod tests {
     }
 
     fn is_executed(fsm: &mut FsmState, index: u64, log_version: u32) -> bool {
+        send(fsm, index, log_version, 3_600_000, Some("key"))
+    }
+
+    /// Returns whether the module got the command.
+    fn send(
+        fsm: &mut FsmState,
+        index: u64,
+        log_version: u32,
+        steady_ms: u64,
+        key: Option<&str>,
+    ) -> bool {
         let command = rkv_wire::Command {
-            steady_ms: 3_600_000,
-            idempotency_key: Some("key".to_owned()),
+            steady_ms,
+            idempotency_key: key.map(str::to_owned),
             ..Default::default()
         };
         let step = Step {
@@ -227,6 +243,19 @@ mod tests {
         };
         let handled = fsm.admit(&[step], Rules::Roomy, Some(&mut Done), |_| None);
         handled.unwrap()[0].was_executed
+    }
+
+    #[test]
+    fn a_command_without_a_key_drops_expired_keys_except_in_older_logs() {
+        for version in [versions::HAS_BOUNDS, versions::HAS_COMMAND_RIGHTS] {
+            let mut fsm = FsmState::default();
+            send(&mut fsm, 1, version, 0, Some("key"));
+            send(&mut fsm, 2, version, KEPT_MS - 1, None);
+            assert!(!send(&mut fsm, 3, version, KEPT_MS - 1, Some("key")));
+            send(&mut fsm, 4, version, KEPT_MS, None);
+            let is_dropped = fsm.replies.to_messages().is_empty();
+            assert_eq!(is_dropped, version == versions::HAS_BOUNDS);
+        }
     }
 
     #[test]

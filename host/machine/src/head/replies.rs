@@ -114,6 +114,11 @@ impl KnownReplies {
             reply,
         };
         self.insert(key.into(), known);
+        self.age(steady_ms, rules);
+    }
+
+    /// Drops the keys that have expired by `steady_ms`, and the keys and replies for which there is no room.
+    pub(crate) fn age(&mut self, steady_ms: u64, rules: Rules) {
         let is_older = |at: u64, ms: u64| at.saturating_add(ms) <= steady_ms;
         while let Some(oldest_ms) = self.bare.oldest_ms()
             && (is_older(oldest_ms, KEPT_MS)
@@ -129,7 +134,7 @@ impl KnownReplies {
             }
             if let Some((key, known)) = self.remove(*index)
                 && !is_over
-                && rules == Rules::Roomy
+                && rules != Rules::Tight
             {
                 self.bare.add(&key, &known);
             }
