@@ -343,3 +343,16 @@ async fn a_watch_ends_with_the_right_to_read() {
         assert!(!event.data.contains("hidden"), "{event:?}");
     }
 }
+
+/// The allocator kept the 19 MiB of a hash for each thread that had computed one.
+#[tokio::test]
+async fn logins_leave_no_memory_behind() {
+    let cluster = secured().await;
+    let (node, process) = (cluster.client(1), cluster.node(1));
+    let before = process.resident_bytes();
+    for _ in 0..20 {
+        tokio::join!(log_in(&node, "alice"), log_in(&node, "root"));
+    }
+    let grown = process.resident_bytes().saturating_sub(before);
+    assert!(grown < 15 << 20, "{grown} bytes more");
+}
