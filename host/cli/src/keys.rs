@@ -105,13 +105,17 @@ pub(crate) async fn delete(
 ) -> anyhow::Result<Outcome> {
     let mut deleted = 0;
     if let Some(prefix) = prefix {
-        let found = client.list(&prefix).await?;
+        // The values may not fit into memory.
+        let (mut listing, mut found) = (client.listing(&prefix).await?, Vec::new());
+        while let Some(kv) = listing.next().await? {
+            found.push(kv.key);
+        }
         let question = format!("Delete {} keys?", found.len());
         if !yes && !found.is_empty() && !confirm(&question)? {
             bail!("nothing was deleted: --yes deletes without asking");
         }
         for batch in found.chunks(BATCH) {
-            let then = batch.iter().map(|kv| Step::delete(&kv.key)).collect();
+            let then = batch.iter().map(Step::delete).collect();
             let txn = Txn {
                 then,
                 ..Txn::default()
@@ -134,6 +138,29 @@ pub(crate) async fn delete(
         }
     }
     output.print(&json!({ "deleted": deleted }), |_| deleted.to_string())?;
+    Ok(Outcome::Done)
+}
+
+pub(crate) async fn compact(
+    client: &Client,
+    output: Output,
+    revision: Option<i64>,
+) -> anyhow::Result<Outcome> {
+    let oldest = client.compact(revision).await?;
+    output.print(&json!({ "oldest_revision": oldest }), |_| {
+        oldest.to_string()
+    })?;
+    // Only advice, so an error here is not that of the compaction.
+    if client
+        .overview()
+        .await
+        .is_ok_and(|it| it.previous.is_some())
+    {
+        eprintln!(
+            "note: the state from before the last activation is kept for a rollback, with its values. If the disk is \
+             short, `rkv api DELETE /fsm/previous` frees it"
+        );
+    }
     Ok(Outcome::Done)
 }
 

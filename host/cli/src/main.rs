@@ -160,6 +160,7 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Ls(list) => browse::list(&client, output, list).await,
         Command::Find(find) => browse::find(&client, output, find).await,
         Command::History { key } => browse::history(&client, output, &key).await,
+        Command::Compact { revision } => keys::compact(&client, output, revision).await,
         Command::Cp { from, to } => browse::copy(&client, output, &from, &to).await,
         Command::Incr { key, by } => keys::add(&client, output, &key, by).await,
         Command::Watch { prefix, names } => {

@@ -184,6 +184,26 @@ impl Client {
             .await
     }
 
+    /// Discards the history before a revision, or without one all of it, to free the space of deleted and replaced values.
+    /// Returns the oldest revision that can still be read. Needs the role root.
+    ///
+    /// It is no error if that history is gone already. The nodes free the space in the background.
+    ///
+    /// # Errors
+    /// See [`Error`]. A revision that the store has not reached is refused.
+    pub async fn compact(&self, revision: Option<i64>) -> Result<i64, Error> {
+        #[derive(Deserialize)]
+        struct Status {
+            oldest_revision: i64,
+        }
+        let target = format!("/history/compact?revision={}", revision.unwrap_or(0));
+        match self.call(Call::post(target, "").once(), Repeat::Safe).await {
+            Err(error) if error.code() != Some("compacted") => return Err(error),
+            _ => {}
+        }
+        Ok(self.get_json::<Status>("/history").await?.oldest_revision)
+    }
+
     /// Creates those of up to 100 keys that do not exist, with their values and leases. Returns how many it has created.
     ///
     /// # Errors

@@ -130,6 +130,14 @@ pub(crate) enum Command {
         /// The key. Exits with 3 if nothing is known of it
         key: String,
     },
+    /// Discard the history, to free the space of deleted and replaced values
+    ///
+    /// Prints the oldest revision that can still be read. Watches that are behind it read their keys again.
+    Compact {
+        /// The oldest revision to keep [default: the present one]
+        #[arg(value_parser = clap::value_parser!(i64).range(1..))]
+        revision: Option<i64>,
+    },
     /// Copy all keys with one prefix to another
     ///
     /// A copy has the lease of its original. Keys that exist are skipped, so a copy that broke off can be repeated.
