@@ -10,6 +10,7 @@ mod events;
 mod idempotency;
 mod keys;
 mod lagging;
+mod large;
 mod leases;
 mod limits;
 mod membership;

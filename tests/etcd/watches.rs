@@ -10,6 +10,7 @@ use rkv_etcd_api::server::watch_request::RequestUnion;
 use rkv_etcd_api::server::{
     WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
+use rkv_tests::command_line::addresses;
 use rkv_tests::wait::TIMEOUT;
 use rkv_tests::{Client, Cluster};
 use tokio::sync::mpsc;
@@ -228,4 +229,62 @@ async fn a_watch_has_what_its_client_asks_for() {
     let compacted = watches.next().await;
     assert!(compacted.canceled, "{compacted:?}");
     assert_eq!(compacted.compact_revision, 3);
+}
+
+#[tokio::test]
+async fn a_watch_that_cannot_get_a_revision_is_told_to_read_again_and_others_go_on() {
+    let cluster = Cluster::start(1).await;
+    let (node, address) = (cluster.client(1), addresses(&cluster)[0]);
+    for key in 0..45 {
+        node.put(&format!("k{key}"), vec![b'x'; 1_500_000]).await;
+    }
+    let (mut plain, mut with_previous) =
+        (Watches::open(address).await, Watches::open(address).await);
+    plain.create("k", WatchCreateRequest::default()).await;
+    let request = WatchCreateRequest {
+        prev_kv: true,
+        ..WatchCreateRequest::default()
+    };
+    with_previous.create("k", request).await;
+    let all = r#"{"then": [{"delete": {"prefix": "k"}}]}"#;
+    node.post("/txn", all).await.expect(200);
+    assert_eq!(plain.next().await.events.len(), 45);
+    let ended = with_previous.next().await;
+    assert!(
+        ended.canceled && ended.cancel_reason.contains("60 MiB"),
+        "{ended:?}"
+    );
+    assert_eq!(ended.compact_revision, 48);
+}
+
+#[tokio::test]
+async fn a_range_that_is_too_large_for_one_revision_is_deleted() {
+    let cluster = Cluster::start(1).await;
+    let (node, address) = (cluster.client(1), addresses(&cluster)[0]);
+    for batch in 0..45 {
+        let pair = |key| (format!("k{batch}/{key}") + &"x".repeat(4_000), "");
+        let pairs: BTreeMap<_, _> = (0..100).map(pair).collect();
+        let body = serde_json::to_string(&pairs).expect("JSON");
+        node.post("/keys", body).await.expect(200);
+    }
+    let mut watches = Watches::open(address).await;
+    let request = WatchCreateRequest {
+        fragment: true,
+        ..WatchCreateRequest::default()
+    };
+    watches.create("k", request).await;
+    // `k` and `l` in base64.
+    let deleted = node.post(
+        "/v3/kv/deleterange",
+        r#"{"key": "aw==", "range_end": "bA=="}"#,
+    );
+    let deleted: serde_json::Value = deleted.await.expect(200).json();
+    assert_eq!(deleted["deleted"], "4500");
+    let mut events = 0;
+    while events < 4_500 {
+        let response = watches.next().await;
+        assert!(!response.canceled, "{response:?}");
+        events += response.events.len();
+    }
+    assert_eq!(events, 4_500);
 }

@@ -136,10 +136,6 @@ async fn a_full_store_refuses_puts_and_recovers_after_deletes() {
     let shrinking = txn(json!({ "delete": { "key": "1" } }));
     client.post("/txn", shrinking).await.expect(200);
     client.remove("2").await;
-    client
-        .post("/history/compact?revision=13", "")
-        .await
-        .expect(200);
     put(10, 1).await.expect(200);
     assert_eq!(client.keys().await.len(), 8);
 }
@@ -316,11 +312,9 @@ async fn a_full_store_recovers_when_one_revision_has_deleted_all_keys() {
         let path = format!("/keys/k{key}");
         client.post(&path, vec![b'x'; 95_000]).await.expect(200);
     }
+    client.post("/keys/again", "x").await.problem(507);
     let all = json!({ "then": [{ "delete": { "prefix": "k" } }] });
     client.post("/txn", all.to_string()).await.expect(200);
-    client.post("/keys/again", "x").await.problem(507);
-    let compact = client.post("/history/compact?revision=12", "");
-    compact.await.expect(200);
     client.post("/keys/again", "x").await.expect(200);
     assert_eq!(client.keys().await, ["again"]);
 }

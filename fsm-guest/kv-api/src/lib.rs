@@ -10,9 +10,9 @@ mod request;
 pub use prost::Message;
 pub use refusal::Refusal;
 pub use request::{
-    Add, Added, Answer, Changes, ChangesAnswer, Command, HistoryLimits, KeepAlive, KeptAlive,
-    LeasesAnswer, LeasesQuery, PutAll, Query, Reply, RevisionEvents, StatusAnswer, StatusQuery,
-    answer, command, query, reply,
+    Add, Added, Answer, Changes, ChangesAnswer, Command, DeletePart, DeletedPart, EndLease,
+    HistoryLimits, KeepAlive, KeptAlive, LeasesAnswer, LeasesQuery, PutAll, Query, Reply,
+    RevisionEvents, StatusAnswer, StatusQuery, answer, command, query, reply,
 };
 
 /// The name of this protocol in the description of a module.

@@ -31,10 +31,15 @@ pub enum Refusal {
     Compacted = 20,
     /// The revision is higher than the current one.
     FutureRevision = 21,
-    /// The response to a transaction would exceed the limit of the store.
+    /// The answer would exceed the limit of the store.
     AnswerTooLarge = 22,
     /// The value to add to is not a whole number, or the sum is out of range.
     NotANumber = 23,
+    /// One revision would delete more than [`MAX_DELETED_KEYS`](Self::MAX_DELETED_KEYS) keys, or keys of more than
+    /// [`MAX_DELETED_KEY_BYTES`](Self::MAX_DELETED_KEY_BYTES).
+    TooManyDeletes = 24,
+    /// The changes of one revision do not fit into an answer.
+    RevisionTooLarge = 25,
 }
 
 impl Refusal {
@@ -45,7 +50,13 @@ impl Refusal {
     /// The longest TTL of a lease.
     pub const MAX_TTL_SECONDS: i64 = 9_000_000_000;
 
-    const ALL: [Self; 15] = [
+    /// The number of keys that one revision may delete.
+    pub const MAX_DELETED_KEYS: u64 = 200_000;
+
+    /// The total length of the keys that one revision may delete. Values do not count.
+    pub const MAX_DELETED_KEY_BYTES: u64 = 16 << 20;
+
+    const ALL: [Self; 17] = [
         Self::Malformed,
         Self::KeyNotProvided,
         Self::KeyNotFound,
@@ -61,6 +72,8 @@ impl Refusal {
         Self::FutureRevision,
         Self::AnswerTooLarge,
         Self::NotANumber,
+        Self::TooManyDeletes,
+        Self::RevisionTooLarge,
     ];
 
     /// The number of the refusal.
@@ -92,8 +105,15 @@ impl Refusal {
             Self::LeaseTtlTooLarge => "too large lease TTL",
             Self::Compacted => "mvcc: required revision has been compacted",
             Self::FutureRevision => "mvcc: required revision is a future revision",
-            Self::AnswerTooLarge => "the answer to the transaction is too large",
+            Self::AnswerTooLarge => "the answer is too large: ask for fewer keys or values",
             Self::NotANumber => "the value is not a whole number, or the sum is out of range",
+            Self::TooManyDeletes => {
+                "one revision deletes at most 200,000 keys, and 16 MiB of keys: delete the range in a request of its \
+                 own, without conditions and without previous values"
+            }
+            Self::RevisionTooLarge => {
+                "the changes of one revision exceed 60 MiB: read the keys again, and watch from that revision on"
+            }
         }
     }
 }

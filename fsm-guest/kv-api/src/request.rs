@@ -8,7 +8,10 @@ use crate::etcd;
 #[derive(Clone, PartialEq, Message)]
 pub struct Command {
     /// The operation.
-    #[prost(oneof = "command::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(
+        oneof = "command::Kind",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"
+    )]
     pub kind: Option<command::Kind>,
 }
 
@@ -43,7 +46,7 @@ impl From<command::Kind> for Command {
 
 /// The kinds of [`Command`].
 pub mod command {
-    use super::{Add, HistoryLimits, KeepAlive, Oneof, PutAll, etcd};
+    use super::{Add, DeletePart, EndLease, HistoryLimits, KeepAlive, Oneof, PutAll, etcd};
 
     /// What a command does.
     #[derive(Clone, PartialEq, Oneof)]
@@ -78,6 +81,12 @@ pub mod command {
         /// Sets many keys.
         #[prost(message, tag = "10")]
         PutAll(PutAll),
+        /// Deletes the first keys of a range that is too large for one revision.
+        #[prost(message, tag = "11")]
+        DeletePart(DeletePart),
+        /// Ends a lease that is too large for one revision.
+        #[prost(message, tag = "12")]
+        EndLease(EndLease),
     }
 }
 
@@ -88,13 +97,13 @@ pub struct Reply {
     #[prost(int64, tag = "1")]
     pub revision: i64,
     /// The result. Missing for commands that have none.
-    #[prost(oneof = "reply::Kind", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "reply::Kind", tags = "2, 3, 4, 5, 6, 7, 8")]
     pub kind: Option<reply::Kind>,
 }
 
 /// The kinds of [`Reply`].
 pub mod reply {
-    use super::{Added, KeptAlive, Oneof, etcd};
+    use super::{Added, DeletedPart, KeptAlive, Oneof, etcd};
 
     /// The answer to the command of the same name. Headers are left to the host.
     #[derive(Clone, PartialEq, Oneof)]
@@ -117,7 +126,49 @@ pub mod reply {
         /// A number was added.
         #[prost(message, tag = "7")]
         Add(Added),
+        /// A part of a range was deleted.
+        #[prost(message, tag = "8")]
+        DeletePart(DeletedPart),
     }
+}
+
+/// Deletes the first keys of a range. Repeating it is harmless, because it spares keys that were written later.
+#[derive(Clone, PartialEq, Eq, Hash, Message)]
+pub struct DeletePart {
+    /// The first key.
+    #[prost(bytes = "vec", tag = "1")]
+    pub key: Vec<u8>,
+    /// The end of the range, as in a [`RangeRequest`](etcd::RangeRequest).
+    #[prost(bytes = "vec", tag = "2")]
+    pub range_end: Vec<u8>,
+    /// Keys that have changed after this revision stay.
+    #[prost(int64, tag = "3")]
+    pub max_revision: i64,
+    /// The number of keys to visit. The store may stop earlier.
+    #[prost(uint64, tag = "4")]
+    pub max_keys: u64,
+}
+
+/// The answer to a [`DeletePart`].
+#[derive(Clone, PartialEq, Eq, Hash, Message)]
+pub struct DeletedPart {
+    /// The number of deleted keys.
+    #[prost(int64, tag = "1")]
+    pub deleted: i64,
+    /// The first key of the next part. Empty at the end of the range.
+    #[prost(bytes = "vec", tag = "2")]
+    pub next_key: Vec<u8>,
+}
+
+/// Ends a lease at once. The store deletes its keys afterwards, in as many revisions as they need.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Message)]
+pub struct EndLease {
+    /// The lease.
+    #[prost(int64, tag = "1")]
+    pub id: i64,
+    /// Ends nothing, and succeeds only while the keys of an ended lease are being deleted.
+    #[prost(bool, tag = "2")]
+    pub is_poll: bool,
 }
 
 /// Sets many keys in one revision: more than a transaction may have.

@@ -1,4 +1,4 @@
-//! A command from its bytes to its reply, and the end of leases.
+//! A command from its bytes to its reply.
 
 use prost::Message;
 use rkv_fsm::{Context, Events, Failure};
@@ -6,11 +6,12 @@ use rkv_kv_api::etcd::{LeaseGrantRequest, LeaseGrantResponse};
 use rkv_kv_api::{Command, KeepAlive, KeptAlive, PutAll, Refusal, Reply, command, reply};
 
 use crate::data::Write;
+use crate::deletes::{self, Allowance};
 use crate::protocol::{failure, malformed};
 use crate::{history, lease, txn, writes};
 
 /// The most revisions that a log entry makes: one for the leases that have ended, and one for its command.
-const REVISIONS_PER_ENTRY: u64 = 2;
+pub(crate) const REVISIONS_PER_ENTRY: u64 = 2;
 
 /// What the changes of a command have in common.
 #[derive(Debug, Clone, Copy)]
@@ -19,20 +20,6 @@ pub(crate) struct Step {
     /// In the cluster's steady time.
     pub(crate) now_ms: u64,
     pub(crate) seed: u64,
-}
-
-/// After how much no further lease ends in a log entry. More wait for the next one, so that none takes long.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ExpiryLimits {
-    pub(crate) keys: u64,
-    pub(crate) leases: u64,
-}
-
-impl ExpiryLimits {
-    pub(crate) const USUAL: Self = Self {
-        keys: 100_000,
-        leases: u64::MAX,
-    };
 }
 
 /// Executes an encoded [`Command`], and returns the encoded [`Reply`].
@@ -56,28 +43,6 @@ pub(crate) fn execute(
     Ok(Reply { revision, kind }.encode_to_vec())
 }
 
-/// Ends the leases whose time is over. All their keys are deleted in one revision.
-pub(crate) fn expire(
-    data: &mut impl Write,
-    now: &Context,
-    limits: ExpiryLimits,
-    events: &mut Events,
-) {
-    skip_lost_revisions(data, now);
-    let before = data.head().revision;
-    let changes = data.counts().history.changes;
-    let mut leases = 0;
-    while let Some((deadline_ms, id)) = data.next_deadline()
-        && deadline_ms <= now.steady_ms
-        && data.counts().history.changes - changes < limits.keys
-        && leases < limits.leases
-    {
-        writes::revoke(data, before + 1, id).expect("a deadline has a lease");
-        leases += 1;
-    }
-    end_step(data, before, events);
-}
-
 fn execute_kind(
     data: &mut impl Write,
     context: &Context,
@@ -97,7 +62,7 @@ fn execute_kind(
 
 /// If the state was set back, continues behind all revisions that clients can have seen, and forgets the
 /// history, so that watches read the state again.
-fn skip_lost_revisions(data: &mut impl Write, context: &Context) {
+pub(crate) fn skip_lost_revisions(data: &mut impl Write, context: &Context) {
     let head = data.head_mut();
     if context.state_since > head.state_since {
         head.state_since = context.state_since;
@@ -109,24 +74,37 @@ fn skip_lost_revisions(data: &mut impl Write, context: &Context) {
 }
 
 /// Emits an event for each change since a revision, and limits the history.
-fn end_step(data: &mut impl Write, before: u64, events: &mut Events) {
+pub(crate) fn end_step(data: &mut impl Write, before: u64, events: &mut Events) {
     if data.head().revision != before {
         data.visit_changed(before, |key| events.emit(key, Vec::new()));
         history::trim(data);
     }
 }
 
-fn run(
-    data: &mut impl Write,
+fn run<D: Write>(
+    data: &mut D,
     step: Step,
     command: Command,
 ) -> Result<Option<reply::Kind>, Refusal> {
     use command::Kind;
+    let mut left = Allowance::REVISION;
     Ok(match command.kind.ok_or(Refusal::Malformed)? {
         Kind::Put(request) => Some(reply::Kind::Put(writes::put(data, step, &request)?)),
-        Kind::DeleteRange(request) => Some(reply::Kind::DeleteRange(writes::delete(
-            data, step, &request,
-        )?)),
+        Kind::DeleteRange(request) => {
+            let mut delete =
+                |data: &mut D| deletes::delete(data, step.revision, &request, &mut left);
+            // The heap pays for `atomically` with copies, and a single key is never refused halfway.
+            Some(reply::Kind::DeleteRange(
+                match request.range_end.is_empty() {
+                    true => delete(data)?,
+                    false => data.atomically(delete)?,
+                },
+            ))
+        }
+        Kind::DeletePart(request) => {
+            let part = deletes::delete_part(data, step.revision, &request)?;
+            Some(reply::Kind::DeletePart(part))
+        }
         Kind::Txn(request) => Some(reply::Kind::Txn(txn::execute(data, step, &request)?)),
         Kind::Add(request) => Some(reply::Kind::Add(writes::add(data, step, &request)?)),
         Kind::PutAll(PutAll { puts }) => {
@@ -134,16 +112,7 @@ fn run(
             None
         }
         Kind::Compact(request) => {
-            let mut revision = history::past_revision(data, request.revision)?;
-            // The newest revision keeps what it has deleted, and a full store takes no put that would end it.
-            if revision == data.head().revision && data.is_nearly_full() {
-                revision += 1;
-                data.head_mut().revision = revision;
-            }
-            if revision == data.head().first {
-                return Err(Refusal::Compacted);
-            }
-            data.compact(revision);
+            history::compact(data, request.revision)?;
             None
         }
         Kind::Grant(LeaseGrantRequest { id, ttl }) => {
@@ -155,7 +124,11 @@ fn run(
             }))
         }
         Kind::Revoke(request) => {
-            writes::revoke(data, step.revision, request.id)?;
+            deletes::revoke(data, step.revision, request.id, &mut left)?;
+            None
+        }
+        Kind::EndLease(request) => {
+            lease::end(data, step.now_ms, request)?;
             None
         }
         Kind::KeepAlive(KeepAlive { ids }) => {

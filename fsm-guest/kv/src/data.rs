@@ -22,6 +22,8 @@ pub(crate) struct Head {
     /// The oldest revision that can be read, and whose changes are known.
     pub(crate) first: u64,
     pub(crate) limits: HistoryLimits,
+    /// The steady time at which a paused clock last went on. No lease ends less than its TTL after that. 0: never.
+    pub(crate) resumed_ms: u64,
 }
 
 impl Default for Head {
@@ -31,6 +33,7 @@ impl Default for Head {
             state_since: 0,
             first: FIRST_REVISION,
             limits: DEFAULT_LIMITS,
+            resumed_ms: 0,
         }
     }
 }
@@ -134,8 +137,8 @@ pub(crate) trait Write: Read {
     /// Adds a lease that does not exist.
     fn insert_lease(&mut self, id: i64, lease: Lease);
 
-    /// Changes when `lease`, which has this id, ends.
-    fn move_deadline(&mut self, id: i64, lease: Lease, deadline_ms: u64);
+    /// Replaces `old`, which has this id. Its keys stay attached.
+    fn replace_lease(&mut self, id: i64, old: Lease, new: Lease);
 
     /// Removes `lease`, which has this id and no keys.
     fn remove_lease(&mut self, id: i64, lease: Lease);
@@ -146,9 +149,6 @@ pub(crate) trait Write: Read {
     fn attach(&mut self, id: i64, key: &Key);
 
     fn detach(&mut self, id: i64, key: &Key);
-
-    /// Detaches all keys of a lease, and returns them in order.
-    fn detach_all(&mut self, id: i64) -> Vec<Key>;
 
     /// Appends to the history.
     fn push(&mut self, change: Change<Self::Record>);

@@ -8,6 +8,7 @@ use rkv_kv_api::{Changes, ChangesAnswer, HistoryLimits, Refusal, RevisionEvents}
 use crate::data::{Read, Write};
 use crate::key::Key;
 use crate::key_range::KeyRange;
+use crate::queries::AnswerSize;
 use crate::record::Record;
 
 /// The history of a new store: enough for watches to resume after minutes of a busy cluster.
@@ -15,6 +16,9 @@ pub(crate) const DEFAULT_LIMITS: HistoryLimits = HistoryLimits {
     changes: 100_000,
     bytes: 64 << 20,
 };
+
+/// From this many bytes of deleted and replaced data on, a compaction at the newest revision discards that one too.
+const WORTH_A_REVISION_BYTES: usize = 64 << 10;
 
 /// A change of one key. A revision changes a key at most once.
 #[derive(Debug, Clone)]
@@ -41,7 +45,7 @@ pub(crate) struct Size {
 }
 
 impl Size {
-    fn is_within(self, limits: HistoryLimits) -> bool {
+    pub(crate) fn is_within(self, limits: HistoryLimits) -> bool {
         self.changes <= limits.changes && self.bytes <= limits.bytes
     }
 }
@@ -82,6 +86,41 @@ pub(crate) fn past_revision(data: &impl Read, revision: i64) -> Result<u64, Refu
         Ok(revision) if revision < head.first => Err(Refusal::Compacted),
         Ok(revision) => Ok(revision),
     }
+}
+
+/// Forgets the changes before a revision, as a client asks.
+pub(crate) fn compact(data: &mut impl Write, revision: i64) -> Result<(), Refusal> {
+    let (revision, head) = (past_revision(data, revision)?, *data.head());
+    // The newest revision keeps what it has deleted, and a store without room takes no put that would follow it.
+    if revision == head.revision
+        && (data.is_nearly_full() || newest_keeps(data, WORTH_A_REVISION_BYTES))
+    {
+        forget_all(data);
+    } else if revision == head.first {
+        return Err(Refusal::Compacted);
+    } else {
+        data.compact(revision);
+    }
+    Ok(())
+}
+
+/// Whether the newest revision has deleted or replaced at least this many bytes of keys and values.
+pub(crate) fn newest_keeps(data: &impl Read, bytes: usize) -> bool {
+    let mut kept = 0;
+    let mut changes = data.changes(Place::start_of(data.head().revision), |_| true);
+    changes.any(|(_, change)| {
+        if let Some(before) = &change.before {
+            kept += change.key.as_bytes().len() + before.value_len();
+        }
+        kept >= bytes
+    })
+}
+
+/// Forgets the whole history. The present revision must stay readable, so the store goes on to one without changes.
+pub(crate) fn forget_all(data: &mut impl Write) {
+    let next = data.head().revision + 1;
+    data.head_mut().revision = next;
+    data.compact(next);
 }
 
 /// Forgets the oldest revisions until the limits are kept. The newest revision stays.
@@ -144,30 +183,38 @@ pub(crate) fn changes(
         return Err(Refusal::Compacted);
     }
     let mut revisions: Vec<RevisionEvents> = Vec::new();
-    let mut bytes = 0;
-    for (_, change) in data.changes(Place::start_of(from), |key| range.contains(key)) {
-        let revision = change.revision as i64;
-        if revisions
-            .last()
-            .is_none_or(|last| last.revision != revision)
-        {
-            if bytes >= max_bytes {
+    let (mut bytes, mut size) = (0, AnswerSize::default());
+    let changes = data.changes(Place::start_of(from), |key| range.contains(key));
+    let mut changes = changes.map(|(_, change)| change).peekable();
+    while let Some(revision) = changes.peek().map(|change| change.revision) {
+        // Values are loaded only when the whole revision is known to fit.
+        let (mut whole, mut fits) = (Vec::new(), bytes < max_bytes);
+        while fits && let Some(change) = changes.next_if(|change| change.revision == revision) {
+            let before = change.before.as_ref().filter(|_| request.prev_kv);
+            let before = before.map(|record| change.key.as_bytes().len() + record.value_len());
+            for item in before.into_iter().chain([change.bytes() as usize]) {
+                bytes += item;
+                fits &= size.add(item).is_ok();
+            }
+            whole.push(change);
+        }
+        let revision = revision as i64;
+        match fits {
+            true => {}
+            false if revisions.is_empty() => return Err(Refusal::RevisionTooLarge),
+            false => {
                 return Ok(ChangesAnswer {
                     revisions,
                     next_revision: revision,
                 });
             }
-            revisions.push(RevisionEvents {
-                revision,
-                events: Vec::new(),
-            });
         }
-        let event = to_event(data, &change, request.prev_kv);
-        let kvs = event.kv.iter().chain(&event.prev_kv);
-        bytes += kvs.map(|kv| kv.key.len() + kv.value.len()).sum::<usize>();
-        if let Some(last) = revisions.last_mut() {
-            last.events.push(event);
-        }
+        let events = whole.into_iter();
+        let events = events.map(|change| to_event(data, &change, request.prev_kv));
+        revisions.push(RevisionEvents {
+            revision,
+            events: events.collect(),
+        });
     }
     Ok(ChangesAnswer {
         revisions,

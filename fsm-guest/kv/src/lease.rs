@@ -1,20 +1,50 @@
 //! Leases: keys that are deleted together when nobody renews the lease in time.
 
-use rkv_kv_api::Refusal;
 use rkv_kv_api::etcd::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse};
+use rkv_kv_api::{EndLease, Refusal};
 
 use crate::commands::Step;
-use crate::data::{Read, Write};
+use crate::data::{Head, Read, Write};
 use crate::key::Key;
+use crate::queries::AnswerSize;
 
 /// A lease, without its keys.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Lease {
+    /// 0: the lease has ended, and only exists until its keys are deleted.
     pub(crate) ttl_seconds: i64,
-    /// In the cluster's steady time.
+    /// In the cluster's steady time. [`end_ms`](Self::end_ms) may be later.
     pub(crate) deadline_ms: u64,
     /// Whether it was made for one key, and ends with that.
     pub(crate) is_of_key: bool,
+}
+
+impl Lease {
+    /// When the lease expires.
+    pub(crate) fn end_ms(self, head: &Head) -> u64 {
+        match head.resumed_ms {
+            0 => self.deadline_ms,
+            resumed_ms => self.deadline_ms.max(deadline(resumed_ms, self.ttl_seconds)),
+        }
+    }
+
+    /// The same lease after its end. It is due, also for earlier versions of the store.
+    pub(crate) fn ended(self, now_ms: u64) -> Self {
+        Self {
+            ttl_seconds: 0,
+            deadline_ms: now_ms,
+            ..self
+        }
+    }
+
+    fn has_ended(self) -> bool {
+        self.ttl_seconds == 0
+    }
+}
+
+/// A lease that has not ended.
+pub(crate) fn live(data: &impl Read, id: i64) -> Option<Lease> {
+    data.lease(id).filter(|lease| !lease.has_ended())
 }
 
 fn deadline(now_ms: u64, ttl_seconds: i64) -> u64 {
@@ -61,17 +91,24 @@ fn free_id(data: &impl Read, seed: u64) -> i64 {
 
 /// Starts the TTL of a lease anew, and returns it in seconds.
 pub(crate) fn renew(data: &mut impl Write, now_ms: u64, id: i64) -> Option<i64> {
-    let lease = data.lease(id)?;
-    data.move_deadline(id, lease, deadline(now_ms, lease.ttl_seconds));
+    let lease = live(data, id)?;
+    let renewed = Lease {
+        deadline_ms: deadline(now_ms, lease.ttl_seconds),
+        ..lease
+    };
+    data.replace_lease(id, lease, renewed);
     Some(lease.ttl_seconds)
 }
 
-/// Ends a lease. Deleting its keys is left to the caller.
-pub(crate) fn end(data: &mut impl Write, id: i64) -> Result<Vec<Key>, Refusal> {
-    let lease = data.lease(id).ok_or(Refusal::LeaseNotFound)?;
-    let keys = data.detach_all(id);
-    data.remove_lease(id, lease);
-    Ok(keys)
+/// Ends a lease, and leaves its keys to the next steps of expiry.
+pub(crate) fn end(data: &mut impl Write, now_ms: u64, request: EndLease) -> Result<(), Refusal> {
+    let lease = data.lease(request.id).ok_or(Refusal::LeaseNotFound)?;
+    match (lease.has_ended(), request.is_poll) {
+        (true, _) => {}
+        (false, true) => return Err(Refusal::LeaseNotFound),
+        (false, false) => data.replace_lease(request.id, lease, lease.ended(now_ms)),
+    }
+    Ok(())
 }
 
 /// Moves a key from one lease to another. 0 is no lease.
@@ -97,22 +134,26 @@ pub(crate) fn time_to_live(
     data: &impl Read,
     now_ms: u64,
     request: &LeaseTimeToLiveRequest,
-) -> LeaseTimeToLiveResponse {
-    let lease = data.lease(request.id);
-    let Some(lease) = lease.filter(|lease| lease.deadline_ms > now_ms) else {
-        return LeaseTimeToLiveResponse {
+) -> Result<LeaseTimeToLiveResponse, Refusal> {
+    let lease = live(data, request.id);
+    let Some(lease) = lease.filter(|lease| lease.end_ms(data.head()) > now_ms) else {
+        return Ok(LeaseTimeToLiveResponse {
             id: request.id,
             ttl: -1,
             ..LeaseTimeToLiveResponse::default()
-        };
+        });
     };
+    let mut size = AnswerSize::default();
     let keys = request.keys.then(|| data.lease_keys(request.id));
-    let keys = keys.into_iter().flatten();
-    LeaseTimeToLiveResponse {
+    let keys = keys.into_iter().flatten().map(|key| {
+        size.add(key.as_bytes().len())?;
+        Ok(key.as_bytes().to_vec())
+    });
+    Ok(LeaseTimeToLiveResponse {
         header: None,
         id: request.id,
-        ttl: ((lease.deadline_ms - now_ms) / 1_000) as i64,
+        ttl: ((lease.end_ms(data.head()) - now_ms) / 1_000) as i64,
         granted_ttl: lease.ttl_seconds,
-        keys: keys.map(|key| key.as_bytes().to_vec()).collect(),
-    }
+        keys: keys.collect::<Result<_, Refusal>>()?,
+    })
 }

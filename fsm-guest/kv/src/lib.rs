@@ -15,6 +15,8 @@
 
 mod commands;
 mod data;
+mod deletes;
+mod expiry;
 mod heap;
 mod history;
 mod key;

@@ -11,6 +11,25 @@ use crate::{history, lease, range, txn};
 /// The most that the store answers, in bytes of keys and values. The host allows twice as much.
 pub(crate) const MAX_ANSWER_BYTES: usize = 32 << 20;
 
+/// The size of an answer that cannot be split into pages. The host traps above 64 MiB.
+#[derive(Debug, Default)]
+pub(crate) struct AnswerSize(usize);
+
+impl AnswerSize {
+    const MAX_BYTES: usize = 60 << 20;
+    /// The encoding of an item, beside its key and its value.
+    const ITEM_BYTES: usize = 32;
+
+    /// Counts an item with this many bytes of key and value, and refuses it if the answer would be too large.
+    pub(crate) fn add(&mut self, bytes: usize) -> Result<(), Refusal> {
+        self.0 += Self::ITEM_BYTES + bytes;
+        match self.0 <= Self::MAX_BYTES {
+            true => Ok(()),
+            false => Err(Refusal::AnswerTooLarge),
+        }
+    }
+}
+
 /// Answers an encoded [`Query`] with an encoded [`Answer`].
 pub(crate) fn answer(data: &impl Read, now: &Context, query: &[u8]) -> Result<Vec<u8>, Failure> {
     let query = Query::decode(query).map_err(|error| malformed(&error))?;
@@ -31,7 +50,7 @@ fn answer_kind(data: &impl Read, now_ms: u64, query: Query) -> Result<answer::Ki
             answer::Kind::Changes(history::changes(data, &request, max_bytes)?)
         }
         Kind::TimeToLive(request) => {
-            answer::Kind::TimeToLive(lease::time_to_live(data, now_ms, &request))
+            answer::Kind::TimeToLive(lease::time_to_live(data, now_ms, &request)?)
         }
         Kind::Status(_) => answer::Kind::Status(status(data)),
         Kind::Txn(request) => answer::Kind::Txn(txn::read(data, &request)?),

@@ -111,6 +111,7 @@ impl Builder {
             state_since: header.state_since,
             first: header.first,
             limits: header.limits.unwrap_or(DEFAULT_LIMITS),
+            resumed_ms: 0,
         };
     }
 

@@ -204,7 +204,7 @@ impl Writer {
                     let stored = StoredLease {
                         id,
                         ttl_seconds: lease.ttl_seconds,
-                        deadline_ms: lease.deadline_ms,
+                        deadline_ms: lease.end_ms(head),
                         is_of_key: lease.is_of_key,
                     };
                     put(out, Kind::Lease(stored));

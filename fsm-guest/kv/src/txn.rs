@@ -12,6 +12,7 @@ use rkv_kv_api::{Add, Added, Refusal};
 
 use crate::commands::Step;
 use crate::data::{Read, Write};
+use crate::deletes::{self, Allowance};
 use crate::key_range::KeyRange;
 use crate::queries::MAX_ANSWER_BYTES;
 use crate::range::range;
@@ -30,7 +31,8 @@ pub(crate) fn execute(
 ) -> Result<TxnResponse, Refusal> {
     check(request)?;
     let mut execution = Execution::new(data, request);
-    data.atomically(|data| execution.run(&mut Writing { data, step }, request))
+    let left = Allowance::REVISION;
+    data.atomically(|data| execution.run(&mut Writing { data, step, left }, request))
 }
 
 /// Executes a transaction that only reads.
@@ -50,6 +52,7 @@ trait Target {
 struct Writing<'a, D> {
     data: &'a mut D,
     step: Step,
+    left: Allowance,
 }
 
 impl<D: Write> Target for Writing<'_, D> {
@@ -62,7 +65,7 @@ impl<D: Write> Target for Writing<'_, D> {
     }
 
     fn delete(&mut self, request: &DeleteRangeRequest) -> Result<DeleteRangeResponse, Refusal> {
-        writes::delete(self.data, self.step, request)
+        deletes::delete(self.data, self.step.revision, request, &mut self.left)
     }
 
     fn add(&mut self, request: &Add) -> Result<Added, Refusal> {

@@ -1,20 +1,16 @@
-//! The operations that change keys.
+//! The operations that set keys.
 
 use std::borrow::Cow;
 
-use rkv_kv_api::etcd::{DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse};
+use rkv_kv_api::etcd::{PutRequest, PutResponse};
 use rkv_kv_api::{Add, Added, Refusal};
 
 use crate::commands::Step;
 use crate::data::Write;
 use crate::history::Change;
 use crate::key::Key;
-use crate::key_range::KeyRange;
 use crate::lease;
 use crate::record::{Meta, Record};
-
-/// A range is deleted in parts of this many keys, so that its records are never all in memory.
-const DELETED_AT_ONCE: usize = 1_024;
 
 pub(crate) fn put<D: Write>(
     data: &mut D,
@@ -22,7 +18,7 @@ pub(crate) fn put<D: Write>(
     request: &PutRequest,
 ) -> Result<PutResponse, Refusal> {
     check_put(request)?;
-    if request.lease != 0 && data.lease(request.lease).is_none() {
+    if request.lease != 0 && lease::live(data, request.lease).is_none() {
         return Err(Refusal::LeaseNotFound);
     }
     let before = data.get(&request.key).map(Cow::into_owned);
@@ -75,40 +71,6 @@ pub(crate) fn put_all(
     })
 }
 
-pub(crate) fn delete<D: Write>(
-    data: &mut D,
-    step: Step,
-    request: &DeleteRangeRequest,
-) -> Result<DeleteRangeResponse, Refusal> {
-    let range = KeyRange::new(&request.key, &request.range_end)?;
-    let mut response = DeleteRangeResponse::default();
-    let mut start = Cow::Borrowed(range.start());
-    loop {
-        let part: Vec<(Key, D::Record)> = range
-            .pairs_from(data, &start, DELETED_AT_ONCE)
-            .take(DELETED_AT_ONCE)
-            .map(|(key, record)| (Key::from(&*key), record.into_owned()))
-            .collect();
-        let next = part.get(DELETED_AT_ONCE - 1);
-        let next = next.map(|(last, _)| [last.as_bytes(), &[0]].concat());
-        for (key, record) in part {
-            response.deleted += 1;
-            if request.prev_kv {
-                response
-                    .prev_kvs
-                    .push(data.to_kv(key.as_bytes(), &record, false));
-            }
-            lease::move_key(data, &key, record.meta().lease, 0);
-            data.remove(&key);
-            note(data, step.revision, key, Some(record), None);
-        }
-        match next {
-            Some(next) => start = Cow::Owned(next),
-            None => return Ok(response),
-        }
-    }
-}
-
 pub(crate) fn add(data: &mut impl Write, step: Step, request: &Add) -> Result<Added, Refusal> {
     if request.key.is_empty() {
         return Err(Refusal::KeyNotProvided);
@@ -134,18 +96,8 @@ pub(crate) fn add(data: &mut impl Write, step: Step, request: &Add) -> Result<Ad
     Ok(Added { value })
 }
 
-/// Ends a lease, and deletes its keys in one revision.
-pub(crate) fn revoke(data: &mut impl Write, revision: u64, id: i64) -> Result<(), Refusal> {
-    for key in lease::end(data, id)? {
-        if let Some(before) = data.take(&key) {
-            note(data, revision, key, Some(before), None);
-        }
-    }
-    Ok(())
-}
-
 /// Follows each change of a key: moves the revision, and adds the change to the history.
-fn note<D: Write>(
+pub(crate) fn note<D: Write>(
     data: &mut D,
     revision: u64,
     key: Key,

@@ -160,7 +160,13 @@ impl Requests {
         use command::Kind;
         match self.below(40) {
             0..15 => Kind::Put(self.put()),
-            15..18 => Kind::DeleteRange(self.delete()),
+            15..17 => Kind::DeleteRange(self.delete()),
+            17 => Kind::DeletePart(rkv_kv_api::DeletePart {
+                key: self.key(),
+                range_end: self.end(),
+                max_revision: self.revision(),
+                max_keys: self.below(6) as u64,
+            }),
             18..26 => Kind::Txn(self.txn(2)),
             26 => Kind::Add(self.add()),
             27..30 => Kind::PutAll(PutAll {
@@ -169,6 +175,10 @@ impl Requests {
             30..34 => Kind::Grant(LeaseGrantRequest {
                 id: self.lease(),
                 ttl: self.below(9),
+            }),
+            34 if self.one_in(2) => Kind::EndLease(rkv_kv_api::EndLease {
+                id: self.lease(),
+                is_poll: self.one_in(3),
             }),
             34 => Kind::Revoke(LeaseRevokeRequest { id: self.lease() }),
             35..38 => Kind::KeepAlive(KeepAlive {

@@ -46,7 +46,7 @@ fn pairs(client: &Client) -> u64 {
 fn a_put_and_a_get_take_few_calls() {
     let mut client = Client::default();
     let put = |client: &mut Client| assert!(client.put("a", "1") > 0);
-    assert_eq!(calls(&mut client, put), 5);
+    assert_eq!(calls(&mut client, put), 6);
     assert_eq!(calls(&mut client, |client| drop(client.get("a"))), 2);
 
     let limits = HistoryLimits {
@@ -55,7 +55,7 @@ fn a_put_and_a_get_take_few_calls() {
     };
     client.run(command::Kind::LimitHistory(limits)).unwrap();
     let in_full_history = calls(&mut client, |client| (0..640).for_each(|_| put(client)));
-    assert_eq!(in_full_history, 640 * 7 + 10);
+    assert_eq!(in_full_history, 640 * 8 + 10);
     assert_eq!(pairs(&client), 3);
 }
 

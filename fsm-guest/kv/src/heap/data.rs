@@ -154,11 +154,11 @@ impl Write for Heap {
         self.leases.insert(id, (lease, OrdSet::new()));
     }
 
-    fn move_deadline(&mut self, id: i64, lease: Lease, deadline_ms: u64) {
-        self.deadlines.remove(&(lease.deadline_ms, id));
-        self.deadlines.insert((deadline_ms, id));
+    fn replace_lease(&mut self, id: i64, old: Lease, new: Lease) {
+        self.deadlines.remove(&(old.deadline_ms, id));
+        self.deadlines.insert((new.deadline_ms, id));
         if let Some((lease, _)) = self.leases.get_mut(&id) {
-            lease.deadline_ms = deadline_ms;
+            *lease = new;
         }
     }
 
@@ -181,14 +181,6 @@ impl Write for Heap {
         if let Some((_, keys)) = self.leases.get_mut(&id) {
             keys.remove(key);
         }
-    }
-
-    fn detach_all(&mut self, id: i64) -> Vec<Key> {
-        let keys = self
-            .leases
-            .get_mut(&id)
-            .map(|(_, keys)| std::mem::take(keys));
-        keys.into_iter().flatten().collect()
     }
 
     fn push(&mut self, change: Change<HeapRecord>) {

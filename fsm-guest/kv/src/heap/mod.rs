@@ -12,8 +12,9 @@ use std::ops::Bound;
 use imbl::{OrdMap, OrdSet, Vector};
 use rkv_fsm::{Context, Events, Failure};
 
-use crate::commands::{self, ExpiryLimits};
+use crate::commands;
 use crate::data::Head;
+use crate::expiry::{self, ExpiryLimits};
 use crate::history::Change;
 use crate::key::Key;
 use crate::lease::Lease;
@@ -73,9 +74,9 @@ impl Store {
         next.map(|(deadline_ms, _)| *deadline_ms)
     }
 
-    /// Ends the leases whose time is over. All their keys are deleted in one revision.
+    /// Ends the leases whose time is over, as many as one revision takes. The others stay due.
     pub fn expire(&mut self, now: &Context, events: &mut Events) {
-        commands::expire(&mut self.heap, now, ExpiryLimits::USUAL, events);
+        expiry::expire(&mut self.heap, now, ExpiryLimits::USUAL, events);
     }
 
     /// The revision of the store.

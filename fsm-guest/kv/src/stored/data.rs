@@ -11,6 +11,7 @@ use super::blocks::{Block, OpenBlock};
 use super::header::Header;
 use super::layout::{self, HEADER, KEYS};
 use super::record::MapRecord;
+use super::room;
 use crate::data::{Counts, Head, Pair, Read, Write};
 use crate::history::{Change, Place, Size};
 use crate::key::Key;
@@ -242,15 +243,9 @@ impl Write for MapData<&mut Map> {
         self.header.leases += 1;
     }
 
-    fn move_deadline(&mut self, id: i64, lease: Lease, deadline_ms: u64) {
-        self.remove_deadline(id, lease);
-        self.write_lease(
-            id,
-            Lease {
-                deadline_ms,
-                ..lease
-            },
-        );
+    fn replace_lease(&mut self, id: i64, old: Lease, new: Lease) {
+        self.remove_deadline(id, old);
+        self.write_lease(id, new);
     }
 
     fn remove_lease(&mut self, id: i64, lease: Lease) {
@@ -281,12 +276,6 @@ impl Write for MapData<&mut Map> {
         self.map.delete(&layout::member(id, key.as_bytes()));
     }
 
-    fn detach_all(&mut self, id: i64) -> Vec<Key> {
-        let keys: Vec<Key> = self.lease_keys(id).collect();
-        keys.iter().for_each(|key| self.detach(id, key));
-        keys
-    }
-
     fn push(&mut self, change: Change<MapRecord>) {
         self.open.push(self.map, self.header.pushed, &change);
         self.header.pushed.changes += 1;
@@ -308,7 +297,7 @@ impl Write for MapData<&mut Map> {
 
     fn is_nearly_full(&self) -> bool {
         let space = self.map.usage();
-        space.used_bytes > space.quota_bytes / 4 * 3
+        space.used_bytes > room::nearly_full_bytes(space.quota_bytes)
     }
 
     fn trim_to(&mut self, first: u64, rest: Size) {

@@ -16,13 +16,13 @@ const WORTHWHILE: Size = Size {
 
 const MAX_PAGE_BYTES: u32 = 1 << 20;
 
-/// Deletes garbage if there is enough: at least one block, and no further one after `budget`.
-pub(super) fn collect(map: &mut Map, header: &mut Header, budget: Size) {
+/// Deletes garbage if there is enough: at least one block, and no further one after `budget`. Returns how much.
+pub(super) fn collect(map: &mut Map, header: &mut Header, budget: Size) -> Size {
     let garbage = header.forgotten - header.clean;
     header.is_collecting |=
         garbage.changes >= WORTHWHILE.changes || garbage.bytes >= WORTHWHILE.bytes;
     if !header.is_collecting {
-        return;
+        return Size::default();
     }
     let end = Place::start_of(header.head.first);
     let span = Span::between(layout::block(header.collected), layout::block(end));
@@ -30,8 +30,9 @@ pub(super) fn collect(map: &mut Map, header: &mut Header, budget: Size) {
     let mut deleted = Size::default();
     for pair in page.pairs {
         if deleted.changes >= budget.changes || deleted.bytes >= budget.bytes {
-            return;
+            return deleted;
         }
+        deleted.bytes += pair.1.len() as u64;
         let mut block = Block::of_pair(pair);
         while let Some(change) = block.take() {
             deleted.changes += 1;
@@ -47,4 +48,5 @@ pub(super) fn collect(map: &mut Map, header: &mut Header, budget: Size) {
         header.clean = header.forgotten;
         header.is_collecting = false;
     }
+    deleted
 }

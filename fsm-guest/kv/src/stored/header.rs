@@ -29,9 +29,16 @@ pub(super) struct Header {
     pub(super) is_collecting: bool,
     /// When the next lease ends, and its id.
     pub(super) next_deadline: Option<(u64, i64)>,
+    /// Whether a command has found a lease due, and `wake` has not run since. If that lasts, the clock is paused.
+    pub(super) awaits_wake: bool,
 }
 
 impl Header {
+    pub(super) fn has_lease_due(&self, now_ms: u64) -> bool {
+        self.next_deadline
+            .is_some_and(|(deadline_ms, _)| deadline_ms <= now_ms)
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         let (deadline_ms, lease) = self.next_deadline.unwrap_or_default();
         let numbers = [
@@ -58,7 +65,10 @@ impl Header {
         ];
         let mut bytes = Vec::with_capacity(96);
         bytes.push(LAYOUT);
-        for number in numbers {
+        // Earlier versions of the store ignore and drop what follows their numbers.
+        let added = Some([self.head.resumed_ms, self.awaits_wake.into()]);
+        let added = added.filter(|added| *added != [0, 0]);
+        for number in numbers.into_iter().chain(added.into_iter().flatten()) {
             encode_varint(number, &mut bytes);
         }
         bytes
@@ -68,7 +78,7 @@ impl Header {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut bytes = bytes.strip_prefix(&[LAYOUT])?;
         let mut next = || take_number(&mut bytes);
-        Some(Self {
+        let mut header = Self {
             head: Head {
                 revision: next(),
                 state_since: next(),
@@ -77,6 +87,7 @@ impl Header {
                     changes: next(),
                     bytes: next(),
                 },
+                resumed_ms: 0,
             },
             keys: next(),
             leases: next(),
@@ -99,6 +110,12 @@ impl Header {
             },
             is_collecting: next() != 0,
             next_deadline: (next() != 0).then_some((next(), next() as i64)),
-        })
+            awaits_wake: false,
+        };
+        if !bytes.is_empty() {
+            header.head.resumed_ms = take_number(&mut bytes);
+            header.awaits_wake = take_number(&mut bytes) != 0;
+        }
+        Some(header)
     }
 }

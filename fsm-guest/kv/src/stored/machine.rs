@@ -8,8 +8,11 @@ use super::garbage;
 use super::header::{Header, LAYOUT};
 use super::layout::{self, HEADER, NOTES};
 use super::record::MapRecord;
-use crate::commands::{self, ExpiryLimits};
+use super::room;
+use crate::commands;
 use crate::data::Write;
+use crate::deletes::Allowance;
+use crate::expiry::{self, ExpiryLimits};
 use crate::history::Size;
 use crate::key::Key;
 use crate::protocol::description;
@@ -23,19 +26,30 @@ const COMMAND_GARBAGE: Size = Size {
     bytes: 8 << 20,
 };
 
+/// What a call can delete with very little fuel and memory.
+const FEW_KEYS: Allowance = Allowance {
+    keys: 16,
+    key_bytes: 16 << 10,
+};
+
 /// What `wake` does at most, by the number of traps before it.
 const WAKE_STEPS: [(ExpiryLimits, Size); 3] = [
     (
         ExpiryLimits::USUAL,
         Size {
             changes: 4_096,
-            bytes: 32 << 20,
+            bytes: 8 << 20,
         },
     ),
     (
         ExpiryLimits {
             keys: 1_000,
             leases: 1_000,
+            revision: Allowance::REVISION,
+            part: Allowance {
+                keys: 1_000,
+                key_bytes: 256 << 10,
+            },
         },
         Size {
             changes: 64,
@@ -43,7 +57,12 @@ const WAKE_STEPS: [(ExpiryLimits, Size); 3] = [
         },
     ),
     (
-        ExpiryLimits { keys: 1, leases: 1 },
+        ExpiryLimits {
+            keys: 1,
+            leases: 1,
+            revision: FEW_KEYS,
+            part: FEW_KEYS,
+        },
         Size {
             changes: 1,
             bytes: 1,
@@ -67,11 +86,24 @@ impl StoredMachine for StoredStore {
             map.set(HEADER, &Header::default().encode());
         }
         let header = map.get(HEADER).and_then(|bytes| Header::decode(&bytes));
-        let header = header.ok_or_else(|| Failure {
+        let mut header = header.ok_or_else(|| Failure {
             code: failure::FOREIGN_SNAPSHOT,
             message: format!("the map does not have layout {LAYOUT} of kv"),
         })?;
-        map.wake_at(wake_ms(&header, now));
+        // A paused clock jumps now, and renewals during the pause were counted from its beginning. Earlier versions of the
+        // store leave no sign of a pause but an overdue lease.
+        if header.awaits_wake || header.has_lease_due(now.steady_ms.saturating_sub(1)) {
+            (header.head.resumed_ms, header.awaits_wake) = (now.steady_ms, false);
+            map.set(HEADER, &header.encode());
+        }
+        // The quota may be lower than before, or an earlier version has filled it with history.
+        let space = map.usage();
+        let lacks_room = space.used_bytes > room::nearly_full_bytes(space.quota_bytes);
+        map.wake_at(
+            lacks_room
+                .then_some(now.steady_ms)
+                .or(wake_ms(&header, now)),
+        );
         Ok(())
     }
 
@@ -83,9 +115,10 @@ impl StoredMachine for StoredStore {
     ) -> Result<Vec<u8>, Failure> {
         let mut data = MapData::open(&mut *map);
         let before = data.header;
+        data.header.awaits_wake |= before.has_lease_due(now.steady_ms);
         let reply = commands::execute(&mut data, now, &command, events)?;
         let after = data.close();
-        let after = save(map, &before, after, COMMAND_GARBAGE);
+        let after = save(map, &before, after, COMMAND_GARBAGE, now);
         if wake_ms(&after, now) != wake_ms(&before, now) {
             map.wake_at(wake_ms(&after, now));
         }
@@ -93,18 +126,16 @@ impl StoredMachine for StoredStore {
     }
 
     fn wake(map: &mut Map, now: &Context, traps: u32, events: &mut Events) {
-        let (expiry, garbage) = WAKE_STEPS[(traps as usize).min(WAKE_STEPS.len() - 1)];
+        let (limits, garbage) = WAKE_STEPS[(traps as usize).min(WAKE_STEPS.len() - 1)];
         let mut data = MapData::open(&mut *map);
         let before = data.header;
+        data.header.awaits_wake = false;
         // `expire` can move the revision even if no lease ends, which a wake for garbage must not.
-        if before
-            .next_deadline
-            .is_some_and(|(deadline_ms, _)| deadline_ms <= now.steady_ms)
-        {
-            commands::expire(&mut data, now, expiry, events);
+        if before.has_lease_due(now.steady_ms) {
+            expiry::expire(&mut data, now, limits, events);
         }
         let after = data.close();
-        let after = save(map, &before, after, garbage);
+        let after = save(map, &before, after, garbage, now);
         map.wake_at(wake_ms(&after, now));
     }
 
@@ -113,9 +144,10 @@ impl StoredMachine for StoredStore {
     }
 }
 
-/// Ends a call: deletes some garbage, and writes the header if it has changed.
-fn save(map: &mut Map, before: &Header, mut after: Header, garbage: Size) -> Header {
+/// Ends a call: deletes some garbage, makes room, and writes the header if it has changed.
+fn save(map: &mut Map, before: &Header, mut after: Header, garbage: Size, now: &Context) -> Header {
     garbage::collect(map, &mut after, garbage);
+    room::make_room(map, &mut after, now);
     if after != *before {
         map.set(HEADER, &after.encode());
     }
@@ -123,7 +155,7 @@ fn save(map: &mut Map, before: &Header, mut after: Header, garbage: Size) -> Hea
 }
 
 fn wake_ms(header: &Header, now: &Context) -> Option<u64> {
-    match header.is_collecting {
+    match header.is_collecting || header.awaits_wake {
         true => Some(now.steady_ms),
         false => header.next_deadline.map(|(deadline_ms, _)| deadline_ms),
     }

@@ -7,5 +7,6 @@ mod header;
 mod layout;
 mod machine;
 mod record;
+mod room;
 
 pub use machine::{MapRestore, MapSnapshot, StoredStore};

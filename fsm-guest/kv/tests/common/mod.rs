@@ -239,7 +239,8 @@ impl Client {
     /// Both stores, restored from their common snapshot.
     pub(crate) fn restored(&self, chunk: usize) -> Self {
         let snapshot = self.snapshot();
-        let stored = Host::restore(&self.now(), Store::describe(), &snapshot, chunk);
+        // As on a node, no lease is overdue at the activation.
+        let stored = Host::restore(&testing::context(0), Store::describe(), &snapshot, chunk);
         Self {
             store: testing::restore(&snapshot, chunk).expect("a snapshot"),
             stored: stored.expect("a snapshot"),

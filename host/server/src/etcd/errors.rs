@@ -35,6 +35,7 @@ pub(super) fn status(error: kv::Error) -> Status {
         | kv::Error::NoSuchKey(_)
         | kv::Error::PreconditionFailed { .. }
         | kv::Error::EventsGone(_)
+        | kv::Error::Indivisible
         | kv::Error::BrokenModule => Status::internal(text),
     }
 }
@@ -101,7 +102,9 @@ fn refused(refusal: Refusal) -> Status {
         Refusal::LeaseTtlTooLarge | Refusal::Compacted | Refusal::FutureRevision => {
             Code::OutOfRange
         }
-        Refusal::AnswerTooLarge => Code::ResourceExhausted,
+        Refusal::AnswerTooLarge | Refusal::TooManyDeletes | Refusal::RevisionTooLarge => {
+            Code::ResourceExhausted
+        }
     };
     Status::new(code, format!("etcdserver: {}", refusal.text()))
 }

@@ -59,9 +59,11 @@ impl WatchFeed {
             let responses = match self.door.kv.next_changes(&mut self.watch, interval).await {
                 Ok(revisions) if revisions.is_empty() => self.progress(),
                 Ok(revisions) => self.responses(revisions),
-                Err(Error::RefusedRead(Refusal::Compacted)) => {
+                Err(Error::RefusedRead(
+                    refusal @ (Refusal::Compacted | Refusal::RevisionTooLarge),
+                )) => {
                     self.is_over = true;
-                    return Some(self.compacted().await);
+                    return Some(self.compacted(refusal).await);
                 }
                 Err(error) => {
                     self.is_over = true;
@@ -144,14 +146,20 @@ impl WatchFeed {
         })
     }
 
-    async fn compacted(&self) -> Result<Vec<WatchResponse>, Status> {
+    /// Ends the watch in the way that makes clients read the keys again.
+    async fn compacted(&self, refusal: Refusal) -> Result<Vec<WatchResponse>, Status> {
         let store = self.door.kv.status(Consistency::Stale).await;
-        let (_, store) = store.map_err(status)?;
+        let (revision, store) = store.map_err(status)?;
+        let (compact_revision, reason) = match refusal {
+            Refusal::Compacted => (store.compacted_revision, ""),
+            _ => (revision + 1, refusal.text()),
+        };
         Ok(vec![WatchResponse {
             header: self.door.header(0),
             watch_id: self.id,
             canceled: true,
-            compact_revision: store.compacted_revision,
+            compact_revision,
+            cancel_reason: reason.to_owned(),
             ..WatchResponse::default()
         }])
     }

@@ -30,6 +30,7 @@ impl From<kv::Error> for Problem {
                     .revision(present)
                     .not_applied()
             }
+            kv::Error::Indivisible => trapped(detail).not_applied(),
             kv::Error::NotKv => not_kv(detail),
             kv::Error::BrokenModule => broken_module(detail),
             kv::Error::TooManyListeners { limit } | kv::Error::TooManyScans { limit } => {
@@ -293,7 +294,10 @@ fn refused_by_store(refusal: Refusal, detail: String) -> Problem {
     let (status, code, title) = match refusal {
         Refusal::LeaseNotFound => (StatusCode::NOT_FOUND, "no_such_lease", "No such lease"),
         Refusal::LeaseExists => (StatusCode::CONFLICT, "lease_exists", "The lease exists"),
-        Refusal::Compacted => (StatusCode::GONE, "compacted", "The revision is gone"),
+        // A watch recovers from both in the same way.
+        Refusal::Compacted | Refusal::RevisionTooLarge => {
+            (StatusCode::GONE, "compacted", "The revision is gone")
+        }
         Refusal::FutureRevision
         | Refusal::Malformed
         | Refusal::InvalidSort
@@ -305,6 +309,7 @@ fn refused_by_store(refusal: Refusal, detail: String) -> Problem {
         | Refusal::DuplicateKey
         | Refusal::LeaseTtlTooLarge
         | Refusal::AnswerTooLarge
+        | Refusal::TooManyDeletes
         | Refusal::NotANumber => {
             let title = "The store refused the request";
             (StatusCode::UNPROCESSABLE_ENTITY, "refused", title)

@@ -25,6 +25,11 @@ pub(crate) enum Error {
     },
     #[error("the active module does not speak {PROTOCOL}: use /fsm/apply and /fsm/query")]
     NotKv,
+    /// The module has trapped on a delete, and does not know how to do it in parts.
+    #[error(
+        "the active store cannot delete so many keys at once: delete fewer, or run `rkv upgrade store`"
+    )]
+    Indivisible,
     /// The module claims to speak the protocol.
     #[error("the active module lists {PROTOCOL} and answers in another encoding")]
     BrokenModule,

@@ -12,6 +12,7 @@ mod guard;
 mod keys;
 mod leases;
 mod live;
+mod parts;
 mod range;
 mod rights;
 mod scans;
@@ -41,6 +42,7 @@ pub(crate) use keys::{Found, Known, Precondition};
 use leases::KeepAlives;
 use live::LiveChanges;
 pub(crate) use live::{Progress, Revision};
+use parts::Divisible;
 pub(crate) use range::{Page, Range};
 use scans::Scans;
 
@@ -129,6 +131,15 @@ impl Service {
         kind: command::Kind,
         client: ClientCommand,
     ) -> Result<Reply, Error> {
+        match Divisible::of(&kind) {
+            None => self.send(kind, client).await,
+            // Boxed, or every write would have room for this future.
+            Some(work) => Box::pin(self.send_divisible(kind, work, client)).await,
+        }
+    }
+
+    /// Sends one log entry.
+    async fn send(&self, kind: command::Kind, client: ClientCommand) -> Result<Reply, Error> {
         self.expect_kv().await?;
         sizes::check(&kind, &self.limits)?;
         audit::note(|notes| notes.keys(&Rights::of_command(&kind).keys));

@@ -28,9 +28,11 @@ impl Rights {
             command::Kind::DeleteRange(delete) => {
                 rights.delete(&delete.key, &delete.range_end, delete.prev_kv);
             }
+            command::Kind::DeletePart(part) => rights.delete(&part.key, &part.range_end, false),
             command::Kind::Txn(txn) => rights.txn(txn),
             command::Kind::Grant(_) => {}
             command::Kind::Revoke(revoke) => rights.leases.push((revoke.id, Access::Write)),
+            command::Kind::EndLease(end) => rights.leases.push((end.id, Access::Write)),
             command::Kind::KeepAlive(renewed) => {
                 let ids = renewed.ids.iter();
                 rights.leases.extend(ids.map(|id| (*id, Access::Write)));

@@ -19,6 +19,8 @@ pub(super) fn check(kind: &Kind, limits: &RequestLimits) -> Result<(), Error> {
             check_all(&txn.success, limits).and_then(|()| check_all(&txn.failure, limits))
         }
         Kind::DeleteRange(_)
+        | Kind::DeletePart(_)
+        | Kind::EndLease(_)
         | Kind::Compact(_)
         | Kind::Grant(_)
         | Kind::Revoke(_)
@@ -33,6 +35,8 @@ pub(super) fn can_grow(kind: &Kind) -> bool {
         Kind::Put(_) | Kind::PutAll(_) | Kind::Add(_) | Kind::Grant(_) => true,
         Kind::Txn(txn) => writes(txn),
         Kind::DeleteRange(_)
+        | Kind::DeletePart(_)
+        | Kind::EndLease(_)
         | Kind::Compact(_)
         | Kind::Revoke(_)
         | Kind::KeepAlive(_)

@@ -1,0 +1,187 @@
+//! Ranges, leases and revisions that are too large for one call.
+
+mod common;
+
+use common::Client;
+use rkv_fsm::stored::StoredMachine;
+use rkv_fsm::testing::context;
+use rkv_kv::StoredStore;
+use rkv_kv_api::command::Kind;
+use rkv_kv_api::etcd::{
+    DeleteRangeRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, TxnRequest,
+};
+use rkv_kv_api::{Command, DeletePart, EndLease, Message, PutAll, Refusal, answer, query, reply};
+
+/// So many keys of `KEY_BYTES` are a little more than one revision may delete.
+const KEYS: usize = 260;
+const KEY_BYTES: usize = 64 << 10;
+
+fn key(number: usize) -> String {
+    format!("k{number:03}") + &"x".repeat(KEY_BYTES - 4)
+}
+
+fn fill(client: &mut Client, lease: i64) {
+    let put = |number| PutRequest {
+        key: key(number).into(),
+        lease,
+        ..PutRequest::default()
+    };
+    let puts = (0..KEYS).map(put).collect();
+    client.run(Kind::PutAll(PutAll { puts })).unwrap();
+}
+
+fn keys(client: &Client) -> usize {
+    client.store.with_prefix(b"k").count()
+}
+
+fn delete_all(prev_kv: bool) -> Kind {
+    Kind::DeleteRange(DeleteRangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        prev_kv,
+    })
+}
+
+fn ttl(client: &Client, id: i64) -> i64 {
+    match client.ask(query::Kind::TimeToLive(LeaseTimeToLiveRequest {
+        id,
+        keys: false,
+    })) {
+        Ok(answer::Kind::TimeToLive(lease)) => lease.ttl,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_large_range_is_refused_as_a_whole_and_deleted_in_parts_that_spare_newer_keys() {
+    let mut client = Client::default();
+    fill(&mut client, 0);
+    assert_eq!(client.run(delete_all(false)), Err(Refusal::TooManyDeletes));
+    let halves = TxnRequest {
+        success: vec![common::delete("k", "k1"), common::delete("k1", "l")],
+        ..TxnRequest::default()
+    };
+    assert_eq!(client.txn(halves), Err(Refusal::TooManyDeletes));
+    assert_eq!(keys(&client), KEYS);
+
+    let mut part = DeletePart {
+        key: "k".into(),
+        range_end: "l".into(),
+        max_revision: client.revision(),
+        max_keys: 10_000,
+    };
+    client.put(&key(200), "newer");
+    let mut deleted = Vec::new();
+    while !part.key.is_empty() {
+        let reply = client.run(Kind::DeletePart(part.clone())).unwrap();
+        let Some(reply::Kind::DeletePart(done)) = reply.kind else {
+            panic!("another reply");
+        };
+        deleted.push(done.deleted);
+        part.key = done.next_key;
+    }
+    assert_eq!(deleted, [32, 32, 32, 32, 32, 32, 31, 32, 4]);
+    assert_eq!(client.value(&key(200)).as_deref(), Some("newer"));
+}
+
+#[test]
+fn a_large_lease_expires_in_parts_and_lets_other_leases_go_first() {
+    let mut client = Client::default();
+    client.grant(1, 1).unwrap();
+    client.grant(2, 2).unwrap();
+    fill(&mut client, 1);
+    client.put_with_lease("lock", "", 2).unwrap();
+    let from = client.revision() + 1;
+    client.now_ms = 3_000;
+    client.tick();
+    assert_eq!(keys(&client), KEYS - 32);
+    client.tick();
+    assert_eq!(client.get("lock"), None);
+    assert_eq!(client.keep_alive(&[1]), [0]);
+    assert_eq!(
+        client.put_with_lease("late", "", 1),
+        Err(Refusal::LeaseNotFound)
+    );
+    assert!(keys(&client) > 0 && ttl(&client, 1) == -1);
+
+    client = client.restored(1 << 20);
+    for _ in 0..KEYS / 32 {
+        client.tick();
+    }
+    assert_eq!((keys(&client), client.store.next_expiry()), (0, None));
+    let revisions = client.changes(from).unwrap().revisions;
+    let events: usize = revisions.iter().map(|it| it.events.len()).sum();
+    assert!(events > KEYS / 2, "the first page has {events}");
+}
+
+#[test]
+fn a_large_lease_is_not_revoked_but_ended() {
+    let mut client = Client::default();
+    client.grant(1, 1_000).unwrap();
+    fill(&mut client, 1);
+    let revoke = Kind::Revoke(LeaseRevokeRequest { id: 1 });
+    assert_eq!(client.run(revoke), Err(Refusal::TooManyDeletes));
+    let end = |is_poll| Kind::EndLease(EndLease { id: 1, is_poll });
+    assert_eq!(client.run(end(true)), Err(Refusal::LeaseNotFound));
+    client.run(end(false)).unwrap();
+    let polls = (0..100).take_while(|_| client.run(end(true)).is_ok());
+    assert_eq!(polls.count(), KEYS / 32);
+    assert_eq!(keys(&client), 0);
+}
+
+#[test]
+fn previous_values_that_fit_into_no_answer_are_refused() {
+    let mut client = Client::default();
+    let value = "v".repeat(1 << 20);
+    for number in 0..61 {
+        client.put(&format!("k{number}"), &value);
+    }
+    assert_eq!(client.run(delete_all(true)), Err(Refusal::AnswerTooLarge));
+    let before = client.put("other", "");
+    client.run(delete_all(false)).unwrap();
+    assert_eq!(client.changes(before).unwrap().next_revision, before + 1);
+    assert_eq!(client.changes(before + 1), Err(Refusal::RevisionTooLarge));
+}
+
+#[test]
+fn no_lease_ends_early_when_a_paused_clock_goes_on() {
+    let mut client = Client::default();
+    client.grant(1, 15).unwrap();
+    client.put_with_lease("lock", "", 1).unwrap();
+    let mut is_locked_at = |now_ms, activates| {
+        client.now_ms = now_ms;
+        if activates {
+            client.stored = client
+                .stored
+                .activate::<StoredStore>(&client.now())
+                .unwrap();
+        }
+        let now = client.now();
+        client.stored.tick(now);
+        client.stored.map().get(b"klock").is_some()
+    };
+    // The module has seen no time after 0, so that is when all renewals have happened.
+    assert!(is_locked_at(60_000, true));
+    // Another activation, without a pause, prolongs nothing.
+    assert!(is_locked_at(74_999, true));
+    assert!(!is_locked_at(75_000, false));
+}
+
+#[test]
+fn a_pause_is_noticed_after_the_lease_that_caused_it_was_revoked() {
+    let mut client = Client::default();
+    client.grant(1, 1).unwrap();
+    client.grant(2, 15).unwrap();
+    client.put_with_lease("lock", "", 2).unwrap();
+    // As while the clock is paused: the command runs without `wake`.
+    let revoke = Command::from(Kind::Revoke(LeaseRevokeRequest { id: 1 })).encode_to_vec();
+    let apply =
+        |map: &mut _, events: &mut _| StoredStore::apply(map, &context(1_000), revoke, events);
+    client.stored.run(apply).0.unwrap();
+    let mut resumed = client
+        .stored
+        .activate::<StoredStore>(&context(10_000))
+        .unwrap();
+    assert!(resumed.tick(context(24_999)).is_empty());
+    assert_eq!(resumed.tick(context(25_000)).len(), 1);
+}

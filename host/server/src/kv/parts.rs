@@ -1,0 +1,204 @@
+//! Deletes a range or a lease in several revisions, after the store has found it too large for one.
+//!
+//! The client gets its answer when all keys are gone. A request that is repeated with its idempotency key goes on with
+//! the same work, and spares the keys that were written since the first attempt.
+
+use rkv_kv_api::command::Kind;
+use rkv_kv_api::etcd::{
+    DeleteRangeRequest, DeleteRangeResponse, Operation, Outcome, RequestOp, ResponseHeader,
+    ResponseOp, TxnResponse,
+};
+use rkv_kv_api::{DeletePart, EndLease, Refusal, Reply, reply};
+use rkv_raft::{ClientCommand, ProposeError};
+use rkv_types::TrapKind;
+
+use super::{Consistency, Error, Service};
+
+/// The keys in a part. After a part that was too much for the module, a tenth of them.
+const PART_KEYS: u64 = 10_000;
+
+/// A command that does nothing but delete any number of keys.
+#[derive(Debug)]
+pub(super) enum Divisible {
+    Range {
+        request: DeleteRangeRequest,
+        is_txn: bool,
+    },
+    Lease(i64),
+}
+
+impl Divisible {
+    pub(super) fn of(kind: &Kind) -> Option<Self> {
+        let (request, is_txn) = match kind {
+            Kind::Revoke(request) => return Some(Self::Lease(request.id)),
+            Kind::DeleteRange(request) => (request, false),
+            // The only way to delete a prefix over HTTP.
+            Kind::Txn(txn) if txn.compare.is_empty() => match &txn.success[..] {
+                [
+                    RequestOp {
+                        request: Some(Operation::DeleteRange(request)),
+                    },
+                ] => (request, true),
+                _ => return None,
+            },
+            _ => return None,
+        };
+        (!request.range_end.is_empty() && !request.prev_kv).then(|| Self::Range {
+            request: request.clone(),
+            is_txn,
+        })
+    }
+}
+
+/// Whether a command had no effect because it was too much for one call of the module.
+fn is_too_much(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::RefusedWrite(Refusal::TooManyDeletes)
+            | Error::Write(ProposeError::Trapped(
+                TrapKind::OutOfFuel
+                    | TrapKind::OutOfMemory
+                    | TrapKind::AnswerTooLarge
+                    | TrapKind::TooManyWrites
+            ))
+    )
+}
+
+/// An error after the first part. The request has neither failed nor succeeded.
+fn unfinished(error: &Error) -> Error {
+    let reason = format!("only some of the keys may be deleted, so repeat the request: {error}");
+    ProposeError::Unknown(reason).into()
+}
+
+impl Service {
+    /// Sends a command, and if that is too much, its parts.
+    pub(super) async fn send_divisible(
+        &self,
+        kind: Kind,
+        work: Divisible,
+        client: ClientCommand,
+    ) -> Result<Reply, Error> {
+        match self.send(kind, client.clone()).await {
+            Err(error) if is_too_much(&error) => {}
+            outcome => return outcome,
+        }
+        // No key of a client has this character.
+        let first = ClientCommand {
+            idempotency_key: client
+                .idempotency_key
+                .as_ref()
+                .map(|key| format!("{key}\x01")),
+            ..client.clone()
+        };
+        let later = ClientCommand {
+            idempotency_key: None,
+            ..client
+        };
+        let outcome = match work {
+            Divisible::Range { request, is_txn } => {
+                let outcome = self.delete_in_parts(request, first, later).await;
+                outcome.map(|(revision, deleted)| reply_to_delete(revision, deleted, is_txn))
+            }
+            Divisible::Lease(id) => self.revoke_in_parts(id, first, later).await,
+        };
+        match outcome {
+            Err(Error::RefusedWrite(Refusal::Malformed)) => Err(Error::Indivisible),
+            outcome => outcome,
+        }
+    }
+
+    /// Returns the revision of the store, and the number of deleted keys.
+    async fn delete_in_parts(
+        &self,
+        request: DeleteRangeRequest,
+        first: ClientCommand,
+        later: ClientCommand,
+    ) -> Result<(i64, i64), Error> {
+        let mut part = DeletePart {
+            key: request.key,
+            range_end: request.range_end,
+            ..DeletePart::default()
+        };
+        // Deletes nothing. Its reply is remembered, so that each attempt has the same revision.
+        let begun = self.send(Kind::DeletePart(part.clone()), first).await?;
+        (part.max_revision, part.max_keys) = (begun.revision, PART_KEYS);
+        let mut deleted = 0;
+        loop {
+            match self
+                .send(Kind::DeletePart(part.clone()), later.clone())
+                .await
+            {
+                Ok(Reply {
+                    revision,
+                    kind: Some(reply::Kind::DeletePart(done)),
+                }) => {
+                    deleted += done.deleted;
+                    if done.next_key.is_empty() {
+                        return Ok((revision, deleted));
+                    }
+                    if done.next_key <= part.key {
+                        return Err(unfinished(&Error::BrokenModule));
+                    }
+                    part.key = done.next_key;
+                }
+                Ok(_) => return Err(unfinished(&Error::BrokenModule)),
+                Err(error) if is_too_much(&error) && part.max_keys > 1 => part.max_keys /= 10,
+                Err(error) => return Err(unfinished(&error)),
+            }
+        }
+    }
+
+    /// The store deletes the keys by itself, a part before each command.
+    async fn revoke_in_parts(
+        &self,
+        id: i64,
+        first: ClientCommand,
+        later: ClientCommand,
+    ) -> Result<Reply, Error> {
+        let end = |is_poll| Kind::EndLease(EndLease { id, is_poll });
+        self.send(end(false), first).await?;
+        loop {
+            match self.send(end(true), later.clone()).await {
+                Ok(_) if self.consensus.main.fsm.view().held_ms.is_none() => {}
+                Ok(_) => {
+                    let reason = "the lease has ended, but its keys stay while the module's clock is paused: see \
+                                  `rkv status`";
+                    return Err(ProposeError::Unknown(reason.to_owned()).into());
+                }
+                Err(Error::RefusedWrite(Refusal::LeaseNotFound)) => break,
+                Err(error) => return Err(unfinished(&error)),
+            }
+        }
+        let status = self.status(Consistency::Linearizable).await;
+        Ok(Reply {
+            revision: status.map_err(|error| unfinished(&error))?.0,
+            kind: None,
+        })
+    }
+}
+
+/// The reply that the store would have given.
+fn reply_to_delete(revision: i64, deleted: i64, is_txn: bool) -> Reply {
+    let response = DeleteRangeResponse {
+        header: Some(ResponseHeader {
+            revision,
+            ..ResponseHeader::default()
+        }),
+        deleted,
+        prev_kvs: Vec::new(),
+    };
+    let kind = match is_txn {
+        false => reply::Kind::DeleteRange(response),
+        true => reply::Kind::Txn(TxnResponse {
+            header: None,
+            succeeded: true,
+            responses: vec![ResponseOp {
+                response: Some(Outcome::DeleteRange(response)),
+            }],
+        }),
+    };
+    Reply {
+        revision,
+        kind: Some(kind),
+    }
+}

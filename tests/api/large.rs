@@ -1,0 +1,180 @@
+//! Whatever a client has created can be deleted and can expire, and its space comes back.
+
+use std::collections::BTreeSet;
+
+use reqwest::Method;
+use rkv_tests::command_line::{addresses, said};
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Client, Cluster, SmallDisk};
+use serde_json::{Value, json};
+
+/// More keys of 4,000 bytes than one revision may delete.
+const KEYS: usize = 4_500;
+
+/// Writes long keys with the prefix `k`.
+async fn fill(client: &Client, keys: usize, lease: Option<&str>) {
+    let put = |number: &usize| {
+        let key = format!("k{number:05}") + &"x".repeat(3_994);
+        json!({ "put": { "key": key, "value": "", "lease": lease } })
+    };
+    for numbers in (0..keys).collect::<Vec<_>>().chunks(125) {
+        let txn = json!({ "then": numbers.iter().map(put).collect::<Vec<_>>() });
+        client.post("/txn", txn.to_string()).await.expect(200);
+    }
+}
+
+async fn history(client: &Client) -> Value {
+    client.get("/history").await.expect(200).json()
+}
+
+fn delete_all() -> String {
+    json!({ "then": [{ "delete": { "prefix": "k" } }] }).to_string()
+}
+
+async fn activate_with(client: &Client, limits: &str) {
+    let fsm: Value = client.get("/fsm").await.expect(200).json();
+    let module = fsm["active"]["module"].as_str().expect("a module");
+    let path = format!("/fsm/activate?module={module}&{limits}");
+    client.post(&path, "").await.expect(200);
+}
+
+async fn until_emptied(client: &Client) {
+    until("the space is free", 4 * TIMEOUT, async || {
+        let stats: Value = client.get("/stats").await.expect(200).json();
+        let used = &stats["fsm"]["map"]["used_bytes"];
+        check(used.as_u64().is_some_and(|it| it < 1_000), || {
+            used.to_string()
+        })
+    })
+    .await;
+}
+
+/// The events of these keys exceed what one call may return. That paused the clock, and no lease expired any more.
+#[tokio::test]
+async fn a_large_lease_expires_and_so_do_later_ones() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.post("/leases?ttl=5s&id=7", "").await.expect(200);
+    let renew = async {
+        loop {
+            client.send(Method::PUT, "/leases/7", "").await.expect(200);
+            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        }
+    };
+    tokio::select! {
+        () = fill(&client, 17_000, Some("7")) => {}
+        () = renew => {}
+    }
+    let lock = client.send(Method::PUT, "/keys/lock?ttl=6s", "x");
+    lock.await.expect(200);
+    until("all leases have expired", 6 * TIMEOUT, async || {
+        let history = history(&client).await;
+        check(history["keys"] == 0 && history["leases"] == 0, || {
+            history.to_string()
+        })
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_large_lease_is_revoked_and_a_watch_gets_every_key() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.post("/leases?ttl=600s&id=7", "").await.expect(200);
+    fill(&client, KEYS, Some("7")).await;
+    let after = &history(&client).await["revision"];
+    let path = format!("/keys?prefix=k&watch=true&after={after}");
+    let mut watch = client.listen(&path, None).await.expect("a stream");
+    client.delete("/leases/7").await.expect(200);
+    assert_eq!(history(&client).await["keys"], 0);
+    let mut deleted = BTreeSet::new();
+    while deleted.len() < KEYS {
+        let event: Value = serde_json::from_str(&watch.next().await.data).expect("JSON");
+        for change in event["changes"].as_array().expect("changes") {
+            let key = change["key"].as_str().expect("a key");
+            assert!(deleted.insert(key[..6].to_owned()));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_large_prefix_is_deleted_once_unless_the_delete_has_a_condition() {
+    let mut cluster = Cluster::start(3).await;
+    let follower = cluster.follower().await;
+    let client = cluster.client(follower);
+    fill(&client, KEYS, None).await;
+    let guarded = json!({
+        "if": [{ "key": "other", "exists": false }],
+        "then": [{ "delete": { "prefix": "k" } }],
+    });
+    let refused = client.post("/txn", guarded.to_string()).await;
+    assert!(refused.problem(422).detail.contains("16 MiB"), "{refused}");
+
+    let headers = [("idempotency-key", "once")];
+    let delete = || client.send_with(Method::POST, "/txn", &headers, delete_all());
+    let done: Value = delete().await.expect(200).json();
+    assert_eq!(done["results"][0]["deleted"], KEYS, "{done}");
+    client.put("kept", "x").await;
+    delete().await.expect(200);
+    assert_eq!(client.keys().await, ["kept"]);
+    cluster.assert_same_state().await;
+}
+
+#[tokio::test]
+async fn what_exceeds_the_memory_of_the_module_is_deleted_in_smaller_parts() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    activate_with(&client, "memory_mb=6").await;
+    client.post("/leases?ttl=600s&id=7", "").await.expect(200);
+    fill(&client, 2_000, Some("7")).await;
+    client.post("/txn", delete_all()).await.expect(200);
+    assert_eq!(history(&client).await["keys"], 0);
+    fill(&client, 2_000, Some("7")).await;
+    client.delete("/leases/7").await.expect(200);
+    assert_eq!(history(&client).await["keys"], 0);
+}
+
+#[tokio::test]
+async fn the_history_gives_way_to_puts_and_rkv_compact_frees_the_rest() {
+    let cluster = Cluster::start(1).await;
+    let (client, nodes) = (cluster.client(1), addresses(&cluster));
+    activate_with(&client, "quota_mb=2").await;
+    for _ in 0..40 {
+        let put = client.post("/keys/key", vec![b'x'; 200_000]);
+        put.await.expect(200);
+    }
+    said(&nodes, &["compact", "1000"], 1).await;
+    assert_eq!(said(&nodes, &["compact", "41"], 0).await, "42\n");
+    client.post("/txn", delete_all()).await.expect(200);
+    for _ in 0..2 {
+        assert_eq!(said(&nodes, &["compact"], 0).await, "44\n");
+    }
+    until_emptied(&client).await;
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn one_delete_and_a_compaction_free_a_short_disk() {
+    let mut cluster = Cluster::empty(&[]);
+    let _disk = SmallDisk::mount(&cluster.data_dir(1), 64);
+    cluster.grow_to(1).await;
+    let client = cluster.client(1);
+    activate_with(&client, "quota_mb=1000&force=true").await;
+    client.delete("/fsm/previous").await;
+    for key in 0.. {
+        let path = format!("/keys/k{key}");
+        let answer = client.post(&path, vec![b'x'; 20_000]).await;
+        if answer.status != 200 {
+            assert!(answer.problem(507).detail.contains("the disk of node"));
+            break;
+        }
+    }
+    client.post("/txn", delete_all()).await.expect(200);
+    said(&addresses(&cluster), &["compact"], 0).await;
+    until_emptied(&client).await;
+    until("puts are accepted again", 4 * TIMEOUT, async || {
+        let answer = client.post("/keys/again", "x").await;
+        check(answer.status == 200, || answer.to_string())
+    })
+    .await;
+}
