@@ -196,3 +196,32 @@ async fn a_node_that_has_not_joined_is_not_ready() {
     wait_for_failing(&node, &["leader", "quorum", "module", "voter"]).await;
     assert_eq!(node.get("/livez").await.expect(200).text(), "ok\n");
 }
+
+#[tokio::test]
+async fn a_node_that_was_paused_is_ready_only_once_it_has_caught_up() {
+    let mut cluster = Cluster::start(3).await;
+    let id = cluster.follower().await;
+    cluster
+        .restart_with(id, Some("apply-before=sleep(300)"))
+        .await;
+    let (leader, paused) = (cluster.leader().await, cluster.client(id));
+    let leader = cluster.client(leader);
+    until("the node is ready", TIMEOUT, async || {
+        paused.passes("/readyz").await
+    })
+    .await;
+    cluster.node(id).pause();
+    until("it has missed an election timeout", TIMEOUT, async || {
+        let servers = leader.servers().await;
+        let is_over = servers.iter().any(|it| it.last_contact_ms > Some(3_500));
+        check(is_over, || format!("{servers:?}"))
+    })
+    .await;
+    leader.put("meanwhile", "x").await;
+    cluster.node(id).resume();
+    until("the node is ready again", TIMEOUT, async || {
+        paused.passes("/readyz").await
+    })
+    .await;
+    assert_eq!(paused.stale_value("meanwhile").await.expect("applied"), "x");
+}

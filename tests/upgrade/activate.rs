@@ -124,22 +124,8 @@ async fn restarted_and_new_nodes_run_the_new_module() {
     cluster.node_mut(stopped).kill9();
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
-    // An activation needs every voter to have the module ready.
     let target = format!("/fsm/activate?module={module}");
-    let refused = client.post(&target, "").await.problem(409);
-    assert!(
-        refused.detail.contains(&stopped.to_string()),
-        "{}",
-        refused.detail
-    );
-
-    cluster.restart(stopped).await;
-    until("the module can be activated", TIMEOUT, async || {
-        let answer = cluster.client(leader).post_until_final(&target, "").await;
-        check(answer.status == 200, || format!("{answer:?}"))
-    })
-    .await;
-    cluster.node_mut(stopped).kill9();
+    client.post(&target, "").await.expect(200);
     for n in 0..200 {
         cluster
             .client(leader)

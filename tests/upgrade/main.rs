@@ -16,6 +16,8 @@ mod machines;
 mod neighbours;
 mod own_trouble;
 mod refusals;
+mod refused_machines;
 mod replay;
 mod stored;
+mod voter_down;
 mod ways_back;

@@ -171,7 +171,10 @@ impl Cluster {
                 all.insert(format!("node {id} is receiving a snapshot: {arrived}"));
             }
             for warning in &stats.warnings {
-                if !all.contains(warning) {
+                // Several nodes may warn of the same member, which the text names.
+                if warning.starts_with("members: ") {
+                    all.insert(warning.clone());
+                } else if !all.contains(warning) {
                     all.insert(format!("node {id}: {warning}"));
                 }
             }

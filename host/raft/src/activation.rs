@@ -1,7 +1,6 @@
 //! Replacing the active module of a state machine, and going back. This happens on the leader.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use tokio::sync::RwLock;
@@ -18,14 +17,6 @@ use rkv_types::clock;
 use rkv_types::{Failure, Limits, LogIndex, ModuleId, TrapKind};
 use rkv_wire::{Activation, Proposal, StateSource, versions};
 
-/// How long an activation waits for voters that answer but are not ready.
-pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long it waits for voters that still compile the module. A Python module takes 20 s on a fast processor.
-const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
-
-pub(super) const READY_POLL_INTERVAL: Duration = Duration::from_millis(50);
-
 /// The state that a module starts with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StartWith {
@@ -37,7 +28,7 @@ pub enum StartWith {
     First,
     /// The state kept from before the last activation.
     Previous,
-    /// The newest snapshot that every voter has, and the commands after it.
+    /// The newest snapshot that all ready voters have, and the commands after it.
     Snapshot,
 }
 
@@ -84,7 +75,7 @@ pub struct Activations {
     pub(super) status: Status,
     pub(super) commands: Commands,
     pub(super) checkpoints: Checkpoints,
-    /// Locked while a module is removed.
+    /// Locked while a module or an empty machine is removed.
     pub(super) removals: Arc<RwLock<()>>,
 }
 
@@ -186,11 +177,15 @@ impl Activations {
             error => error,
         })?;
         let active = fsm.active().filter(|active| active.module == module);
+        let warnings = [
+            self.status.memory_warning(),
+            self.warning_of_missing(&voters),
+        ];
         Ok(Switched {
             module,
             index: active.map(|active| active.since),
             dropped_commands,
-            warnings: self.status.memory_warning().into_iter().collect(),
+            warnings: warnings.into_iter().flatten().collect(),
         })
     }
 
@@ -346,62 +341,26 @@ impl Activations {
         self.activate(request).await
     }
 
-    /// The status of the voters, once all of them are ready for the activation. A voter that answers gets some
-    /// time to compile the module, and less to apply the last entries.
-    pub(super) async fn voters_ready_for(
-        &self,
-        request: &ActivateRequest,
-        fingerprint: [u8; 32],
-    ) -> Result<Vec<NodeStatus>, ModuleCallError> {
-        let previous = match request.start {
-            StartWith::Previous => Some(self.previous_until()?),
-            _ => None,
-        };
-        let name = self.fsm.name();
-        let previous_of = |node: &NodeStatus| node.machine(name).and_then(|fsm| fsm.previous);
-        let is_ready = |node: &NodeStatus| {
-            node.fsm.ready.contains(&request.module)
-                && node.fsm.fingerprint == ModuleId(fingerprint)
-                && (previous.is_none() || previous_of(node) == previous)
-        };
-        let compiles = |node: &NodeStatus| {
-            !node.fsm.ready.contains(&request.module)
-                && node.fsm.fingerprint == ModuleId(fingerprint)
-        };
-        let started = Instant::now();
-        loop {
-            let voters = self.node.view().voters();
-            let (mut ready, mut missing) = (Vec::new(), Vec::new());
-            let mut patience = COMPILE_TIMEOUT;
-            for node in self.status.cluster().await {
-                match node.stats {
-                    _ if !voters.contains(&node.id) => {}
-                    Some(stats) if is_ready(&stats) => ready.push(stats),
-                    stats => {
-                        patience = match stats {
-                            None => Duration::ZERO,
-                            Some(stats) if compiles(&stats) => patience,
-                            Some(_) => patience.min(READY_TIMEOUT),
-                        };
-                        missing.push(node.id);
-                    }
-                }
-            }
-            if missing.is_empty() {
-                return Ok(ready);
-            }
-            if started.elapsed() >= patience {
-                return Err(ModuleCallError::NotReady(missing));
-            }
-            tokio::time::sleep(READY_POLL_INTERVAL).await;
+    /// Removes the machine unless it has a module. No activation can get between the check and the removal.
+    pub(super) async fn remove_if_empty(&self) -> Result<(), ProposeError> {
+        // The lock holds back the activations of this leader, and the term those of others.
+        let _removal = self.removals.write().await;
+        let term = self.node.term();
+        // Follows every earlier activation in the log, also one whose client no longer waits.
+        self.checkpoints.propose(false).await?;
+        self.node.wait_for_machine(&self.fsm).await?;
+        let (machine, view) = (self.fsm.name().clone(), self.fsm.view());
+        let present = self
+            .node
+            .cluster()
+            .machines
+            .get(&machine)
+            .map(FsmHandle::since);
+        if view.active.is_some() || view.quarantine().is_some() || present != Some(self.fsm.since())
+        {
+            return Ok(());
         }
-    }
-
-    fn previous_until(&self) -> Result<LogIndex, ModuleCallError> {
-        let previous = self.fsm.view().previous.clone().ok_or_else(|| {
-            let reason = "no state was kept from before the last activation";
-            ModuleCallError::Conflict(reason.to_owned())
-        })?;
-        Ok(previous.until)
+        let removal = Proposal::RemoveMachine { machine };
+        self.node.propose_in_term(removal, term).await
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::absence::follow_absences;
 use super::activation::{ActivateRequest, StartWith, Switched};
 use super::backup::Backups;
 use super::catch_up::CatchUp;
@@ -50,6 +51,8 @@ impl Consensus {
         let node = Arc::new(RaftNode::new(parts));
         node.tasks.spawn("start", Arc::clone(&node).follow_start());
         node.tasks.spawn("disks", Arc::clone(&node).watch_disks());
+        node.tasks
+            .spawn("absences", follow_absences(Arc::clone(&node)));
         let catch_up = CatchUp::start(&node);
         let leadership = LeadershipTransfer { node: node.clone() };
         let status = Status {
@@ -126,7 +129,7 @@ impl Consensus {
     }
 
     /// Adds a state machine with a module and an empty state, unless there is one of that name with this module. Also
-    /// returns whether it is new.
+    /// returns whether it is new. If the activation fails, the machine is removed again.
     pub async fn add_machine(
         &self,
         name: &MachineName,
@@ -148,7 +151,14 @@ impl Consensus {
                     start: StartWith::First,
                     ..request
                 };
-                Ok((machine.activations.activate(request).await?, true))
+                let activated = machine.activations.activate(request).await;
+                if activated.is_err()
+                    && !name.is_main()
+                    && let Err(error) = machine.activations.remove_if_empty().await
+                {
+                    tracing::warn!(machine = %name, %error, "a machine without a module may be left: add it again, or remove it");
+                }
+                Ok((activated?, true))
             }
             Some(active) if active.module == module => {
                 let switched = Switched {

@@ -74,7 +74,7 @@ impl Elections {
                 }
                 () = leader_lost, if state != ServerState::Leader => {
                     // A removed node would get no vote.
-                    if self.node.removal().is_none() {
+                    if self.node.removal().is_none() && self.node.may_take_part().await {
                         // Learners as well: one that is being removed may have to lead once more to complete the
                         // removal. On other learners openraft ignores the call.
                         if state != ServerState::Learner {

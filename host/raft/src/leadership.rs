@@ -183,6 +183,9 @@ impl LeadershipTransfer {
         to: NodeId,
         deadline: Duration,
     ) -> Result<Leadership, MembershipError> {
+        if self.node.view().has_quorum() {
+            self.node.note_own_leadership();
+        }
         let mut metrics = self.node.raft.metrics();
         let before = metrics.borrow_watched().current_term;
         let unknown = |error: String| MembershipError::from(ProposeError::Unknown(error));

@@ -12,6 +12,7 @@
 //! peers (calls to other nodes)
 //! ```
 
+mod absence;
 mod activation;
 mod activation_limits;
 mod backup;
@@ -43,6 +44,7 @@ mod modules;
 mod node;
 mod node_status;
 mod peers;
+mod promotion;
 mod propose_error;
 mod proposer;
 mod read_index;
@@ -52,11 +54,13 @@ mod removal;
 mod repairs;
 mod replay_base;
 mod serve;
+mod set_back;
 mod start;
 mod status;
 mod steady_clock;
 mod ticks;
 mod view;
+mod voters;
 
 pub use activation::{ActivateRequest, Activations, StartWith, Switched};
 pub use backup::{BackupError, BackupFile, Backups};
@@ -84,6 +88,7 @@ pub use read_index::ReadError;
 pub use reads::Reads;
 pub use removal::watch_for_removal;
 pub use serve::serve;
+pub use set_back::set_back_reason;
 pub use start::start;
 pub use status::{ServerReport, Status};
 pub use view::ClusterView;

@@ -14,6 +14,7 @@ use super::leadership::LeadershipTransfer;
 use super::membership_error::MembershipError;
 use super::node::RaftNode;
 use super::peers::{DialError, HandshakeError, Lane, Refusal, Target, dial};
+use super::promotion::{Promotion, stays_learner};
 use super::propose_error::ProposeError;
 use rkv_types::{NodeId, NodeInfo};
 use rkv_wire::{StoredMembership, TypeConfig};
@@ -36,7 +37,7 @@ pub struct Members {
 }
 
 impl Members {
-    /// Makes the node at `raft_addr` a voter: first a learner, then promoted once it has caught up.
+    /// Makes the node at `raft_addr` a voter: first a learner, then promoted once it has stored the state.
     /// Succeeds if it votes already. The node is called first, and must answer as `id`.
     pub async fn add(&self, id: NodeId, raft_addr: String) -> Result<(), MembershipError> {
         if self.add_learner(id, raft_addr).await? {
@@ -188,6 +189,11 @@ impl Members {
 
     async fn wait_caught_up(&self, id: NodeId) -> Result<(), MembershipError> {
         let deadline = Instant::now() + CATCH_UP_DEADLINE;
+        // A state that the leader lacks cannot be expected of the learner.
+        let machines = self.node.machines.all().into_iter();
+        let machines = machines.filter(|fsm| fsm.quarantine().is_none());
+        let names = machines.map(|fsm| fsm.name().clone()).collect();
+        let mut promotion = Promotion::new(self.node.machines.dispatched(), names);
         loop {
             let view = self.node.view();
             if view.metrics.replication.is_none() {
@@ -195,11 +201,20 @@ impl Members {
             }
             let last = view.metrics.last_log_index.unwrap_or(0);
             let matched = view.matched(id);
-            if matched.is_some_and(|matched| matched + MAX_MISSING_ENTRIES >= last) {
-                return Ok(());
-            }
+            let has_log = matched.is_some_and(|matched| matched + MAX_MISSING_ENTRIES >= last);
+            let node = view.membership().get_node(&id);
+            let node = node.ok_or(MembershipError::Unknown(id))?;
+            let obstacle = match self.node.peer_status(id, node).await {
+                Ok(status) => promotion.obstacle(&status),
+                Err(error) => Some(format!("it does not answer: {error}")),
+            };
+            let obstacle = match obstacle {
+                None if has_log => return Ok(()),
+                None => "it is still catching up".to_owned(),
+                Some(obstacle) => obstacle,
+            };
             if Instant::now() >= deadline {
-                return Err(MembershipError::CatchingUp(id));
+                return Err(MembershipError::CatchingUp(stays_learner(id, &obstacle)));
             }
             tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
         }

@@ -38,9 +38,9 @@ pub enum MembershipError {
     /// Another change is in progress. Nothing was changed.
     #[error("another membership change or leadership transfer is in progress")]
     Busy,
-    /// The node is a learner whose log is still far behind the leader's.
-    #[error("node {0} is still catching up; repeat this request to promote it")]
-    CatchingUp(NodeId),
+    /// The node is a learner that cannot vote yet, for this reason.
+    #[error("{0}; repeat this request to promote it")]
+    CatchingUp(String),
     /// The change could not be proposed, or its outcome is unknown.
     #[error(transparent)]
     Propose(#[from] ProposeError),

@@ -39,9 +39,10 @@ pub enum ModuleCallError {
     /// No such module.
     #[error("module {0} was not uploaded")]
     Unknown(ModuleId),
-    /// Some voters cannot run the module yet.
+    /// Too few voters are ready for the module, or one cannot run it.
     #[error(
-        "nodes {0:?} are not ready for it yet (still compiling, or behind), or do not answer. Every voter must be ready: start or remove one that is down"
+        "nodes {0:?} are not ready for it: they are down, behind, still compiling, or cannot run it (see `rkv status`). Start a \
+         node that is down, and update or stop one that cannot run the module"
     )]
     NotReady(Vec<NodeId>),
     /// The change contradicts the state of the cluster.

@@ -10,13 +10,15 @@ use openraft::errors::{ClientWriteError, RaftError};
 use parking_lot::Mutex;
 use tokio::sync::{MutexGuard, Semaphore, watch};
 
+use super::absence::Absences;
 use super::claims::Claims;
 use super::local::Local;
 use super::membership_error::MembershipError;
 use super::node_status::{NodeStatus, Receiving};
 use super::peers::{CallError, Network};
 use super::propose_error::ProposeError;
-use super::proposer::Proposer;
+use super::proposer::{Proposer, Written};
+use super::set_back::Directory;
 use super::view::{ClusterView, has_quorum};
 
 use rkv_machine::{Cluster, FsmHandle, Machines, StateMachine};
@@ -79,6 +81,9 @@ pub struct RaftNode {
     /// Whether enough voters refused this node for it to have been removed: see [`crate::removal`].
     pub(super) is_refused: AtomicBool,
     pub(super) claims: Claims,
+    /// See [`crate::set_back`].
+    pub(super) directory: watch::Sender<Directory>,
+    pub(super) absences: Absences,
     /// See [`crate::disks`].
     pub(super) disk_shortage: Mutex<Option<String>>,
     pub(super) receiving: Mutex<Option<Receiving>>,
@@ -111,6 +116,8 @@ impl RaftNode {
             quorum_deadline: parts.quorum_deadline,
             is_refused: AtomicBool::default(),
             claims: Claims::default(),
+            directory: watch::Sender::default(),
+            absences: Absences::default(),
             disk_shortage: Mutex::default(),
             receiving: Mutex::default(),
             has_caught_up: AtomicBool::default(),
@@ -260,6 +267,15 @@ impl RaftNode {
 
     /// Notes that a leader sent something.
     pub(crate) fn note_leader_contact(&self) {
+        let mut last = self.last_leader_contact.lock();
+        if last.elapsed() > self.quorum_deadline {
+            self.absences.note_return();
+        }
+        *last = Instant::now();
+    }
+
+    /// Notes that this node leads with a quorum, so that the first call of its successor does not end an absence.
+    pub(super) fn note_own_leadership(&self) {
         *self.last_leader_contact.lock() = Instant::now();
     }
 
@@ -382,7 +398,25 @@ impl RaftNode {
         if !self.leading_term().1 {
             return Err(ProposeError::NoQuorum);
         }
-        match tokio::time::timeout(timeout, self.proposer.propose(content)).await {
+        self.outcome(self.proposer.propose(content), timeout).await
+    }
+
+    /// Proposes an entry that is appended only if this node has led without interruption since `term`.
+    pub(super) async fn propose_in_term(
+        &self,
+        proposal: Proposal,
+        term: u64,
+    ) -> Result<(), ProposeError> {
+        let proposed = self.proposer.propose_in_term(proposal.into(), term);
+        self.outcome(proposed, self.request_timeout).await.map(drop)
+    }
+
+    async fn outcome(
+        &self,
+        proposed: impl Future<Output = Written>,
+        timeout: Duration,
+    ) -> Result<(LogIndex, Reply), ProposeError> {
+        match tokio::time::timeout(timeout, proposed).await {
             Ok(Ok(written)) => Ok((written.log_id.index, written.data)),
             Ok(Err(error)) => Err(self.write_error(error)),
             Err(_) => Err(ProposeError::Unknown(format!(

@@ -105,6 +105,9 @@ pub struct NodeStatus {
     pub receiving: Option<Receiving>,
     /// Its memory and its disk.
     pub resources: Option<Resources>,
+    /// Why its disk has no room for more state, once the writes so far are flushed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk_shortage: Option<String>,
     /// Its HTTP server.
     pub server: Option<Serving>,
 }

@@ -4,20 +4,24 @@ use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::impls::ProgressResponder;
-use openraft::raft::ClientWriteResponse;
+use openraft::raft::{ClientWriteResponse, ClientWriteResult};
 use openraft::type_config::alias::WriteResponderOf;
 use tokio::sync::mpsc;
 
 use super::batch::receive_batch;
 use rkv_machine::StateMachine;
 use rkv_net::tasks::Tasks;
-use rkv_wire::{Content, TypeConfig};
+use rkv_wire::{Content, LogId, TypeConfig};
 
 /// Proposals in one batch.
 const MAX_BATCH: usize = 256;
 
 /// The content of an entry, and where openraft sends its result.
 type Queued = (Content, WriteResponderOf<TypeConfig>);
+
+/// The result of a proposal.
+pub(super) type Written =
+    Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
 /// Proposes entries.
 #[derive(Debug)]
@@ -35,11 +39,7 @@ impl Proposer {
     }
 
     /// Proposes an entry and waits until it is applied.
-    pub(super) async fn propose(
-        &self,
-        content: Content,
-    ) -> Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>
-    {
+    pub(super) async fn propose(&self, content: Content) -> Written {
         let (responder, applied) = ProgressResponder::complete_only();
         // The future of `send` would hold a second copy of the content.
         match self.queue.reserve().await {
@@ -47,7 +47,21 @@ impl Proposer {
             // A dropped responder reports that openraft has stopped.
             Err(_) => drop(responder),
         }
-        match applied.await {
+        self.written(applied.await)
+    }
+
+    /// As [`Self::propose`], but refused unless this node is the leader of `term`. May overtake other proposals.
+    pub(super) async fn propose_in_term(&self, content: Content, term: u64) -> Written {
+        let (responder, applied) = ProgressResponder::complete_only();
+        let leader = *LogId::new_term_index(term, 0).committed_leader_id();
+        let write = self.raft.write(content).with_leader(leader);
+        write.responder(responder).await.map_err(RaftError::Fatal)?;
+        self.written(applied.await)
+    }
+
+    /// The result that a responder has sent. It is dropped without one if openraft stops.
+    fn written<E>(&self, sent: Result<ClientWriteResult<TypeConfig>, E>) -> Written {
+        match sent {
             Ok(result) => result.map_err(RaftError::APIError),
             Err(_) => {
                 let state = self.raft.metrics().borrow_watched().running_state.clone();

@@ -23,7 +23,7 @@
 //! - Voters change one at a time, and a change begins after the one before it is committed. The majorities of
 //!   successive configurations overlap. In a joint configuration this way is not used.
 //! - A node that has lost its disk has forgotten its votes. Its data directory has another instance id, so
-//!   peers refuse the connection.
+//!   peers refuse the connection. A node whose directory was set back stops: see [`crate::set_back`].
 
 use std::sync::Arc;
 use std::time::Duration;

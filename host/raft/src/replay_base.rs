@@ -1,4 +1,6 @@
 //! What the leader decides for an activation with `from=snapshot`: where the replay begins, and what it skips.
+//!
+//! "Voters" are those that are ready for the activation. Another node that lacks the snapshot takes the state of a peer.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -6,11 +8,12 @@ use std::time::Instant;
 use rkv_types::{LogIndex, NodeId};
 use rkv_wire::versions;
 
-use super::activation::{ActivateRequest, Activations, READY_POLL_INTERVAL, READY_TIMEOUT};
+use super::activation::{ActivateRequest, Activations};
 use super::checkpoints::SnapshotTurn;
 use super::modules::ModuleCallError;
 use super::node_status::NodeStatus;
 use super::propose_error::ProposeError;
+use super::voters::{READY_POLL_INTERVAL, READY_TIMEOUT};
 
 /// Commands that an activation can list. A message has a limited number of fields.
 const MAX_SKIPPED: usize = 200_000;

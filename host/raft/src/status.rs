@@ -12,6 +12,8 @@ use super::health::Check;
 use super::measures::{self, lag};
 use super::node::RaftNode;
 use super::node_status::{ClusterStatus, NodeStatus, ServerStatus, Serving};
+use super::promotion;
+use super::set_back::set_back_reason;
 use super::view::ClusterView;
 use rkv_machine::{FsmHandle, FsmStatus};
 use rkv_metrics::{Page, Resources};
@@ -91,6 +93,7 @@ impl Status {
             snapshot_bytes: self.node.snapshots.sizes().pop(),
             receiving: *self.node.receiving.lock(),
             resources: Some(Resources::of(self.node.snapshots.path())),
+            disk_shortage: self.disk_shortage(),
             server: self.server.get().map(|server| server.report()),
         }
     }
@@ -107,10 +110,27 @@ impl Status {
                 .into_iter()
                 .chain(self.node.claim_warning()),
         );
-        let disk = self.node.disk().filter(|_| self.node.has_maps());
-        let shortage = disk.and_then(|disk| disks::shortage(self.node.local.id, disk));
-        warnings.extend(shortage.map(|reason| format!("disk: {reason}")));
+        warnings.extend(self.disk_shortage().map(|reason| format!("disk: {reason}")));
+        warnings.extend(self.node.set_back_warnings());
+        let learner = self.why_learner(&self.node.view());
+        warnings.extend(learner.map(|reason| format!("members: {reason}")));
         warnings
+    }
+
+    fn disk_shortage(&self) -> Option<String> {
+        let disk = self.node.disk().filter(|_| self.node.has_maps());
+        disks::shortage(self.node.local.id, disk?)
+    }
+
+    /// What keeps this node from becoming a voter, if it is a learner and knows a reason.
+    fn why_learner(&self, view: &ClusterView) -> Option<String> {
+        let id = self.node.local.id;
+        view.membership().learner_ids().find(|it| *it == id)?;
+        let machines = self.node.machines.all();
+        let of_machine = |fsm: &FsmHandle| promotion::obstacle_in(fsm.name(), &FsmStatus::of(fsm));
+        let shortage = self.disk_shortage();
+        let obstacle = shortage.or_else(|| machines.iter().find_map(of_machine))?;
+        Some(promotion::stays_learner(id, &obstacle))
     }
 
     /// A warning, if the state machines may together use more memory than this node has.
@@ -285,12 +305,21 @@ impl Status {
         if lag > MAX_APPLY_LAG {
             return Err(format!("{lag} committed entries are not applied here yet"));
         }
+        if self.node.absences.is_catching_up() {
+            return Err(
+                "this node has lost contact with its leader for a while, and is catching up"
+                    .to_owned(),
+            );
+        }
         Ok(())
     }
 
     fn expect_vote(&self, view: &ClusterView) -> Result<(), String> {
         if let Some(reason) = self.node.removal() {
             return Err(reason);
+        }
+        if self.node.is_set_back() {
+            return Err(set_back_reason(self.node.local.id));
         }
         if view.voters().contains(&self.node.local.id) {
             return Ok(());

@@ -5,17 +5,19 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, Timeout};
 use openraft::network::RPCTypes;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 use tokio::time::Instant;
 
 use super::frame::{Connection, decode_message, invalid_data, send};
 use super::message::{Append, AppendResponse, Envelope};
+use super::witness::Witness;
 use rkv_net::stream::NetStream;
 use rkv_types::NodeId;
 use rkv_wire::{LogId, TypeConfig};
@@ -54,7 +56,7 @@ pub(super) fn stream<'s, S>(
     mut connection: AppendConnection,
     input: S,
     local: NodeId,
-    target: NodeId,
+    target: Arc<Witness>,
 ) -> BoxStream<'s, AppendResult>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
@@ -89,6 +91,8 @@ where
 /// A request without an answer so far.
 struct InFlight {
     id: u64,
+    /// The term of the leader.
+    term: u64,
     /// The end of the follower's log once it has accepted the request.
     last: Option<LogId>,
 }
@@ -101,7 +105,7 @@ struct Session<S> {
     /// `None` once openraft has no more requests for this session.
     input: Option<S>,
     local: NodeId,
-    target: NodeId,
+    target: Arc<Witness>,
 }
 
 impl<S> Session<S>
@@ -142,7 +146,7 @@ where
                     return Err(Timeout {
                         action: RPCTypes::AppendEntries,
                         id: self.local,
-                        target: self.target,
+                        target: self.target.peer,
                         timeout: PROGRESS_DEADLINE,
                     }.into());
                 }
@@ -159,7 +163,8 @@ where
         lane.next_id += 1;
         let entry = request.entries.last();
         let last = entry.map_or(request.prev_log_id, |entry| Some(entry.log_id));
-        self.inflight.push_back(InFlight { id, last });
+        let term = request.vote.leader_id.term;
+        self.inflight.push_back(InFlight { id, term, last });
         let message = Append {
             session: self.number,
             request,
@@ -179,11 +184,22 @@ where
         if answer.id < self.first_id {
             return Ok(None);
         }
-        if self.inflight.pop_front().map(|request| request.id) != Some(answer.id) {
+        let request = self.inflight.pop_front();
+        let Some(InFlight { term, .. }) = request.filter(|it| it.id == answer.id) else {
             let error = invalid_data(format!("answer {} out of order", answer.id));
             return Err(network(&error));
+        };
+        if let Ok(Ok(Some(matching))) = &answer.message.0 {
+            self.target.note_acknowledged(term, matching.index);
         }
         match answer.message.0 {
+            // openraft must not see this: it assumes that a follower keeps what it has acknowledged.
+            Ok(Err(StreamAppendError::Conflict(id)))
+                if self.target.has_acknowledged(term, id.index) =>
+            {
+                self.target.note_set_back(true);
+                Err(NetworkError::from_string("the follower has lost entries").into())
+            }
             Ok(Ok(matching)) if self.is_ambiguous(matching.as_ref()) => Ok(None),
             Ok(result) => Ok(Some(result)),
             Err(reason) => Err(NetworkError::from_string(reason).into()),
@@ -271,10 +287,33 @@ mod tests {
             }
         };
         let mut slot = None;
-        let answers = stream(&mut slot, leader, input, 1, 2);
+        let answers = stream(&mut slot, leader, input, 1, Arc::new(Witness::new(2)));
         let answers = answers.map(|answer| answer.unwrap().unwrap());
         let (answers, ()) = tokio::join!(answers.collect::<Vec<_>>(), serve);
         assert_eq!(answers, [Some(id(10)), Some(id(11))]);
         assert!(slot.is_some(), "the session ended in order");
+    }
+
+    #[tokio::test]
+    async fn only_a_conflict_at_an_acknowledged_entry_shows_a_follower_that_was_set_back() {
+        for (prev, is_set_back) in [(11, false), (10, true)] {
+            let (leader, mut follower) = connected().await;
+            let input = futures::stream::iter([request(8, 10), request(prev, 12)]);
+            let serve = async {
+                for _ in 0..2 {
+                    follower.next().await.unwrap().unwrap();
+                }
+                answer(&mut follower, 0, 10).await;
+                let message = AppendResponse(Ok(Err(StreamAppendError::Conflict(id(prev)))));
+                send(&mut follower, &Envelope { id: 1, message })
+                    .await
+                    .unwrap();
+            };
+            let (mut slot, witness) = (None, Arc::new(Witness::new(2)));
+            let answers = stream(&mut slot, leader, input, 1, Arc::clone(&witness));
+            let (answers, ()) = tokio::join!(answers.collect::<Vec<_>>(), serve);
+            assert_eq!(answers[1].is_err(), is_set_back);
+            assert_eq!(witness.is_set_back(), is_set_back);
+        }
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
+use openraft::raft::AppendEntriesResponse;
 use parking_lot::Mutex;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
@@ -15,6 +16,7 @@ use super::dial::{DialError, Target, dial};
 use super::frame::{Connection, decode_message, invalid_data, send};
 use super::handshake::Lane;
 use super::message::{ControlRequest, ControlResponse, Envelope};
+use super::witness::Witness;
 use crate::local::Local;
 use crate::node_status::NodeStatus;
 use rkv_net::stream::NetStream;
@@ -38,6 +40,8 @@ pub(crate) enum CallError {
 /// The control lane to one peer.
 #[derive(Debug)]
 pub(crate) struct ControlLane {
+    /// What this node has seen the peer store.
+    pub(crate) witness: Arc<Witness>,
     local: Arc<Local>,
     target: Mutex<Target>,
     idle: Mutex<Vec<ControlConnection>>,
@@ -67,6 +71,7 @@ impl fmt::Debug for Dialling {
 impl ControlLane {
     pub(crate) fn new(local: Arc<Local>, target: Target) -> Self {
         Self {
+            witness: Arc::new(Witness::new(target.id)),
             local,
             target: Mutex::new(target),
             idle: Mutex::new(Vec::new()),
@@ -111,6 +116,14 @@ impl ControlLane {
         let target = self.target();
         let until = Instant::now() + deadline;
         let addr = || target.addr.clone();
+        let set_back = || CallError::Failed {
+            addr: addr(),
+            reason: "its data directory was set back".to_owned(),
+        };
+        // A peer with an older build would still answer.
+        if request.relies_on_votes() && self.witness.is_set_back() {
+            return Err(set_back());
+        }
         match self.ask(&target, &request, until).await {
             Err(Elapsed { .. }) => Err(CallError::Deadline {
                 addr: addr(),
@@ -120,6 +133,11 @@ impl ControlLane {
                 addr: addr(),
                 reason,
             }),
+            // openraft would count this answer towards the quorum of the leader.
+            Ok(Ok(ControlResponse::Heartbeat(AppendEntriesResponse::Conflict))) => {
+                self.witness.note_set_back(true);
+                Err(set_back())
+            }
             Ok(answer) => answer,
         }
     }

@@ -182,6 +182,10 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
             least: Some(7),
         },
         ControlRequest::IsLatest(vote),
+        ControlRequest::Report {
+            durable: super::Durable::default(),
+            is_set_back: true,
+        },
         ControlRequest::Messages {
             machine: rkv_types::MachineName::main(),
             after: 7,

@@ -8,6 +8,7 @@ use openraft::raft::{
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
+use super::witness::Durable;
 use crate::node_status::NodeStatus;
 use rkv_machine::Subject;
 use rkv_storage::SnapshotId;
@@ -55,8 +56,23 @@ pub(crate) enum ControlRequest {
         machine: MachineName,
         after: u64,
     },
+    /// Tells what the sender has on its disk, and whether it has found that its data directory was set back.
+    Report {
+        durable: Durable,
+        is_set_back: bool,
+    },
     /// A request of a newer build.
     Unknown,
+}
+
+impl ControlRequest {
+    /// Whether the answer is valid only if the peer remembers all its votes.
+    pub(crate) fn relies_on_votes(&self) -> bool {
+        matches!(
+            self,
+            Self::Vote(_) | Self::PreVote(_) | Self::TransferLeader(_) | Self::IsLatest(_)
+        )
+    }
 }
 
 #[derive(Debug)]
@@ -75,6 +91,8 @@ pub(crate) enum ControlResponse {
     IsLatest(bool),
     /// An array in JSON.
     Messages(Bytes),
+    /// The most that the peer has seen the sender of a report store.
+    Seen(Durable),
 }
 
 /// A replication request. `session` groups the requests of one openraft stream: a stream that ends in a conflict

@@ -16,6 +16,7 @@ pub(crate) mod handshake;
 pub(crate) mod message;
 mod peer;
 pub(crate) mod transfer;
+mod witness;
 
 pub(crate) use control::{CallError, ControlLane};
 pub(crate) use dial::{DialError, Target, dial};
@@ -23,3 +24,4 @@ pub(crate) use forward::{ForwardPool, Forwarder};
 pub(crate) use handshake::{HandshakeError, Lane, Refusal};
 pub(crate) use message::{ControlRequest, ControlResponse};
 pub use peer::Network;
+pub(crate) use witness::{Durable, Witness};

@@ -246,7 +246,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                     AppendConnection::new(connection)
                 }
             };
-            let target = self.control.target().id;
+            let target = Arc::clone(&self.control.witness);
             Ok(append::stream(
                 &mut self.append,
                 connection,

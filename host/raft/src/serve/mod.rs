@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
+use openraft::raft::AppendEntriesResponse;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -22,6 +23,7 @@ use crate::peers::dial::tune;
 use crate::peers::frame::{self, Connection, decode_message};
 use crate::peers::handshake::{Hello, Lane, Refusal, Support, Welcome, receive};
 use crate::peers::message::{ControlRequest, ControlResponse, Envelope};
+use crate::set_back::set_back_reason;
 use admission::{PeerSlot, Peers};
 use appends::serve_appends;
 use forwards::serve_forwards;
@@ -31,6 +33,7 @@ use rkv_net::node_tls::Proof;
 use rkv_net::stream::NetStream;
 use rkv_net::tasks::Tasks;
 use rkv_storage::Origin;
+use rkv_types::NodeId;
 
 /// The pause after a failed accept, which is mostly due to a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -143,9 +146,13 @@ impl PeerServer {
         };
         let consensus = &self.consensus;
         match hello.lane {
-            Lane::Control => serve_control(connection, consensus).await,
-            Lane::Append => serve_appends(connection, &consensus.node.raft).await,
-            Lane::Snapshot => snapshots::receive(&mut connection, consensus).await,
+            Lane::Control => serve_control(connection, hello.from, consensus).await,
+            Lane::Append => {
+                unless_set_back(consensus, serve_appends(connection, &consensus.node.raft)).await
+            }
+            Lane::Snapshot => {
+                unless_set_back(consensus, snapshots::receive(&mut connection, consensus)).await
+            }
             Lane::Forward => serve_forwards(connection, consensus).await,
             Lane::Http => {
                 // Without a server for it, this node is shutting down.
@@ -167,6 +174,21 @@ impl PeerServer {
             };
             Refusal::Other(format!("{peers} hold {limit} connections already"))
         })
+    }
+}
+
+/// Serves a lane that changes the log, for as long as this node may take part in its cluster.
+async fn unless_set_back(
+    consensus: &Consensus,
+    serve: impl Future<Output = io::Result<()>>,
+) -> io::Result<()> {
+    if !consensus.node.may_take_part().await {
+        return Ok(());
+    }
+    tokio::select! {
+        biased;
+        () = consensus.node.wait_set_back() => Ok(()),
+        served = serve => served,
     }
 }
 
@@ -230,6 +252,7 @@ async fn admit(hello: &Hello, consensus: &Consensus) -> Result<Welcome, Refusal>
 
 async fn serve_control<S>(
     mut connection: Connection<S>,
+    from: NodeId,
     consensus: &Arc<Consensus>,
 ) -> io::Result<()>
 where
@@ -237,7 +260,7 @@ where
 {
     while let Some(frame) = connection.next().await {
         let request: Envelope<ControlRequest> = decode_message(frame?)?;
-        let message = answer(request.message, consensus).await;
+        let message = answer(request.message, from, consensus).await;
         frame::send(
             &mut connection,
             &Envelope {
@@ -250,8 +273,17 @@ where
     Ok(())
 }
 
-async fn answer(request: ControlRequest, consensus: &Arc<Consensus>) -> ControlResponse {
-    let raft = &consensus.node.raft;
+async fn answer(
+    request: ControlRequest,
+    from: NodeId,
+    consensus: &Arc<Consensus>,
+) -> ControlResponse {
+    let node = &consensus.node;
+    let takes_part = request.relies_on_votes() || matches!(request, ControlRequest::Heartbeat(_));
+    if takes_part && !node.may_take_part().await {
+        return ControlResponse::Failed(set_back_reason(node.local.id));
+    }
+    let raft = &node.raft;
     let answered = match request {
         ControlRequest::Vote(vote) => raft
             .vote(vote)
@@ -264,9 +296,13 @@ async fn answer(request: ControlRequest, consensus: &Arc<Consensus>) -> ControlR
             .map(ControlResponse::Vote)
             .map_err(|error| error.to_string()),
         ControlRequest::Heartbeat(append) => {
-            consensus.node.note_leader_contact();
-            raft.append_entries(append)
-                .await
+            node.note_leader_contact();
+            let answer = raft.append_entries(append).await;
+            // A heartbeat names an entry that this node has acknowledged.
+            if matches!(answer, Ok(AppendEntriesResponse::Conflict)) {
+                node.declare_set_back();
+            }
+            answer
                 .map(ControlResponse::Heartbeat)
                 .map_err(|error| error.to_string())
         }
@@ -307,6 +343,14 @@ async fn answer(request: ControlRequest, consensus: &Arc<Consensus>) -> ControlR
         ControlRequest::Messages { machine, after } => Ok(ControlResponse::Messages(
             consensus.messages_for_peer(&machine, after),
         )),
+        ControlRequest::Report {
+            durable,
+            is_set_back,
+        } => Ok(ControlResponse::Seen(node.answer_report(
+            from,
+            durable,
+            is_set_back,
+        ))),
         ControlRequest::Unknown => Err("this node's build does not know the question".to_owned()),
         ControlRequest::Status => Ok(ControlResponse::Status(Box::new(consensus.status.node()))),
     };

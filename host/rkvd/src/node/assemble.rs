@@ -92,6 +92,9 @@ pub enum StartError {
     /// The data directory has founded a cluster beside the one that its node belongs to.
     #[error("{0}")]
     SecondCluster(String),
+    /// The data directory was set back to an earlier copy.
+    #[error("{0}")]
+    SetBack(String),
     /// The cluster refused this node.
     #[error(transparent)]
     Join(#[from] super::join::JoinError),

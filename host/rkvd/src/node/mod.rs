@@ -10,6 +10,7 @@ mod running;
 mod runtime;
 mod second_cluster;
 mod secure;
+pub(crate) mod set_back;
 mod upkeep;
 mod warnings;
 

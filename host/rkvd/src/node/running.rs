@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::assemble::{Parts, StartError, assemble, serve_raft};
 use super::join::{Credentials, JoinError, Standing, join, standing};
 use super::secure::{Founder, Keeper};
-use super::{descriptors, found, second_cluster, secure, upkeep};
+use super::{descriptors, found, second_cluster, secure, set_back, upkeep};
 use rkv_machine::Machines;
 use rkv_net::tasks::Tasks;
 use rkv_net::tls::Certificate;
@@ -36,6 +36,9 @@ pub enum Failed {
     /// It has lost its data, and founded a cluster beside the one that it belongs to.
     #[error("{0}")]
     SecondCluster(String),
+    /// Its data directory was set back to an earlier copy.
+    #[error("{0}")]
+    SetBack(String),
     /// An error of its disk, or of consensus. A new process starts from what is on the disk.
     #[error("this node cannot go on, and may after a restart: {0}")]
     Stopped(String),
@@ -107,7 +110,17 @@ impl Node {
         };
         let mut keeper = Keeper::new(&config, &consensus, certificate.clone());
         keeper.adopt().await?;
+        let node = &consensus.node;
+        let is_marked = |cluster| set_back::is_marked(&config.data_dir, cluster);
+        if node.local.cluster().is_some_and(is_marked) {
+            node.declare_set_back();
+        }
         let relayed = serve_raft(raft_listener, &consensus, &tasks);
+        tasks.spawn("directory", Arc::clone(node).watch_directory());
+        if !node.may_take_part().await {
+            let reason = set_back::watch(node, &config.data_dir).await;
+            return Err(StartError::SetBack(reason));
+        }
         if let Some(certificate) = &certificate {
             tasks.spawn("certificate", Arc::clone(certificate).follow());
         }
@@ -157,6 +170,10 @@ impl Node {
             let reason = second_cluster::watch(&claimed, &dir, || stop.cancel()).await;
             let _ = failed.send(Failed::SecondCluster(reason));
         });
+        let (watched, dir, failed) = (Arc::clone(node), config.data_dir.clone(), fail.clone());
+        tasks.spawn("set-back", async move {
+            let _ = failed.send(Failed::SetBack(set_back::watch(&watched, &dir).await));
+        });
 
         if consensus.node.local.origin == Origin::Bootstrap {
             let module = found::first_module(&config, &consensus).await?;
@@ -171,7 +188,11 @@ impl Node {
         match standing(&consensus) {
             Standing::Voter => {}
             Standing::NotMember if consensus.node.local.origin == Origin::Bootstrap => {}
-            Standing::NotMember => join(&consensus, &config.join, &credentials).await?,
+            Standing::NotMember => tokio::select! {
+                joined = join(&consensus, &config.join, &credentials) => joined?,
+                // The task above reports it.
+                () = node.wait_set_back() => {}
+            },
             Standing::Pending(members) => {
                 let mut targets = config.join.clone();
                 let members = members.into_iter().map(|member| member.http_addr);

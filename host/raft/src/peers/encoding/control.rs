@@ -9,6 +9,7 @@ use prost::{Message, Oneof};
 use super::lanes::AppendMessage;
 use super::{OptionalLogId, id_of, message_of, vote_of};
 use crate::peers::message::{Append, ControlRequest, ControlResponse};
+use crate::peers::witness::Durable;
 use rkv_machine::Subject;
 use rkv_types::{MAIN_MACHINE, MachineName, StateDigest};
 use rkv_wire::TypeConfig;
@@ -22,7 +23,7 @@ impl_wire! {
 
 #[derive(Clone, PartialEq, Message)]
 struct ControlRequestMessage {
-    #[prost(oneof = "Question", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "Question", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     question: Option<Question>,
 }
 
@@ -48,6 +49,34 @@ enum Question {
     IsLatest(schema::Vote),
     #[prost(message, tag = "10")]
     Messages(MessagesMessage),
+    #[prost(message, tag = "11")]
+    Report(ReportMessage),
+}
+
+/// Also the answer to a report, without `is_set_back`.
+#[derive(Clone, Copy, PartialEq, Message)]
+struct ReportMessage {
+    #[prost(uint64, tag = "1")]
+    term: u64,
+    #[prost(uint64, optional, tag = "2")]
+    index: Option<u64>,
+    #[prost(bool, tag = "3")]
+    is_set_back: bool,
+}
+
+impl ReportMessage {
+    fn new(Durable { term, index }: Durable, is_set_back: bool) -> Self {
+        Self {
+            term,
+            index,
+            is_set_back,
+        }
+    }
+
+    fn durable(self) -> Durable {
+        let Self { term, index, .. } = self;
+        Durable { term, index }
+    }
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -100,7 +129,7 @@ struct DonateMessage {
 
 #[derive(Clone, PartialEq, Message)]
 struct ControlResponseMessage {
-    #[prost(oneof = "Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     answer: Option<Answer>,
 }
 
@@ -128,6 +157,8 @@ enum Answer {
     IsLatest(bool),
     #[prost(bytes = "bytes", tag = "10")]
     Messages(Bytes),
+    #[prost(message, tag = "11")]
+    Seen(ReportMessage),
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -222,6 +253,10 @@ impl From<&ControlRequest> for ControlRequestMessage {
                 to: *to,
                 least: *least,
             }),
+            ControlRequest::Report {
+                durable,
+                is_set_back,
+            } => Question::Report(ReportMessage::new(*durable, *is_set_back)),
             ControlRequest::IsLatest(vote) => Question::IsLatest(vote.into()),
             ControlRequest::Messages { machine, after } => Question::Messages(MessagesMessage {
                 machine: machine.to_string(),
@@ -269,6 +304,10 @@ impl TryFrom<ControlRequestMessage> for ControlRequest {
                 },
             },
             Question::Donate(DonateMessage { to, least }) => Self::Donate { to, least },
+            Question::Report(report) => Self::Report {
+                durable: report.durable(),
+                is_set_back: report.is_set_back,
+            },
             Question::IsLatest(vote) => Self::IsLatest(vote.into()),
             Question::Messages(MessagesMessage { machine, after }) => Self::Messages {
                 machine: match &machine[..] {
@@ -347,6 +386,7 @@ impl From<&ControlResponse> for ControlResponseMessage {
             ControlResponse::Donating => Answer::Donating(Nothing {}),
             ControlResponse::IsLatest(is_latest) => Answer::IsLatest(*is_latest),
             ControlResponse::Messages(json) => Answer::Messages(json.clone()),
+            ControlResponse::Seen(seen) => Answer::Seen(ReportMessage::new(*seen, false)),
         };
         Self {
             answer: Some(answer),
@@ -391,6 +431,7 @@ impl TryFrom<ControlResponseMessage> for ControlResponse {
             Answer::Donating(Nothing {}) => Self::Donating,
             Answer::IsLatest(is_latest) => Self::IsLatest(is_latest),
             Answer::Messages(json) => Self::Messages(json),
+            Answer::Seen(seen) => Self::Seen(seen.durable()),
         })
     }
 }

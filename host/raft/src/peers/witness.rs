@@ -1,0 +1,112 @@
+//! What this node has seen a peer store. [`crate::set_back`] explains what that is for.
+
+use parking_lot::Mutex;
+
+use crate::set_back::set_back_reason;
+use rkv_types::{LogIndex, NodeId};
+
+/// A lower bound of what a node has on its disk. Neither number decreases during the life of a data directory.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Durable {
+    /// The term of its vote.
+    pub(crate) term: u64,
+    /// A committed entry that it has stored.
+    pub(crate) index: Option<LogIndex>,
+}
+
+impl Durable {
+    /// Whether this includes all of `other`.
+    pub(crate) fn covers(self, other: Self) -> bool {
+        self.term >= other.term && self.index >= other.index
+    }
+}
+
+/// What this process knows about the disk of one peer.
+#[derive(Debug)]
+pub(crate) struct Witness {
+    pub(crate) peer: NodeId,
+    seen: Mutex<Seen>,
+}
+
+#[derive(Debug, Default)]
+struct Seen {
+    durable: Durable,
+    /// The last term in which this node led, and the last entry that the peer acknowledged in that term.
+    acknowledged: Option<(u64, LogIndex)>,
+    is_set_back: bool,
+}
+
+impl Witness {
+    pub(crate) fn new(peer: NodeId) -> Self {
+        Self {
+            peer,
+            seen: Mutex::default(),
+        }
+    }
+
+    /// Records what the peer has stored. Returns the most that it has ever had.
+    pub(crate) fn note_durable(&self, durable: Durable) -> Durable {
+        let most = &mut self.seen.lock().durable;
+        most.term = most.term.max(durable.term);
+        most.index = most.index.max(durable.index);
+        *most
+    }
+
+    /// Records that the peer has acknowledged the log up to `index`, which this node sent as the leader of `term`.
+    pub(super) fn note_acknowledged(&self, term: u64, index: LogIndex) {
+        let acknowledged = &mut self.seen.lock().acknowledged;
+        *acknowledged = (*acknowledged).max(Some((term, index)));
+    }
+
+    /// Whether the peer has acknowledged this entry in `term`. Earlier terms prove nothing: another leader may have
+    /// replaced their entries.
+    pub(super) fn has_acknowledged(&self, term: u64, index: LogIndex) -> bool {
+        let acknowledged = self.seen.lock().acknowledged;
+        acknowledged.is_some_and(|last| last.0 == term && last.1 >= index)
+    }
+
+    /// Whether the data directory of the peer is known to be set back.
+    pub(crate) fn is_set_back(&self) -> bool {
+        self.seen.lock().is_set_back
+    }
+
+    /// Records whether the data directory of the peer is set back, and logs it when that begins.
+    pub(crate) fn note_set_back(&self, is_set_back: bool) {
+        let before = std::mem::replace(&mut self.seen.lock().is_set_back, is_set_back);
+        if is_set_back && !before {
+            tracing::error!("{}", set_back_reason(self.peer));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn durable(term: u64, index: LogIndex) -> Durable {
+        let index = Some(index);
+        Durable { term, index }
+    }
+
+    #[test]
+    fn a_lost_vote_and_a_lost_entry_are_both_noticed() {
+        let witness = Witness::new(2);
+        witness.note_durable(durable(3, 10));
+        witness.note_durable(durable(2, 39));
+        let most = witness.note_durable(Durable::default());
+        assert!(durable(3, 39).covers(most));
+        assert!(!durable(2, 50).covers(most));
+        assert!(!durable(4, 38).covers(most));
+    }
+
+    #[test]
+    fn an_acknowledgement_counts_only_in_its_term() {
+        let witness = Witness::new(2);
+        witness.note_acknowledged(1, 39);
+        assert!(witness.has_acknowledged(1, 39));
+        assert!(!witness.has_acknowledged(1, 40));
+        assert!(!witness.has_acknowledged(3, 20));
+        witness.note_acknowledged(3, 15);
+        assert!(!witness.has_acknowledged(3, 20));
+    }
+}

@@ -1,0 +1,198 @@
+//! Detects a member whose data directory was set back to an earlier copy, such as a snapshot of its virtual machine.
+//!
+//! Raft assumes that a node forgets neither a vote nor an entry that it has acknowledged. A node that does can help to elect
+//! a second leader in one term, or a leader that lacks committed entries. So it leaves the cluster, like a node that has lost
+//! its disk. The directory itself looks intact, and only other nodes can tell:
+//!
+//! - Each member regularly tells all others what it has on its disk, and they answer with the most that they have seen it
+//!   have ([`Witness`]). A node that starts does so before it votes or accepts entries.
+//! - A heartbeat names the last entry that its receiver has acknowledged. A conflict shows both nodes that the entry is lost,
+//!   even if one of them runs an older build.
+//!
+//! Witnesses keep nothing on disk. So a cluster can start from copies of all its directories that were taken at different times.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use openraft::async_runtime::WatchReceiver;
+
+use super::node::RaftNode;
+use super::peers::{ControlLane, ControlRequest, ControlResponse, Durable, Witness};
+use super::view::ClusterView;
+use rkv_types::NodeId;
+
+/// The pause between two reports to the other members.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a member may take to answer a report. A silent member delays the start of a node by this.
+const REPORT_DEADLINE: Duration = Duration::from_secs(1);
+
+/// What a node knows about its own data directory.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Directory {
+    /// The other members have not been asked yet.
+    #[default]
+    Unchecked,
+    /// No member has seen it have more.
+    Current,
+    /// This is final.
+    SetBack,
+}
+
+/// What has happened to a node that was set back, and the remedy.
+pub fn set_back_reason(id: NodeId) -> String {
+    format!(
+        "the data directory of node {id} was set back: it lacks log entries or votes that the node had confirmed, so the \
+         node must not take part any more. Run `rkv node rm {id}`, then start it with a new --id, an empty --data-dir and \
+         --join. If the other voters are not a majority even when all of them run, use `rkvd recover` on one of them"
+    )
+}
+
+impl RaftNode {
+    /// Waits until the other members have been asked once, and returns whether this node may vote and accept entries.
+    pub async fn may_take_part(&self) -> bool {
+        let mut directory = self.directory.subscribe();
+        let checked = directory.wait_for(|it| *it != Directory::Unchecked).await;
+        checked.is_ok_and(|it| *it == Directory::Current)
+    }
+
+    /// Waits until this node finds that its data directory was set back.
+    pub async fn wait_set_back(&self) {
+        let mut directory = self.directory.subscribe();
+        // Fails only without a sender, which this node keeps.
+        let _ = directory.wait_for(|it| *it == Directory::SetBack).await;
+    }
+
+    /// From now on this node does not vote, stand for election or accept entries.
+    pub fn declare_set_back(&self) {
+        self.directory.send_replace(Directory::SetBack);
+    }
+
+    pub(super) fn is_set_back(&self) -> bool {
+        *self.directory.borrow() == Directory::SetBack
+    }
+
+    /// Tells the other members that this node was set back, so that their logs and status show it.
+    pub async fn announce_set_back(&self) {
+        self.report_to_members(true).await;
+    }
+
+    /// Compares the data directory with what the other members have seen of it, until it turns out to be set back.
+    pub async fn watch_directory(self: Arc<Self>) {
+        while !self.is_set_back() {
+            let seen = match self.removal() {
+                None => self.report_to_members(false).await,
+                Some(_) => Vec::new(),
+            };
+            // Read after the answers, which may include the latest acknowledgements. The metrics could lag behind those.
+            let last = self
+                .raft
+                .with_raft_state(|state| state.log_ids.last().map(|id| id.index));
+            let Ok(index) = last.await else {
+                // Raft has stopped, so there is nothing left to guard.
+                self.pass_first_check();
+                return;
+            };
+            let own = Durable {
+                index,
+                ..self.durable()
+            };
+            if let Some(seen) = seen.into_iter().find(|seen| !own.covers(*seen)) {
+                tracing::warn!(?own, ?seen, "a member has seen this node store more");
+                self.declare_set_back();
+                return;
+            }
+            self.pass_first_check();
+            tokio::time::sleep(REPORT_INTERVAL).await;
+        }
+    }
+
+    fn pass_first_check(&self) {
+        self.directory.send_if_modified(|directory| {
+            let is_first = *directory == Directory::Unchecked;
+            if is_first {
+                *directory = Directory::Current;
+            }
+            is_first
+        });
+    }
+
+    /// Returns what the members that answer have seen this node store. Older builds do not know the request.
+    async fn report_to_members(&self, is_set_back: bool) -> Vec<Durable> {
+        let view = self.view();
+        let request = ControlRequest::Report {
+            durable: self.durable(),
+            is_set_back,
+        };
+        let lanes = self.other_members(&view);
+        for lane in &lanes {
+            note_replicated(&view, &lane.witness);
+        }
+        let calls = lanes
+            .iter()
+            .map(|lane| lane.call(request.clone(), REPORT_DEADLINE));
+        let answers = join_all(calls).await.into_iter();
+        let seen = answers.filter_map(|answer| match answer {
+            Ok(ControlResponse::Seen(seen)) => Some(seen),
+            _ => None,
+        });
+        seen.collect()
+    }
+
+    /// Records the report of a member, and returns the most that this node has seen it store.
+    pub(super) fn answer_report(
+        &self,
+        from: NodeId,
+        durable: Durable,
+        is_set_back: bool,
+    ) -> Durable {
+        let view = self.view();
+        let Some(member) = view.membership().get_node(&from) else {
+            return Durable::default();
+        };
+        let witness = &self.network.control(from, member).witness;
+        note_replicated(&view, witness);
+        witness.note_set_back(is_set_back);
+        witness.note_durable(durable)
+    }
+
+    /// A warning for each member that is known to be set back.
+    pub(super) fn set_back_warnings(&self) -> Vec<String> {
+        let lanes = self.other_members(&self.view());
+        let others = lanes.iter().filter(|lane| lane.witness.is_set_back());
+        let others = others.map(|lane| lane.witness.peer);
+        let all = others.chain(self.is_set_back().then_some(self.local.id));
+        all.map(|id| format!("members: {}", set_back_reason(id)))
+            .collect()
+    }
+
+    fn other_members(&self, view: &ClusterView) -> Vec<Arc<ControlLane>> {
+        let members = view.membership().nodes();
+        let others = members.filter(|(id, _)| **id != self.local.id);
+        others
+            .map(|(id, node)| self.network.control(*id, node))
+            .collect()
+    }
+
+    /// What this node still has after any crash.
+    fn durable(&self) -> Durable {
+        let committed = self.raft.metrics().borrow_watched().local_committed;
+        let flushed = self.raft.watch_log_progress().get();
+        let both = committed.zip(flushed.and_then(|point| point.last_log_id));
+        // If their terms differ, the disk may still have entries that the leader is replacing.
+        let both =
+            both.filter(|(one, other)| one.committed_leader_id() == other.committed_leader_id());
+        Durable {
+            term: self.log.vote().map_or(0, |vote| vote.leader_id.term),
+            index: both.map(|(committed, flushed)| committed.index.min(flushed.index)),
+        }
+    }
+}
+
+/// On the leader, records the committed entries that a member has acknowledged. That is more recent than its reports.
+fn note_replicated(view: &ClusterView, witness: &Witness) {
+    let committed = view.metrics.local_committed.map(|id| id.index);
+    let index = view.matched(witness.peer).min(committed);
+    witness.note_durable(Durable { term: 0, index });
+}

@@ -1,0 +1,148 @@
+//! A node whose data directory was set back has forgotten votes and entries, so it must not take part any more.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rkv_tests::command_line::{addresses, said};
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Cluster, NodeSpec, assert_exit, run_program};
+
+async fn copy_folder(from: &Path, to: &Path) {
+    let mut cp = Command::new("cp");
+    cp.arg("-a").arg(from).arg(to);
+    run_program(cp).await;
+}
+
+/// Stops a node, copies its data directory, and starts it again.
+async fn copy_of(cluster: &mut Cluster, id: u64) -> PathBuf {
+    cluster.node_mut(id).kill9();
+    let copy = cluster.folder().join(format!("copy-{id}"));
+    copy_folder(&cluster.data_dir(id), &copy).await;
+    cluster.restart(id).await;
+    copy
+}
+
+/// Returns when all running nodes have the keys.
+async fn write(cluster: &mut Cluster, prefix: &str) {
+    let leader = cluster.leader().await;
+    for n in 0..20 {
+        cluster
+            .client(leader)
+            .put(&format!("{prefix}-{n}"), "x")
+            .await;
+    }
+    cluster.assert_same_state().await;
+}
+
+async fn put_back(cluster: &mut Cluster, id: u64, copy: &Path) {
+    cluster.node_mut(id).kill9();
+    fs::remove_dir_all(cluster.data_dir(id)).expect("the data directory is there");
+    copy_folder(copy, &cluster.data_dir(id)).await;
+}
+
+async fn expect_end(cluster: &mut Cluster, id: u64) {
+    let exit = cluster.node_mut(id).exit(TIMEOUT).await;
+    let remedy = format!("rkv node rm {id}");
+    assert_exit(&exit, 1, &["was set back", &remedy, "new --id"]);
+}
+
+async fn expect_refusal(cluster: &mut Cluster, id: u64) {
+    cluster.node_mut(id).start();
+    expect_end(cluster, id).await;
+}
+
+async fn recover(cluster: &mut Cluster, id: u64) {
+    cluster.node_mut(id).kill9();
+    let mut recover = NodeSpec::bare_command();
+    recover.args(["recover", "--yes", "--data-dir"]);
+    recover.arg(cluster.data_dir(id));
+    run_program(recover).await;
+    cluster.restart(id).await;
+}
+
+#[tokio::test]
+async fn a_follower_that_was_set_back_stays_out_until_it_is_replaced() {
+    let mut cluster = Cluster::start(3).await;
+    let (leader, id) = (cluster.leader().await, cluster.follower().await);
+    let copy = copy_of(&mut cluster, id).await;
+    write(&mut cluster, "key").await;
+    put_back(&mut cluster, id, &copy).await;
+    expect_refusal(&mut cluster, id).await;
+    let problem = format!("node {id} was set back");
+    assert!(cluster.node(leader).log().contains(&problem));
+    let status = said(&addresses(&cluster), &["status"], 0).await;
+    assert_eq!(status.matches(&problem).count(), 1, "{status}");
+
+    // No other process remembers it now.
+    let others = cluster.running();
+    cluster.kill_together(&others);
+    expect_refusal(&mut cluster, id).await;
+    for other in others {
+        cluster.node_mut(other).start();
+    }
+    cluster.ready().await;
+    expect_refusal(&mut cluster, id).await;
+    let status = said(&addresses(&cluster), &["status"], 0).await;
+    assert!(status.contains(&problem), "{status}");
+
+    cluster.forget(id);
+    let nodes = addresses(&cluster);
+    said(&nodes, &["node", "rm", &id.to_string(), "--yes"], 0).await;
+    cluster.grow_to(3).await;
+    assert_eq!(cluster.client(4).keys().await.len(), 20);
+    let status = said(&nodes, &["status"], 0).await;
+    assert!(!status.contains("set back"), "{status}");
+}
+
+/// The new leader does not know what the node had acknowledged, and would simply send it the entries again.
+#[tokio::test]
+async fn it_is_noticed_if_the_leader_has_changed_meanwhile() {
+    let mut cluster = Cluster::start(3).await;
+    let (leader, id) = (cluster.leader().await, cluster.follower().await);
+    let copy = copy_of(&mut cluster, id).await;
+    write(&mut cluster, "key").await;
+    put_back(&mut cluster, id, &copy).await;
+    let client = cluster.client(leader);
+    until("the leader misses the node", TIMEOUT, async || {
+        let servers = client.servers().await;
+        check(servers.iter().any(|it| !it.reachable), || {
+            format!("{servers:?}")
+        })
+    })
+    .await;
+    let transfer = format!("/leader?id={}", cluster.follower().await);
+    client.post_until_final(&transfer, "").await.expect(200);
+    expect_refusal(&mut cluster, id).await;
+}
+
+#[tokio::test]
+async fn it_is_noticed_if_no_member_answers_at_the_start() {
+    let steady = [
+        "--election-timeout-min-ms",
+        "20000",
+        "--election-timeout-max-ms",
+        "21000",
+    ];
+    let mut cluster = Cluster::start_electing(2, &steady).await;
+    let copy = copy_of(&mut cluster, 2).await;
+    write(&mut cluster, "key").await;
+    put_back(&mut cluster, 2, &copy).await;
+    cluster.node(1).pause();
+    cluster.node_mut(2).start();
+    let client = cluster.client(2);
+    until("the node runs", TIMEOUT, async || {
+        client.passes("/livez").await
+    })
+    .await;
+    cluster.node(1).resume();
+    expect_end(&mut cluster, 2).await;
+
+    // Node 1 alone is not a majority.
+    recover(&mut cluster, 1).await;
+    assert_eq!(cluster.client(1).keys().await.len(), 20);
+    // If nothing else is left, the old copy can begin a new cluster.
+    cluster.forget(1);
+    recover(&mut cluster, 2).await;
+    assert_eq!(cluster.client(2).keys().await.len(), 0);
+}
