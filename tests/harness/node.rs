@@ -232,6 +232,11 @@ impl NodeProcess {
         self.started().status_field("VmRSS") << 10
     }
 
+    /// The most resident memory that the process has had, in bytes.
+    pub fn peak_bytes(&self) -> u64 {
+        self.started().status_field("VmHWM") << 10
+    }
+
     /// The number of open files and sockets.
     ///
     /// # Panics

@@ -1,8 +1,9 @@
-//! Small containers: a node says that it is full, and is not killed.
+//! Small containers and large commands: a node says that it is full, and is not killed.
 
 use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, until};
-use rkv_tests::{Cluster, MemoryLimit, key_path};
+use rkv_tests::{Answer, Cluster, MemoryLimit, guest, key_path};
+use serde_json::{Value, json};
 
 const MIB: usize = 1 << 20;
 
@@ -61,4 +62,44 @@ async fn a_large_answer_does_not_end_a_small_node() {
     assert!(cluster.node_mut(1).is_running());
     let some = r#"{"key":"a2V5LTE="}"#;
     client.post("/v3/kv/range", some).await.expect(200);
+}
+
+/// Sends a command to the machine `rows`. Also returns by how many MiB the node's peak memory has grown.
+async fn measured(cluster: &mut Cluster, command: Value) -> (Answer, u64) {
+    let (client, before) = (cluster.client(1), cluster.node_mut(1).peak_bytes());
+    let answer = client.post("/machines/rows/apply", command.to_string());
+    let answer = answer.await;
+    let peak = cluster.node_mut(1).peak_bytes();
+    (answer, peak.saturating_sub(before) >> 20)
+}
+
+/// The command was refused only after the process had grown by a gigabyte.
+#[tokio::test]
+async fn a_command_far_beyond_its_quota_takes_little_memory() {
+    let mut cluster = Cluster::start(1).await;
+    let (client, limits) = (cluster.client(1), "&quota_mb=1&memory_mb=16");
+    let rows = guest("rkv-rows-stored");
+    client.add_machine("rows", rows, limits).await;
+    let add = json!({ "add": { "rows": 1_000, "bytes": 1_000_000 } });
+    let (answer, grown) = measured(&mut cluster, add).await;
+    answer.expect(507);
+    assert!(grown < 100, "{grown} MiB");
+}
+
+/// Each deleted value stayed in memory until the next cut.
+#[tokio::test]
+async fn deleting_large_values_does_not_take_their_size_in_memory() {
+    let mut cluster = Cluster::start(1).await;
+    let (client, rows) = (cluster.client(1), guest("rkv-rows-stored"));
+    client.add_machine("rows", rows, "&quota_mb=400").await;
+    // Each of these is followed by a cut.
+    for _ in 0..8 {
+        let add = json!({ "add": { "rows": 36, "bytes": 1_000_000 } });
+        measured(&mut cluster, add).await.0.expect(200);
+    }
+    cluster.restart_with(1, None).await;
+    measured(&mut cluster, json!("note")).await.0.expect(200);
+    let (answer, grown) = measured(&mut cluster, json!({ "remove": { "rows": 288 } })).await;
+    answer.expect(200);
+    assert!(grown < 220, "{grown} MiB");
 }

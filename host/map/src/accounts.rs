@@ -16,6 +16,9 @@ const PAIR_BYTES: u64 = 32;
 /// The size at which a map gives up its former state, in bytes.
 pub const MAX_FORMER_BYTES: u64 = 256 << 20;
 
+/// The number of changed keys beyond which a bounded map gives up its former state. A rollback has them all in memory.
+pub(crate) const MAX_FORMER_PAIRS: u64 = 1_000_000;
+
 /// The key of the module as the file has it.
 pub(crate) fn live_key(key: &[u8]) -> Vec<u8> {
     [&[LIVE], key].concat()

@@ -1,12 +1,21 @@
 //! A map that is written.
 
+mod gaps;
+mod journal;
+#[cfg(test)]
+mod tests;
+
 use std::fmt;
 use std::ops::Bound::{Excluded, Included};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use crate::accounts::{FORMER, MAX_FORMER_BYTES, former_key, live_key};
-use crate::view::Layer;
+use gaps::Gaps;
+use journal::Journal;
+
+use crate::accounts::{FORMER, MAX_FORMER_BYTES, MAX_FORMER_PAIRS, former_key, live_key};
+use crate::view::{Layer, memory_of};
 use crate::{Accounts, Cut, Data, Former, Head, MapError, MapFile, Span, Undo, View};
 
 /// The memory of writes from which a cut is due. Results depend on where cuts are, so a change needs a log version.
@@ -18,9 +27,16 @@ pub struct Map {
     below: Below,
     /// The writes since the last cut.
     top: Layer,
-    accounts: Accounts,
-    /// How to take back those.
+    /// What those count towards the next cut, including the ones that were replaced or undone.
+    written_bytes: u64,
+    /// Takes them back for a dry run.
     undo: Undo,
+    /// Takes back those since the last mark.
+    journal: Option<Journal>,
+    accounts: Accounts,
+    gaps: Gaps,
+    replaced_bytes: u64,
+    is_bounded: bool,
     /// The last key that was read from below, since it is mostly written next.
     last_read: Option<Note>,
 }
@@ -47,7 +63,7 @@ impl fmt::Debug for Note {
     }
 }
 
-/// A moment since the last cut, to which a map can be set back.
+/// The beginning of a transaction.
 #[derive(Debug, Clone, Copy)]
 pub struct Mark {
     notes: usize,
@@ -91,7 +107,33 @@ impl Map {
 
     /// Whether so much was written since the last cut that the next one is due. The same for the same writes.
     pub fn needs_cut(&self) -> bool {
-        self.top.bytes >= CUT_BYTES
+        self.written_bytes >= CUT_BYTES
+    }
+
+    /// Notes the time that commands have taken. It limits how far flushes may fall behind, and decides no result.
+    pub fn add_apply_time(&mut self, time: Duration) {
+        self.top.apply_time += time;
+    }
+
+    /// Sets whether the limits of log version 10 apply from now on.
+    pub fn set_bounded(&mut self, is_bounded: bool) {
+        self.is_bounded = is_bounded;
+    }
+
+    /// Whether the limits of log version 10 apply.
+    pub fn is_bounded(&self) -> bool {
+        self.is_bounded
+    }
+
+    /// The memory of the keys that were changed since the last mark, with their new values. Does not include the former
+    /// state. The same for the same writes.
+    pub fn held_bytes(&self) -> u64 {
+        self.journal.as_ref().map_or(0, |it| it.held_bytes)
+    }
+
+    /// A running total of the old values that [`Self::set`] had to read, in bytes. Grows alike for the same writes.
+    pub fn replaced_bytes(&self) -> u64 {
+        self.replaced_bytes
     }
 
     /// Asked anew each time: a map that is not used must not keep an old commit.
@@ -134,22 +176,28 @@ impl Map {
         span: Span<'_>,
         visit: impl FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), MapError> {
-        self.below().scan_below(Some(&self.top), span, visit)
+        self.gaps.scan((&self.below(), &self.top), span, visit)
     }
 
     /// Sets or deletes a key, and returns what it was.
     pub fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Option<Data>, MapError> {
         let old = self.write(&live_key(key), value)?;
+        self.replaced_bytes += old.as_ref().map_or(0, |old| old.len() as u64);
         if let Some(former) = self.accounts.former.filter(|_| old.as_deref() != value) {
-            let (key, now) = (former_key(former.since, key), tagged(value));
-            match self.read(&key)? {
+            let key = former_key(former.since, key);
+            let first = self.read(&key)?;
+            self.replaced_bytes += first.as_ref().map_or(0, |first| first.len() as u64);
+            match &first {
                 None => self.write(&key, Some(&tagged(old.as_deref())))?,
                 // So keys that come and go, as those of a queue, cost nothing.
-                Some(first) if *first == *now => self.write(&key, None)?,
+                Some(first) if untagged(first) == value => self.write(&key, None)?,
                 Some(_) => None,
             };
+            // A former state that had more keys before the map was bounded is not given up for that.
+            let is_one_too_many =
+                self.is_bounded && first.is_none() && former.tally.pairs == MAX_FORMER_PAIRS;
             let is_large = |it: &mut Former| it.tally.used_bytes() > MAX_FORMER_BYTES;
-            self.accounts.former.take_if(is_large);
+            (self.accounts.former).take_if(|it| is_one_too_many || is_large(it));
         }
         Ok(old)
     }
@@ -166,14 +214,25 @@ impl Map {
                 tally.replace(key, old.as_deref(), value);
             }
             self.undo.note(key, old.as_deref());
+            self.written_bytes += memory_of(key, value);
+            if old.is_none() {
+                self.gaps.fill(key);
+            }
             let known = self.last_read.take_if(|it| *it.0 == *key);
             let key = known.map_or_else(|| key.into(), |Note(key, _)| key);
-            self.top.write(key, value.map(Data::from));
-            if let Some(file) = self.file() {
-                file.uncut_bytes.store(self.top.bytes, Ordering::Relaxed);
+            match &mut self.journal {
+                Some(journal) => journal.write(&mut self.top, key, old.as_deref(), value),
+                None => drop(self.top.write(key, value.map(Data::from))),
             }
+            self.publish_uncut_bytes();
         }
         Ok(old)
+    }
+
+    fn publish_uncut_bytes(&self) {
+        if let Some(file) = self.file() {
+            file.uncut_bytes.store(self.top.bytes, Ordering::Relaxed);
+        }
     }
 
     /// Sets when the module wants to run next.
@@ -190,25 +249,31 @@ impl Map {
         self.accounts = accounts;
     }
 
-    /// The present moment.
-    pub fn mark(&self) -> Mark {
+    /// Begins a transaction, which lasts until the next mark or cut.
+    pub fn mark(&mut self) -> Mark {
+        self.journal = Some(Journal::default());
         Mark {
             notes: self.undo.count(),
             accounts: self.accounts,
         }
     }
 
-    /// Takes back all since a mark. There must have been no cut in between.
+    /// Takes back the present transaction, which has begun at `mark`.
     pub fn undo(&mut self, mark: Mark) {
-        let newer = self.undo.count() - mark.notes;
-        self.top.write_all(self.undo.newest_first().take(newer));
+        let journal = self.journal.take().expect("a transaction has begun");
+        self.written_bytes += journal.undo_bytes;
+        journal.undo(&mut self.top, |key| self.gaps.fill(key));
+        self.publish_uncut_bytes();
         self.undo.truncate(mark.notes);
         (self.accounts, self.last_read) = (mark.accounts, None);
     }
 
-    /// Takes back the newest writes.
+    /// Takes back the writes between the last two cuts.
     pub fn take_back(&mut self, undo: &Undo) {
-        self.top.write_all(undo.newest_first());
+        for (key, old) in undo.newest_first() {
+            self.top.write(key.into(), old.map(Data::from));
+        }
+        self.gaps.clear();
         (self.accounts, self.last_read) = (undo.before, None);
     }
 
@@ -243,7 +308,7 @@ impl Map {
         };
         let bounds = (Included(&start[..]), Excluded(&end[..]));
         self.view().scan_file(None, bounds, false, |key, first| {
-            result = self.set(&key[start.len()..], first.strip_prefix(&[1]));
+            result = self.set(&key[start.len()..], untagged(first));
             result.is_ok()
         })?;
         self.accounts.wake_ms = former.wake_ms;
@@ -265,19 +330,26 @@ impl Map {
         self.file().map(MapFile::last_cut)
     }
 
-    /// Hands the writes since the last cut to the file, and returns what takes them back. Without a head, the file cannot
-    /// be opened again until a later cut has one. Waits only if too much is not flushed yet.
-    pub fn cut(&mut self, head: Option<Head>) -> Result<Undo, MapError> {
+    /// Hands the writes since the last cut to the file. Without a head, the file cannot be opened again until a later cut
+    /// has one. Waits only if too much is not flushed yet.
+    ///
+    /// Returns what takes the writes back, unless they have replaced too much to keep that in memory.
+    pub fn cut(&mut self, head: Option<Head>) -> Result<Option<Undo>, MapError> {
         let undo = std::mem::replace(&mut self.undo, Undo::after(self.accounts));
-        match &self.below {
-            Below::File(file) => file.add(std::mem::take(&mut self.top), self.accounts, head)?,
-            Below::Fixed(_) => self.top.bytes = 0,
+        (self.written_bytes, self.journal) = (0, None);
+        self.gaps.clear();
+        if let Below::File(file) = &self.below {
+            file.add(std::mem::take(&mut self.top), self.accounts, head)?;
         }
-        Ok(undo)
+        Ok(undo.is_complete().then_some(undo))
     }
 }
 
 /// A value or its absence, as a value.
 fn tagged(value: Option<&[u8]>) -> Vec<u8> {
     value.map_or(vec![0], |value| [&[1], value].concat())
+}
+
+fn untagged(tagged: &[u8]) -> Option<&[u8]> {
+    tagged.strip_prefix(&[1])
 }

@@ -1,4 +1,4 @@
-//! What takes back writes.
+//! Takes a copy of a map back to an earlier cut, for dry runs.
 
 use std::fmt;
 
@@ -11,6 +11,9 @@ const NOTE_BYTES: usize = 64;
 /// Below the size from which the allocator maps memory: larger buffers make it keep more of what is freed.
 const BLOCK_BYTES: usize = 64 << 10;
 
+/// The memory of the notes between two cuts. Further notes are not kept.
+const MAX_BYTES: usize = 32 << 20;
+
 /// What takes back the writes between two cuts.
 ///
 /// Notes share blocks: commands wait while this is dropped, and to free each note by itself takes up to 100 ms.
@@ -20,6 +23,10 @@ pub struct Undo {
     /// None is without notes.
     blocks: Vec<Block>,
     count: usize,
+    /// The capacity of all blocks.
+    block_bytes: usize,
+    /// The number of notes after those in the blocks, for which there was no room.
+    missing: usize,
 }
 
 struct Block {
@@ -51,12 +58,16 @@ impl Undo {
 
     /// Its memory in bytes.
     pub fn bytes(&self) -> usize {
-        let data: usize = self.blocks.iter().map(|block| block.data.capacity()).sum();
-        data + self.count * NOTE_BYTES
+        self.block_bytes + self.count * NOTE_BYTES
+    }
+
+    /// Whether it has a note for every write.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.missing == 0
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.count
+        self.count + self.missing
     }
 
     pub(crate) fn note(&mut self, key: &[u8], old: Option<&[u8]>) {
@@ -65,10 +76,16 @@ impl Undo {
             (key.len(), old.map(<[u8]>::len)),
         );
         let bytes = parts[0].len() + parts[1].len();
+        let capacity = bytes.max(BLOCK_BYTES);
+        if !self.is_complete() || self.bytes() + capacity + NOTE_BYTES > MAX_BYTES {
+            self.missing += 1;
+            return;
+        }
         let has_room = |block: &mut Block| block.data.capacity() - block.data.len() >= bytes;
-        let mut block = self.blocks.pop_if(has_room).unwrap_or_else(|| Block {
-            data: Vec::with_capacity(bytes.max(BLOCK_BYTES)),
-            lengths: Vec::new(),
+        let mut block = self.blocks.pop_if(has_room).unwrap_or_else(|| {
+            let (data, lengths) = (Vec::with_capacity(capacity), Vec::new());
+            self.block_bytes += data.capacity();
+            Block { data, lengths }
         });
         parts.iter().for_each(|it| block.data.extend_from_slice(it));
         block.lengths.push(lengths);
@@ -78,13 +95,15 @@ impl Undo {
 
     /// Forgets all notes but the first `count`.
     pub(crate) fn truncate(&mut self, count: usize) {
+        self.missing = self.missing.min(count.saturating_sub(self.count));
         while self.count > count
             && let Some(block) = self.blocks.last_mut()
             && let Some((key, old)) = block.lengths.pop()
         {
             let end = block.data.len() - key - old.unwrap_or(0);
             block.data.truncate(end);
-            self.blocks.pop_if(|block| block.lengths.is_empty());
+            let empty = self.blocks.pop_if(|block| block.lengths.is_empty());
+            self.block_bytes -= empty.map_or(0, |block| block.data.capacity());
             self.count -= 1;
         }
     }

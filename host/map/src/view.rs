@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Bound::{Excluded, Included};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::accounts::{FORMER, live_key};
 use crate::tree::{Bounds, Reader};
@@ -23,22 +24,56 @@ pub struct Span<'a> {
     pub backwards: bool,
 }
 
+impl Span<'_> {
+    /// Its start and its end as the file has keys.
+    pub(crate) fn file_keys(&self) -> (Vec<u8>, Vec<u8>) {
+        (
+            live_key(self.start),
+            self.end.map_or(vec![FORMER], live_key),
+        )
+    }
+}
+
+/// What a scan finds at a key.
+pub(crate) enum Found<'a> {
+    Value(&'a [u8]),
+    /// A layer deletes the key. The tree may still have a value of `old_bytes`.
+    Deleted {
+        old_bytes: usize,
+    },
+}
+
+/// The memory of a write in a layer. Cuts depend on it, so a change needs a log version.
+pub(crate) fn memory_of(key: &[u8], value: Option<&[u8]>) -> u64 {
+    (key.len() + value.map_or(0, <[u8]>::len)) as u64 + WRITE_BYTES
+}
+
 /// Writes that the tree does not have yet. `None` deletes a key.
 #[derive(Clone, Default)]
 pub(crate) struct Layer {
     pub(crate) writes: BTreeMap<Data, Option<Data>>,
-    /// Of all writes, also those that were replaced.
+    /// Their memory.
     pub(crate) bytes: u64,
+    /// How long their commands took on this node. A start after a crash takes as long to apply them again.
+    pub(crate) apply_time: Duration,
 }
 
 impl Layer {
-    pub(crate) fn write(&mut self, key: Data, value: Option<Data>) {
-        self.bytes += (key.len() + value.as_ref().map_or(0, |it| it.len())) as u64 + WRITE_BYTES;
-        self.writes.insert(key, value);
+    /// Returns the earlier write to the key.
+    pub(crate) fn write(&mut self, key: Data, value: Option<Data>) -> Option<Option<Data>> {
+        self.bytes += memory_of(&key, value.as_deref());
+        let earlier = self.writes.insert(Arc::clone(&key), value)?;
+        self.bytes -= memory_of(&key, earlier.as_deref());
+        Some(earlier)
     }
 
-    pub(crate) fn write_all<'a>(&mut self, writes: impl Iterator<Item = Write<'a>>) {
-        writes.for_each(|(key, value)| self.write(key.into(), value.map(Data::from)));
+    /// Puts back what [`Self::write`] has returned.
+    pub(crate) fn restore(&mut self, key: Data, earlier: Option<Option<Data>>) {
+        if let Some(value) = earlier {
+            self.write(key, value);
+        } else if let Some(value) = self.writes.remove(&key) {
+            self.bytes -= memory_of(&key, value.as_deref());
+        }
     }
 }
 
@@ -76,9 +111,16 @@ impl View {
     pub fn scan(
         &self,
         span: Span<'_>,
-        visit: impl FnMut(&[u8], &[u8]) -> bool,
+        mut visit: impl FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), MapError> {
-        self.scan_below(None, span, visit)
+        let (start, end) = span.file_keys();
+        if start >= end {
+            return Ok(());
+        }
+        let bounds = (Included(&start[..]), Excluded(&end[..]));
+        self.scan_file(None, bounds, span.backwards, |key, value| {
+            visit(&key[1..], value)
+        })
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Data>, MapError> {
@@ -90,26 +132,6 @@ impl View {
         }
     }
 
-    /// As [`Self::scan`], with one more layer.
-    pub(crate) fn scan_below(
-        &self,
-        top: Option<&Layer>,
-        span: Span<'_>,
-        mut visit: impl FnMut(&[u8], &[u8]) -> bool,
-    ) -> Result<(), MapError> {
-        let (start, end) = (
-            live_key(span.start),
-            span.end.map_or(vec![FORMER], live_key),
-        );
-        if start >= end {
-            return Ok(());
-        }
-        let bounds = (Included(&start[..]), Excluded(&end[..]));
-        self.scan_file(top, bounds, span.backwards, |key, value| {
-            visit(&key[1..], value)
-        })
-    }
-
     /// Visits keys as the file has them.
     pub(crate) fn scan_file(
         &self,
@@ -118,25 +140,48 @@ impl View {
         backwards: bool,
         mut visit: impl FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), MapError> {
+        self.scan_all(top, bounds, backwards, |key, found| match found {
+            Found::Value(value) => visit(key, value),
+            Found::Deleted { .. } => true,
+        })
+    }
+
+    /// As [`Self::scan_file`], but also visits the keys that layers delete.
+    pub(crate) fn scan_all(
+        &self,
+        top: Option<&Layer>,
+        bounds: Bounds<'_>,
+        backwards: bool,
+        mut visit: impl FnMut(&[u8], Found<'_>) -> bool,
+    ) -> Result<(), MapError> {
+        let mut visit = |key: &[u8], value: Option<&[u8]>, old_bytes: usize| {
+            visit(
+                key,
+                value.map_or(Found::Deleted { old_bytes }, Found::Value),
+            )
+        };
         let layers = self.layers.iter().map(|layer| &**layer).chain(top);
         let mut writes = merged(layers, bounds, backwards).peekable();
         let mut beneath = |key: &[u8], value: &[u8]| {
             let is_earlier = |(written, _): &Write<'_>| precedes(written, key, backwards);
             while let Some((written, value)) = writes.next_if(is_earlier) {
-                if value.is_some_and(|value| !visit(written, value)) {
+                if !visit(written, value, 0) {
                     return false;
                 }
             }
             let replaced = writes.next_if(|(written, _)| *written == key);
-            let value = replaced.map_or(Some(value), |(_, value)| value);
-            value.is_none_or(|value| visit(key, value))
+            visit(
+                key,
+                replaced.map_or(Some(value), |(_, new)| new),
+                value.len(),
+            )
         };
         let goes_on = match &self.tree {
             Some(tree) => tree.scan(bounds, backwards, &mut beneath)?,
             None => true,
         };
         if goes_on {
-            writes.all(|(key, value)| value.is_none_or(|value| visit(key, value)));
+            writes.all(|(key, value)| visit(key, value, 0));
         }
         Ok(())
     }

@@ -114,6 +114,8 @@ pub enum Rules {
     /// Writing a state, and a command that has found no memory, get a heap of their own with room to spare. The fuel for
     /// writing and reading a state grows with it.
     Roomy,
+    /// As [`Self::Roomy`]. In addition, the host's memory and work for a call of a stored machine are limited.
+    Bounded,
 }
 
 /// Why a state is opened.
@@ -125,6 +127,15 @@ pub enum Opening {
     Resumption,
 }
 
+impl Opening {
+    fn rules(self) -> Rules {
+        match self {
+            Self::Activation(rules, _) => rules,
+            Self::Resumption => Rules::Roomy,
+        }
+    }
+}
+
 /// Gives a module a saved state, or an empty one.
 pub fn open(
     setup: Setup,
@@ -134,7 +145,8 @@ pub fn open(
     if setup.module.description().stored {
         return Ok(Box::new(Stored::open(setup, saved, opening)?));
     }
-    let saved = saved.map(|saved| stored::for_memory(saved, setup.limits.memory_bytes));
+    let saved =
+        saved.map(|saved| stored::for_memory(saved, setup.limits.memory_bytes, opening.rules()));
     Ok(Box::new(Memory::open(setup, saved.transpose()?, opening)?))
 }
 

@@ -127,6 +127,13 @@ pub(super) fn start(
     limits: &Limits,
 ) -> Result<(Store<StoreData>, Instance), StartError> {
     let state = StoreData::new(module, messages.clone(), limits);
+    instantiate(pre, state)
+}
+
+fn instantiate(
+    pre: &InstancePre<StoreData>,
+    state: StoreData,
+) -> Result<(Store<StoreData>, Instance), StartError> {
     let mut store = Store::new(pre.engine(), state);
     store.limiter(|state| &mut state.limiter);
     store.set_hostcall_fuel(MAX_RESPONSE_BYTES);
@@ -135,10 +142,11 @@ pub(super) fn start(
     let instance = store
         .set_fuel(CHUNK_FUEL)
         .and_then(|()| pre.instantiate(&mut store));
+    let limiter = &store.data().limiter;
+    limiter.check_system().map_err(StartError::Fault)?;
     let instance = instance.map_err(|error| {
         // wasmtime has no error type for a memory that is too large from the start.
-        let refused = store.data().limiter.refused();
-        StartError::Fault(if refused {
+        StartError::Fault(if limiter.refused() {
             Fault::Memory
         } else {
             Fault::classify(&error, false)
@@ -211,5 +219,26 @@ impl From<RawFailure> for Failure {
             code: raw.code,
             message,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wasmtime::ResourceLimiter;
+    use wasmtime::component::Component;
+
+    use super::*;
+
+    #[test]
+    fn a_start_during_which_the_system_refuses_memory_is_an_error_of_the_node() {
+        let engine = wasmtime::Engine::new(wasmtime::Config::new().consume_fuel(true)).unwrap();
+        let empty = Component::new(&engine, b"\0asm\x0d\0\x01\0").unwrap();
+        let pre = Linker::new(&engine).instantiate_pre(&empty).unwrap();
+        let state = || StoreData::new(ModuleId::default(), Messages::default(), &Limits::DEFAULT);
+        assert!(instantiate(&pre, state()).is_ok());
+        let (mut refused, error) = (state(), wasmtime::Error::msg("mprotect failed"));
+        refused.limiter.memory_grow_failed(error).unwrap();
+        let started = instantiate(&pre, refused);
+        assert!(matches!(started, Err(StartError::Fault(Fault::Node(_)))));
     }
 }

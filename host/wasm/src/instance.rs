@@ -326,6 +326,9 @@ impl Instance {
             .and_then(|()| run(store, fsm.rkv_fsm_state_machine()));
         let left = store.get_fuel().unwrap_or(fuel);
         self.fuel_burnt = self.fuel_burnt.saturating_add(fuel.saturating_sub(left));
+        if let Err(fault) = store.data().limiter.check_system() {
+            return Err(self.poison(fault));
+        }
         result.map_err(|error| {
             let fault = Fault::classify(&error, self.memory_refused());
             self.poison(fault)

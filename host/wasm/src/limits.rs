@@ -4,6 +4,8 @@ use wasmtime::{ResourceLimiter, Result};
 
 use rkv_types::Limits;
 
+use super::trap::Fault;
+
 /// The maximum number of core instances in a component. A Rust guest has 4, a Python guest about
 /// 30.
 const CORE_INSTANCES: usize = 256;
@@ -53,9 +55,13 @@ impl Limiter {
         self.refused
     }
 
-    /// Whether the system has refused memory that these limits allow.
-    pub(super) fn system_refused(&self) -> bool {
-        self.system_refused
+    /// Fails if the system has refused memory that these limits allow. Other nodes may have got that memory, so nothing
+    /// that the instance has done since is a result, not even a trap.
+    pub(super) fn check_system(&self) -> Result<(), Fault> {
+        match self.system_refused {
+            true => Err(Fault::Node("the system has no memory left".to_owned())),
+            false => Ok(()),
+        }
     }
 }
 
@@ -147,7 +153,7 @@ mod tests {
         limiter
             .memory_grow_failed(wasmtime::Error::msg("no memory"))
             .unwrap();
-        assert!(limiter.refused());
+        assert!(limiter.refused() && limiter.check_system().is_err());
     }
 
     #[test]

@@ -10,7 +10,7 @@ use rkv_wire::{Proposal, Reply};
 use super::start::Start;
 use super::stop::{Deadline, MAX_TRAPS, Stop};
 use crate::head::{Executor, Handled};
-use crate::log::Step;
+use crate::log::{Step, rules_of};
 use crate::machine::REPLAY_RUN;
 
 /// A module with a copy of an earlier state. Its traps are recorded nowhere.
@@ -56,7 +56,7 @@ impl Rehearsal {
         let active = start.fsm.active.as_ref().map(|active| active.module);
         // A map is the module's own only after `adopt`, which may be the first that it sees of this state.
         let opening = match setup.module.description().stored && active != Some(setup.module.id()) {
-            true => Opening::Activation(Rules::Roomy, start.fsm.now()),
+            true => Opening::Activation(rules_of(start.script.log_version()), start.fsm.now()),
             false => Opening::Resumption,
         };
         Ok(Self {

@@ -27,9 +27,10 @@ pub(crate) struct Step {
 
 /// The rules for limits at a log version.
 pub(crate) fn rules_of(log_version: u32) -> Rules {
-    match log_version >= versions::HAS_PARTS {
-        true => Rules::Roomy,
-        false => Rules::Tight,
+    match log_version {
+        versions::HAS_BOUNDS.. => Rules::Bounded,
+        versions::HAS_PARTS.. => Rules::Roomy,
+        _ => Rules::Tight,
     }
 }
 

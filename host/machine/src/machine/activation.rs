@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use rkv_state::{Opening, Saved, Setup, State, StateError, Switch};
+use rkv_state::{Opening, Rules, Saved, Setup, State, StateError, Switch};
 use rkv_types::{Failure, LogIndex, TrapKind, failpoint};
 use rkv_wasm::Context;
 use rkv_wire::{Activation, Reply, StateSource};
@@ -142,7 +142,7 @@ impl Machine {
         setup: Setup,
     ) -> Result<Next, NoSwitch> {
         let now = self.fsm.at_activation(activation, step.id, step.seed);
-        if let Some(next) = self.hand_over_map(activation, now, &setup)? {
+        if let Some(next) = self.hand_over_map(activation, (step.rules(), now), &setup)? {
             return Ok(next);
         }
         let opening = Opening::Activation(step.rules(), now);
@@ -178,7 +178,7 @@ impl Machine {
     fn hand_over_map(
         &mut self,
         activation: &Activation,
-        now: Context,
+        at: (Rules, Context),
         setup: &Setup,
     ) -> Result<Option<Next>, NoSwitch> {
         let kept = self.fsm.previous.as_deref().filter(|kept| kept.is_in_map);
@@ -194,7 +194,7 @@ impl Machine {
             goes_back: activation.state == StateSource::Previous,
             keeps: activation.keep_previous,
         };
-        stored.switch(setup.clone(), now, how)?;
+        stored.switch(setup.clone(), at, how)?;
         Ok(Some(Next {
             dropped,
             ..Next::default()

@@ -84,7 +84,7 @@ impl Machine {
         let undo = stored.cut(Some(head))?;
         let mut earlier = VecDeque::new();
         let same_module = |cuts: &Cuts| cuts.last.active_since() == self.fsm.active_since();
-        if let Some(cuts) = self.cuts.take().filter(same_module) {
+        if let Some((cuts, undo)) = self.cuts.take().filter(same_module).zip(undo) {
             earlier = cuts.earlier;
             if cuts.last.commands < self.fsm.commands {
                 let bytes = undo.bytes();

@@ -109,7 +109,7 @@ impl Machine {
             {
                 // Its client was told otherwise, so a repetition is not told this.
                 fsm.replies.truncate(last.context.index);
-                next.dropped += u64::from(rules == Rules::Roomy);
+                next.dropped += u64::from(rules != Rules::Tight);
             }
             Ok(handled.len())
         })?;

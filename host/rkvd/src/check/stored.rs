@@ -49,7 +49,7 @@ impl Check<'_> {
         Stored::open(
             self.setup.clone(),
             saved,
-            Opening::Activation(Rules::Roomy, now),
+            Opening::Activation(Rules::Bounded, now),
         )
     }
 
@@ -69,7 +69,7 @@ impl Check<'_> {
             } else if state.usage().fuel_burnt > FUEL_OF_ENTRIES * LIMITS.fuel_per_entry {
                 break;
             }
-            let outcomes = state.apply(&[entry.to_apply()], Rules::Roomy);
+            let outcomes = state.apply(&[entry.to_apply()], Rules::Bounded);
             answers.extend(outcomes.map_err(&failed)?.iter().map(Answer::of));
             let (number, found) = (entry.context.index, &answers[position]);
             if state.map().accounts().held_ms.is_some() {
@@ -186,9 +186,11 @@ pub(super) fn check(
 
     let hides_nothing = check.hides_nothing(&mut baseline);
     let moves = check.moves(&mut baseline.state);
-    let adopts = baseline
-        .state
-        .switch(check.setup.clone(), check.last(), Switch::default());
+    let adopts = baseline.state.switch(
+        check.setup.clone(),
+        (Rules::Bounded, check.last()),
+        Switch::default(),
+    );
     let steps = [
         (
             "keeps nothing in its memory from one call to the next",

@@ -325,7 +325,7 @@ impl State for Memory {
                 instance.allow(room::live(&setup.limits));
                 saved
             })?,
-            Rules::Roomy => {
+            Rules::Roomy | Rules::Bounded => {
                 let description = setup.module.description().clone();
                 Saved::of(&mut *self.freeze()?, description, setup.scratch)
             }

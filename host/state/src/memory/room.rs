@@ -22,7 +22,7 @@ pub(super) fn limited(limits: &Limits, rules: Rules) -> Allowance {
     Allowance {
         fuel_per_byte: match rules {
             Rules::Tight => 0,
-            Rules::Roomy => FUEL_PER_BYTE,
+            Rules::Roomy | Rules::Bounded => FUEL_PER_BYTE,
         },
         ..limits.into()
     }
@@ -57,7 +57,7 @@ pub(super) fn last_attempt(
     state_bytes: u64,
 ) -> Allowance {
     let mut allowance = live(limits);
-    if rules == Rules::Roomy && state_bytes <= limits.memory_bytes {
+    if rules != Rules::Tight && state_bytes <= limits.memory_bytes {
         allowance.memory_bytes = limits.memory_bytes.saturating_add(heap_bytes);
     }
     allowance

@@ -27,6 +27,8 @@ use crate::{
 // A cut is due after either of these, or when the map needs one. They decide results, so other values need a new log version.
 const CUT_COMMANDS: u64 = 32_768;
 const CUT_FUEL: u64 = 2_000_000_000;
+/// With [`Rules::Bounded`]. A start after a crash applies up to three cuts again.
+const BOUNDED_CUT_FUEL: u64 = 400_000_000;
 
 /// How often `wake` may trap in a row before the clock stands still.
 const WAKE_ATTEMPTS: u32 = 3;
@@ -61,7 +63,7 @@ type Done<T> = Result<Result<T, Failed>, StateError>;
 impl Stored {
     fn on(map: Map, setup: Setup) -> Self {
         Self {
-            access: Some(Access::new(map, setup.limits.quota_bytes)),
+            access: Some(Access::new(map, &setup.limits)),
             setup,
             for_commands: None,
             for_queries: None,
@@ -84,11 +86,15 @@ impl Stored {
 
     /// Whether a cut has to come before the next command. If the caller makes none, [`State::apply`] does.
     pub fn is_cut_due(&self) -> bool {
-        self.commands >= CUT_COMMANDS || self.fuel >= CUT_FUEL || self.map().needs_cut()
+        let max_fuel = match self.map().is_bounded() {
+            true => BOUNDED_CUT_FUEL,
+            false => CUT_FUEL,
+        };
+        self.commands >= CUT_COMMANDS || self.fuel >= max_fuel || self.map().needs_cut()
     }
 
     /// Replaces the instances, and cuts the map: see [`Map::cut`].
-    pub fn cut(&mut self, head: Option<Head>) -> Result<Undo, StateError> {
+    pub fn cut(&mut self, head: Option<Head>) -> Result<Option<Undo>, StateError> {
         (self.for_commands, self.for_queries) = (None, None);
         (self.commands, self.fuel) = (0, 0);
         Ok(self.access().map.cut(head)?)
@@ -99,33 +105,47 @@ impl Stored {
         self.access().map.drop_former();
     }
 
+    fn follow(&mut self, rules: Rules) {
+        self.access().map.set_bounded(rules == Rules::Bounded);
+    }
+
     fn check(&self) -> Result<(), StateError> {
         Ok(self.map().file().map_or(Ok(()), |file| file.check())?)
     }
 
-    /// Calls the instance for commands. Undoes the call if it fails, or grows the map beyond `quota_bytes`.
+    /// As [`Self::attempt`], but undoes a call that fails.
     fn transaction<T>(
         &mut self,
         quota_bytes: u64,
         call: impl FnOnce(&mut StoredInstance, Lent<'_>) -> Called<T>,
     ) -> Done<T> {
+        let mark = self.access().map.mark();
+        let done = self.attempt(quota_bytes, call);
+        if !matches!(done, Ok(Ok(_))) {
+            self.access().map.undo(mark);
+        }
+        done
+    }
+
+    /// Calls the instance for commands. The call also fails if it grows the map beyond `quota_bytes`.
+    fn attempt<T>(
+        &mut self,
+        quota_bytes: u64,
+        call: impl FnOnce(&mut StoredInstance, Lent<'_>) -> Called<T>,
+    ) -> Done<T> {
         let used = |this: &Self| this.map().accounts().live.used_bytes();
-        let (mark, before) = (self.map().mark(), used(self));
+        let before = used(self);
         let (called, fuel) = in_instance(&self.setup, &mut self.for_commands, |instance| {
             call(instance, &mut self.access)
         });
         self.fuel = self.fuel.saturating_add(fuel);
         self.fuel_burnt = self.fuel_burnt.saturating_add(fuel);
-        let done = match called {
+        match called {
             Ok(Ok(_)) if used(self) > quota_bytes.max(before) => {
                 Ok(Err(Failed::Trapped(TrapKind::OverQuota)))
             }
             done => done,
-        };
-        if !matches!(done, Ok(Ok(_))) {
-            self.access().map.undo(mark);
         }
-        done
     }
 
     /// Does what is due. If the module fails on that again and again, its clock stands still from `now` on.
@@ -203,11 +223,13 @@ fn in_instance<T>(
 
 impl State for Stored {
     /// Also ends after a command with which a cut is due, or the clock has stopped.
-    fn apply(&mut self, run: &[Command], _: Rules) -> Result<Vec<Outcome>, StateError> {
+    fn apply(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError> {
         self.check()?;
         if self.is_cut_due() {
             self.cut(None)?;
         }
+        // Not earlier, or new rules could make a cut due that the caller has not seen.
+        self.follow(rules);
         let (started, held_ms) = (Instant::now(), self.map().accounts().held_ms);
         let mut outcomes = Vec::with_capacity(run.len());
         for command in run {
@@ -221,7 +243,9 @@ impl State for Stored {
                 break;
             }
         }
-        self.streak.record(started.elapsed() <= SHORT_CALL);
+        let elapsed = started.elapsed();
+        self.access().map.add_apply_time(elapsed);
+        self.streak.record(elapsed <= SHORT_CALL);
         Ok(outcomes)
     }
 

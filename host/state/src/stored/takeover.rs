@@ -5,7 +5,7 @@ use rkv_types::Description;
 use rkv_wasm::Context;
 
 use super::{Stored, transfer};
-use crate::{Opening, Saved, Setup, StateError};
+use crate::{Opening, Rules, Saved, Setup, StateError};
 
 /// What happens to a map when another module takes it over.
 #[derive(Debug, Clone, Copy, Default)]
@@ -40,12 +40,15 @@ impl Stored {
     pub fn open(setup: Setup, saved: Option<Saved>, opening: Opening) -> Result<Self, StateError> {
         let map = match &saved {
             Some(saved) if saved.description().stored => copy_of(saved, &setup)?,
-            Some(saved) => transfer::restore(&setup, empty_map(&setup)?, saved)?,
+            Some(saved) => transfer::restore(&setup, empty_map(&setup)?, saved, opening.rules())?,
             None => empty_map(&setup)?,
         };
         let mut stored = Self::on(map, setup);
-        if let Opening::Activation(_, now) = opening {
+        if let Opening::Activation(rules, now) = opening {
+            stored.follow(rules);
             stored.drop_former();
+            // Never undone, since a refusal drops the map. But only the writes of a transaction are counted.
+            stored.access().map.mark();
             stored.adopt(now, saved.as_ref().map(Saved::description))?;
         }
         stored.cut(None)?;
@@ -59,8 +62,14 @@ impl Stored {
 
     /// Hands the map to another module, at the activation `now`. The old one is not called. If the new one refuses, all is
     /// as before. In both cases the caller cuts the map before the next command.
-    pub fn switch(&mut self, setup: Setup, now: Context, how: Switch) -> Result<(), StateError> {
+    pub fn switch(
+        &mut self,
+        setup: Setup,
+        (rules, now): (Rules, Context),
+        how: Switch,
+    ) -> Result<(), StateError> {
         self.check()?;
+        self.follow(rules);
         let writer = if how.goes_back { &setup } else { &self.setup };
         let before = writer.module.description().clone();
         let map = &mut self.access().map;
@@ -82,14 +91,14 @@ impl Stored {
     /// Returns what it ran with before.
     fn run_with(&mut self, setup: Setup) -> Setup {
         (self.for_commands, self.for_queries) = (None, None);
-        self.access().quota_bytes = setup.limits.quota_bytes;
+        self.access().limits = setup.limits.clone();
         std::mem::replace(&mut self.setup, setup)
     }
 
     fn adopt(&mut self, now: Context, before: Option<&Description>) -> Result<(), StateError> {
         self.access().map.hold_clock(None);
         let quota_bytes = self.setup.limits.quota_bytes;
-        let adopted = self.transaction(quota_bytes, |it, map| it.adopt(map, now, before))?;
+        let adopted = self.attempt(quota_bytes, |it, map| it.adopt(map, now, before))?;
         adopted.map_err(StateError::refused)
     }
 }

@@ -48,7 +48,7 @@ fn at(steady_ms: u64) -> Context {
 }
 
 fn activation(steady_ms: u64) -> Opening {
-    Opening::Activation(Rules::Roomy, at(steady_ms))
+    Opening::Activation(Rules::Bounded, at(steady_ms))
 }
 
 fn command(steady_ms: u64, text: &str) -> Command {
@@ -60,7 +60,7 @@ fn command(steady_ms: u64, text: &str) -> Command {
 }
 
 fn apply(state: &mut dyn State, steady_ms: u64, text: &str) -> Outcome {
-    let outcomes = state.apply(&[command(steady_ms, text)], Rules::Roomy);
+    let outcomes = state.apply(&[command(steady_ms, text)], Rules::Bounded);
     outcomes.unwrap().remove(0)
 }
 
@@ -110,12 +110,26 @@ fn a_command_that_fails_in_any_way_is_undone() {
 }
 
 #[test]
+fn the_rules_of_each_command_decide_whether_it_is_stopped_before_its_end() {
+    with_rows(|_, mut state| {
+        // It writes until its fuel ends, which is after 100 MB.
+        let fill = [command(1, r#"{"add":{"rows":1000,"bytes":1000000}}"#)];
+        let mut trap = |rules| trap_of(state.apply(&fill, rules).unwrap().remove(0).response);
+        assert_eq!(trap(Rules::Roomy), Some(TrapKind::OutOfFuel));
+        assert_eq!(trap(Rules::Bounded), Some(TrapKind::OverQuota));
+        assert_eq!(state.map().accounts().live.pairs, 0);
+    });
+}
+
+#[test]
 fn a_map_above_its_quota_can_shrink() {
     with_rows(|modules, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":10,"bytes":50000}}"#);
         let mut small = modules.stored.clone();
         small.limits.quota_bytes = 1_000;
-        state.switch(small, at(2), Switch::default()).unwrap();
+        state
+            .switch(small, (Rules::Bounded, at(2)), Switch::default())
+            .unwrap();
         let added = apply(&mut state, 3, r#"{"add":{"rows":1}}"#).response;
         assert_eq!(trap_of(added), Some(TrapKind::OverQuota));
         assert!(
@@ -148,7 +162,7 @@ fn a_query_cannot_write_and_its_trap_does_not_touch_the_instance_for_commands() 
 #[test]
 fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_cut() {
     with_rows(|modules, mut state| {
-        // Each trap counts with all its fuel, so a cut is due after twenty.
+        // Each trap counts with all its fuel, so a cut is due after four.
         let text = |number| {
             if number % 3 == 0 {
                 r#""panic""#
@@ -163,14 +177,14 @@ fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_cut(
         while expected.len() < commands.len() {
             expected.extend(
                 state
-                    .apply(&commands[expected.len()..], Rules::Roomy)
+                    .apply(&commands[expected.len()..], Rules::Bounded)
                     .unwrap(),
             );
         }
         let mut other = Stored::open(modules.stored.clone(), None, activation(0)).unwrap();
         let (mut starts, mut fuel) = (0, 0);
         for (command, expected) in commands.iter().zip(&expected) {
-            let outcomes = other.apply(std::slice::from_ref(command), Rules::Roomy);
+            let outcomes = other.apply(std::slice::from_ref(command), Rules::Bounded);
             assert_eq!(outcomes.unwrap()[0], *expected);
             if other.is_cut_due() {
                 (starts, fuel) = (starts + 1, fuel + other.usage().fuel_burnt);
@@ -179,8 +193,29 @@ fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_cut(
         }
         assert_eq!(
             (starts, fuel + other.usage().fuel_burnt),
-            (2, state.usage().fuel_burnt)
+            (12, state.usage().fuel_burnt)
         );
+    });
+}
+
+#[test]
+fn new_rules_make_a_cut_due_only_after_a_command_and_also_after_a_start() {
+    with_rows(|modules, mut state| {
+        let panic = [command(1, r#""panic""#)];
+        for _ in 0..19 {
+            state.apply(&panic, Rules::Roomy).unwrap();
+            assert!(!state.is_cut_due());
+        }
+        apply(&mut state, 2, r#""note""#);
+        assert!(state.is_cut_due());
+        state.cut(None).unwrap();
+        let started = Stored::resume(modules.stored.clone(), state.map().view().into());
+        for mut state in [state, started] {
+            for number in 1..=4 {
+                state.apply(&panic, Rules::Bounded).unwrap();
+                assert_eq!(state.is_cut_due(), number == 4);
+            }
+        }
     });
 }
 
@@ -199,7 +234,11 @@ fn a_timer_gets_three_attempts_and_then_the_clock_stands_still_until_an_activati
             assert_eq!(state.map().accounts().held_ms, Some(30));
         }
         state
-            .switch(modules.stored.clone(), at(41), Switch::default())
+            .switch(
+                modules.stored.clone(),
+                (Rules::Bounded, at(41)),
+                Switch::default(),
+            )
             .unwrap();
         assert_eq!(state.map().accounts().held_ms, None);
         assert!(state.usage().wake_ms.is_some_and(|wake_ms| wake_ms <= 41));
@@ -214,7 +253,7 @@ fn a_refused_adoption_changes_nothing_and_a_rollback_returns_to_the_former_pairs
                 goes_back,
                 keeps: true,
             };
-            state.switch(modules.stored.clone(), at(index), how)
+            state.switch(modules.stored.clone(), (Rules::Bounded, at(index)), how)
         };
         apply(&mut state, 1, r#"{"add":{"rows":5}}"#);
         let first = state.map().accounts().live;
@@ -250,7 +289,7 @@ fn a_state_moves_to_memory_and_back() {
         let take_over = |setup: &Setup, state: &mut dyn State| {
             open(
                 setup.clone(),
-                Some(state.save(Rules::Roomy).unwrap()),
+                Some(state.save(Rules::Bounded).unwrap()),
                 activation(3),
             )
         };

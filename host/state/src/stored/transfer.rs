@@ -6,7 +6,7 @@ use rkv_wasm::{Access, Halt, StoredInstance};
 
 use super::Stored;
 use crate::spool::Spool;
-use crate::{CHUNK_BYTES, Failed, Refusal, Saved, Setup, StateError};
+use crate::{CHUNK_BYTES, Failed, Refusal, Rules, Saved, Setup, StateError};
 
 /// The texts are part of the digest that nodes compare, so they must not change.
 fn refusal(message: String) -> StateError {
@@ -24,9 +24,16 @@ fn portable(setup: &Setup, which: &str) -> Result<StoredInstance, StateError> {
 }
 
 /// Fills an empty map with the snapshot of a memory machine.
-pub(super) fn restore(setup: &Setup, map: Map, saved: &Saved) -> Result<Map, StateError> {
+pub(super) fn restore(
+    setup: &Setup,
+    mut map: Map,
+    saved: &Saved,
+    rules: Rules,
+) -> Result<Map, StateError> {
     let (mut instance, quota_bytes) = (portable(setup, "new")?, setup.limits.quota_bytes);
-    let mut access = Some(Access::new(map, quota_bytes));
+    map.set_bounded(rules == Rules::Bounded);
+    map.mark();
+    let mut access = Some(Access::new(map, &setup.limits));
     let restore = instance.begin_restore(&mut access, saved.description());
     let restore = restore.map_err(StateError::halted)?;
     for chunk in saved.chunks().map(Some).chain([None]) {
@@ -44,6 +51,7 @@ pub(super) fn restore(setup: &Setup, map: Map, saved: &Saved) -> Result<Map, Sta
         if map.needs_cut() {
             map.cut(None)?;
         }
+        map.mark();
     }
     Ok(access.expect("each call gives it back").map)
 }
@@ -54,20 +62,22 @@ impl Stored {
         let instance = self.setup.module.instantiate_stored(&self.setup.limits);
         let is_portable = instance.map_err(StateError::halted)?.is_portable();
         is_portable
-            .then(|| for_memory(self.saved(), max_bytes))
+            .then(|| for_memory(self.saved(), max_bytes, Rules::Bounded))
             .transpose()
     }
 }
 
 /// A state as a memory machine reads it. A stored machine is asked for its snapshot, of at most `max_bytes`.
-pub(crate) fn for_memory(saved: Saved, max_bytes: u64) -> Result<Saved, StateError> {
+pub(crate) fn for_memory(saved: Saved, max_bytes: u64, rules: Rules) -> Result<Saved, StateError> {
     if !saved.description().stored {
         return Ok(saved);
     }
     let no_map = || Halt::Node("the stored machine that has written the state is gone".to_owned());
     let (view, setup) = saved.map().ok_or_else(no_map).map_err(StateError::halted)?;
     let mut instance = portable(&setup, "active")?;
-    let mut access = Some(Access::new(view.into(), setup.limits.quota_bytes));
+    let mut map = Map::from(view);
+    map.set_bounded(rules == Rules::Bounded);
+    let mut access = Some(Access::new(map, &setup.limits));
     let failed = |halt| match halt {
         Halt::Trap(kind) => refusal(format!(
             "the active module failed when it was asked for its state ({kind})"

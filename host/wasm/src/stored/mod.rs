@@ -1,5 +1,6 @@
 //! Instances of stored machines (`rkv:stored`), whose state is a map of the host.
 
+mod access;
 mod imports;
 
 use std::fmt;
@@ -11,9 +12,9 @@ use wasmtime::component::{
     self, ComponentNamedList, ComponentType, InstancePre, Lift, Lower, ResourceAny, TypedFunc,
 };
 
-use imports::Stop;
+pub use access::{Access, MAX_WRITTEN_BYTES};
+use access::{Call, Stop};
 pub(crate) use imports::add_imports;
-pub use imports::{Access, MAX_WRITTEN_BYTES};
 
 use crate::bindings::{
     DescriptionParam, DescriptionResult, RawContext, RawEvent, RawFailure, StartError, StoreData,
@@ -187,8 +188,9 @@ impl StoredInstance {
     /// Calls `describe`.
     pub fn describe(&mut self) -> Result<Description, Halt> {
         let describe = self.machine.describe;
-        let (described,) =
-            self.call(&mut None, false, DESCRIBE_FUEL, |it| describe.call(it, ()))?;
+        let (described,) = self.call(&mut None, Call::Read, DESCRIBE_FUEL, |it| {
+            describe.call(it, ())
+        })?;
         Ok(Description {
             stored: true,
             ..described.into()
@@ -206,7 +208,7 @@ impl StoredInstance {
             self.machine.adopt,
             self.fuel_per_call.saturating_mul(ADOPT_FACTOR),
         );
-        refusable(self.call(map, true, fuel, |store| match before {
+        refusable(self.call(map, Call::Write, fuel, |store| match before {
             Some(before) => {
                 with_description(before, |it| adopt.call(store, (now.into(), Some(it))))
             }
@@ -228,7 +230,7 @@ impl StoredInstance {
                 ..now.into()
             },
         );
-        let done = self.call(map, true, self.fuel_per_call, |it| {
+        let done = self.call(map, Call::Write, self.fuel_per_call, |it| {
             apply.call(it, (now, command))
         });
         Ok(refusable(done)?.map(|done| (done.response, events(done.events))))
@@ -237,7 +239,7 @@ impl StoredInstance {
     /// Calls `wake`.
     pub fn wake(&mut self, map: Lent<'_>, now: Context, traps: u32) -> Result<Vec<Event>, Halt> {
         let wake = self.machine.wake;
-        let woken = self.call(map, true, self.fuel_per_call, |it| {
+        let woken = self.call(map, Call::Wake, self.fuel_per_call, |it| {
             wake.call(it, (now.into(), traps))
         });
         Ok(events(woken?.0))
@@ -257,14 +259,14 @@ impl StoredInstance {
                 ..now.into()
             },
         );
-        refusable(self.call(map, false, self.fuel_per_call, |it| {
+        refusable(self.call(map, Call::Query, self.fuel_per_call, |it| {
             query.call(it, (now, request))
         }))
     }
 
     /// Begins a snapshot.
     pub fn open_snapshot(&mut self, map: Lent<'_>) -> Result<Transferring, Halt> {
-        let opened = self.transfer(map, false, |it, store| it.snapshot.call(store, ()));
+        let opened = self.transfer(map, Call::Read, |it, store| it.snapshot.call(store, ()));
         Ok(Transferring(opened?.0))
     }
 
@@ -275,7 +277,7 @@ impl StoredInstance {
         Transferring(snapshot): Transferring,
         max_bytes: u32,
     ) -> Result<Vec<u8>, Halt> {
-        match self.transfer(map, false, |it, store| {
+        match self.transfer(map, Call::Read, |it, store| {
             it.read.call(store, (snapshot, max_bytes))
         })? {
             (chunk,) if chunk.len() > max_bytes as usize => Err(Halt::Trap(TrapKind::Interface)),
@@ -289,7 +291,7 @@ impl StoredInstance {
         map: Lent<'_>,
         saved: &Description,
     ) -> Result<Transferring, Halt> {
-        let begun = self.transfer(map, true, |it, store| {
+        let begun = self.transfer(map, Call::Write, |it, store| {
             with_description(saved, |saved| it.restore.call(store, (saved,)))
         });
         Ok(Transferring(begun?.0))
@@ -302,7 +304,7 @@ impl StoredInstance {
         Transferring(restore): Transferring,
         chunk: Option<&[u8]>,
     ) -> Called<()> {
-        refusable(self.transfer(map, true, |it, store| match chunk {
+        refusable(self.transfer(map, Call::Write, |it, store| match chunk {
             Some(chunk) => it.write.call(store, (restore, chunk)),
             None => it.finish.call(store, (restore,)),
         }))
@@ -321,24 +323,24 @@ impl StoredInstance {
     fn transfer<R>(
         &mut self,
         map: Lent<'_>,
-        writes: bool,
+        call: Call,
         run: impl FnOnce(Transfer, &mut Store<StoreData>) -> wasmtime::Result<R>,
     ) -> Result<R, Halt> {
         let transfer = self.transfer.ok_or(Halt::Trap(TrapKind::Interface))?;
         let fuel = self.fuel_per_call.max(CHUNK_FUEL);
-        self.call(map, writes, fuel, |store| run(transfer, store))
+        self.call(map, call, fuel, |store| run(transfer, store))
     }
 
     /// All calls into the guest go through here.
     fn call<R>(
         &mut self,
         map: Lent<'_>,
-        writes: bool,
+        call: Call,
         fuel: u64,
         run: impl FnOnce(&mut Store<StoreData>) -> wasmtime::Result<R>,
     ) -> Result<R, Halt> {
         if let Some(access) = map {
-            access.writable_bytes = writes.then_some(MAX_WRITTEN_BYTES);
+            access.begin(call);
         }
         let store = &mut self.store;
         store.data_mut().allow_messages();
@@ -351,9 +353,7 @@ impl StoredInstance {
             .fuel_burnt
             .saturating_add(fuel - left.unwrap_or_default());
         let limiter = &store.data().limiter;
-        if limiter.system_refused() {
-            return Err(Halt::Node("the system has no memory left".to_owned()));
-        }
+        limiter.check_system()?;
         result.map_err(|error| match map.as_mut().and_then(|it| it.stop.take()) {
             Some(Stop::Map(error)) => Halt::Map(error),
             Some(Stop::Trap(kind)) => Halt::Trap(kind),

@@ -1,0 +1,173 @@
+//! The memory of writes, and the work of scans.
+
+use std::collections::BTreeSet;
+
+use fastrand::Rng;
+use tempfile::TempDir;
+
+use super::*;
+use crate::Maps;
+
+const MIB: usize = 1 << 20;
+
+fn key(number: u32) -> [u8; 4] {
+    number.to_be_bytes()
+}
+
+fn flush(map: &mut Map) {
+    map.cut(None).unwrap();
+    map.last_cut().unwrap().flushed().unwrap();
+}
+
+/// A map whose file has the keys from 0 to before `count`.
+fn filled(folder: &TempDir, count: u32, value: &[u8]) -> Map {
+    let mut map = Maps::scratch(Some(folder.path())).unwrap();
+    for number in 0..count {
+        map.set(&key(number), Some(value)).unwrap();
+    }
+    flush(&mut map);
+    map
+}
+
+fn first_keys(map: &Map, span: Span<'_>, most: usize) -> Vec<u32> {
+    let mut keys = Vec::new();
+    let read = |key: &[u8], _: &[u8]| {
+        keys.push(u32::from_be_bytes(key.try_into().unwrap()));
+        keys.len() < most
+    };
+    map.scan(span, read).unwrap();
+    keys
+}
+
+#[test]
+fn deleting_large_values_and_undoing_that_keeps_none_of_them_in_memory() {
+    let folder = TempDir::new().unwrap();
+    let mut map = filled(&folder, 48, &vec![7; MIB]);
+    let delete_all = |map: &mut Map| {
+        (0..48).for_each(|number| drop(map.set(&key(number), None).unwrap()));
+        assert!(map.top.bytes < 10_000 && map.held_bytes() < 10_000);
+        assert!(map.undo.bytes() <= 32 * MIB);
+    };
+    let mark = map.mark();
+    delete_all(&mut map);
+    map.undo(mark);
+    assert_eq!((map.top.bytes, map.undo.bytes()), (0, 0));
+    assert_eq!(map.get(&key(47)).unwrap().unwrap().len(), MIB);
+    assert!(map.cut(None).unwrap().is_some());
+    map.mark();
+    delete_all(&mut map);
+    assert!(map.cut(None).unwrap().is_none(), "notes are missing");
+}
+
+#[test]
+fn a_transaction_holds_each_changed_key_once_and_no_key_that_came_and_went() {
+    let mut map = Map::default();
+    map.mark();
+    for round in 0..100_u8 {
+        map.set(b"again", Some(&[round; 1_000])).unwrap();
+        map.set(&[round], Some(&[round; 1_000])).unwrap();
+        map.set(&[round], None).unwrap();
+    }
+    assert_eq!(map.held_bytes(), 6 + 1_000 + 192);
+    assert_eq!((map.top.writes.len(), map.top.bytes), (1, 6 + 1_000 + 100));
+}
+
+/// Nodes of different releases must cut at the same commands.
+#[test]
+fn every_write_and_its_undoing_count_towards_a_cut() {
+    let mut map = Map::default();
+    map.set(b"key", Some(&[0; 50])).unwrap();
+    let mark = map.mark();
+    map.set(b"key", Some(&[0; 20])).unwrap();
+    map.set(b"key", Some(&[0; 20])).unwrap();
+    map.set(b"key", None).unwrap();
+    assert_eq!(map.written_bytes, 3 * 104 + 50 + 20);
+    map.undo(mark);
+    assert_eq!(map.written_bytes, 5 * 104 + 2 * (50 + 20));
+}
+
+#[test]
+fn taking_the_first_or_last_pair_again_and_again_is_not_quadratic() {
+    const KEYS: u32 = 2_000;
+    for backwards in [false, true] {
+        let folder = TempDir::new().unwrap();
+        let mut map = filled(&folder, KEYS, b"value");
+        let span = Span {
+            backwards,
+            ..Span::default()
+        };
+        for round in 0..KEYS {
+            let expected = if backwards { KEYS - 1 - round } else { round };
+            // A transaction that is undone must not cost the later ones their gap.
+            let mark = map.mark();
+            map.set(&key(expected), None).unwrap();
+            first_keys(&map, span, 1);
+            map.undo(mark);
+            assert_eq!(first_keys(&map, span, 1), [expected]);
+            map.set(&key(expected), None).unwrap();
+        }
+        let passed = map.gaps.passed.load(Ordering::Relaxed);
+        assert!(passed < 30 * KEYS as usize, "passed over {passed} keys");
+    }
+}
+
+#[test]
+fn gaps_never_hide_a_pair() {
+    const KEYS: u32 = 300;
+    for seed in 0..8 {
+        let (rng, folder) = (&mut Rng::with_seed(seed), TempDir::new().unwrap());
+        let mut map = filled(&folder, KEYS, b"");
+        let mut model: BTreeSet<u32> = (0..KEYS).collect();
+        for step in 0..400 {
+            let (mark, before) = (map.mark(), model.clone());
+            for _ in 0..3 {
+                let (first, exists) = (rng.u32(..KEYS), rng.u8(..3) == 0);
+                let longest = if rng.bool() { 3 } else { 60 };
+                for number in first..first + rng.u32(1..longest) {
+                    map.set(&key(number), exists.then_some(&b""[..])).unwrap();
+                    match exists {
+                        true => model.insert(number),
+                        false => model.remove(&number),
+                    };
+                }
+                let (start, backwards) = (rng.u32(..KEYS), rng.bool());
+                let (end, most) = (rng.u32(start..2 * KEYS), rng.usize(1..40));
+                let mut expected: Vec<u32> = model.range(start..end).copied().collect();
+                if backwards {
+                    expected.reverse();
+                }
+                expected.truncate(most);
+                let span = Span {
+                    start: &key(start),
+                    end: Some(&key(end)),
+                    backwards,
+                };
+                let found = first_keys(&map, span, most);
+                assert_eq!(found, expected, "seed {seed}, step {step}");
+            }
+            match rng.u8(..100) {
+                0..30 => {
+                    map.undo(mark);
+                    model = before;
+                }
+                30..33 => drop(map.cut(None).unwrap()),
+                33 => flush(&mut map),
+                _ => {}
+            }
+        }
+    }
+}
+
+#[test]
+fn a_bounded_map_gives_up_a_former_state_of_too_many_keys() {
+    for is_bounded in [false, true] {
+        let mut map = Map::default();
+        map.set_bounded(is_bounded);
+        map.keep_former(1);
+        map.accounts.former.as_mut().unwrap().tally.pairs = MAX_FORMER_PAIRS - 1;
+        map.set(b"last", Some(b"")).unwrap();
+        assert!(map.accounts().former.is_some());
+        map.set(b"one more", Some(b"")).unwrap();
+        assert_eq!(map.accounts().former.is_none(), is_bounded);
+    }
+}

@@ -1,0 +1,312 @@
+//! What a call may do with its map, and what that costs.
+//!
+//! Fuel and limits depend on arguments and pairs, never on what is cached or flushed. So a call reaches them on all nodes
+//! or on none.
+
+use rkv_map::{Data, Map, MapError, Span};
+use rkv_types::{Limits, TrapKind};
+
+use crate::instance::MAX_RESPONSE_BYTES;
+
+// The constants of this file decide results. Other values need a new log version.
+
+const READ_FUEL: u64 = 1_000;
+const WRITE_FUEL: u64 = 2_000;
+pub(super) const PAIR_FUEL: u64 = 100;
+const BYTE_FUEL: u64 = 1;
+
+/// The host reads and hashes values that are replaced, counted or left for the next page. This many bytes cost one unit.
+const CHECKED_BYTES_PER_FUEL: u64 = 8;
+
+/// What one call may write, replace and delete, in bytes.
+pub const MAX_WRITTEN_BYTES: u64 = 1 << 30;
+
+/// The changes of a call may take twice the module's memory limit in the host, within these bounds.
+const MIN_HELD_BYTES: u64 = 256 << 20;
+const MAX_HELD_BYTES: u64 = MAX_WRITTEN_BYTES;
+
+/// Room beyond the quota for pairs that a call deletes again before it ends.
+const SCRATCH_BYTES: u64 = 32 << 20;
+
+/// Each pair of a page takes about 100 bytes of the host beside its key and value.
+const MAX_PAGE_PAIRS: usize = 1 << 18;
+
+/// The kinds of calls, by what they may do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Call {
+    /// Is not replicated, so it has the bounds at any log version.
+    Query,
+    Read,
+    Write,
+    /// Gets the most memory whatever the module's limit is, because its failure stops all timers.
+    Wake,
+}
+
+/// Why the host has ended a call.
+#[derive(Debug)]
+pub(super) enum Stop {
+    Trap(TrapKind),
+    Map(MapError),
+}
+
+impl From<MapError> for Stop {
+    fn from(error: MapError) -> Self {
+        Self::Map(error)
+    }
+}
+
+/// The result of an import, and its fuel.
+pub(super) type Charged<T> = Result<(T, u64), Stop>;
+
+/// The pairs of a scan, and whether there are more.
+pub(super) type Pairs = (Vec<(Vec<u8>, Vec<u8>)>, bool);
+
+/// The limits of a call that may write.
+#[derive(Debug, Clone, Copy)]
+struct Budget {
+    /// What is left of [`MAX_WRITTEN_BYTES`].
+    writable_bytes: u64,
+    /// The highest [`Map::held_bytes`].
+    max_held_bytes: u64,
+    /// The size of the map from which the call is not expected to return within its quota.
+    max_used_bytes: u64,
+}
+
+/// A map, and what calls may do with it.
+#[derive(Debug)]
+pub struct Access {
+    /// The map. Its owner sets a [mark](Map::mark) before a call that may write.
+    pub map: Map,
+    /// The limits of the module. The owner of the map enforces the quota when a call has ended.
+    pub limits: Limits,
+    call: Call,
+    /// `None` in a call that must not write.
+    budget: Option<Budget>,
+    pub(super) stop: Option<Stop>,
+}
+
+impl Access {
+    /// Boxed, because it moves into the instance for each call.
+    pub fn new(map: Map, limits: &Limits) -> Box<Self> {
+        Box::new(Self {
+            map,
+            limits: limits.clone(),
+            call: Call::Read,
+            budget: None,
+            stop: None,
+        })
+    }
+
+    pub(super) fn begin(&mut self, call: Call) {
+        self.call = call;
+        self.budget = matches!(call, Call::Write | Call::Wake).then(|| self.new_budget());
+    }
+
+    fn is_bounded(&self) -> bool {
+        self.call == Call::Query || self.map.is_bounded()
+    }
+
+    fn new_budget(&self) -> Budget {
+        if !self.is_bounded() {
+            return Budget {
+                writable_bytes: MAX_WRITTEN_BYTES,
+                max_held_bytes: u64::MAX,
+                max_used_bytes: u64::MAX,
+            };
+        }
+        let memory_bytes = match self.call {
+            Call::Wake => MAX_HELD_BYTES,
+            _ => (self.limits.memory_bytes.saturating_mul(2)).clamp(MIN_HELD_BYTES, MAX_HELD_BYTES),
+        };
+        let (used, quota) = (self.used_bytes(), self.limits.quota_bytes);
+        // `wake` gets a tenth more. And any call may yet delete all pairs that the map has now.
+        let allowed = quota.saturating_add(quota / 10).max(used);
+        Budget {
+            writable_bytes: MAX_WRITTEN_BYTES,
+            max_held_bytes: self.map.held_bytes() + memory_bytes,
+            max_used_bytes: allowed.saturating_add(used + SCRATCH_BYTES),
+        }
+    }
+
+    pub(super) fn used_bytes(&self) -> u64 {
+        self.map.accounts().live.used_bytes()
+    }
+
+    /// What the call may still write.
+    pub(super) fn writable_bytes(&self) -> u64 {
+        self.budget.map_or(0, |budget| {
+            let memory_bytes = budget.max_held_bytes.saturating_sub(self.map.held_bytes());
+            budget.writable_bytes.min(memory_bytes)
+        })
+    }
+
+    fn budget(&self) -> Result<Budget, Stop> {
+        self.budget.ok_or(Stop::Trap(TrapKind::ReadOnly))
+    }
+
+    /// The fuel for bytes that the host reads, but the module does not get.
+    fn check_fuel(&self, bytes: u64) -> u64 {
+        match self.is_bounded() {
+            true => bytes / CHECKED_BYTES_PER_FUEL,
+            false => 0,
+        }
+    }
+
+    pub(super) fn get(&mut self, key: &[u8]) -> Charged<Option<Data>> {
+        let value = self.map.get(key)?;
+        let bytes = key.len() + value.as_ref().map_or(0, |value| value.len());
+        Ok((value, READ_FUEL + BYTE_FUEL * bytes as u64))
+    }
+
+    pub(super) fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> Charged<()> {
+        let (mut budget, replaced) = (self.budget()?, self.map.replaced_bytes());
+        let old = self.map.set(key, value)?;
+        let written = (key.len() + value.map_or(0, <[u8]>::len)) as u64;
+        let moved = written + old.map_or(0, |old| old.len() as u64);
+        let left = budget.writable_bytes.checked_sub(moved);
+        budget.writable_bytes = left.ok_or(Stop::Trap(TrapKind::TooManyWrites))?;
+        self.budget = Some(budget);
+        if self.used_bytes() > budget.max_used_bytes {
+            return Err(Stop::Trap(TrapKind::OverQuota));
+        }
+        if self.map.held_bytes() > budget.max_held_bytes {
+            return Err(Stop::Trap(match budget.max_held_bytes < MAX_HELD_BYTES {
+                // A higher memory limit helps.
+                true => TrapKind::OutOfMemory,
+                false => TrapKind::TooManyWrites,
+            }));
+        }
+        let checked = self.check_fuel(self.map.replaced_bytes() - replaced);
+        Ok(((), WRITE_FUEL + BYTE_FUEL * written + checked))
+    }
+
+    pub(super) fn scan(&self, span: Span<'_>, max_pairs: u32, max_bytes: u32) -> Charged<Pairs> {
+        let max_bytes = MAX_RESPONSE_BYTES.min(max_bytes as usize);
+        let max_pairs = match self.is_bounded() {
+            true => MAX_PAGE_PAIRS.min(max_pairs as usize),
+            false => max_pairs as usize,
+        };
+        let (mut pairs, mut bytes, mut next_bytes) = (Vec::new(), 0, None);
+        self.map.scan(span, |key, value| {
+            let size = key.len() + value.len();
+            let is_full = pairs.len() >= max_pairs || bytes + size > max_bytes;
+            if is_full && !pairs.is_empty() {
+                next_bytes = Some(size as u64);
+                return false;
+            }
+            bytes += size;
+            pairs.push((key.to_vec(), value.to_vec()));
+            true
+        })?;
+        let returned = PAIR_FUEL * pairs.len() as u64 + BYTE_FUEL * bytes as u64;
+        let fuel = fuel_of(span) + returned + self.check_fuel(next_bytes.unwrap_or(0));
+        Ok(((pairs, next_bytes.is_some()), fuel))
+    }
+
+    /// Stops early when it has cost more than `fuel_left`.
+    pub(super) fn count(&self, span: Span<'_>, at_most: u64, fuel_left: u64) -> Charged<u64> {
+        let fuel = |count, bytes| fuel_of(span) + PAIR_FUEL * count + self.check_fuel(bytes);
+        let (mut count, mut bytes) = (0, 0);
+        self.map.scan(span, |key, value| {
+            count += u64::from(count < at_most);
+            bytes += (key.len() + value.len()) as u64;
+            count < at_most && fuel(count, bytes) <= fuel_left
+        })?;
+        Ok((count, fuel(count, bytes)))
+    }
+
+    pub(super) fn wake_at(&mut self, steady_ms: Option<u64>) -> Charged<()> {
+        self.budget()?;
+        self.map.wake_at(steady_ms);
+        Ok(((), PAIR_FUEL))
+    }
+}
+
+fn fuel_of(span: Span<'_>) -> u64 {
+    READ_FUEL + BYTE_FUEL * (span.start.len() + span.end.map_or(0, <[u8]>::len)) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    /// A call that has begun on a map with values of these sizes, under the keys 0, 1...
+    fn begun(call: Call, is_bounded: bool, quota_bytes: u64, sizes: &[usize]) -> Box<Access> {
+        let limits = Limits {
+            memory_bytes: 16 << 20,
+            quota_bytes,
+            ..Limits::DEFAULT
+        };
+        let mut access = Access::new(Map::default(), &limits);
+        for (key, size) in (0..).zip(sizes) {
+            access.map.set(&[key], Some(&vec![0; *size])).unwrap();
+        }
+        access.map.set_bounded(is_bounded);
+        access.map.mark();
+        access.begin(call);
+        access
+    }
+
+    /// The number of new values of 1 MiB that are written, up to 300, and the trap after them.
+    fn fill(access: &mut Access) -> (u32, Option<TrapKind>) {
+        let value = vec![1; MIB];
+        for number in 0..300_u32 {
+            if let Err(Stop::Trap(kind)) = access.write(&number.to_be_bytes(), Some(&value)) {
+                return (number, Some(kind));
+            }
+        }
+        (300, None)
+    }
+
+    #[test]
+    fn a_call_that_cannot_fit_its_quota_is_stopped_early() {
+        let stopped = |sizes| fill(&mut begun(Call::Write, true, 1 << 20, sizes));
+        assert_eq!(stopped(&[]), (33, Some(TrapKind::OverQuota)));
+        // It could still have deleted these.
+        assert_eq!(stopped(&[MIB; 10]), (41, Some(TrapKind::OverQuota)));
+        let unbounded = fill(&mut begun(Call::Write, false, 1 << 20, &[]));
+        assert_eq!(unbounded, (300, None));
+    }
+
+    #[test]
+    fn the_memory_limit_bounds_the_changes_of_a_command_but_not_those_of_a_timer() {
+        let mut command = begun(Call::Write, true, u64::MAX, &[]);
+        command.write(b"tiny", Some(b"")).unwrap();
+        assert_eq!(command.writable_bytes(), MIN_HELD_BYTES - 5 - 192);
+        assert_eq!(fill(&mut command), (255, Some(TrapKind::OutOfMemory)));
+        drop(command);
+        assert_eq!(fill(&mut begun(Call::Wake, true, u64::MAX, &[])).1, None);
+    }
+
+    #[test]
+    fn bytes_that_only_the_host_reads_cost_fuel_once_the_map_is_bounded() {
+        for (is_bounded, extra) in [(false, 0), (true, MIB as u64 / 8)] {
+            let mut access = begun(Call::Write, is_bounded, u64::MAX, &[0, MIB, MIB]);
+            let ((_, more), fuel) = access.scan(Span::default(), 1, u32::MAX).unwrap();
+            assert_eq!((more, fuel), (true, 1_101 + extra));
+            let count = |fuel_left| access.count(Span::default(), 9, fuel_left).unwrap();
+            assert_eq!(count(u64::MAX), (3, 1_300 + 2 * extra));
+            assert_eq!(count(1_199), (2, 1_200 + extra));
+            access.map.keep_former(1);
+            assert_eq!(access.write(&[1], None).unwrap().1, 2_001 + extra);
+            // This one compares the new value with the former one.
+            assert_eq!(access.write(&[1], Some(b"")).unwrap().1, 2_001 + extra);
+        }
+    }
+
+    #[test]
+    fn a_page_has_a_bounded_number_of_pairs() {
+        let mut map = Map::default();
+        for number in 0..=MAX_PAGE_PAIRS as u32 {
+            map.set(&number.to_be_bytes(), Some(b"")).unwrap();
+        }
+        let mut access = Access::new(map, &Limits::DEFAULT);
+        for (call, extra) in [(Call::Read, 1), (Call::Query, 0)] {
+            access.begin(call);
+            let ((pairs, more), _) = access.scan(Span::default(), u32::MAX, u32::MAX).unwrap();
+            assert_eq!((pairs.len(), more), (MAX_PAGE_PAIRS + extra, extra == 0));
+        }
+    }
+}
