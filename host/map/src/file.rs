@@ -21,6 +21,10 @@ use crate::{Accounts, MapError, MapId, View};
 /// Writes wait while more than this is not flushed, in bytes of memory.
 const MAX_WAITING_BYTES: u64 = 128 << 20;
 
+/// A cut also waits while the commands of the earlier unflushed cuts have taken longer than this. That bounds the work of a
+/// start after a crash, at the price of smaller flushes when the disk is the bottleneck.
+const MAX_WAITING_TIME: Duration = Duration::from_millis(500);
+
 /// Pairs of an earlier former state that one commit deletes.
 const GARBAGE_PAIRS: usize = 16_384;
 
@@ -181,7 +185,15 @@ impl MapFile {
 
     /// Whether the next cut may have to wait.
     pub fn is_behind(&self) -> bool {
-        self.queue.lock().usage.waiting_bytes > MAX_WAITING_BYTES / 2
+        let queue = self.queue.lock();
+        queue.usage.waiting_bytes > MAX_WAITING_BYTES / 2 || self.is_slow_to_replay(&queue)
+    }
+
+    /// Never before the first flush, so that a start does not wait for one. Never without a thread, so that the same steps
+    /// lead to the same flushes.
+    fn is_slow_to_replay(&self, queue: &Queue) -> bool {
+        let times = queue.view.layers.iter().map(|layer| layer.apply_time);
+        self.more.get().is_some() && queue.flushed > 0 && times.sum::<Duration>() > MAX_WAITING_TIME
     }
 
     /// Has the work compare all pairs with their checksums and their sum.
@@ -230,13 +242,14 @@ impl MapFile {
     ) -> Result<(), MapError> {
         let (is_behind, oldest) = {
             let queue = &mut *self.queue.lock();
+            let is_slow = self.is_slow_to_replay(queue);
             queue.usage.waiting_bytes += layer.bytes;
             self.uncut_bytes.store(0, Ordering::Relaxed);
             queue.heads.push_back(head);
             let view = Arc::make_mut(&mut queue.view);
             view.layers.push(Arc::new(layer));
             view.accounts = accounts;
-            let is_behind = queue.usage.waiting_bytes > MAX_WAITING_BYTES;
+            let is_behind = is_slow || queue.usage.waiting_bytes > MAX_WAITING_BYTES;
             (is_behind, queue.flushed + 1)
         };
         self.wake();

@@ -40,7 +40,7 @@ const FORMAT: u8 = 1;
 const HEAD_PIECE_BYTES: usize = (256 << 10) - 128;
 
 /// redb's cache for one map, in bytes. The system's page cache does the rest.
-const CACHE_BYTES: usize = if cfg!(test) { 32 << 10 } else { 128 << 20 };
+const CACHE_BYTES: usize = if cfg!(test) { 32 << 10 } else { 64 << 20 };
 
 /// Keys of the file, from one bound to another.
 pub(crate) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);

@@ -1,5 +1,6 @@
 //! The daemon: command line, start and shutdown of a node, offline tools.
 
+pub mod allocator;
 pub mod check;
 pub mod cli;
 mod memory;

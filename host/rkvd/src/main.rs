@@ -136,6 +136,8 @@ fn describe(settings: &Settings) -> anyhow::Result<ExitCode> {
 
 fn run(config: Config, (log, format): (&str, LogFormat)) -> anyhow::Result<ExitCode> {
     telemetry::start(log, format)?;
+    rkvd::allocator::return_freed_memory()
+        .map_err(|error| anyhow!("cannot start a thread: {error}"))?;
     let runtime = node::runtime().map_err(no_runtime)?;
     // On a thread of the runtime, because only those have enough stack for calls into the module.
     runtime.block_on(runtime.spawn(serve(config)))?

@@ -1,12 +1,13 @@
 //! The memory of writes, and the work of scans.
 
 use std::collections::BTreeSet;
+use std::sync::mpsc;
 
 use fastrand::Rng;
 use tempfile::TempDir;
 
 use super::*;
-use crate::Maps;
+use crate::{Flushing, Maps, OsFolder};
 
 const MIB: usize = 1 << 20;
 
@@ -169,5 +170,31 @@ fn a_bounded_map_gives_up_a_former_state_of_too_many_keys() {
         assert!(map.accounts().former.is_some());
         map.set(b"one more", Some(b"")).unwrap();
         assert_eq!(map.accounts().former.is_none(), is_bounded);
+    }
+}
+
+#[test]
+fn a_cut_waits_while_earlier_ones_would_take_long_to_apply_again() {
+    let folder = TempDir::new().unwrap();
+    let maps = Maps::new(Arc::new(OsFolder(folder.path().into())), Flushing::Threads);
+    let mut map = maps.create().unwrap();
+    let file = Arc::clone(map.file().unwrap());
+    for is_first in [true, false] {
+        let (begin, begun) = mpsc::channel();
+        let slow: Head = Box::new(move || {
+            begin.send(()).unwrap();
+            std::thread::sleep(Duration::from_millis(300));
+            Ok(Vec::new())
+        });
+        map.add_apply_time(Duration::from_secs(1));
+        map.cut(Some(slow)).unwrap();
+        begun.recv().unwrap();
+        if is_first {
+            assert!(!file.is_behind(), "a start must not wait for a flush");
+        } else {
+            map.cut(None).unwrap();
+            assert!(file.usage().flushes >= 2, "the cut has not waited");
+        }
+        map.last_cut().unwrap().flushed().unwrap();
     }
 }

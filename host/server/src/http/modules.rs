@@ -51,7 +51,7 @@ struct PreviousView {
     commands_since: u64,
     /// Whether it has writes that the present state lacks. The next activation drops it.
     last_copy: bool,
-    /// Whether the map has it, as the old values of changed keys. Then it ends by itself, after a day or at 256 MiB.
+    /// Whether the map has it, as the old values of changed keys. Then it ends by itself, after a day, at 256 MiB or at a million keys.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     expires: bool,
 }

@@ -28,7 +28,7 @@ use crate::{
 const CUT_COMMANDS: u64 = 32_768;
 const CUT_FUEL: u64 = 2_000_000_000;
 /// With [`Rules::Bounded`]. A start after a crash applies up to three cuts again.
-const BOUNDED_CUT_FUEL: u64 = 400_000_000;
+const BOUNDED_CUT_FUEL: u64 = 300_000_000;
 
 /// How often `wake` may trap in a row before the clock stands still.
 const WAKE_ATTEMPTS: u32 = 3;

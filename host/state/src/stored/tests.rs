@@ -162,7 +162,7 @@ fn a_query_cannot_write_and_its_trap_does_not_touch_the_instance_for_commands() 
 #[test]
 fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_cut() {
     with_rows(|modules, mut state| {
-        // Each trap counts with all its fuel, so a cut is due after four.
+        // Each trap counts with all its fuel, so a cut is due after three.
         let text = |number| {
             if number % 3 == 0 {
                 r#""panic""#
@@ -193,7 +193,7 @@ fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_cut(
         }
         assert_eq!(
             (starts, fuel + other.usage().fuel_burnt),
-            (12, state.usage().fuel_burnt)
+            (16, state.usage().fuel_burnt)
         );
     });
 }
@@ -211,9 +211,9 @@ fn new_rules_make_a_cut_due_only_after_a_command_and_also_after_a_start() {
         state.cut(None).unwrap();
         let started = Stored::resume(modules.stored.clone(), state.map().view().into());
         for mut state in [state, started] {
-            for number in 1..=4 {
+            for number in 1..=3 {
                 state.apply(&panic, Rules::Bounded).unwrap();
-                assert_eq!(state.is_cut_due(), number == 4);
+                assert_eq!(state.is_cut_due(), number == 3);
             }
         }
     });
