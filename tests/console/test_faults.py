@@ -59,6 +59,14 @@ def test_sign_in_and_diagnosis_work_without_a_majority(cluster, console):
     console.row("kept").click()
     expect(page.get_by_role("group", name="Value", exact=True)).to_have_text("value")
     expect(page.get_by_text("Stale reads.")).to_be_visible()
+
+    def sent(path):
+        page.wait_for_timeout(50)
+        return sum(request.url.endswith(path) for request in console.requests)
+
+    logins, probes = sent("/login"), sent("/readyz")
+    until("the console has looked twice", lambda: sent("/readyz") >= probes + 2)
+    assert sent("/login") == logins
     for node in others:
         cluster.start(node)
     until("the password becomes a token", lambda: page.evaluate("sessionStorage.length"))

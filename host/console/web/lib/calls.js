@@ -18,6 +18,7 @@ export const clusterStats = () => ({
   ...call("GET", ["stats"], { scope: "cluster" }, ["status", "--checks"]),
   seconds: 4,
 });
+export const readiness = () => ({ ...call("GET", ["readyz"]), seconds: 4 });
 export const members = () => ({ ...call("GET", ["servers"]), seconds: 4 });
 /** @param {number} id */
 export const transferLeadership = (id) => call("POST", ["leader"], { id }, ["leader"], String(id));

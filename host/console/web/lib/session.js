@@ -1,6 +1,6 @@
 // Who uses the console. The token is in `sessionStorage`, and new tabs get it from the others.
 
-import { ApiError, BASE, identity, send } from "./api.js";
+import { ApiError, BASE, identity, request, send } from "./api.js";
 import { fromText, randomId } from "./bytes.js";
 import * as calls from "./calls.js";
 import { wait } from "./time.js";
@@ -168,10 +168,14 @@ export async function start() {
   await identify();
 }
 
+/** Whether the node can serve a write. A login that cannot succeed still costs a password hash and an audit line. */
+const isReady = () =>
+  request(calls.readiness(), async () => true, { authorization: "", retries: 0 }).catch(() => false);
+
 /** Learns of changed rights, and replaces a password by a token once that is possible. */
 export async function refresh() {
   const waiting = pending;
-  const token = waiting && (await makeToken(waiting.user, waiting.password).catch(() => null));
+  const token = waiting && (await isReady()) && (await makeToken(waiting.user, waiting.password).catch(() => null));
   // An error shows in the requests of the screen, too.
   if (token && waiting === pending) await share(token).catch(() => {});
   else if (session.me) await identify().catch(() => {});
