@@ -217,14 +217,16 @@ impl View {
         let timers = self.held_ms.map(|held_ms| {
             format!(
                 "timers: the module fails on what is due after the steady time of {held_ms} ms, so its clock stands \
-                 still there: nothing ends or begins by time until a module is activated"
+                 still there: nothing ends or begins by time until a module is activated. For the bundled store, run \
+                 `rkv upgrade store`"
             )
         });
         let (used, limit) = (self.room().0 >> 20, self.room().1 >> 20);
         let full = self.is_full().then(|| match self.is_stored() {
             true => format!(
                 "quota: the state has {used} of {limit} MiB, so puts of keys and all that exceeds the quota are \
-                 refused: delete data, or activate the module again with a higher quota_mb"
+                 refused: delete data (for keys, then run `rkv compact`), or activate the module again with a higher \
+                 quota_mb"
             ),
             false => format!(
                 "memory: the module uses {used} of {limit} MiB, so commands are refused, except deletes of keys: \
