@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::tools::{contents, files, fill, restore, run, verify};
 
-const FLAGS: [&str; 6] = [
+pub(crate) const FLAGS: [&str; 6] = [
     "--snapshot-entries",
     "50",
     "--keep-entries",
@@ -23,7 +23,7 @@ async fn stats(client: &Client) -> Value {
 }
 
 /// Writes until a node has purged its log, so that only its map has the keys that were written before.
-async fn write_until_purged(cluster: &Cluster, id: u64) {
+pub(crate) async fn write_until_purged(cluster: &Cluster, id: u64) {
     let (client, mut number) = (cluster.client(id), 0);
     let written = client.stats().await.last_log_index;
     until("the log is purged", 4 * TIMEOUT, async || {
@@ -40,14 +40,14 @@ async fn write_until_purged(cluster: &Cluster, id: u64) {
     .await;
 }
 
-fn map_of(cluster: &Cluster, id: u64) -> PathBuf {
+pub(crate) fn map_of(cluster: &Cluster, id: u64) -> PathBuf {
     let mut all = files(&cluster.data_dir(id).join("maps"), "redb");
     assert_eq!(all.len(), 1, "{all:?}");
     all.remove(0)
 }
 
 /// Changes a byte of each place in a file that has `text`.
-fn damage(path: &Path, text: &[u8]) {
+pub(crate) fn damage(path: &Path, text: &[u8]) {
     let mut bytes = fs::read(path).expect("the file");
     let places: Vec<usize> = (0..bytes.len())
         .filter(|at| bytes[*at..].starts_with(text))

@@ -105,6 +105,7 @@ impl Status {
     /// What is wrong with this node as a whole, although it serves requests.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = self.node.local.security.lock().warnings.clone();
+        warnings.extend_from_slice(&self.node.local.lost_files.lock());
         warnings.extend(
             self.memory_warning()
                 .into_iter()

@@ -96,9 +96,10 @@ pub enum Tool {
     ///
     /// Exits with 0, or with 2 if the data directory cannot be used.
     ResetRoot(ResetRootOptions),
-    /// Check a data directory for damage
+    /// Check a data directory or a backup for damage
     ///
-    /// Reads the log, the snapshots, the modules and the identity of the node, and changes nothing.
+    /// Reads the log, the snapshots, the maps, the modules and the identity of the node, checks that
+    /// they belong together, and changes nothing.
     ///
     /// Exits with 0 if there is no damage, with 1 if there is, and with 2 if something could not be
     /// checked, for example because a node uses the directory.

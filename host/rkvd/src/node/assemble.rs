@@ -6,12 +6,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use openraft::storage::RaftLogStorage;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
+use super::lost_files;
 use crate::memory;
-use rkv_machine::{Machines, Pace, Registry, StateMachine, Stores};
+use rkv_machine::{Machines, Mismatch, Pace, Registry, StateMachine, Stores};
 use rkv_map::{Flushing, Maps, OsFolder};
 use rkv_net::stream::NetStream;
 use rkv_net::tasks::Tasks;
@@ -23,7 +23,6 @@ use rkv_storage::{
 };
 use rkv_types::config::{Config, MAX_MODULE_BYTES};
 use rkv_wasm::Engine;
-use rkv_wire::LogId;
 
 /// Connections with requests of other nodes that wait for the HTTP server.
 const MAX_RELAYED: usize = 16;
@@ -63,17 +62,13 @@ pub enum StartError {
         /// The cause.
         reason: String,
     },
-    /// Log entries are missing between the newest valid snapshot and the log.
-    #[error(
-        "the log in {dir} begins after index {purged}, and no valid snapshot in {dir}/snapshots \
-         covers the entries before: put the snapshot back, or remove this node from the cluster and \
-         replace it by a new one, with a new --id and an empty --data-dir"
-    )]
-    Uncovered {
-        /// The data directory.
+    /// The files of the data directory do not belong together.
+    #[error("cannot use the data directory {dir}: {source}: {remedy}", remedy = .source.remedy())]
+    Files {
+        /// The directory.
         dir: String,
-        /// The last entry that was purged.
-        purged: u64,
+        /// The cause.
+        source: Mismatch,
     },
     /// Raft cannot start with the data on disk.
     #[error("cannot start raft: {0}")]
@@ -160,10 +155,7 @@ pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
     let snapshots = SnapshotStore::open(&data_dir)?;
     let log = LogStore::open(log_file, LogLimits::DEFAULT)?;
     log.set_purge_floor(snapshots.purge_floor())?;
-    let log_state = log.clone().get_log_state().await;
-    let log_state = log_state.map_err(|error| StartError::Raft(error.to_string()))?;
-    check_covered(config, log_state.last_purged_log_id, &snapshots).await?;
-    let last = log_state.last_log_id.map(|id| id.index);
+    let last = log.last().map(|id| id.index);
     let stores = Stores {
         registry,
         snapshots: snapshots.clone(),
@@ -172,6 +164,7 @@ pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
         database,
         folders: MachineFolders::new(&data_dir, last),
     };
+    check_files(config, stores.clone()).await?;
     let machines = Machines::open(stores, Pace::Tasks)?;
 
     let tasks = Tasks::default();
@@ -197,6 +190,11 @@ pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
         tasks: tasks.clone(),
     };
     let consensus = Arc::new(Consensus::new(parts, config.timing.snapshot_timeout));
+    let open_files = [data_dir.log(), data_dir.database()];
+    tasks.spawn(
+        "files",
+        lost_files::watch(Arc::clone(&consensus), open_files),
+    );
     Ok(Parts {
         consensus,
         tasks,
@@ -208,24 +206,12 @@ pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
     })
 }
 
-/// Checks that a snapshot covers the purged entries. openraft would fail with an unclear error.
-async fn check_covered(
-    config: &Config,
-    purged: Option<LogId>,
-    snapshots: &SnapshotStore,
-) -> Result<(), StartError> {
-    let Some(purged) = purged else {
-        return Ok(());
-    };
-    let snapshots = snapshots.clone();
-    let newest = tokio::task::spawn_blocking(move || snapshots.newest_good()).await;
-    let newest = newest.map_err(|panic| StartError::Raft(panic.to_string()))??;
-    if newest.and_then(|file| file.meta().last_log_id) >= Some(purged) {
-        return Ok(());
-    }
-    Err(StartError::Uncovered {
+async fn check_files(config: &Config, stores: Stores) -> Result<(), StartError> {
+    let checked = tokio::task::spawn_blocking(move || stores.check_files()).await;
+    let checked = checked.map_err(|panic| StartError::Raft(panic.to_string()))?;
+    checked.map_err(|source| StartError::Files {
         dir: config.data_dir.display().to_string(),
-        purged: purged.index,
+        source,
     })
 }
 

@@ -10,7 +10,7 @@ use rkv_raft::Consensus;
 const MARK: &str = "SECOND_CLUSTER";
 
 /// Why the node of this directory must not start, if it must not.
-pub(super) fn found_in(data_dir: &Path) -> Option<String> {
+pub(crate) fn found_in(data_dir: &Path) -> Option<String> {
     let reason = fs::read_to_string(data_dir.join(MARK)).ok()?;
     Some(reason.trim().to_owned())
 }

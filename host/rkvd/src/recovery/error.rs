@@ -23,6 +23,9 @@ pub enum RecoveryError {
     /// The files of the data directory do not belong together.
     #[error("{0}; nothing was changed: {remedy}", remedy = .0.remedy())]
     Files(Mismatch),
+    /// `rkvd verify` got neither a directory nor a backup.
+    #[error("one of --data-dir <DIR> and --backup <FILE> is required")]
+    NothingToVerify,
     /// A backup does not fit the disk.
     #[error(transparent)]
     Room(#[from] rkv_map::Shortage),

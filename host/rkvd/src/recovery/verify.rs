@@ -11,6 +11,7 @@ use super::Outcome;
 use super::error::RecoveryError;
 use super::plan::compare_files;
 use super::report::{Fault, Findings};
+use crate::node::{second_cluster, set_back};
 use crate::progress::Progress;
 use rkv_machine::{Backup, BackupError, FsmError, MapName, Mismatch, head_of_map};
 use rkv_map::MapId;
@@ -36,12 +37,7 @@ const MAX_FOREIGN: usize = 20;
 #[derive(Debug, Clone, clap::Args)]
 pub struct VerifyOptions {
     /// Data directory of a node. The node must not run
-    #[arg(
-        long,
-        env = "RKV_DATA_DIR",
-        value_name = "DIR",
-        required_unless_present = "backup"
-    )]
+    #[arg(long, env = "RKV_DATA_DIR", value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 
     /// Check this backup instead, as `rkvd restore` would
@@ -54,9 +50,11 @@ pub struct VerifyOptions {
 /// # Errors
 /// If a node uses the directory, or it does not belong to one.
 pub fn verify(options: &VerifyOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
-    match &options.backup {
-        Some(file) => verify_backup(file, out),
-        None => verify_dir(&options.data_dir.clone().unwrap_or_default(), out),
+    match (&options.backup, &options.data_dir) {
+        (Some(file), _) => verify_backup(file, out),
+        (None, Some(dir)) => verify_dir(dir, out),
+        // Not left to clap, which would not count a directory from the configuration file.
+        (None, None) => Err(RecoveryError::NothingToVerify),
     }
 }
 
@@ -126,6 +124,10 @@ fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError
         };
         findings.add(name, Err(fault), &remedy)?;
     }
+    if let Some(reason) = recorded_refusal(dir, identity.as_ref()) {
+        let text = "its node has recorded that it must not start again".to_owned();
+        findings.add("directory", Err(Fault::Damaged(text)), &reason)?;
+    }
     for path in foreign_files(dir)?.iter().take(MAX_FOREIGN) {
         let path = path.strip_prefix(dir).unwrap_or(path).display();
         findings.note(format_args!(
@@ -133,6 +135,15 @@ fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError
         ))?;
     }
     Ok(findings.outcome())
+}
+
+/// Why an earlier process has marked the directory as unusable, if it has.
+fn recorded_refusal(dir: &Path, identity: Option<&Identity>) -> Option<String> {
+    second_cluster::found_in(dir).or_else(|| {
+        let identity = identity?;
+        let is_set_back = set_back::is_marked(dir, identity.cluster?);
+        is_set_back.then(|| rkv_raft::set_back_reason(identity.node_id))
+    })
 }
 
 fn describe_identity(identity: Option<&Identity>, traps: usize) -> String {

@@ -1,0 +1,55 @@
+//! Notices files that are deleted, replaced or damaged under a running node.
+//!
+//! The node keeps its files open, so it would work until its next start, when it is too late for a backup.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rkv_raft::Consensus;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+fn inode(path: &Path) -> Option<u64> {
+    path.metadata().ok().map(|file| file.ino())
+}
+
+/// Returns a task that watches the files at `paths` and the newest snapshot. It also halts machines whose maps a
+/// background task has found damaged, so that their repair need not wait for a request. Maps notice their own deletion.
+pub(super) fn watch(consensus: Arc<Consensus>, paths: [PathBuf; 2]) -> impl Future<Output = ()> {
+    let opened = paths.map(|path| (inode(&path), path));
+    async move {
+        let (node, mut suspects) = (&consensus.node, Vec::new());
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let (opened, snapshot) = (opened.clone(), node.snapshots.unverified().pop());
+            let missing = tokio::task::spawn_blocking(move || {
+                let replaced = opened.into_iter().filter(|(was, path)| inode(path) != *was);
+                let snapshot = snapshot.map(|file| file.path().to_owned());
+                let snapshot = snapshot.filter(|path| !path.exists());
+                replaced.map(|(_, path)| path).chain(snapshot).collect()
+            });
+            let missing: Vec<PathBuf> = missing.await.unwrap_or_default();
+            // Twice in a row, because the node may just have replaced its snapshot.
+            let lost = missing.iter().filter(|path| suspects.contains(*path));
+            let warnings: Vec<String> = lost.map(|path| warning(path)).collect();
+            let known = std::mem::replace(&mut *node.local.lost_files.lock(), warnings.clone());
+            for warning in warnings.iter().filter(|it| !known.contains(it)) {
+                tracing::warn!("{warning}");
+            }
+            suspects = missing;
+            for machine in node.machines.all() {
+                machine.halt_if_damaged().await;
+            }
+        }
+    }
+}
+
+fn warning(path: &Path) -> String {
+    format!(
+        "disk: {} was deleted or replaced while in use, so this node may not start again. Take a backup now, and replace \
+         the node if this warning stays",
+        path.file_name().unwrap_or_default().display()
+    )
+}
