@@ -146,3 +146,56 @@ async fn it_is_noticed_if_no_member_answers_at_the_start() {
     recover(&mut cluster, 2).await;
     assert_eq!(cluster.client(2).keys().await.len(), 0);
 }
+
+/// openraft would take the entries of the new leader for those that the node has committed, and skip them.
+#[tokio::test]
+async fn a_node_does_not_follow_a_majority_that_was_set_back() {
+    let mut cluster = Cluster::start(3).await;
+    let copies = [
+        copy_of(&mut cluster, 2).await,
+        copy_of(&mut cluster, 3).await,
+    ];
+    for prefix in ["a", "b", "c"] {
+        write(&mut cluster, prefix).await;
+    }
+    cluster.kill_together(&[1, 2, 3]);
+    for (id, copy) in (2..).zip(&copies) {
+        put_back(&mut cluster, id, copy).await;
+        cluster.node_mut(id).start();
+    }
+    cluster.ready().await;
+    let problem = "node 1 has committed log entries that the leader lacks";
+    for _ in 0..2 {
+        cluster.node_mut(1).start();
+        let exit = cluster.node_mut(1).exit(TIMEOUT).await;
+        assert_exit(&exit, 1, &[problem, "rkvd recover"]);
+    }
+    let status = said(&addresses(&cluster), &["status"], 0).await;
+    assert!(status.contains(problem), "{status}");
+
+    cluster.kill_together(&[2, 3]);
+    recover(&mut cluster, 1).await;
+    assert_eq!(cluster.client(1).keys().await.len(), 60);
+}
+
+#[tokio::test]
+async fn a_whole_cluster_starts_from_copies_of_one_time() {
+    let mut cluster = Cluster::start(3).await;
+    write(&mut cluster, "before").await;
+    let copy = cluster.folder().to_owned();
+    let copy = |id| copy.join(format!("copy-{id}"));
+    cluster.kill_together(&[1, 2, 3]);
+    for id in cluster.ids() {
+        copy_folder(&cluster.data_dir(id), &copy(id)).await;
+        cluster.node_mut(id).start();
+    }
+    write(&mut cluster, "after").await;
+    cluster.kill_together(&[1, 2, 3]);
+    for id in cluster.ids() {
+        put_back(&mut cluster, id, &copy(id)).await;
+        cluster.node_mut(id).start();
+    }
+    write(&mut cluster, "again").await;
+    assert_eq!(cluster.running(), [1, 2, 3]);
+    assert_eq!(cluster.client(1).keys().await.len(), 40);
+}

@@ -9,18 +9,22 @@
 //! - A heartbeat names the last entry that its receiver has acknowledged. A conflict shows both nodes that the entry is lost,
 //!   even if one of them runs an older build.
 //!
-//! Witnesses keep nothing on disk. So a cluster can start from copies of all its directories that were taken at different times.
+//! Witnesses keep nothing on disk, so that a whole cluster can start from copies of its directories. A majority that was set
+//! back unnoticed can therefore elect a leader that lacks committed entries. A node that still has those entries stops as well,
+//! because openraft would mix the two histories.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
+use openraft::raft::AppendEntriesRequest;
 
 use super::node::RaftNode;
 use super::peers::{ControlLane, ControlRequest, ControlResponse, Durable, Witness};
 use super::view::ClusterView;
 use rkv_types::NodeId;
+use rkv_wire::{LogId, TypeConfig};
 
 /// The pause between two reports to the other members.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
@@ -37,7 +41,31 @@ pub(super) enum Directory {
     /// No member has seen it have more.
     Current,
     /// This is final.
-    SetBack,
+    SetBack(SetBack),
+}
+
+/// Whose data directories a node has found to be set back. Either way it must not take part any more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SetBack {
+    /// Its own.
+    Node,
+    /// Those of the voters that have elected its leader.
+    Majority,
+}
+
+impl SetBack {
+    /// What node `id` has found, and the remedy.
+    pub fn reason(self, id: NodeId) -> String {
+        match self {
+            Self::Node => set_back_reason(id),
+            Self::Majority => format!(
+                "node {id} has committed log entries that the leader lacks, so the data directories of other members were \
+                 set back, and node {id} must not follow them. To keep its writes, stop all nodes and use `rkvd recover` on \
+                 node {id}. To keep the state of the others instead, run `rkv node rm {id}`, then start it with a new --id, an \
+                 empty --data-dir and --join"
+            ),
+        }
+    }
 }
 
 /// What has happened to a node that was set back, and the remedy.
@@ -57,32 +85,66 @@ impl RaftNode {
         checked.is_ok_and(|it| *it == Directory::Current)
     }
 
-    /// Waits until this node finds that its data directory was set back.
-    pub async fn wait_set_back(&self) {
+    /// Waits until this node finds that a data directory was set back.
+    pub async fn wait_set_back(&self) -> SetBack {
         let mut directory = self.directory.subscribe();
-        // Fails only without a sender, which this node keeps.
-        let _ = directory.wait_for(|it| *it == Directory::SetBack).await;
+        loop {
+            if let Some(found) = self.set_back() {
+                return found;
+            }
+            // Fails only without a sender, which this node keeps.
+            let _ = directory.changed().await;
+        }
     }
 
     /// From now on this node does not vote, stand for election or accept entries.
-    pub fn declare_set_back(&self) {
-        self.directory.send_replace(Directory::SetBack);
+    pub fn declare_set_back(&self, found: SetBack) {
+        self.directory.send_modify(|directory| {
+            if !matches!(directory, Directory::SetBack(_)) {
+                *directory = Directory::SetBack(found);
+            }
+        });
+    }
+
+    pub(super) fn set_back(&self) -> Option<SetBack> {
+        match *self.directory.borrow() {
+            Directory::SetBack(found) => Some(found),
+            Directory::Unchecked | Directory::Current => None,
+        }
+    }
+
+    /// Whether openraft may get this request. If it contradicts a committed entry, this node stops taking part.
+    pub(super) fn admits(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let (term, committed) = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.current_term, metrics.local_committed)
+        };
+        // A leader of an earlier term may lack committed entries. openraft refuses it.
+        let committed = committed.filter(|_| request.vote.leader_id.term >= term);
+        let entries = request.entries.iter().map(|entry| entry.log_id);
+        let mut ids = request.prev_log_id.into_iter().chain(entries);
+        let is_contradicted = committed.is_some_and(|own| ids.any(|id| contradict(own, id)));
+        if is_contradicted {
+            self.declare_set_back(SetBack::Majority);
+        }
+        !is_contradicted
     }
 
     pub(super) fn is_set_back(&self) -> bool {
-        *self.directory.borrow() == Directory::SetBack
+        self.set_back() == Some(SetBack::Node)
     }
 
-    /// Tells the other members that this node was set back, so that their logs and status show it.
+    /// Tells the other members what this node has found, so that their logs and status show it.
     pub async fn announce_set_back(&self) {
-        self.report_to_members(true).await;
+        self.report_to_members().await;
     }
 
     /// Compares the data directory with what the other members have seen of it, until it turns out to be set back.
     pub async fn watch_directory(self: Arc<Self>) {
-        while !self.is_set_back() {
+        while self.set_back().is_none() {
             let seen = match self.removal() {
-                None => self.report_to_members(false).await,
+                None => self.report_to_members().await,
                 Some(_) => Vec::new(),
             };
             // Read after the answers, which may include the latest acknowledgements. The metrics could lag behind those.
@@ -100,7 +162,7 @@ impl RaftNode {
             };
             if let Some(seen) = seen.into_iter().find(|seen| !own.covers(*seen)) {
                 tracing::warn!(?own, ?seen, "a member has seen this node store more");
-                self.declare_set_back();
+                self.declare_set_back(SetBack::Node);
                 return;
             }
             self.pass_first_check();
@@ -119,11 +181,11 @@ impl RaftNode {
     }
 
     /// Returns what the members that answer have seen this node store. Older builds do not know the request.
-    async fn report_to_members(&self, is_set_back: bool) -> Vec<Durable> {
+    async fn report_to_members(&self) -> Vec<Durable> {
         let view = self.view();
         let request = ControlRequest::Report {
             durable: self.durable(),
-            is_set_back,
+            set_back: self.set_back(),
         };
         let lanes = self.other_members(&view);
         for lane in &lanes {
@@ -145,7 +207,7 @@ impl RaftNode {
         &self,
         from: NodeId,
         durable: Durable,
-        is_set_back: bool,
+        set_back: Option<SetBack>,
     ) -> Durable {
         let view = self.view();
         let Some(member) = view.membership().get_node(&from) else {
@@ -153,17 +215,18 @@ impl RaftNode {
         };
         let witness = &self.network.control(from, member).witness;
         note_replicated(&view, witness);
-        witness.note_set_back(is_set_back);
+        witness.note_set_back(set_back);
         witness.note_durable(durable)
     }
 
-    /// A warning for each member that is known to be set back.
+    /// A warning for each member that must not take part any more.
     pub(super) fn set_back_warnings(&self) -> Vec<String> {
         let lanes = self.other_members(&self.view());
-        let others = lanes.iter().filter(|lane| lane.witness.is_set_back());
-        let others = others.map(|lane| lane.witness.peer);
-        let all = others.chain(self.is_set_back().then_some(self.local.id));
-        all.map(|id| format!("members: {}", set_back_reason(id)))
+        let others = lanes
+            .iter()
+            .map(|lane| (lane.witness.peer, lane.witness.set_back()));
+        let all = others.chain([(self.local.id, self.set_back())]);
+        all.filter_map(|(id, found)| Some(format!("members: {}", found?.reason(id))))
             .collect()
     }
 
@@ -190,9 +253,40 @@ impl RaftNode {
     }
 }
 
+/// Whether two entries cannot be in one log, where terms never decrease.
+fn contradict(one: LogId, other: LogId) -> bool {
+    let term = |id: LogId| **id.committed_leader_id();
+    let is_out_of_order =
+        |first: LogId, second: LogId| first.index <= second.index && term(first) > term(second);
+    is_out_of_order(one, other) || is_out_of_order(other, one)
+}
+
 /// On the leader, records the committed entries that a member has acknowledged. That is more recent than its reports.
 fn note_replicated(view: &ClusterView, witness: &Witness) {
     let committed = view.metrics.local_committed.map(|id| id.index);
     let index = view.matched(witness.peer).min(committed);
     witness.note_durable(Durable { term: 0, index });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_contradict_if_their_terms_are_out_of_order() {
+        let committed = LogId::new_term_index(2, 70);
+        for (term, index, expected) in [
+            (1, 69, false),
+            (2, 70, false),
+            (2, 90, false),
+            (3, 71, false),
+            (3, 70, true),
+            (3, 51, true),
+            (1, 70, true),
+            (1, 90, true),
+        ] {
+            let other = LogId::new_term_index(term, index);
+            assert_eq!(contradict(committed, other), expected, "{other}");
+        }
+    }
 }

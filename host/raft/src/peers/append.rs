@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use super::frame::{Connection, decode_message, invalid_data, send};
 use super::message::{Append, AppendResponse, Envelope};
 use super::witness::Witness;
+use crate::set_back::SetBack;
 use rkv_net::stream::NetStream;
 use rkv_types::NodeId;
 use rkv_wire::{LogId, TypeConfig};
@@ -197,7 +198,7 @@ where
             Ok(Err(StreamAppendError::Conflict(id)))
                 if self.target.has_acknowledged(term, id.index) =>
             {
-                self.target.note_set_back(true);
+                self.target.note_set_back(Some(SetBack::Node));
                 Err(NetworkError::from_string("the follower has lost entries").into())
             }
             Ok(Ok(matching)) if self.is_ambiguous(matching.as_ref()) => Ok(None),
@@ -313,7 +314,7 @@ mod tests {
             let answers = stream(&mut slot, leader, input, 1, Arc::clone(&witness));
             let (answers, ()) = tokio::join!(answers.collect::<Vec<_>>(), serve);
             assert_eq!(answers[1].is_err(), is_set_back);
-            assert_eq!(witness.is_set_back(), is_set_back);
+            assert_eq!(witness.set_back().is_some(), is_set_back);
         }
     }
 }

@@ -19,6 +19,7 @@ use super::message::{ControlRequest, ControlResponse, Envelope};
 use super::witness::Witness;
 use crate::local::Local;
 use crate::node_status::NodeStatus;
+use crate::set_back::SetBack;
 use rkv_net::stream::NetStream;
 
 /// Idle connections that are kept open: one each for heartbeats, reads and an election.
@@ -121,7 +122,7 @@ impl ControlLane {
             reason: "its data directory was set back".to_owned(),
         };
         // A peer with an older build would still answer.
-        if request.relies_on_votes() && self.witness.is_set_back() {
+        if request.relies_on_votes() && self.witness.set_back().is_some() {
             return Err(set_back());
         }
         match self.ask(&target, &request, until).await {
@@ -135,7 +136,7 @@ impl ControlLane {
             }),
             // openraft would count this answer towards the quorum of the leader.
             Ok(Ok(ControlResponse::Heartbeat(AppendEntriesResponse::Conflict))) => {
-                self.witness.note_set_back(true);
+                self.witness.note_set_back(Some(SetBack::Node));
                 Err(set_back())
             }
             Ok(answer) => answer,

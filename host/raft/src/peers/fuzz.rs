@@ -184,7 +184,7 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         ControlRequest::IsLatest(vote),
         ControlRequest::Report {
             durable: super::Durable::default(),
-            is_set_back: true,
+            set_back: Some(crate::SetBack::Node),
         },
         ControlRequest::Messages {
             machine: rkv_types::MachineName::main(),

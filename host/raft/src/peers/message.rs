@@ -10,6 +10,7 @@ use openraft::raft::{
 
 use super::witness::Durable;
 use crate::node_status::NodeStatus;
+use crate::set_back::SetBack;
 use rkv_machine::Subject;
 use rkv_storage::SnapshotId;
 use rkv_types::{LogIndex, MachineName, NodeId, StateDigest};
@@ -56,10 +57,10 @@ pub(crate) enum ControlRequest {
         machine: MachineName,
         after: u64,
     },
-    /// Tells what the sender has on its disk, and whether it has found that its data directory was set back.
+    /// Tells what the sender has on its disk, and whether it has found that a data directory was set back.
     Report {
         durable: Durable,
-        is_set_back: bool,
+        set_back: Option<SetBack>,
     },
     /// A request of a newer build.
     Unknown,

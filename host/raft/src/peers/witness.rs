@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 
-use crate::set_back::set_back_reason;
+use crate::set_back::SetBack;
 use rkv_types::{LogIndex, NodeId};
 
 /// A lower bound of what a node has on its disk. Neither number decreases during the life of a data directory.
@@ -33,7 +33,7 @@ struct Seen {
     durable: Durable,
     /// The last term in which this node led, and the last entry that the peer acknowledged in that term.
     acknowledged: Option<(u64, LogIndex)>,
-    is_set_back: bool,
+    set_back: Option<SetBack>,
 }
 
 impl Witness {
@@ -65,16 +65,16 @@ impl Witness {
         acknowledged.is_some_and(|last| last.0 == term && last.1 >= index)
     }
 
-    /// Whether the data directory of the peer is known to be set back.
-    pub(crate) fn is_set_back(&self) -> bool {
-        self.seen.lock().is_set_back
+    /// Why the peer must not take part any more, if that is known.
+    pub(crate) fn set_back(&self) -> Option<SetBack> {
+        self.seen.lock().set_back
     }
 
-    /// Records whether the data directory of the peer is set back, and logs it when that begins.
-    pub(crate) fn note_set_back(&self, is_set_back: bool) {
-        let before = std::mem::replace(&mut self.seen.lock().is_set_back, is_set_back);
-        if is_set_back && !before {
-            tracing::error!("{}", set_back_reason(self.peer));
+    /// Records whether the peer must not take part any more, and logs it when that begins.
+    pub(crate) fn note_set_back(&self, set_back: Option<SetBack>) {
+        let before = std::mem::replace(&mut self.seen.lock().set_back, set_back);
+        if let Some(found) = set_back.filter(|_| set_back != before) {
+            tracing::error!("{}", found.reason(self.peer));
         }
     }
 }

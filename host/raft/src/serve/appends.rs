@@ -12,9 +12,9 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::node::RaftNode;
 use crate::peers::frame::{self, Connection, decode_message};
 use crate::peers::message::{Append, AppendResponse, Envelope};
-use rkv_machine::StateMachine;
 use rkv_wire::TypeConfig;
 
 /// Answers that are sent together, of a dozen bytes each.
@@ -59,7 +59,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Requests<S> {
 /// Passes requests to openraft as they arrive, one session after the other, and answers in their order.
 pub(super) async fn serve_appends<S>(
     connection: Connection<S>,
-    raft: &openraft::Raft<TypeConfig, StateMachine>,
+    node: &Arc<RaftNode>,
 ) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -77,7 +77,12 @@ where
         };
         let ids = Arc::new(Mutex::new(VecDeque::new()));
         let stream = session_stream(session, Arc::clone(&requests), Arc::clone(&ids));
-        let results = raft.stream_append(stream);
+        // openraft reads the stream in a task of its own, which may outlast this node.
+        let guard = Arc::downgrade(node);
+        let stream = stream.take_while(move |request| {
+            std::future::ready(guard.upgrade().is_some_and(|node| node.admits(request)))
+        });
+        let results = node.raft.stream_append(stream);
         answer(results, &ids, &mut answers).await?;
     }
 }

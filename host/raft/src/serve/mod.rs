@@ -23,7 +23,7 @@ use crate::peers::dial::tune;
 use crate::peers::frame::{self, Connection, decode_message};
 use crate::peers::handshake::{Hello, Lane, Refusal, Support, Welcome, receive};
 use crate::peers::message::{ControlRequest, ControlResponse, Envelope};
-use crate::set_back::set_back_reason;
+use crate::set_back::SetBack;
 use admission::{PeerSlot, Peers};
 use appends::serve_appends;
 use forwards::serve_forwards;
@@ -148,7 +148,7 @@ impl PeerServer {
         match hello.lane {
             Lane::Control => serve_control(connection, hello.from, consensus).await,
             Lane::Append => {
-                unless_set_back(consensus, serve_appends(connection, &consensus.node.raft)).await
+                unless_set_back(consensus, serve_appends(connection, &consensus.node)).await
             }
             Lane::Snapshot => {
                 unless_set_back(consensus, snapshots::receive(&mut connection, consensus)).await
@@ -187,7 +187,7 @@ async fn unless_set_back(
     }
     tokio::select! {
         biased;
-        () = consensus.node.wait_set_back() => Ok(()),
+        _ = consensus.node.wait_set_back() => Ok(()),
         served = serve => served,
     }
 }
@@ -281,7 +281,7 @@ async fn answer(
     let node = &consensus.node;
     let takes_part = request.relies_on_votes() || matches!(request, ControlRequest::Heartbeat(_));
     if takes_part && !node.may_take_part().await {
-        return ControlResponse::Failed(set_back_reason(node.local.id));
+        return ControlResponse::Failed(node.wait_set_back().await.reason(node.local.id));
     }
     let raft = &node.raft;
     let answered = match request {
@@ -300,7 +300,7 @@ async fn answer(
             let answer = raft.append_entries(append).await;
             // A heartbeat names an entry that this node has acknowledged.
             if matches!(answer, Ok(AppendEntriesResponse::Conflict)) {
-                node.declare_set_back();
+                node.declare_set_back(SetBack::Node);
             }
             answer
                 .map(ControlResponse::Heartbeat)
@@ -343,14 +343,9 @@ async fn answer(
         ControlRequest::Messages { machine, after } => Ok(ControlResponse::Messages(
             consensus.messages_for_peer(&machine, after),
         )),
-        ControlRequest::Report {
-            durable,
-            is_set_back,
-        } => Ok(ControlResponse::Seen(node.answer_report(
-            from,
-            durable,
-            is_set_back,
-        ))),
+        ControlRequest::Report { durable, set_back } => Ok(ControlResponse::Seen(
+            node.answer_report(from, durable, set_back),
+        )),
         ControlRequest::Unknown => Err("this node's build does not know the question".to_owned()),
         ControlRequest::Status => Ok(ControlResponse::Status(Box::new(consensus.status.node()))),
     };

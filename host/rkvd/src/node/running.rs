@@ -36,7 +36,7 @@ pub enum Failed {
     /// It has lost its data, and founded a cluster beside the one that it belongs to.
     #[error("{0}")]
     SecondCluster(String),
-    /// Its data directory was set back to an earlier copy.
+    /// Its data directory, or those of a majority, were set back to an earlier copy.
     #[error("{0}")]
     SetBack(String),
     /// An error of its disk, or of consensus. A new process starts from what is on the disk.
@@ -111,9 +111,9 @@ impl Node {
         let mut keeper = Keeper::new(&config, &consensus, certificate.clone());
         keeper.adopt().await?;
         let node = &consensus.node;
-        let is_marked = |cluster| set_back::is_marked(&config.data_dir, cluster);
-        if node.local.cluster().is_some_and(is_marked) {
-            node.declare_set_back();
+        let mark_for = |cluster| set_back::found_in(&config.data_dir, cluster);
+        if let Some(found) = node.local.cluster().and_then(mark_for) {
+            node.declare_set_back(found);
         }
         let relayed = serve_raft(raft_listener, &consensus, &tasks);
         tasks.spawn("directory", Arc::clone(node).watch_directory());
@@ -191,7 +191,7 @@ impl Node {
             Standing::NotMember => tokio::select! {
                 joined = join(&consensus, &config.join, &credentials) => joined?,
                 // The task above reports it.
-                () = node.wait_set_back() => {}
+                _ = node.wait_set_back() => {}
             },
             Standing::Pending(members) => {
                 let mut targets = config.join.clone();

@@ -1,37 +1,45 @@
-//! Stops a node whose data directory was set back to an earlier copy, and keeps it from starting again.
+//! Stops a node that has found a data directory to be set back to an earlier copy, and keeps it from starting again.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
-use rkv_raft::{RaftNode, set_back_reason};
+use rkv_raft::{RaftNode, SetBack};
 use rkv_types::ClusterId;
 
-/// The file that marks such a directory. It has the id of the cluster, so `rkvd recover`, which changes the id, voids it.
+/// The file that records it. It has the id of the cluster, so `rkvd recover`, which changes the id, voids it.
 const MARK: &str = "SET_BACK";
 
-/// Whether the node of this directory has found that it was set back.
-pub(crate) fn is_marked(data_dir: &Path, cluster: ClusterId) -> bool {
-    let mark = fs::read_to_string(data_dir.join(MARK));
-    mark.is_ok_and(|text| text.trim() == cluster.to_string())
+/// What the node of this directory has found in an earlier run.
+pub(crate) fn found_in(data_dir: &Path, cluster: ClusterId) -> Option<SetBack> {
+    let text = fs::read_to_string(data_dir.join(MARK)).ok()?;
+    let mut kinds = [SetBack::Node, SetBack::Majority].into_iter();
+    kinds.find(|kind| text.trim() == line(*kind, cluster))
 }
 
-/// Waits until the node finds that it was set back. Records that, tells the other members, and returns the reason.
+/// Waits until the node must not take part any more. Records that, tells the other members, and returns the reason.
 pub(super) async fn watch(node: &RaftNode, data_dir: &Path) -> String {
-    node.wait_set_back().await;
+    let found = node.wait_set_back().await;
     if let Some(cluster) = node.local.cluster()
-        && !is_marked(data_dir, cluster)
-        && let Err(error) = mark(data_dir, cluster)
+        && found_in(data_dir, cluster).is_none()
+        && let Err(error) = mark(data_dir, &line(found, cluster))
     {
         tracing::error!(%error, "cannot record that this node must not start again");
     }
     node.announce_set_back().await;
-    set_back_reason(node.local.id)
+    found.reason(node.local.id)
 }
 
-fn mark(data_dir: &Path, cluster: ClusterId) -> io::Result<()> {
+fn line(found: SetBack, cluster: ClusterId) -> String {
+    match found {
+        SetBack::Node => format!("this node of cluster {cluster}"),
+        SetBack::Majority => format!("a majority of cluster {cluster}"),
+    }
+}
+
+fn mark(data_dir: &Path, line: &str) -> io::Result<()> {
     let mut file = File::create(data_dir.join(MARK))?;
-    writeln!(file, "{cluster}")?;
+    writeln!(file, "{line}")?;
     file.sync_all()?;
     File::open(data_dir)?.sync_all()
 }

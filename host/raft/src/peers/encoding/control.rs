@@ -10,6 +10,7 @@ use super::lanes::AppendMessage;
 use super::{OptionalLogId, id_of, message_of, vote_of};
 use crate::peers::message::{Append, ControlRequest, ControlResponse};
 use crate::peers::witness::Durable;
+use crate::set_back::SetBack;
 use rkv_machine::Subject;
 use rkv_types::{MAIN_MACHINE, MachineName, StateDigest};
 use rkv_wire::TypeConfig;
@@ -53,23 +54,28 @@ enum Question {
     Report(ReportMessage),
 }
 
-/// Also the answer to a report, without `is_set_back`.
+/// Also the answer to a report, without `set_back`.
 #[derive(Clone, Copy, PartialEq, Message)]
 struct ReportMessage {
     #[prost(uint64, tag = "1")]
     term: u64,
     #[prost(uint64, optional, tag = "2")]
     index: Option<u64>,
-    #[prost(bool, tag = "3")]
-    is_set_back: bool,
+    /// 0: nobody, 1: the sender, 2: a majority.
+    #[prost(uint32, tag = "3")]
+    set_back: u32,
 }
 
 impl ReportMessage {
-    fn new(Durable { term, index }: Durable, is_set_back: bool) -> Self {
+    fn new(Durable { term, index }: Durable, set_back: Option<SetBack>) -> Self {
         Self {
             term,
             index,
-            is_set_back,
+            set_back: match set_back {
+                None => 0,
+                Some(SetBack::Node) => 1,
+                Some(SetBack::Majority) => 2,
+            },
         }
     }
 
@@ -253,10 +259,9 @@ impl From<&ControlRequest> for ControlRequestMessage {
                 to: *to,
                 least: *least,
             }),
-            ControlRequest::Report {
-                durable,
-                is_set_back,
-            } => Question::Report(ReportMessage::new(*durable, *is_set_back)),
+            ControlRequest::Report { durable, set_back } => {
+                Question::Report(ReportMessage::new(*durable, *set_back))
+            }
             ControlRequest::IsLatest(vote) => Question::IsLatest(vote.into()),
             ControlRequest::Messages { machine, after } => Question::Messages(MessagesMessage {
                 machine: machine.to_string(),
@@ -306,7 +311,12 @@ impl TryFrom<ControlRequestMessage> for ControlRequest {
             Question::Donate(DonateMessage { to, least }) => Self::Donate { to, least },
             Question::Report(report) => Self::Report {
                 durable: report.durable(),
-                is_set_back: report.is_set_back,
+                set_back: match report.set_back {
+                    0 => None,
+                    1 => Some(SetBack::Node),
+                    2 => Some(SetBack::Majority),
+                    _ => return Err(WireError::UnknownKind("what was set back")),
+                },
             },
             Question::IsLatest(vote) => Self::IsLatest(vote.into()),
             Question::Messages(MessagesMessage { machine, after }) => Self::Messages {
@@ -386,7 +396,7 @@ impl From<&ControlResponse> for ControlResponseMessage {
             ControlResponse::Donating => Answer::Donating(Nothing {}),
             ControlResponse::IsLatest(is_latest) => Answer::IsLatest(*is_latest),
             ControlResponse::Messages(json) => Answer::Messages(json.clone()),
-            ControlResponse::Seen(seen) => Answer::Seen(ReportMessage::new(*seen, false)),
+            ControlResponse::Seen(seen) => Answer::Seen(ReportMessage::new(*seen, None)),
         };
         Self {
             answer: Some(answer),
