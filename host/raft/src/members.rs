@@ -202,11 +202,14 @@ impl Members {
             let last = view.metrics.last_log_index.unwrap_or(0);
             let matched = view.matched(id);
             let has_log = matched.is_some_and(|matched| matched + MAX_MISSING_ENTRIES >= last);
-            let node = view.membership().get_node(&id);
-            let node = node.ok_or(MembershipError::Unknown(id))?;
-            let obstacle = match self.node.peer_status(id, node).await {
-                Ok(status) => promotion.obstacle(&status),
-                Err(error) => Some(format!("it does not answer: {error}")),
+            // The metrics may not show the new learner yet.
+            let obstacle = match view.membership().get_node(&id) {
+                Some(node) => match self.node.peer_status(id, node).await {
+                    Ok(status) => promotion.obstacle(&status),
+                    Err(error) => Some(format!("it does not answer: {error}")),
+                },
+                None if self.node.is_retired(id) => return Err(MembershipError::Unknown(id)),
+                None => Some("it is being added".to_owned()),
             };
             let obstacle = match obstacle {
                 None if has_log => return Ok(()),
