@@ -88,7 +88,7 @@ pub use read_index::ReadError;
 pub use reads::Reads;
 pub use removal::watch_for_removal;
 pub use serve::serve;
-pub use set_back::{SetBack, set_back_reason};
+pub use set_back::SetBack;
 pub use start::start;
 pub use status::{ServerReport, Status};
 pub use view::ClusterView;

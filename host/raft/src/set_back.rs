@@ -69,7 +69,7 @@ impl SetBack {
 }
 
 /// What has happened to a node that was set back, and the remedy.
-pub fn set_back_reason(id: NodeId) -> String {
+pub(super) fn set_back_reason(id: NodeId) -> String {
     format!(
         "the data directory of node {id} was set back: it lacks log entries or votes that the node had confirmed, so the \
          node must not take part any more. Run `rkv node rm {id}`, then start it with a new --id, an empty --data-dir and \

@@ -141,8 +141,8 @@ fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError
 fn recorded_refusal(dir: &Path, identity: Option<&Identity>) -> Option<String> {
     second_cluster::found_in(dir).or_else(|| {
         let identity = identity?;
-        let is_set_back = set_back::is_marked(dir, identity.cluster?);
-        is_set_back.then(|| rkv_raft::set_back_reason(identity.node_id))
+        let found = set_back::found_in(dir, identity.cluster?)?;
+        Some(found.reason(identity.node_id))
     })
 }
 
