@@ -3,6 +3,8 @@
 //!
 //! Mounts a tmpfs, which needs root.
 
+mod budget;
+
 use std::path::{Path, PathBuf};
 
 use reqwest::Method;

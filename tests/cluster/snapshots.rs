@@ -128,3 +128,38 @@ async fn a_snapshot_can_be_larger_than_a_message() {
     cluster.grow_to(2).await;
     cluster.assert_same_state().await;
 }
+
+#[tokio::test]
+async fn snapshots_leave_the_map_of_an_idle_machine_alone() {
+    let mut cluster = Cluster::start_with(2, &["--snapshot-entries", "20"]).await;
+    let client = cluster.client(1);
+    let module = rkv_tests::guest("rkv-rows-stored");
+    client.add_machine("idle", module, "").await;
+    let note = async || {
+        let answer = client.post_until_final("/machines/idle/apply", r#""note""#);
+        answer.await.expect(200).json::<serde_json::Value>()["count"].clone()
+    };
+    let flushes_after_snapshots = async || {
+        for _ in 0..2 {
+            let written = client.stats().await.last_log_index;
+            until("there is a newer snapshot", TIMEOUT, async || {
+                client.put("busy", "x").await;
+                let stats = client.stats().await;
+                check(stats.snapshot_index > written, || format!("{stats:?}"))
+            })
+            .await;
+        }
+        let stats: serde_json::Value = client.get("/stats").await.json();
+        stats["machines"]["idle"]["map"]["flushes"].as_u64()
+    };
+    assert_eq!(note().await, 1);
+    let flushes = flushes_after_snapshots().await;
+    assert!(flushes > Some(0));
+    assert_eq!(flushes_after_snapshots().await, flushes);
+
+    // The head in the file is now older than the head in the snapshots.
+    cluster.node_mut(2).kill9();
+    cluster.restart(2).await;
+    assert_eq!(note().await, 2);
+    cluster.assert_equal_digests().await;
+}

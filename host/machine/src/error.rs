@@ -2,7 +2,7 @@
 
 use std::io;
 
-use rkv_map::MapError;
+use rkv_map::{MapError, Shortage};
 use rkv_state::StateError;
 use rkv_storage::StorageError;
 use rkv_types::{Crash, LogIndex, ModuleId, TrapKind};
@@ -99,6 +99,10 @@ pub enum FsmError {
     /// The snapshot that an activation starts from is missing or damaged.
     #[error("the snapshot at log index {0} is needed, but missing or damaged on this node")]
     NoSnapshot(LogIndex),
+    /// The disk has no room for a backup, or for a snapshot for a peer.
+    #[error(transparent)]
+    NoRoom(#[from] Shortage),
+
     /// No snapshot may be added at present.
     #[error("snapshots are held for an activation that starts from one")]
     Held,
@@ -136,6 +140,7 @@ impl FsmError {
             | Self::Unsaved(_)
             | Self::NoPrevious(_)
             | Self::NoSnapshot(_)
+            | Self::NoRoom(_)
             | Self::Held
             | Self::Quarantined(_)
             | Self::Snapshot(_) => false,

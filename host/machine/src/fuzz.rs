@@ -1,9 +1,9 @@
 //! Snapshot files for the fuzzer.
 
-use crate::backup::Backup;
+use crate::catalog::{Contents, Kind, Label};
 use crate::head::{FsmState, Header};
 use crate::log::{ClusterState, Step};
-use crate::snapshot::{Contents, Kind, Label};
+use crate::snapshot::Backup;
 use rkv_storage::{MAX_CHUNK_BYTES, SnapshotFile};
 use rkv_wire::Wire;
 

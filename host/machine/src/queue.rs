@@ -1,15 +1,17 @@
 //! What waits for one state machine while others go on.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use rkv_types::LogIndex;
 use rkv_wire::{LogId, Reply};
 use tokio::sync::{Notify, oneshot};
 
+use crate::catalog::Contents;
 use crate::log::Step;
 use crate::machine::FrozenMachine;
-use crate::snapshot::Contents;
 
 /// Steps that are applied in one call. Queries and snapshots run between calls.
 const MAX_BATCH_STEPS: usize = 1_024;
@@ -54,14 +56,34 @@ pub(crate) enum Work {
     End,
 }
 
+/// How far the dispatcher is. All queues share it, so that an entry costs nothing for the machines that do not get it.
+#[derive(Debug, Default)]
+pub(crate) struct Dispatched {
+    /// The index after the last entry that was passed on.
+    next: AtomicU64,
+    /// Notified when entries were passed on of which some machine got none.
+    pub(crate) skipped: Notify,
+}
+
+impl Dispatched {
+    /// Must be called after all steps up to the entry `upto` are in their queues.
+    pub(crate) fn advance(&self, upto: Option<LogId>) {
+        let next = upto.map_or(0, |id| id.index + 1);
+        self.next.store(next, Ordering::SeqCst);
+    }
+
+    fn last(&self) -> Option<LogIndex> {
+        self.next.load(Ordering::SeqCst).checked_sub(1)
+    }
+}
+
 #[derive(Default)]
 struct Waiting {
+    dispatched: Arc<Dispatched>,
     /// Each with the last entry of the log that is done after it, whichever machine that is for.
     work: VecDeque<(Work, Option<LogId>)>,
     bytes: usize,
     is_busy: bool,
-    /// The last entry that was passed, or was for other machines.
-    seen: Option<LogId>,
     /// The last entry that needs nothing more, as of the last work that has ended or was added.
     done: Option<LogIndex>,
     /// Until this entry is done, the machine has no state or one that is older than it had before.
@@ -76,25 +98,23 @@ impl Waiting {
     /// The last entry of the log after which the machine has done everything. Never goes back.
     fn done(&self) -> Option<LogIndex> {
         match self.is_idle() {
-            true => self.seen.map(|id| id.index).max(self.done),
+            true => self.dispatched.last().max(self.done),
             false => self.done,
         }
     }
 
     fn add(&mut self, work: Work, upto: Option<LogId>) {
         self.done = self.done();
-        self.seen = upto;
         self.work.push_back((work, upto));
     }
 }
 
 /// The work of a state machine. Only who holds the machine takes from it.
-#[derive(Default)]
 pub(crate) struct Queue {
     waiting: Mutex<Waiting>,
     /// Wakes the task of the machine.
     pub(crate) more: Notify,
-    /// Something was done, or nothing is to be done for newer entries.
+    /// Notified when work was done. See also [`Dispatched::skipped`].
     pub(crate) progress: Notify,
 }
 
@@ -103,24 +123,29 @@ impl std::fmt::Debug for Queue {
         let waiting = self.waiting.lock();
         f.debug_struct("Queue")
             .field("waiting", &waiting.work.len())
-            .field("seen", &waiting.seen)
+            .field("done", &waiting.done())
             .finish()
     }
 }
 
 impl Queue {
-    /// Passes the machine its steps among the entries up to `upto`. Returns whether there are any.
-    pub(crate) fn pass(&self, batch: Batch, upto: Option<LogId>) -> bool {
-        let mut waiting = self.waiting.lock();
-        if batch.steps.is_empty() {
-            waiting.seen = upto;
-            drop(waiting);
-            self.progress.notify_waiters();
-            return false;
+    pub(crate) fn new(dispatched: &Arc<Dispatched>) -> Self {
+        let waiting = Waiting {
+            dispatched: Arc::clone(dispatched),
+            ..Waiting::default()
+        };
+        Self {
+            waiting: Mutex::new(waiting),
+            more: Notify::new(),
+            progress: Notify::new(),
         }
+    }
+
+    /// Passes the machine its steps among the entries up to `upto`.
+    pub(crate) fn pass(&self, batch: Batch, upto: Option<LogId>) {
+        let mut waiting = self.waiting.lock();
         waiting.bytes += batch.bytes;
         waiting.add(Work::Apply(batch), upto);
-        true
     }
 
     /// Replaces what waits by a snapshot.
@@ -135,29 +160,27 @@ impl Queue {
         self.more.notify_one();
     }
 
-    /// Freezes the state after what was passed so far. Without an answer if a snapshot is installed before.
-    pub(crate) fn freeze(&self) -> oneshot::Receiver<FrozenMachine> {
+    /// Freezes the state after the entry `upto`. Without an answer if a snapshot is installed before.
+    pub(crate) fn freeze(&self, upto: Option<LogId>) -> oneshot::Receiver<FrozenMachine> {
         let (answer, frozen) = oneshot::channel();
-        self.add(Work::Freeze(answer));
+        self.add(Work::Freeze(answer), upto);
         frozen
     }
 
-    /// Ends the machine after what was passed so far.
-    pub(crate) fn end(&self) {
-        self.add(Work::End);
+    /// Ends the machine after the entry `upto`.
+    pub(crate) fn end(&self, upto: Option<LogId>) {
+        self.add(Work::End, upto);
     }
 
-    fn add(&self, work: Work) {
-        let mut waiting = self.waiting.lock();
-        let seen = waiting.seen;
-        waiting.add(work, seen);
+    fn add(&self, work: Work, upto: Option<LogId>) {
+        self.waiting.lock().add(work, upto);
         self.more.notify_one();
     }
 
     /// Lets the machine count as loading until everything passed so far is done.
     pub(crate) fn mark_loading(&self) {
         let mut waiting = self.waiting.lock();
-        waiting.loads_until = waiting.seen.map(|id| id.index);
+        waiting.loads_until = waiting.dispatched.last();
     }
 
     /// Whether the machine has not got to where this node or its cluster was at the start.
@@ -233,12 +256,13 @@ mod tests {
     #[test]
     fn entries_of_other_machines_are_done_once_nothing_waits() {
         let id = |index| Some(LogId::new_term_index(1, index));
-        let queue = Queue::default();
+        let dispatched = Arc::default();
+        let queue = Queue::new(&dispatched);
         assert_eq!(queue.done(), None);
-        queue.pass(Batch::default(), id(7));
+        dispatched.advance(id(7));
         assert_eq!(queue.done(), Some(7));
-        let _frozen = queue.freeze();
-        queue.pass(Batch::default(), id(12));
+        let _frozen = queue.freeze(id(7));
+        dispatched.advance(id(12));
         queue.mark_loading();
         assert_eq!((queue.done(), queue.is_loading()), (Some(7), true));
         let (_, upto) = queue.next().unwrap();
@@ -246,7 +270,7 @@ mod tests {
         queue.finish(upto);
         assert_eq!((queue.done(), queue.is_loading()), (Some(12), false));
         queue.abandon();
-        queue.pass(Batch::default(), id(13));
+        dispatched.advance(id(13));
         assert_eq!(queue.done(), Some(12));
     }
 }

@@ -12,7 +12,7 @@ use rkv_wire::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::error::FsmError;
 use crate::machines::{Machines, command_of};
 use crate::queue::Responder;
-use crate::writer::Purpose;
+use crate::snapshot::Purpose;
 
 /// Entries and command bytes that are passed on at once.
 const APPLY_BATCH_ENTRIES: usize = 1_024;

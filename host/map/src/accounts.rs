@@ -11,7 +11,7 @@ pub(crate) const LIVE: u8 = 0;
 pub(crate) const FORMER: u8 = 1;
 
 /// What a pair counts as beside its key and its value, in bytes.
-const PAIR_BYTES: u64 = 32;
+pub(crate) const PAIR_BYTES: u64 = 32;
 
 /// The size at which a map gives up its former state, in bytes.
 pub const MAX_FORMER_BYTES: u64 = 256 << 20;

@@ -235,14 +235,6 @@ impl Budget {
         Self { folder, reserved }
     }
 
-    /// The disk, less the space that is reserved.
-    ///
-    /// # Errors
-    /// If the system does not report the size of the disk.
-    pub fn unreserved(&self) -> io::Result<Space> {
-        self.less(*self.reserved.lock())
-    }
-
     /// The disk space that the file of a map takes, in bytes. 0 if there is no such file.
     pub fn allocated(&self, id: MapId) -> u64 {
         self.folder.allocated(&id.file_name()).unwrap_or_default()

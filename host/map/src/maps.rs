@@ -14,7 +14,7 @@ use crate::file::view_of;
 use crate::folder::{OsFile, Patience, Patient, Untouched};
 use crate::tree::{Check, Tree};
 use crate::walk::scrub;
-use crate::{Budget, Export, Folder, Map, MapError, MapFile, Space, View};
+use crate::{Budget, Export, Folder, Map, MapError, MapFile, Operation, Space, View};
 
 /// The least time from one attempt to shrink a file to the next. Flushes may fill it again at once.
 const SHRINK_INTERVAL: Duration = Duration::from_secs(60);
@@ -297,8 +297,8 @@ impl Maps {
     pub fn space_after_flushes(&self) -> io::Result<Space> {
         let unflushed: u64 = self.all().iter().map(|file| file.unflushed_bytes()).sum();
         let mut space = self.space()?;
-        // redb rounds a large value up to a power of two, and splits pages in the middle.
-        space.free = space.free.saturating_sub(2 * unflushed);
+        let needed = Operation::Flush { unflushed }.bytes();
+        space.free = space.free.saturating_sub(needed);
         Ok(space)
     }
 

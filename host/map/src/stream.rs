@@ -7,7 +7,7 @@
 
 use std::ops::Bound::{Included, Unbounded};
 
-use crate::accounts::{FORMER, former_key};
+use crate::accounts::{FORMER, PAIR_BYTES, former_key};
 use crate::{Accounts, Former, Map, MapError, Tally, View};
 
 const FORMAT: u8 = 1;
@@ -64,6 +64,12 @@ impl Export {
     pub fn bytes_of(accounts: &Accounts) -> u64 {
         let bytes = |tally: &Tally| tally.bytes + SIZES_BYTES as u64 * tally.pairs;
         HEADER_BYTES as u64 + accounts.tallies().iter().map(bytes).sum::<u64>()
+    }
+
+    /// The number of bytes for so many pairs, which count as `used_bytes` for a quota.
+    pub fn bytes_for(pairs: u64, used_bytes: u64) -> u64 {
+        // The first byte of a key is ours, and is exported.
+        used_bytes.saturating_sub((PAIR_BYTES - 1 - SIZES_BYTES as u64) * pairs)
     }
 
     /// The next `max_bytes`, or the rest. `None` at the end.

@@ -3,6 +3,7 @@
 use std::iter::once;
 use std::sync::Arc;
 
+use rkv_machine::Space;
 use rkv_types::Limits;
 use rkv_wire::versions;
 
@@ -10,8 +11,8 @@ use super::activation::{ActivateRequest, Activations};
 use super::modules::ModuleCallError;
 use super::node_status::NodeStatus;
 
-/// A new stored machine gets this share of the smallest disk. Its file can have three times its data.
-const DISK_SHARE: u64 = 4;
+/// Earlier releases gave a new stored machine this share of the smallest disk.
+const EARLIER_DISK_SHARE: u64 = 4;
 
 /// The quota if no node knows its disk, in bytes.
 const FALLBACK_QUOTA_BYTES: u64 = 8 << 30;
@@ -85,14 +86,26 @@ impl Activations {
                 "a stored machine needs log version 8: update all nodes, and run `rkv upgrade finish`",
             ),
             (true, Some(wanted)) => Ok(wanted),
-            (true, None) => Ok(last.unwrap_or_else(|| default_quota(members))),
+            (true, None) => {
+                let in_memory = self.fsm.view().usage.memory_bytes;
+                Ok(last.unwrap_or_else(|| default_quota(members, in_memory)))
+            }
         }
     }
 }
 
-fn default_quota(members: &[NodeStatus]) -> u64 {
-    let disks = members.iter().filter_map(NodeStatus::disk);
-    let smallest = disks.map(|disk| disk.total / DISK_SHARE).min();
+/// The quota for which the budget of every disk works out. A state that moves there from `in_memory` bytes of a module's
+/// memory gets room to spare, as far as earlier releases gave it: otherwise an upgrade could make a cluster full.
+fn default_quota(members: &[NodeStatus], in_memory: u64) -> u64 {
+    let quota_of = |disk: Space| {
+        let for_state = (2 * in_memory).min(disk.total / EARLIER_DISK_SHARE);
+        disk.default_quota().max(for_state)
+    };
+    let smallest = members
+        .iter()
+        .filter_map(NodeStatus::disk)
+        .map(quota_of)
+        .min();
     let memories = members.iter().map(|it| it.fsm.memory_available_bytes);
     let small = memories.filter(|bytes| *bytes < MAP_MEMORY_BYTES);
     let quotas = small.map(|bytes| bytes / 2);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::catch_up::CatchUp;
 use super::node::RaftNode;
 use super::read_index::ReadError;
-use rkv_machine::{FsmError, Provenance, Purpose};
+use rkv_machine::{FsmError, Provenance, Purpose, Shortage};
 use rkv_storage::SnapshotFile;
 use rkv_types::clock;
 use rkv_types::{ClusterId, LogIndex};
@@ -19,6 +19,10 @@ pub enum BackupError {
     /// The read index could not be confirmed, or the state of this node is not to be used.
     #[error(transparent)]
     Read(#[from] ReadError),
+    /// The disk of this node has no room for the file.
+    #[error(transparent)]
+    NoRoom(Shortage),
+
     /// This node could not write the file.
     #[error("the backup cannot be written: {0}")]
     Node(FsmError),
@@ -65,6 +69,7 @@ impl Backups {
         {
             Ok(file) => file,
             Err(FsmError::Quarantined(reason)) => return Err(ReadError::Quarantined(reason).into()),
+            Err(FsmError::NoRoom(shortage)) => return Err(BackupError::NoRoom(shortage)),
             Err(error) => return Err(BackupError::Node(error)),
         };
         tracing::info!(backup = %file.id(), "wrote a backup");

@@ -124,6 +124,11 @@ impl Commands {
         let (proposal, admitted) = match &command.change {
             Some(change) => (Proposal::Auth(change.clone()), None),
             None => {
+                if !command.is_small {
+                    // Half of the time is left for the command itself.
+                    let (bytes, timeout) = (command.bytes.len(), command.timeout() / 2);
+                    self.node.wait_for_log_room(bytes, timeout).await?;
+                }
                 let admitted = self.admit(command.timeout()).await?;
                 let entry = Proposal::Command(self.entry(command)?);
                 (self.fsm.addressed(entry), Some(admitted))
@@ -234,8 +239,8 @@ impl Commands {
             (false, true) => return Err(ProposeError::Full { used, limit }),
             // The store's deletes first grow its history. Other commands may shrink a state, which only applying tells.
             (true, true) if command.protocol.is_some() => Some(format!(
-                "the store has {used} bytes, more than 90 % of its quota: delete keys and compact the history, or \
-                 activate the module again with a higher quota_mb"
+                "the store has {used} bytes, more than 90 % of its quota: delete keys and run `rkv compact`, or raise \
+                 the quota by activating the module again with a higher quota_mb (`rkv upgrade store --quota-mb N`)"
             )),
             (true, _) => self.node.disk_shortage(),
         };
@@ -268,7 +273,7 @@ fn response(reply: Reply) -> Result<Bytes, ProposeError> {
         Reply::Response(response) => Ok(response),
         Reply::Refused(failure) => Err(ProposeError::Refused(failure)),
         Reply::Trapped(kind @ TrapKind::OverQuota) => Err(ProposeError::NoRoom(format!(
-            "{kind}: delete data, or activate the module again with a higher quota_mb"
+            "{kind}: delete data (for keys, then run `rkv compact`), or activate the module again with a higher quota_mb"
         ))),
         Reply::Trapped(kind) => Err(ProposeError::Trapped(kind)),
         Reply::NoModule => Err(ProposeError::NoModule),

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rkv_machine::{Machines, Purpose, maps_of};
+use rkv_machine::{FsmError, Machines, Operation, Purpose, Reservation, Shortage, Space, maps_of};
 use rkv_storage::SnapshotFile;
+use rkv_types::NodeId;
 
 /// How long a copy is kept after a transfer that has broken off, which can continue only with the same file.
 const KEPT_AFTER_FAILURE: Duration = Duration::from_secs(60);
@@ -20,6 +21,9 @@ const KEPT_AFTER_SUCCESS: Duration = Duration::from_secs(5);
 /// A smaller copy takes less time than the log needs to be purged beyond it.
 const LARGE_BYTES: u64 = 16 << 20;
 
+/// How long the status shows a transfer that was refused. A sender tries again sooner than that.
+const REFUSAL_SHOWN: Duration = Duration::from_secs(10);
+
 /// Writes complete snapshots, and keeps the last one for a while. Clones share it.
 #[derive(Debug, Clone)]
 pub struct Copies {
@@ -27,6 +31,8 @@ pub struct Copies {
     /// Locked while one is written.
     writing: Arc<tokio::sync::Mutex<()>>,
     last: Arc<Mutex<Option<Arc<Copy>>>>,
+    /// The last transfer from or to this node that a disk had no room for.
+    refusal: Arc<Mutex<Option<(Instant, String)>>>,
 }
 
 #[derive(Debug)]
@@ -64,7 +70,50 @@ impl Copies {
             machines,
             writing: Arc::default(),
             last: Arc::default(),
+            refusal: Arc::default(),
         }
+    }
+
+    /// Why a node that needs a snapshot does not get one, if a disk is the reason.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        let refusal = self.refusal.lock().clone();
+        refusal.and_then(|(at, reason)| (at.elapsed() < REFUSAL_SHOWN).then_some(reason))
+    }
+
+    fn refuse(&self, reason: String) -> io::Error {
+        if self.refusal().is_none() {
+            tracing::error!(reason, "a snapshot cannot be transferred");
+        }
+        *self.refusal.lock() = Some((Instant::now(), reason.clone()));
+        io::Error::new(io::ErrorKind::StorageFull, reason)
+    }
+
+    fn refuse_receiver(&self, id: NodeId, shortage: Shortage) -> io::Error {
+        self.refuse(format!("node {id} cannot catch up, because {shortage}"))
+    }
+
+    /// Fails if the peer `id` would refuse a complete snapshot, so that none is written in vain. `replaced` is the space
+    /// that the peer gains by deleting its old state. In case of doubt, the peer decides when it is offered the file.
+    pub(crate) fn expect_room_on(&self, id: NodeId, disk: Space, replaced: u64) -> io::Result<()> {
+        let receive = Operation::Receive {
+            size: self.machines.copy_bytes(),
+            arrived: 0,
+            replaced: 0,
+        };
+        let free = disk.free.saturating_add(replaced);
+        let disk = Space { free, ..disk };
+        let checked = disk.check(receive);
+        checked.map_err(|shortage| self.refuse_receiver(id, shortage))
+    }
+
+    /// Reserves the space for a snapshot that this node, `id`, is offered.
+    pub(crate) fn make_room(&self, id: NodeId, size: u64, arrived: u64) -> io::Result<Reservation> {
+        let reserved = self.machines.budget().reserve(Operation::Receive {
+            size,
+            arrived,
+            replaced: self.machines.replaceable_bytes(),
+        });
+        reserved.map_err(|shortage| self.refuse_receiver(id, shortage))
     }
 
     /// Whether a peer needs another file than this snapshot of the node.
@@ -94,10 +143,15 @@ impl Copies {
             Some(copy) => copy,
             None => {
                 let started = Instant::now();
-                tracing::info!("writing a snapshot for another node");
                 let file = self.machines.write_snapshot(Purpose::Transfer).await;
-                let file = file.map_err(io::Error::other).inspect_err(|error| {
-                    tracing::warn!(%error, "cannot write a snapshot for another node");
+                let file = file.map_err(|error| match error {
+                    FsmError::NoRoom(shortage) => self.refuse(format!(
+                        "another node cannot catch up from this one, because {shortage}"
+                    )),
+                    error => {
+                        tracing::warn!(%error, "cannot write a snapshot for another node");
+                        io::Error::other(error)
+                    }
                 })?;
                 tracing::info!(snapshot = %file.id(), elapsed = ?started.elapsed(), "wrote a snapshot for another node");
                 new(file)
@@ -108,13 +162,13 @@ impl Copies {
     }
 
     /// Deletes the last copy if it is no longer needed. Returns whether the log has to stay as it is: a peer that gets a
-    /// copy needs the entries after it.
-    pub fn tidy_up(&self) -> bool {
+    /// copy needs the entries after it. If the log `is_short` of room, a copy is kept only while it is being sent.
+    pub fn tidy_up(&self, is_short: bool) -> bool {
         let Ok(_turn) = self.writing.try_lock() else {
             return true;
         };
         let is_over = |copy: &mut Arc<Copy>| {
-            Arc::strong_count(copy) == 1 && *copy.kept_until.lock() <= Instant::now()
+            Arc::strong_count(copy) == 1 && (is_short || *copy.kept_until.lock() <= Instant::now())
         };
         let mut last = self.last.lock();
         if let Some(over) = last.take_if(is_over) {

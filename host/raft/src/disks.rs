@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use rkv_machine::Space;
+use rkv_machine::{Operation, Space};
 use rkv_types::NodeId;
 
 use super::node::RaftNode;
+use super::propose_error::ProposeError;
 
 /// The pause between two looks, and that while a disk is about to be full.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -17,11 +18,17 @@ const CLOSE_INTERVAL: Duration = Duration::from_millis(100);
 /// The room below which a disk is about to be full, in bytes: some seconds of writes.
 const CLOSE_BYTES: u64 = 1 << 30;
 
+/// How often a command that waits for room in the log looks again.
+const LOG_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// What an entry takes in the log beside its command, in bytes.
+const ENTRY_BYTES: usize = 64;
+
 /// Why a node's disk has no room for more state, if it has none.
 pub(super) fn shortage(id: NodeId, disk: Space) -> Option<String> {
     (disk.free < disk.reserve()).then(|| {
         format!(
-            "the disk of node {id} has {} MiB free, less than its reserve of {} MiB: free some space, or delete data",
+            "the disk of node {id} has {} MiB free, less than its reserve of {} MiB: free some space, or delete data and run `rkv compact`",
             disk.free >> 20,
             disk.reserve() >> 20
         )
@@ -48,6 +55,50 @@ impl RaftNode {
     /// Whether any state machine has its state on disk.
     pub(super) fn has_maps(&self) -> bool {
         self.machines.all().iter().any(|fsm| fsm.view().is_stored())
+    }
+
+    /// What is wrong with the disk of this node, in one line each.
+    pub(super) fn disk_warnings(&self) -> impl Iterator<Item = String> {
+        let id = self.local.id;
+        let disk = self.disk().filter(|disk| disk.total > 0 && self.has_maps());
+        let warning = disk.and_then(|disk| {
+            shortage(id, disk).or_else(|| {
+                let size = self.machines.copy_bytes();
+                let shortage = disk.check(Operation::Send { size }).err()?;
+                Some(format!(
+                    "node {id} could neither write a backup nor help another node to catch up, because {shortage}"
+                ))
+            })
+        });
+        let warnings = warning.into_iter().chain(self.network.copies.refusal());
+        warnings.map(|warning| format!("disk: {warning}"))
+    }
+
+    /// Waits until the log has room for a command of so many bytes. On a small disk, this slows clients down to the pace at
+    /// which snapshots free the log.
+    pub(super) async fn wait_for_log_room(
+        &self,
+        bytes: usize,
+        timeout: Duration,
+    ) -> Result<(), ProposeError> {
+        let has_room = || self.machines.log_room().take(bytes + ENTRY_BYTES);
+        if has_room() {
+            return Ok(());
+        }
+        let wait = async {
+            while !has_room() {
+                tokio::time::sleep(LOG_POLL_INTERVAL).await;
+            }
+        };
+        // Boxed, or every write would have room for this future.
+        let waited = Box::pin(tokio::time::timeout(timeout, wait)).await;
+        waited.map_err(|_| {
+            ProposeError::NoRoom(format!(
+                "the log of node {} has filled its share of the disk, and is freed by the next snapshots: try again. \
+                 If this lasts, `rkv status` tells why there are no snapshots",
+                self.local.id
+            ))
+        })
     }
 
     /// Why this leader refuses commands that can grow a stored machine, if it does.

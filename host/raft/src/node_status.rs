@@ -108,6 +108,9 @@ pub struct NodeStatus {
     /// Why its disk has no room for more state, once the writes so far are flushed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_shortage: Option<String>,
+    /// The disk space that it would gain by replacing its state with a snapshot, in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaceable_bytes: Option<u64>,
     /// Its HTTP server.
     pub server: Option<Serving>,
 }

@@ -94,6 +94,9 @@ impl Status {
             receiving: *self.node.receiving.lock(),
             resources: Some(Resources::of(self.node.snapshots.path())),
             disk_shortage: self.disk_shortage(),
+            replaceable_bytes: Some(
+                self.node.machines.replaceable_bytes() + self.node.snapshots.partial_bytes(),
+            ),
             server: self.server.get().map(|server| server.report()),
         }
     }
@@ -111,7 +114,7 @@ impl Status {
                 .into_iter()
                 .chain(self.node.claim_warning()),
         );
-        warnings.extend(self.disk_shortage().map(|reason| format!("disk: {reason}")));
+        warnings.extend(self.node.disk_warnings());
         warnings.extend(self.node.set_back_warnings());
         let learner = self.why_learner(&self.node.view());
         warnings.extend(learner.map(|reason| format!("members: {reason}")));

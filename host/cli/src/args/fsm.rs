@@ -195,7 +195,7 @@ pub(crate) struct Room {
     /// can give]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) memory_mb: Option<u64>,
-    /// The size to which a stored machine may grow, in MiB [default: as before, or a quarter of the smallest disk]
+    /// The size to which a stored machine may grow, in MiB [default: as before, or what fits the smallest disk]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) quota_mb: Option<u64>,
     /// Instructions that one command may run

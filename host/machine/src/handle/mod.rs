@@ -5,6 +5,7 @@ mod published;
 mod pulse;
 mod work;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -58,7 +59,7 @@ impl FsmHandle {
         Ok(Self(Arc::new(Inner {
             machine: Mutex::new(Some(Box::new(Machine::new(place.clone())?))),
             place,
-            queue: Queue::default(),
+            queue: Queue::new(&neighbourhood.dispatched),
             published: Published::default(),
             pulse: Pulse::default(),
             neighbourhood,
@@ -139,8 +140,9 @@ impl FsmHandle {
         while !condition() {
             // Created before the check, so that news in between is not lost.
             let progress = self.0.queue.progress.notified();
+            let skipped = self.0.neighbourhood.dispatched.skipped.notified();
             if !condition() {
-                progress.await;
+                futures::future::select(pin!(progress), pin!(skipped)).await;
             }
         }
     }
@@ -160,14 +162,6 @@ impl FsmHandle {
     /// The entries after which this node's snapshots have the state of this machine, oldest first.
     pub fn snapshots(&self) -> Vec<LogIndex> {
         self.0.place.shelf.parts_of(self.since())
-    }
-
-    /// Whether a start would have to fill its map anew, or a snapshot still has a copy of its state.
-    pub fn awaits_snapshot(&self) -> bool {
-        let view = self.view();
-        let id = view.file.as_ref().and_then(|file| file.id());
-        let id = id.filter(|_| view.quarantine().is_none());
-        id.is_some_and(|id| !self.0.place.shelf.is_named(self.since(), id))
     }
 
     /// The first pairs of a stored machine with a prefix, after a key: at least one if there is any, and then no more than
@@ -293,7 +287,7 @@ impl FsmHandle {
         let repair = |machine: &mut Machine| {
             // The last entries of the snapshot may have been for other machines.
             machine.advance(reached);
-            machine.repair(&file)
+            self.replacing_state(machine, |machine| machine.repair(&file))
         };
         self.call(repair).await?;
         self.set_diverged(None);

@@ -5,6 +5,7 @@
 //! Anybody may do the work in the queue. Usually that is the machine's own task.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
@@ -17,13 +18,14 @@ use tokio::task::block_in_place;
 use super::FsmHandle;
 use crate::error::{FsmError, with_module_stack};
 use crate::machine::{Answers, Machine};
-use crate::queue::{Batch, Responder, Work};
+use crate::queue::{Batch, Dispatched, Responder, Work};
 
 /// What the state machines of a node know of each other.
 #[derive(Debug, Default)]
 pub(crate) struct Neighbourhood {
     /// With several, no call keeps a thread of the runtime: a command that never ends would delay the others.
     pub(crate) has_several: AtomicBool,
+    pub(crate) dispatched: Arc<Dispatched>,
     /// Why one of them cannot go on, so that the node must stop.
     pub(crate) failure: watch::Sender<Option<String>>,
 }
@@ -118,7 +120,10 @@ impl FsmHandle {
             Work::Apply(batch) => return self.apply(machine, batch, upto),
             Work::Install(contents) => {
                 failpoint::crash_at("install-before");
-                machine.load(Some(&contents), upto)?;
+                if let Some(file) = &self.view().file {
+                    file.stop_waiting();
+                }
+                self.replacing_state(machine, |machine| machine.load(Some(&contents), upto))?;
                 failpoint::crash_at("install-after");
             }
             // Without a receiver, a later snapshot has taken its place. Without an answer, the snapshot begins again.
@@ -131,6 +136,18 @@ impl FsmHandle {
             Work::Freeze(_) | Work::End => {}
         }
         Ok(Vec::new())
+    }
+
+    /// Runs `load`, which may replace the map. The published view must not keep the old file on the disk meanwhile.
+    pub(super) fn replacing_state<R>(
+        &self,
+        machine: &mut Machine,
+        load: impl FnOnce(&mut Machine) -> R,
+    ) -> R {
+        self.change_view(|view| view.file = None);
+        let result = load(machine);
+        self.change_view(|view| view.file = machine.map().and_then(|map| map.file().cloned()));
+        result
     }
 
     fn apply(

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 use rkv_map::{Cut, Head, Undo};
-use rkv_types::failpoint;
-use rkv_wire::{LogId, Wire, WireError, put, take};
+use rkv_types::{LogIndex, failpoint};
+use rkv_wire::{LogId, Proposal, Wire, WireError, put, take, versions};
 
 use super::Machine;
 use crate::error::FsmError;
 use crate::head::FsmState;
+use crate::log::Step;
 
 /// What is kept for dry runs, of the writes before the last cut.
 const MAX_EARLIER_BYTES: usize = 32 << 20;
@@ -26,6 +27,8 @@ const MAX_EARLIER_CUTS: usize = 32;
 pub(crate) struct Cuts {
     /// The head at the last one.
     pub(crate) last: FsmState,
+    /// The entry of the last cut that goes to the file. The head of an idle machine is ahead of that cut.
+    pub(crate) in_file: LogIndex,
     /// Earlier ones of the active module, the latest last: the head, and what takes the map back there from the next.
     pub(crate) earlier: VecDeque<(FsmState, Arc<Undo>, usize)>,
 }
@@ -96,9 +99,26 @@ impl Machine {
         {
             earlier.pop_front();
         }
-        let last = self.fsm.clone();
-        self.cuts = Some(Cuts { last, earlier });
+        self.cuts = Some(Cuts {
+            last: self.fsm.clone(),
+            in_file: self.fsm.applied.map_or(0, |id| id.index),
+            earlier,
+        });
         Ok(())
+    }
+
+    /// Cuts after a step that asks for it. A checkpoint leaves the file of an idle machine alone: the map and the instance
+    /// are as they were at the last cut, and snapshots have the newer head. Builds before log version 10 would ignore that head.
+    pub(super) fn cut_after(&mut self, step: &Step) -> Result<(), FsmError> {
+        let may_skip = matches!(step.proposal, Some(Proposal::Checkpoint(_)))
+            && step.log_version >= versions::HAS_BOUNDS;
+        match &mut self.cuts {
+            Some(cuts) if may_skip && cuts.last.commands == self.fsm.commands => {
+                cuts.last = self.fsm.clone();
+                Ok(())
+            }
+            _ => self.cut_or_halt(),
+        }
     }
 
     /// Cuts the map after steps that count, which only an error that stops the node may follow.

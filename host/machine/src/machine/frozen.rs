@@ -28,8 +28,8 @@ pub(crate) struct Fresh {
     /// `None` without a module.
     pub(crate) state: Option<(Setup, Box<dyn Frozen>)>,
     pub(crate) previous: Option<Saved>,
-    /// The last cut of a stored machine, with the head there.
-    pub(crate) cut: Option<(Cut, FsmState)>,
+    /// The last cut of a stored machine, with the head there and [`Cuts::in_file`](super::Cuts::in_file).
+    pub(crate) cut: Option<(Cut, FsmState, LogIndex)>,
 }
 
 impl Machine {
@@ -65,7 +65,9 @@ impl Machine {
             fsm: self.fsm.clone(),
             state,
             previous: self.previous.clone(),
-            cut: self.last_cut().map(|(cut, cuts)| (cut, cuts.last.clone())),
+            cut: self
+                .last_cut()
+                .map(|(cut, cuts)| (cut, cuts.last.clone(), cuts.in_file)),
         })
     }
 }

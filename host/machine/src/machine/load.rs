@@ -6,8 +6,8 @@ use rkv_types::{LogIndex, TrapKind};
 use rkv_wire::{LogId, versions};
 
 use super::{Cuts, Machine, head_of_map};
+use crate::catalog::{Contents, MapName, Part, Script};
 use crate::error::FsmError;
-use crate::snapshot::{Contents, MapName, Part, Script};
 
 impl Machine {
     /// Takes the state after the entry `upto` from `base`, or from the beginning of the log.
@@ -77,16 +77,18 @@ impl Machine {
     /// Continues from the file that a snapshot names, which may have a later cut.
     fn resume_map(&mut self, name: MapName) -> Result<(), FsmError> {
         let (map, head) = self.place.shelf.stores.maps.resume(name.id)?;
-        let mut fsm = head_of_map(head)?;
-        name.expect_reached(&fsm)?;
+        let head = head_of_map(head)?;
+        let in_file = head.applied.map_or(0, |id| id.index);
+        let mut fsm = name.current_head(head, &self.fsm)?;
         let active = fsm.active.as_ref();
         let active = active.ok_or_else(|| FsmError::Damaged("a map has no module".to_owned()))?;
         let setup = self.place.lasting(self.place.setup_of(active)?);
         // A whole state is kept only by the activation that makes a map, so the snapshot has it.
         self.previous.take_if(|_| fsm.previous != self.fsm.previous);
-        self.resumed_at = fsm.applied.map(|id| id.index);
+        self.resumed_at = Some(in_file);
         self.cuts = Some(Cuts {
             last: fsm.clone(),
+            in_file,
             earlier: Default::default(),
         });
         fsm.applied = fsm.applied.max(self.fsm.applied);

@@ -25,11 +25,11 @@ use halt::Halt;
 pub use queries::{Answers, QueryError};
 pub(crate) use replay::{REPLAY_RUN, left_out_after};
 
+use crate::catalog::Shelf;
 use crate::error::FsmError;
 use crate::events::EmittedEvent;
 use crate::head::{ActiveModule, Executor, FsmState};
 use crate::log::{Seeds, Step};
-use crate::snapshot::Shelf;
 
 /// Which state machine it is, and what it has of the node.
 #[derive(Debug, Clone)]
@@ -228,7 +228,7 @@ impl Machine {
         self.follow_map();
         let is_due = |state: &mut Box<dyn State>| state.stored().is_some_and(|it| it.is_cut_due());
         if first.is_cut() || self.state.as_mut().is_some_and(is_due) {
-            self.cut_or_halt()?;
+            self.cut_after(first)?;
         }
         Ok(())
     }

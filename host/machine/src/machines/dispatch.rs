@@ -57,8 +57,10 @@ impl Machines {
             block_in_place(route)?;
         }
         self.send(dispatch, unsent);
-        for machine in dispatch.machines.values() {
-            while machine.0.queue.is_full() && machine.work().await {}
+        while let Some(since) = dispatch.full.pop_first() {
+            if let Some(machine) = dispatch.machines.get(&since) {
+                while machine.0.queue.is_full() && machine.work().await {}
+            }
         }
         self.expect_running()
     }
@@ -192,9 +194,10 @@ impl Machines {
         let present: BTreeSet<LogIndex> = cluster.machines.values().copied().collect();
         let is_removed = |since: &LogIndex, _: &mut FsmHandle| !present.contains(since);
         for (since, removed) in dispatch.machines.extract_if(.., is_removed) {
-            let last = batches.remove(&since).unwrap_or_default();
-            removed.0.queue.pass(last, cluster.applied);
-            removed.0.queue.end();
+            if let Some(last) = batches.remove(&since) {
+                removed.0.queue.pass(last, cluster.applied);
+            }
+            removed.0.queue.end(cluster.applied);
             if *pace == Pace::ByHand {
                 dispatch.removed.push(removed);
             }
@@ -217,17 +220,29 @@ impl Machines {
     }
 
     /// Publishes the cluster's state, gives the machines their steps, and answers for the cluster.
-    fn send(&self, dispatch: &Dispatch, mut unsent: Unsent) {
+    fn send(&self, dispatch: &mut Dispatch, unsent: Unsent) {
         let upto = dispatch.router.cluster.applied;
         if unsent.has_news {
             // First: what a machine answers is checked against rights that are at least as new.
             self.0.cluster.send_replace(dispatch.published());
         }
-        for (since, machine) in &dispatch.machines {
-            let batch = unsent.batches.remove(since).unwrap_or_default();
-            if machine.0.queue.pass(batch, upto) && self.0.pace == Pace::Tasks {
+        let has_skipped = unsent.batches.len() < dispatch.machines.len();
+        for (since, batch) in unsent.batches {
+            let Some(machine) = dispatch.machines.get(&since) else {
+                continue;
+            };
+            machine.0.queue.pass(batch, upto);
+            if machine.0.queue.is_full() {
+                dispatch.full.insert(since);
+            }
+            if self.0.pace == Pace::Tasks {
                 machine.work_if_short();
             }
+        }
+        let dispatched = &self.0.neighbourhood.dispatched;
+        dispatched.advance(upto);
+        if has_skipped {
+            dispatched.skipped.notify_waiters();
         }
         self.0.applied.send_replace(upto.map(|id| id.index));
         for (responder, reply) in unsent.replies {
@@ -245,6 +260,7 @@ impl Machines {
         block_in_place(|| {
             // The file has to be durable before the state is replaced: openraft then purges the log before it.
             let contents = shelf.contents(shelf.stores.snapshots.keep(file)?)?;
+            shelf.discard_unreachable(&contents)?;
             contents.store_modules(&shelf.stores.registry)?;
             dispatch.router.cluster = contents.cluster()?;
             self.note_version(&dispatch.router.cluster)?;

@@ -1,24 +1,26 @@
 //! The cluster's state and the state machines of a node, as the rest of the node sees them.
 
 mod dispatch;
+mod log_room;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rkv_auth::Auth;
-use rkv_map::Maps;
+use rkv_map::{Budget, Maps};
 use rkv_storage::StorageError;
 use rkv_types::{LogIndex, MachineName, ModuleId, NodeId};
 use rkv_wire::{LogId, StoredMembership};
 use tokio::sync::{Mutex, oneshot, watch};
 
 pub(crate) use dispatch::command_of;
+pub use log_room::LogRoom;
 
+use crate::catalog::{Hold, Shelf, Stores};
 use crate::error::FsmError;
 use crate::handle::{FsmHandle, Neighbourhood};
 use crate::log::{ClusterState, MAIN, Router};
 use crate::machine::{FrozenMachine, Place};
-use crate::snapshot::{Hold, Shelf, Stores};
 
 /// Who does the work of the state machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +63,7 @@ struct Shared {
     /// The last checkpoint that asked for a snapshot.
     snapshots_due: watch::Sender<Option<LogIndex>>,
     hold: Hold,
+    log_room: LogRoom,
 }
 
 #[derive(Debug)]
@@ -70,6 +73,8 @@ struct Dispatch {
     machines: BTreeMap<LogIndex, FsmHandle>,
     /// The states at the last checkpoint that asked for a snapshot, until that is begun.
     due: Option<Freezing>,
+    /// The machines whose queues are full. The dispatcher waits for them before it takes more entries.
+    full: BTreeSet<LogIndex>,
     /// Without tasks: the machines that were removed, until they have done their last work.
     removed: Vec<FsmHandle>,
     /// With the deliberate bug `activation-overtakes-upload`: modules that are stored too late.
@@ -96,6 +101,7 @@ impl Machines {
             router: shelf.router(ClusterState::default()),
             machines: BTreeMap::from([(MAIN, main.clone())]),
             due: None,
+            full: BTreeSet::new(),
             removed: Vec::new(),
             late: Vec::new(),
         };
@@ -109,6 +115,7 @@ impl Machines {
             applied: watch::Sender::default(),
             snapshots_due: watch::Sender::default(),
             hold: Hold::default(),
+            log_room: LogRoom::default(),
         })))
     }
 
@@ -151,17 +158,19 @@ impl Machines {
         self.0.snapshots_due.subscribe()
     }
 
+    /// The room that the log has for commands.
+    pub fn log_room(&self) -> &LogRoom {
+        &self.0.log_room
+    }
+
+    /// The budget of this node's disk.
+    pub fn budget(&self) -> &Budget {
+        self.maps().budget()
+    }
+
     /// Whether this node adds no snapshot until a checkpoint asks for one.
     pub fn holds_snapshots(&self) -> bool {
         self.0.hold.is_held()
-    }
-
-    /// Whether a snapshot has a machine that was removed since, and so keeps its state on the disk.
-    pub fn keeps_removed(&self) -> bool {
-        let dispatched = self.dispatched();
-        let present: Vec<LogIndex> = self.all().iter().map(FsmHandle::since).collect();
-        let is_removed = |since| Some(since) <= dispatched && !present.contains(&since);
-        self.shelf().machines().any(is_removed)
     }
 
     /// Deletes the maps that neither a snapshot nor a machine needs. Each snapshot does that too, but one may be in use
@@ -263,7 +272,8 @@ impl Dispatch {
     }
 
     fn freeze(&self) -> Freezing {
-        let freeze = |machine: &FsmHandle| (machine.clone(), machine.0.queue.freeze());
+        let upto = self.router.cluster.applied;
+        let freeze = |machine: &FsmHandle| (machine.clone(), machine.0.queue.freeze(upto));
         Freezing {
             cluster: self.router.cluster.clone(),
             machines: self.machines.values().map(freeze).collect(),

@@ -1,21 +1,25 @@
-//! The content of snapshot files, and the log after them.
+//! Takes snapshots and backups. The life of a snapshot:
 //!
-//! A file has the cluster's state and a part for each state machine. The part of a machine that could not write its state
-//! is its last good one, with the steps since then as a tail. So is that of a stored machine between two cuts.
+//! 1. Five times a second, the daemon has [`upkeep`] observe the node, and [`policy`] decides whether a snapshot is due.
+//! 2. If one is due, the leader proposes a checkpoint. At that entry, each node's dispatcher freezes all state machines.
+//! 3. The policy sees the request and triggers openraft, which calls [`write`](mod@write).
+//! 4. For each machine, [`plan`] decides what the file gets. [`part`] and [`behind`] write that, a chunk at a time.
+//! 5. The file becomes part of the [`catalog`](crate::catalog). Unused maps are deleted, and the log is purged up to the
+//!    snapshot before.
+//!
+//! A backup and a snapshot for a peer take only steps 3 and 4, after [`space`] has reserved the disk for them. [`backup`]
+//! checks such a file, and founds a cluster from it.
 
-mod contents;
-mod hold;
-mod map_name;
-mod script;
-mod section;
-mod shelf;
-mod tail;
+mod backup;
+mod behind;
+mod part;
+mod plan;
+mod policy;
+mod space;
+mod upkeep;
+mod write;
 
-pub(crate) use contents::{Contents, Part};
-pub(crate) use hold::Hold;
-pub use map_name::{MapName, maps_of};
-pub(crate) use script::Script;
-pub(crate) use section::{Kind, Label};
-pub(crate) use shelf::Shelf;
-pub use shelf::Stores;
-pub(crate) use tail::{TailReader, TailWriter};
+pub use backup::{Backup, BackupError, Provenance};
+pub use plan::Purpose;
+pub use policy::{Actions, Observed, Policy};
+pub use write::{Progress, SnapshotJob};

@@ -36,6 +36,26 @@ fn every_operation_fits_beside_the_default_quota_and_a_full_log() {
 }
 
 #[test]
+fn the_table_in_the_manual_is_right() {
+    let page = include_str!("../../../../docs/sizing.md").replace(',', "");
+    for (name, total_mib) in [
+        ("128 MiB", 128),
+        ("512 MiB", 512),
+        ("1 GiB", 1 << 10),
+        ("4 GiB", 4 << 10),
+        ("16 GiB", 16 << 10),
+        ("100 GiB", 100 << 10),
+        ("1024 GiB", 1 << 20),
+    ] {
+        let disk = disk(total_mib, total_mib);
+        let parts = [disk.reserve(), disk.log_budget(), disk.default_quota()];
+        let [reserve, log, quota] = parts.map(|bytes| bytes / MIB);
+        let row = format!("| {name} | {reserve} | {log} | {quota} |");
+        assert!(page.contains(&row), "{row}");
+    }
+}
+
+#[test]
 fn a_refusal_has_both_numbers_and_a_remedy() {
     let backup = Operation::Backup { size: 24 * MIB };
     assert_eq!(disk(128, 40).check(backup), Ok(()));
@@ -72,7 +92,7 @@ fn only_a_large_disk_lets_the_log_exceed_its_budget() {
 fn two_operations_do_not_count_on_the_same_space() {
     let folder = tempfile::tempdir().unwrap();
     let budget = Budget::new(Arc::new(OsFolder(folder.path().to_owned())));
-    let disk = budget.unreserved().unwrap();
+    let disk = budget.less(0).unwrap();
     let size = (disk.free - disk.floor()) / 4 * 3;
     let send = Operation::Send { size };
 

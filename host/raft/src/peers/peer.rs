@@ -150,9 +150,14 @@ impl Peer {
     ) -> Result<SnapshotResponse<TypeConfig>, RPCError<TypeConfig>> {
         let failed = |error: io::Error| NetworkError::new(&error);
         if Copies::is_needed_for(own).await.map_err(failed)? {
-            // None is written for a peer that is down.
-            self.call(ControlRequest::Status, deadline, RPCTypes::InstallSnapshot)
-                .await?;
+            // No copy is written for a peer that is down, or that has no room for it.
+            let status = self.call(ControlRequest::Status, deadline, RPCTypes::InstallSnapshot);
+            if let ControlResponse::Status(peer) = status.await?
+                && let (Some(disk), Some(replaced)) = (peer.disk(), peer.replaceable_bytes)
+            {
+                let fits = self.copies.expect_room_on(peer.id, disk, replaced);
+                fits.map_err(failed)?;
+            }
         }
         let mut sending = self.copies.complete(own).await.map_err(failed)?;
         let dialled = dial(&self.local, &self.control.target(), Lane::Snapshot).await;

@@ -61,9 +61,17 @@ where
     }
     let incoming = open(&consensus.node.snapshots, id).await?;
     let offset = incoming.offset();
+    let (node, copies) = (consensus.node.local.id, &consensus.node.network.copies);
+    let mut reservation = match copies.make_room(node, id.size, offset) {
+        Ok(reservation) => reservation,
+        Err(error) => {
+            return frame::send(connection, &SnapshotReply::Failed(error.to_string())).await;
+        }
+    };
     tracing::info!(snapshot = %id, offset, size = id.size, "receiving a snapshot");
     frame::send(connection, &SnapshotReply::Resume(offset)).await?;
-    let show = |bytes| {
+    let show = |bytes: u64| {
+        reservation.written(bytes - offset);
         let total_bytes = id.size;
         *consensus.node.receiving.lock() = Some(Receiving { bytes, total_bytes });
     };
@@ -104,7 +112,7 @@ async fn open(store: &SnapshotStore, id: SnapshotId) -> io::Result<IncomingSnaps
 async fn receive_parts<S>(
     connection: &mut Connection<S>,
     mut incoming: IncomingSnapshot,
-    show_progress: impl Fn(u64),
+    mut show_progress: impl FnMut(u64),
 ) -> io::Result<IncomingSnapshot>
 where
     S: AsyncRead + AsyncWrite + Unpin,

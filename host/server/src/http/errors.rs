@@ -66,6 +66,10 @@ impl From<admin::Error> for Problem {
             admin::Error::Membership(error) => error.into(),
             admin::Error::Module(error) => error.into(),
             admin::Error::Backup(BackupError::Read(error)) => error.into(),
+            admin::Error::Backup(BackupError::NoRoom(_)) => {
+                let status = StatusCode::INSUFFICIENT_STORAGE;
+                Self::new(status, "full", "The disk has no room for a backup", detail)
+            }
             admin::Error::Backup(BackupError::Node(_)) => {
                 Self::unavailable("no_backup", "No backup", detail)
             }

@@ -223,6 +223,13 @@ impl SnapshotStore {
         kept.iter().map(|file| file.id().size).collect()
     }
 
+    /// The size of what an unfinished transfer has left, in bytes. The next transfer continues or deletes that file.
+    pub fn partial_bytes(&self) -> u64 {
+        let partial = self.folder.with_extension(PARTIAL_EXTENSION);
+        let files = partial.into_iter().flatten().flat_map(std::fs::metadata);
+        files.map(|file| file.len()).sum()
+    }
+
     /// The snapshot whose last entry is `index`, after checking it.
     pub fn at(&self, index: LogIndex) -> Result<Option<SnapshotFile>, StorageError> {
         let covers =

@@ -155,7 +155,7 @@ impl Contents {
         (!id.is_empty()).then(|| self.decode(id.into())).transpose()
     }
 
-    /// The same, or for a map that it names the entry of that cut. The machine has had no step in between.
+    /// The same, or for a map that it names the entry of that cut. The machine has had no command in between.
     pub(crate) fn last_step(&self, since: LogIndex) -> Result<Option<LogIndex>, StorageError> {
         Ok(match self.section(since, Kind::Map) {
             Some(section) => Some(self.map_name(section)?.cut),

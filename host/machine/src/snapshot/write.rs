@@ -1,8 +1,5 @@
 //! Writes snapshot files, a chunk at a time, while more entries are applied.
 
-mod behind;
-mod part;
-
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
@@ -11,15 +8,15 @@ use rkv_types::ModuleId;
 use rkv_wire::{SnapshotMeta, Wire, versions};
 use tokio::sync::oneshot::error::TryRecvError;
 
-use part::{PartWriter, Stepped};
-
-use crate::backup::Provenance;
+use super::part::{PartWriter, Stepped};
+use super::plan::Purpose;
+use super::space::Reserved;
+use crate::catalog::{Kind, Label};
 use crate::error::{FsmError, on_thread, with_module_stack};
 use crate::head::{FsmState, Header};
 use crate::log::ClusterState;
 use crate::machines::Machines;
 use crate::registry::Registry;
-use crate::snapshot::{Kind, Label};
 
 /// Attempts to write a snapshot. One fails if the states are replaced by those of another snapshot in the meantime.
 const ATTEMPTS: usize = 5;
@@ -32,17 +29,6 @@ const SHORT_PAUSE: u32 = 1;
 
 /// A chunk that took longer has waited for something else.
 const LONGEST_CHUNK: Duration = Duration::from_millis(100);
-
-/// What a snapshot is written for.
-#[derive(Debug, Clone)]
-pub enum Purpose {
-    /// This node keeps it. It has the state at the last checkpoint that asked for one, or else the present one.
-    Keep,
-    /// A copy of the present state, which is deleted when its last reader closes it. A backup says where it is from.
-    Copy(Option<Provenance>),
-    /// Such a copy for another node of the cluster, which has to start its stored machines at their last cuts.
-    Transfer,
-}
 
 /// How far a snapshot is.
 #[derive(Debug)]
@@ -60,6 +46,7 @@ pub enum Progress {
 pub struct SnapshotJob {
     machines: Machines,
     purpose: Purpose,
+    reserved: Option<Reserved>,
     output: Output,
     unwritten: VecDeque<PartWriter>,
     written: Vec<PartWriter>,
@@ -68,27 +55,31 @@ pub struct SnapshotJob {
 
 /// The file of a job.
 #[derive(Debug)]
-struct Output {
-    cluster: ClusterState,
+pub(super) struct Output {
+    pub(super) cluster: ClusterState,
     /// `None` before the first step and after the last.
     writer: Option<SnapshotWriter>,
     modules: BTreeSet<ModuleId>,
     /// The time of the last step for which commands may have waited.
-    busy: Duration,
+    pub(super) busy: Duration,
 }
 
 impl Output {
     /// Whether a machine that cannot write its state may lag.
-    fn has_parts(&self) -> bool {
+    pub(super) fn has_parts(&self) -> bool {
         self.cluster.log_version >= versions::HAS_PARTS
     }
 
-    fn writer(&mut self) -> Result<&mut SnapshotWriter, FsmError> {
+    pub(super) fn writer(&mut self) -> Result<&mut SnapshotWriter, FsmError> {
         self.writer.as_mut().ok_or(FsmError::Ended)
     }
 
     /// Adds a module, unless the file has it.
-    fn add_module(&mut self, registry: &Registry, module: ModuleId) -> Result<(), FsmError> {
+    pub(super) fn add_module(
+        &mut self,
+        registry: &Registry,
+        module: ModuleId,
+    ) -> Result<(), FsmError> {
         if self.modules.insert(module) {
             let missing = || StorageError::Refused(format!("module {module} is not on disk"));
             let bytes = registry.bytes(module)?.ok_or_else(missing)?;
@@ -102,8 +93,9 @@ impl Machines {
     /// Freezes all states after the same entry. The machines get there first.
     ///
     /// # Errors
-    /// If a machine has stopped, snapshots are held, or this build cannot tell what the log means.
+    /// If a machine has stopped, snapshots are held, the disk has no room for a copy, or this build cannot tell what the log means.
     pub async fn begin_snapshot(&self, purpose: Purpose) -> Result<SnapshotJob, FsmError> {
+        let reserved = Reserved::of(self, &purpose)?;
         let freezing = self.freeze(matches!(purpose, Purpose::Keep)).await?;
         let needed = freezing.cluster.log_version;
         if needed > versions::newest_log() {
@@ -119,7 +111,7 @@ impl Machines {
                 }
             };
             match frozen {
-                Some(frozen) => unwritten.push_back(PartWriter::new(machine, frozen, &purpose)),
+                Some(frozen) => unwritten.push_back(PartWriter::new(machine, frozen, &purpose)?),
                 None => is_outdated = true,
             }
         }
@@ -127,6 +119,7 @@ impl Machines {
         Ok(SnapshotJob {
             machines: self.clone(),
             purpose,
+            reserved,
             output: Output {
                 cluster: freezing.cluster,
                 writer: None,
@@ -178,6 +171,9 @@ impl SnapshotJob {
         let Some(part) = self.unwritten.front_mut() else {
             return self.finish();
         };
+        if let Some(reserved) = &mut self.reserved {
+            reserved.written(&self.machines, self.output.writer()?.content_bytes())?;
+        }
         match with_module_stack(|| part.step(&mut self.output))? {
             Stepped::Pending => {}
             Stepped::Done => self.written.extend(self.unwritten.pop_front()),

@@ -1,23 +1,26 @@
-//! Writes the part of one state machine. If the machine cannot write its state or read that back, the part is its last good
-//! one with the steps since then. So it costs the others neither snapshots nor backups, and loses nothing itself.
+//! Writes the part of one state machine, as its plan says.
+//!
+//! If the machine cannot write its state or read that back, the part is planned again: as its last good one, with the
+//! entries since then. The other machines still get their snapshots and backups, and this machine loses nothing.
 
 use std::time::Instant;
 
-use rkv_map::Cut;
+use rkv_map::{Cut, MapError};
 use rkv_state::{Piece, Proof, StateError, frozen_map};
 use rkv_storage::WriterPosition;
 use rkv_types::{LogIndex, Mark, ModuleId, StateDigest, failpoint};
 use rkv_wire::Wire;
 use sha2::{Digest, Sha256};
 
-use super::behind::{Behind, Maps};
-use super::{Output, Purpose};
+use super::behind::Behind;
+use super::plan::{Condition, Content, Plan, Purpose, Refusal, SinceCut, Suffix, plan};
+use super::write::Output;
+use crate::catalog::{Contents, Kind, Label, MapName};
 use crate::error::FsmError;
 use crate::handle::FsmHandle;
 use crate::head::FsmState;
 use crate::log::MAIN;
 use crate::machine::{Fresh, FrozenMachine};
-use crate::snapshot::{Contents, Kind, Label, MapName};
 
 /// States that take no more memory than this are always read back: about a second of work. A larger one is read back once
 /// for each activation.
@@ -34,12 +37,10 @@ pub(super) enum Stepped {
 pub(super) struct PartWriter {
     machine: FsmHandle,
     frozen: FrozenMachine,
-    /// Whether the node keeps the file, so that it can name a map.
-    is_kept: bool,
-    /// For a stored machine that is written as of its last cut: that.
-    cut: Option<Cut>,
-    /// Whether the machine has had steps since then.
-    has_tail: bool,
+    purpose: Purpose,
+    plan: Plan,
+    /// For [`Content::MapRef`]: the last cut that goes to the file of the map, and its entry.
+    cut: Option<(Cut, LogIndex)>,
     /// `None` before the first step.
     writing: Option<Writing>,
 }
@@ -52,25 +53,51 @@ struct Writing {
     proof: Option<Proof>,
 }
 
+/// A machine without a state counts as one in memory, until the first attempt to write it fails.
+fn condition_of(frozen: &FrozenMachine) -> Condition {
+    let Ok(Fresh {
+        fsm,
+        cut: Some((_, at_cut, _)),
+        ..
+    }) = &frozen.fresh
+    else {
+        return Condition::InMemory;
+    };
+    let since_cut = if at_cut.commands != fsm.commands {
+        SinceCut::Commands
+    } else if at_cut.digest != fsm.digest {
+        SinceCut::OtherEntries
+    } else {
+        SinceCut::Nothing
+    };
+    Condition::Stored { since_cut }
+}
+
 impl PartWriter {
-    pub(super) fn new(machine: FsmHandle, mut frozen: FrozenMachine, purpose: &Purpose) -> Self {
-        let (mut cut, mut has_tail) = (None, false);
-        // All nodes of a restored cluster start from the same file, so that need not be at a cut.
-        if let (Ok(fresh), Purpose::Keep | Purpose::Transfer) = (&mut frozen.fresh, purpose)
-            && let (Some((last, head)), Some((_, state))) = (fresh.cut.take(), &mut fresh.state)
+    pub(super) fn new(
+        machine: FsmHandle,
+        mut frozen: FrozenMachine,
+        purpose: &Purpose,
+    ) -> Result<Self, FsmError> {
+        let planned = plan(purpose, condition_of(&frozen), true);
+        let plan = planned.map_err(|refusal| FsmError::Fault(format!("{refusal:?}")))?;
+        let mut cut = None;
+        if let (Ok(fresh), Content::MapRef | Content::PairsAtCut) =
+            (&mut frozen.fresh, plan.content)
+            && let (Some((last, head, in_file)), Some((_, state))) =
+                (fresh.cut.take(), &mut fresh.state)
         {
-            has_tail = head.digest != fresh.fsm.digest;
             (fresh.fsm, *state) = (head, frozen_map(last.view.clone()));
-            cut = Some(last);
+            cut = Some((last, in_file));
         }
-        Self {
+        Ok(Self {
             machine,
             frozen,
-            is_kept: matches!(purpose, Purpose::Keep),
+            purpose: purpose.clone(),
+            plan,
             cut,
-            has_tail,
             writing: None,
-        }
+        })
     }
 
     /// The head, for the header of a file in which no machine can lag.
@@ -87,17 +114,17 @@ impl PartWriter {
         self.frozen.fresh.is_ok() && (view.loads > self.frozen.loads || view.diverged().is_some())
     }
 
-    /// Writes the tail of a file for a peer. By the end of a large map, newer snapshots may have let those steps be purged.
+    /// Writes what has to precede the states of all machines.
     pub(super) fn begin(&self, output: &mut Output) -> Result<Stepped, FsmError> {
-        match self.has_tail && !self.is_kept {
-            true => unless_purged(self.write_tail(output)),
-            false => Ok(Stepped::Done),
+        match self.plan.suffix {
+            Suffix::First => unless_purged(self.write_tail(output)),
+            Suffix::None | Suffix::Last => Ok(Stepped::Done),
         }
     }
 
     pub(super) fn step(&mut self, output: &mut Output) -> Result<Stepped, FsmError> {
         unless_purged(match self.write_fresh(output) {
-            Ok(Stepped::Done) if self.has_tail && self.is_kept => self.write_tail(output),
+            Ok(Stepped::Done) if self.plan.suffix == Suffix::Last => self.write_tail(output),
             Err(error) if !error.is_fatal() => self.write_last_good(output, error),
             stepped => return stepped,
         })
@@ -125,26 +152,30 @@ impl PartWriter {
         if let FsmError::Snapshot(_) | FsmError::Unreadable { .. } | FsmError::Fault(_) = error {
             self.warn(&error, output.has_parts());
         }
-        if !output.has_parts() {
-            return Err(self.blocks_all(&error));
-        }
+        self.machine.suspect(&error);
+        let condition = Condition::Failed {
+            is_map_wrong: matches!(error, FsmError::Damaged(_))
+                || self.machine.view().diverged().is_some(),
+            has_suffix: self.plan.suffix == Suffix::First,
+        };
+        self.plan =
+            plan(&self.purpose, condition, output.has_parts()).map_err(
+                |refusal| match refusal {
+                    Refusal::MayNotLag => self.blocks_all(&error),
+                    Refusal::OtherSuffix => FsmError::Quarantined(error.to_string()),
+                },
+            )?;
+        let Content::LastGood(map) = self.plan.content else {
+            return Err(error);
+        };
         if let Some(writing) = self.writing.take() {
             output.writer()?.rewind(writing.from)?;
         }
         let machine = self.machine.0.place.label();
         tracing::warn!(machine, %error, "a snapshot has an earlier state of a machine, and the entries since");
-        self.machine.suspect(&error);
-        let is_map_wrong =
-            matches!(error, FsmError::Damaged(_)) || self.machine.view().diverged().is_some();
-        let maps = match (self.is_kept, is_map_wrong) {
-            (true, _) => Maps::Named,
-            // The file has the tail of this state already.
-            (false, _) if self.has_tail => return Err(FsmError::Quarantined(error.to_string())),
-            (false, false) => Maps::Copied,
-            (false, true) => Maps::Wrong(error.to_string()),
-        };
-        (self.frozen.fresh, self.has_tail) = (Err(error), false);
-        self.behind().write_last_good(output, maps)
+        let reason = error.to_string();
+        self.frozen.fresh = Err(error);
+        self.behind().write_last_good(output, map, reason)
     }
 
     /// Writes the next chunk of the frozen state.
@@ -174,15 +205,18 @@ impl PartWriter {
                 proof,
             });
             write_beside_state(fresh, output, label)?;
-            if let Some(cut) = self.cut.as_ref().filter(|_| self.is_kept)
-                && let (Some(id), Some(applied)) = (cut.flushed()?, fresh.fsm.applied)
-            {
+            if let (Content::MapRef, Some((cut, in_file))) = (self.plan.content, &self.cut) {
+                let id = match cut.flushed() {
+                    // A snapshot of a peer replaces the map, and has ended its wait for room.
+                    Err(MapError::Unwritable(_)) if self.machine.view().file.is_none() => {
+                        return Ok(Stepped::Outdated);
+                    }
+                    flushed => flushed?,
+                };
+                let id = id.ok_or_else(|| FsmError::Fault("a map has no file".to_owned()))?;
                 let hash = cut.view.accounts().live.hash;
                 writing.digest.update(hash.to_le_bytes());
-                let name = MapName {
-                    id,
-                    cut: applied.index,
-                };
+                let name = MapName { id, cut: *in_file };
                 label(Kind::Map).write(output.writer()?, &name.encode())?;
                 return Ok(Stepped::Done);
             }
@@ -242,7 +276,7 @@ impl PartWriter {
         }
         let index: Option<LogIndex> = contents.covered().map(|id| id.index);
         let digest = StateDigest(writing.digest.finalize().into());
-        if let Some(index) = index.filter(|_| !self.has_tail) {
+        if let Some(index) = index.filter(|_| self.plan.suffix == Suffix::None) {
             self.machine
                 .change_view(|view| view.add_snapshot(Mark { index, digest }));
         }

@@ -32,6 +32,20 @@ impl MapName {
         })
     }
 
+    /// The head that belongs to the pairs in the file. If the file has no later cut, that is the snapshot's head, which
+    /// also reflects the checkpoints at which the machine was idle.
+    pub(crate) fn current_head(
+        self,
+        in_file: FsmState,
+        in_snapshot: &FsmState,
+    ) -> Result<FsmState, FsmError> {
+        self.expect_reached(&in_file)?;
+        Ok(match in_file.applied.map(|id| id.index) == Some(self.cut) {
+            true => in_snapshot.clone(),
+            false => in_file,
+        })
+    }
+
     /// Fails if the file, which has this head, is behind the snapshot. The log between them may be gone.
     pub fn expect_reached(self, head: &FsmState) -> Result<(), FsmError> {
         match head.applied.map(|id| id.index) {

@@ -168,16 +168,42 @@ impl Shelf {
 
     /// Deletes the maps that neither a snapshot nor a machine needs.
     pub(crate) fn retain_maps(&self) {
-        let named = || -> Result<_, StorageError> {
-            let mut named = BTreeSet::new();
-            for file in self.stores.snapshots.unverified() {
-                named.extend(self.contents(file)?.maps()?.iter().map(|name| name.id));
-            }
-            Ok(named)
-        };
-        if let Err(error) = self.stores.maps.retain(|| Ok(named()?)) {
+        if let Err(error) = self.stores.maps.retain(|| Ok(self.named_maps()?)) {
             tracing::warn!(%error, "cannot delete the maps that are no longer needed");
         }
+    }
+
+    /// The maps that the snapshots refer to.
+    pub(crate) fn named_maps(&self) -> Result<BTreeSet<MapId>, StorageError> {
+        let mut named = BTreeSet::new();
+        for file in self.stores.snapshots.unverified() {
+            named.extend(self.contents(file)?.maps()?.iter().map(|name| name.id));
+        }
+        Ok(named)
+    }
+
+    /// The size of the largest copy of a machine's state in the snapshots, in bytes.
+    pub(crate) fn state_bytes(&self, since: LogIndex) -> u64 {
+        let states = self.unverified();
+        let states = states.filter_map(|it| it.section(since, Kind::State));
+        states.map(|state| state.bytes).max().unwrap_or_default()
+    }
+
+    /// Deletes the snapshots before `newest`, unless the log leads from them to `newest`. Their maps can then be deleted
+    /// before new ones are filled, so that the disk never needs room for both.
+    pub(crate) fn discard_unreachable(&self, newest: &Contents) -> Result<(), StorageError> {
+        let Some(covered) = newest.covered() else {
+            return Ok(());
+        };
+        let entries = self
+            .stores
+            .log
+            .read_blocking(covered.index, covered.index + 1)?;
+        if entries.first().map(|entry| entry.log_id) != Some(covered) {
+            self.stores.snapshots.delete_before(covered)?;
+            self.retain_maps();
+        }
+        Ok(())
     }
 
     /// Whether all snapshots of the node, and at least one, name this map for a machine or have no state of it.

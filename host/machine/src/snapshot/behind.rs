@@ -6,28 +6,19 @@ use rkv_state::{Piece, frozen_map};
 use rkv_types::{LogIndex, ModuleId, TrapKind};
 use rkv_wire::{Proposal, Reply, StateSource, Wire, versions};
 
-use super::Output;
 use super::part::Stepped;
+use super::plan::LastGoodMap;
+use super::write::Output;
+use crate::catalog::{Contents, Kind, Label, Script, TailWriter};
 use crate::error::FsmError;
 use crate::head::FsmState;
 use crate::machine::{Place, head_of_map};
-use crate::snapshot::{Contents, Kind, Label, Script, TailWriter};
 
 /// Writes such a part.
 pub(super) struct Behind<'a> {
     pub(super) place: &'a Place,
     /// The entries that no node must apply, because they end its process.
     pub(super) deadly: &'a BTreeSet<LogIndex>,
-}
-
-/// What becomes of a map that the last good part names.
-pub(super) enum Maps {
-    /// It is named again.
-    Named,
-    /// Its pairs are written.
-    Copied,
-    /// The file cannot be written, for this reason. A map has no earlier state.
-    Wrong(String),
 }
 
 fn end_of(output: &Output) -> LogIndex {
@@ -40,11 +31,12 @@ impl Behind<'_> {
         Label { machine, kind }
     }
 
-    /// Copies the part of the newest snapshot, and adds the steps since.
+    /// Copies the part of the newest snapshot, and adds the steps since. `reason` is why the machine has failed.
     pub(super) fn write_last_good(
         &self,
         output: &mut Output,
-        maps: Maps,
+        maps: LastGoodMap,
+        reason: String,
     ) -> Result<Stepped, FsmError> {
         let (place, since) = (self.place, self.place.since);
         let newest = place.shelf.newest()?;
@@ -54,12 +46,11 @@ impl Behind<'_> {
         let mut kinds = vec![Kind::Previous, Kind::State, Kind::Map];
         let mut pairs = None;
         match (map, maps) {
-            (None, _) | (_, Maps::Named) => {}
-            (Some(_), Maps::Wrong(reason)) => return Err(FsmError::Quarantined(reason)),
-            (Some(name), Maps::Copied) => {
+            (None, _) | (_, LastGoodMap::Ref) => {}
+            (Some(_), LastGoodMap::Unusable) => return Err(FsmError::Quarantined(reason)),
+            (Some(name), LastGoodMap::Pairs) => {
                 let (view, head) = place.shelf.stores.maps.read(name.id)?;
-                let head = head_of_map(head)?;
-                name.expect_reached(&head)?;
+                let head = name.current_head(head_of_map(head)?, &fsm)?;
                 kinds.retain(|kind| *kind == Kind::Previous && head.previous == fsm.previous);
                 (fsm, pairs) = (head, Some(frozen_map(view)));
             }

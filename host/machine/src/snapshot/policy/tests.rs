@@ -1,0 +1,132 @@
+use super::*;
+
+const MIB: u64 = 1 << 20;
+
+const NOTHING: Actions = Actions {
+    purge: None,
+    checkpoint: false,
+    snapshot: false,
+};
+
+const CHECKPOINT: Actions = Actions {
+    checkpoint: true,
+    ..NOTHING
+};
+
+const SNAPSHOT: Actions = Actions {
+    snapshot: true,
+    ..NOTHING
+};
+
+/// The default settings.
+fn policy(disk_mib: u64) -> Policy {
+    let settings = SnapshotPolicy {
+        entries: 1_000_000,
+        bytes: 64 * MIB,
+        keep_entries: 0,
+    };
+    let total = disk_mib * MIB;
+    Policy::new(&settings, Space { total, free: total })
+}
+
+/// A leader with two snapshots, and a log that has grown since the newer one.
+fn leader(entries: u64, new_mib: u64, snapshot_mib: u64) -> Observed {
+    Observed {
+        is_leader: true,
+        applied: Some(20 + entries),
+        snapshot: Some(20),
+        older: Some(10),
+        log_bytes: new_mib * MIB,
+        bytes_after_older: new_mib * MIB,
+        new_bytes: new_mib * MIB,
+        log_room: u64::MAX,
+        snapshot_bytes: snapshot_mib * MIB,
+        ..Observed::default()
+    }
+}
+
+fn follower(entries: u64, new_mib: u64, snapshot_mib: u64) -> Observed {
+    Observed {
+        is_leader: false,
+        ..leader(entries, new_mib, snapshot_mib)
+    }
+}
+
+fn changed(mut node: Observed, change: fn(&mut Observed)) -> Observed {
+    change(&mut node);
+    node
+}
+
+#[test]
+fn each_reason_leads_to_its_action() {
+    let (idle, busy) = (leader(0, 0, 1), leader(9, 64, 1));
+    let purge = Actions {
+        purge: Some(10),
+        ..NOTHING
+    };
+    #[rustfmt::skip]
+    let table = [
+        ("no entry", changed(idle, |it| it.new_bytes = u64::MAX), NOTHING),
+        ("below the minimum", leader(9, 63, 1), NOTHING),
+        ("the minimum", busy, CHECKPOINT),
+        ("below a large snapshot", leader(9, 699, 700), NOTHING),
+        ("a large snapshot", leader(9, 700, 700), CHECKPOINT),
+        ("too few entries", leader(999_999, 100, 4_000), NOTHING),
+        ("enough entries", leader(1_000_000, 100, 4_000), CHECKPOINT),
+        ("below the share of the maps", changed(busy, |it| it.map_bytes = 260 * MIB), NOTHING),
+        ("a peer needs the log", changed(busy, |it| it.is_sending = true), NOTHING),
+        ("a switch", changed(leader(1, 0, 1), |it| it.last_switch = Some(21)), CHECKPOINT),
+        ("a covered switch", changed(idle, |it| it.last_switch = Some(20)), NOTHING),
+        ("a hold", changed(idle, |it| it.is_held = true), CHECKPOINT),
+        ("a removed machine", changed(idle, |it| it.keeps_removed = true), CHECKPOINT),
+        ("a follower waits", follower(9, 1_399, 700), NOTHING),
+        ("a follower at twice the size", follower(9, 1_400, 700), SNAPSHOT),
+        ("a follower at twice the entries", follower(2_000_000, 1, 700), SNAPSHOT),
+        ("a checkpoint", changed(follower(1, 0, 1), |it| it.requested = Some(21)), SNAPSHOT),
+        ("a missed removal", changed(follower(1, 0, 1), |it| it.keeps_removed = true), SNAPSHOT),
+        ("a small new map", changed(follower(1, 0, 1), |it| it.refill_bytes = Some(MIB)), NOTHING),
+        ("a large new map", changed(follower(1, 0, 1), |it| it.refill_bytes = Some(4 * MIB)), SNAPSHOT),
+        ("few entries for followers", changed(idle, |it| it.log_bytes = 64 * MIB), NOTHING),
+        ("large entries for followers", changed(idle, |it| it.log_bytes = 65 * MIB), purge),
+    ];
+    for (reason, node, expected) in table {
+        assert_eq!(policy(100_000).decide(&node).0, expected, "{reason}");
+    }
+}
+
+#[test]
+fn a_small_disk_lowers_the_minimum() {
+    assert_eq!(policy(128).decide(&leader(9, 7, 1)).0, NOTHING);
+    assert_eq!(policy(128).decide(&leader(9, 8, 1)).0, CHECKPOINT);
+}
+
+#[test]
+fn a_request_is_repeated_only_after_another_snapshot_has_ended() {
+    let node = changed(follower(9, 0, 1), |it| it.requested = Some(25));
+    let (first, policy) = policy(100_000).decide(&node);
+    let (second, policy) = policy.decide(&node);
+    let (third, _) = policy.decide(&changed(node, |it| it.snapshot = Some(22)));
+    assert_eq!([first, second, third], [SNAPSHOT, NOTHING, SNAPSHOT]);
+}
+
+/// Nothing is written while the log is full, so nothing else would ever free it.
+#[test]
+fn a_full_log_is_freed_without_new_entries_and_after_a_failed_snapshot() {
+    let full = Observed {
+        log_bytes: 32 * MIB,
+        bytes_after_older: 32 * MIB,
+        log_room: 0,
+        ..leader(1, 0, 1)
+    };
+    let mut policy = policy(128);
+    let mut checkpoints = Vec::new();
+    for round in 0..=2 * RETRY_ROUNDS {
+        let actions;
+        (actions, policy) = policy.decide(&full);
+        checkpoints.extend(actions.checkpoint.then_some(round));
+    }
+    assert_eq!(checkpoints, [0, RETRY_ROUNDS + 1]);
+
+    let freed = changed(full, |it| it.bytes_after_older = 31 * MIB);
+    assert_eq!(policy.decide(&freed).0.purge, Some(10));
+}

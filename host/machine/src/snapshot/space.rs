@@ -1,0 +1,80 @@
+//! The disk space that complete snapshots take.
+
+use std::collections::BTreeSet;
+
+use rkv_map::{Export, MapId, Operation, Reservation, Shortage};
+
+use super::plan::Purpose;
+use crate::handle::FsmHandle;
+use crate::machines::Machines;
+
+/// What a file reserves at a time once it has outgrown its estimate, in bytes.
+const STEP_BYTES: u64 = 1 << 20;
+
+/// The space of a backup or of a snapshot for a peer, while the file is written.
+#[derive(Debug)]
+pub(super) struct Reserved {
+    reservation: Reservation,
+    operation: fn(u64) -> Operation,
+    /// The part of the file that the reservation is for.
+    range: std::ops::Range<u64>,
+}
+
+impl Reserved {
+    /// Reserves the estimated size. A node's own snapshot needs no reservation, because it lets the log be purged.
+    pub(super) fn of(machines: &Machines, purpose: &Purpose) -> Result<Option<Self>, Shortage> {
+        let operation: fn(u64) -> Operation = match purpose {
+            Purpose::Keep | Purpose::Copy(None) => return Ok(None),
+            Purpose::Copy(Some(_)) => |size| Operation::Backup { size },
+            Purpose::Transfer => |size| Operation::Send { size },
+        };
+        let size = machines.copy_bytes();
+        Ok(Some(Self {
+            reservation: machines.budget().reserve(operation(size))?,
+            operation,
+            range: 0..size,
+        }))
+    }
+
+    /// Notes the size of the file, and reserves more if the estimate was too low.
+    pub(super) fn written(&mut self, machines: &Machines, bytes: u64) -> Result<(), Shortage> {
+        self.reservation
+            .written(bytes.saturating_sub(self.range.start));
+        if bytes > self.range.end {
+            self.reservation = machines.budget().reserve((self.operation)(STEP_BYTES))?;
+            self.range = bytes..bytes + STEP_BYTES;
+        }
+        Ok(())
+    }
+}
+
+impl Machines {
+    /// Estimates the size of a complete snapshot in bytes.
+    pub fn copy_bytes(&self) -> u64 {
+        let modules: u64 = self.cluster().modules.values().sum();
+        let states: u64 = self.all().iter().map(|it| self.part_bytes(it)).sum();
+        modules + states
+    }
+
+    fn part_bytes(&self, machine: &FsmHandle) -> u64 {
+        let view = machine.view();
+        let state = match view.usage.map {
+            Some(map) => {
+                Export::bytes_for(map.pairs, map.used_bytes) + map.former_bytes.unwrap_or_default()
+            }
+            // Only the module knows how much of its memory is state.
+            None => self.shelf().state_bytes(machine.since()),
+        };
+        state + view.previous.as_ref().map_or(0, |previous| previous.bytes)
+    }
+
+    /// The disk space of the maps and snapshots that a snapshot from the leader replaces, in bytes.
+    pub fn replaceable_bytes(&self) -> u64 {
+        let open = self.all().into_iter();
+        let open = open.filter_map(|it| it.view().file.as_ref()?.id());
+        let mut maps: BTreeSet<MapId> = self.shelf().named_maps().unwrap_or_default();
+        maps.extend(open);
+        let maps = maps.into_iter().map(|id| self.budget().allocated(id));
+        maps.chain(self.shelf().stores.snapshots.sizes()).sum()
+    }
+}

@@ -1,0 +1,94 @@
+//! Observes a node for the snapshot policy.
+
+use rkv_map::Space;
+use rkv_storage::{PurgeFloor, StorageError};
+use rkv_types::LogIndex;
+use rkv_types::config::SnapshotPolicy;
+
+use super::policy::{Observed, Policy};
+use crate::handle::FsmHandle;
+use crate::machines::Machines;
+
+/// Stands for a file system that reports no size.
+const UNLIMITED: Space = Space {
+    total: 1 << 60,
+    free: 1 << 60,
+};
+
+impl Machines {
+    /// The snapshot policy for this node's disk.
+    pub fn policy(&self, settings: &SnapshotPolicy) -> Policy {
+        Policy::new(settings, self.disk())
+    }
+
+    fn disk(&self) -> Space {
+        let disk = self.maps().space().ok();
+        disk.filter(|disk| disk.total > 0).unwrap_or(UNLIMITED)
+    }
+
+    /// Lets the log be purged up to the older snapshot. Must follow each new snapshot.
+    ///
+    /// # Errors
+    /// If the log cannot be written.
+    pub fn follow_snapshots(&self) -> Result<(), StorageError> {
+        let stores = &self.shelf().stores;
+        stores.log.set_purge_floor(stores.snapshots.purge_floor())
+    }
+
+    /// Observes this node, whose newest complete snapshot is of the entry `snapshot`. The caller adds
+    /// [`Observed::is_leader`] and [`Observed::is_sending`]. Also renews [`Self::log_room`].
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    pub fn observe(
+        &self,
+        policy: &Policy,
+        snapshot: Option<LogIndex>,
+    ) -> Result<Observed, StorageError> {
+        let (stores, all) = (&self.shelf().stores, self.all());
+        let older = match stores.snapshots.purge_floor() {
+            PurgeFloor::Upto(older) => Some(older.index),
+            PurgeFloor::Nothing | PurgeFloor::Unlimited => None,
+        };
+        let maps = all.iter().filter_map(|it| it.view().usage.map);
+        let map_bytes = maps.map(|map| map.used_bytes).sum();
+        let log_bytes = stores.log.bytes_after(None)?;
+        let log_room = self.disk().log_room(log_bytes, map_bytes);
+        self.log_room().set(log_room);
+        let requested = *self.snapshots_due().borrow();
+        Ok(Observed {
+            is_leader: false,
+            is_sending: false,
+            is_held: self.holds_snapshots(),
+            keeps_removed: self.keeps_removed(),
+            applied: self.dispatched(),
+            snapshot,
+            older,
+            requested,
+            last_switch: all.iter().filter_map(|it| it.view().last_switch()).max(),
+            log_bytes,
+            bytes_after_older: stores.log.bytes_after(older)?,
+            new_bytes: stores.log.bytes_after(policy.covered(snapshot))?,
+            log_room,
+            snapshot_bytes: stores.snapshots.sizes().pop().unwrap_or_default(),
+            map_bytes,
+            refill_bytes: all.iter().filter_map(|it| self.refill_bytes(it)).max(),
+        })
+    }
+
+    /// The size of a machine's map, if a start would have to fill the map anew or a snapshot still has a copy of it.
+    fn refill_bytes(&self, machine: &FsmHandle) -> Option<u64> {
+        let (view, shelf) = (machine.view(), self.shelf());
+        let id = view.file.as_ref()?.id()?;
+        let is_done = view.quarantine().is_some() || shelf.is_named(machine.since(), id);
+        (!is_done).then(|| view.room().0.max(shelf.state_bytes(machine.since())))
+    }
+
+    /// Whether a snapshot has a machine that was removed since, and so keeps its state on the disk.
+    fn keeps_removed(&self) -> bool {
+        let dispatched = self.dispatched();
+        let present: Vec<LogIndex> = self.all().iter().map(FsmHandle::since).collect();
+        let is_removed = |since| Some(since) <= dispatched && !present.contains(&since);
+        self.shelf().machines().any(is_removed)
+    }
+}
