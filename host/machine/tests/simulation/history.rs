@@ -34,6 +34,13 @@ pub(crate) const KINDS_WITH_MAPS: &[&str] = &[
     "flush", "torn flush", "lost map", "repair", "shutdown", "restore", "install",
 ];
 
+/// All that must happen in the gate's runs with faulty disks.
+#[rustfmt::skip]
+pub(crate) const KINDS_WITH_DISKS: &[&str] = &[
+    "due checkpoint", "due snapshot", "short disk", "full disk", "full install", "flipped bit",
+    "set back", "mixed copy", "refused copy",
+];
+
 /// Has nothing that differs between two runs of a seed, such as paths or times.
 #[derive(Debug, Default)]
 pub(crate) struct History {

@@ -6,6 +6,7 @@
 //! world                         the log, the model and the replicas; picks the steps
 //! clients  operator  fates      the steps: commands, administration, what happens to one replica
 //! maps  scenes                  with stored machines: flushes, lost files, repairs; fixed walks
+//! disks                         with faulty disks: the snapshot policy, full disks, flipped bits, copies
 //! replica  checks               drives one node, and compares it with the model
 //! model  keys  rows             what should happen: to machines, idempotency keys, the guest
 //! node                          the only file that knows the code under test
@@ -14,6 +15,7 @@
 
 mod checks;
 mod clients;
+mod disks;
 mod fates;
 mod golden;
 mod history;
@@ -34,16 +36,17 @@ use std::env;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use history::{History, KINDS, KINDS_WITH_MAPS};
+use history::{History, KINDS, KINDS_WITH_DISKS, KINDS_WITH_MAPS};
 use modules::Modules;
-use world::{FIRST_WITH_MAPS, World, simulate};
+use world::{FIRST_WITH_DISKS, FIRST_WITH_MAPS, World, simulate};
 
 /// The error is one line about what went wrong.
 type Checked<T = ()> = Result<T, String>;
 
-/// The seeds of the gate with memory machines alone, and those with both kinds.
+/// The seeds of the gate with memory machines alone, with both kinds, and also with faulty disks.
 const GATE: Range<u64> = 0..16;
 const GATE_WITH_MAPS: Range<u64> = FIRST_WITH_MAPS..FIRST_WITH_MAPS + 8;
+const GATE_WITH_DISKS: Range<u64> = FIRST_WITH_DISKS..FIRST_WITH_DISKS + 6;
 
 fn number(variable: &str) -> Option<u64> {
     let text = env::var(variable).ok()?;
@@ -86,6 +89,11 @@ fn the_first_seeds_reach_every_kind_of_step_and_reply() {
 #[test]
 fn the_seeds_with_maps_reach_every_change_and_fate_of_a_map() {
     reach(GATE_WITH_MAPS, KINDS_WITH_MAPS);
+}
+
+#[test]
+fn the_seeds_with_faulty_disks_reach_every_fault() {
+    reach(GATE_WITH_DISKS, KINDS_WITH_DISKS);
 }
 
 /// A node gets a snapshot from the leader, and `from=snapshot` follows while it still has an older one of its own.
@@ -134,7 +142,7 @@ fn chosen_seeds() {
         (_, Some(minutes)) => {
             let end = Instant::now() + Duration::from_secs(60 * minutes);
             let seeds =
-                (first.unwrap_or(GATE_WITH_MAPS.end)..).take_while(|_| Instant::now() < end);
+                (first.unwrap_or(GATE_WITH_DISKS.end)..).take_while(|_| Instant::now() < end);
             run(seeds.inspect(|seed| println!("seed {seed}")));
         }
         (Some(seed), None) => println!("{}", passing(seed, &Modules::new()).lines().join("\n")),

@@ -52,7 +52,7 @@ impl World<'_> {
     }
 
     /// Gives a replica a snapshot of the leader instead of its own, while the log goes on.
-    fn repair(&mut self, place: usize) -> Checked {
+    pub(crate) fn repair(&mut self, place: usize) -> Checked {
         let transfer = self.donation()?;
         for _ in 0..self.rng.u32(..3) {
             self.clients_step()?;

@@ -8,14 +8,15 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 
 use bytes::Bytes;
+pub(crate) use rkv_machine::Actions;
 use rkv_machine::{
-    Backup, FsmError, FsmHandle, FsmStatus, Machines, NodeMemory, Pace, Provenance, Registry,
-    Responder, SnapshotJob, Stores, maps_of,
+    Backup, FsmError, FsmHandle, FsmStatus, Machines, NodeMemory, Observed, Pace, Policy,
+    Provenance, Registry, Responder, SnapshotJob, Stores, maps_of,
 };
 use rkv_storage::{
     MachineFolders, ModuleStore, Restoration, SnapshotFile, SnapshotId, SnapshotStore,
 };
-use rkv_types::config::MAX_MODULE_BYTES;
+use rkv_types::config::{MAX_MODULE_BYTES, SnapshotPolicy};
 use rkv_types::{LogIndex, Mark, ModuleId, NodeInfo};
 use rkv_wasm::Engine;
 use rkv_wire::{Activation, Checkpoint, Entry, LogId, Reply};
@@ -25,6 +26,16 @@ use crate::store::{CLUSTER, Store, text};
 
 /// Far more steps than any snapshot here has chunks.
 pub(crate) const MAX_JOB_STEPS: usize = 10_000;
+
+/// The beginning of the error of a node whose files do not belong together.
+pub(crate) const MISMATCH: &str = "its files do not match";
+
+/// Small, so that a run has several snapshots that are due.
+const SNAPSHOTS: SnapshotPolicy = SnapshotPolicy {
+    entries: 40,
+    bytes: 256 << 10,
+    keep_entries: 0,
+};
 
 /// What a node says about one of its machines.
 #[derive(Debug)]
@@ -143,6 +154,7 @@ impl Job {
 pub(crate) struct Node {
     machines: Machines,
     snapshots: SnapshotStore,
+    policy: Policy,
     pub(crate) store: Store,
 }
 
@@ -170,8 +182,12 @@ impl Node {
             database: store.database.clone(),
             folders: MachineFolders::new(&store.dir, last),
         };
+        let checked = stores.check_files();
+        checked.map_err(|mismatch| format!("{MISMATCH}: {mismatch}"))?;
+        let machines = Machines::open(stores, Pace::ByHand).map_err(text)?;
         let node = Self {
-            machines: Machines::open(stores, Pace::ByHand).map_err(text)?,
+            policy: machines.policy(&SNAPSHOTS),
+            machines,
             snapshots,
             store,
         };
@@ -248,6 +264,22 @@ impl Node {
         }
     }
 
+    pub(crate) fn observe(&self) -> Checked<Observed> {
+        let observed = self.machines.observe(&self.policy, self.covered());
+        observed.map_err(text)
+    }
+
+    /// One decision of the snapshot policy.
+    pub(crate) fn decide(&mut self, is_leader: bool) -> Checked<Actions> {
+        let observed = Observed {
+            is_leader,
+            ..self.observe()?
+        };
+        let actions;
+        (actions, self.policy) = self.policy.decide(&observed);
+        Ok(actions)
+    }
+
     /// Purges the log as a node does after a snapshot.
     pub(crate) fn purge(&mut self) -> Checked {
         let newest = self.snapshots.newest_good().map_err(text)?;
@@ -297,6 +329,9 @@ impl Node {
     }
 
     fn receive(&self, transfer: &Transfer) -> Checked<SnapshotFile> {
+        if let Some(covered) = transfer.id.last_log_id {
+            self.store.follow_leader_of(covered)?;
+        }
         let mut incoming = self.snapshots.incoming(transfer.id).map_err(text)?;
         incoming.write_at_end(&transfer.bytes).map_err(text)?;
         incoming.finish().map_err(text)

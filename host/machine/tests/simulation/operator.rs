@@ -25,8 +25,8 @@ const SMALL_QUOTA: u64 = 48 << 10;
 /// One that is never reached.
 const LARGE_QUOTA: u64 = 1 << 30;
 
-/// The fuel after which a map is cut.
-const CUT_FUEL: u64 = 2_000_000_000;
+/// The fuel after which a map is cut, at the newest log version.
+const CUT_FUEL: u64 = 300_000_000;
 
 /// Whether rows of so many bytes leave room for several copies of them, as the older rules need.
 pub(crate) fn is_light(bytes: u64, limit: u64) -> bool {

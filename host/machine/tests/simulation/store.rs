@@ -79,7 +79,25 @@ impl Store {
         flushed.map(|()| self.log.clone()).map_err(text)
     }
 
+    /// Stores the term of a leader, as a node does before it accepts anything from that leader.
+    pub(crate) fn follow_leader_of(&self, entry: LogId) -> Checked {
+        let vote = Vote::new(**entry.committed_leader_id(), 1);
+        if self
+            .log
+            .vote()
+            .is_some_and(|own| own.leader_id().term >= vote.leader_id().term)
+        {
+            return Ok(());
+        }
+        let mut log = self.for_writing()?;
+        let saved = self.runtime.block_on(log.save_vote(&vote));
+        saved.map_err(text)
+    }
+
     pub(crate) fn append(&self, entries: &[Entry]) -> Checked {
+        if let Some(last) = entries.last() {
+            self.follow_leader_of(last.log_id)?;
+        }
         let mut log = self.for_writing()?;
         let appended = self.runtime.block_on(log.blocking_append(entries.to_vec()));
         appended.map_err(text)
@@ -110,7 +128,8 @@ impl Store {
                 log.purge(upto).await?;
             }
             // A purge is only queued, and a vote is awaited.
-            log.save_vote(&Vote::new(1, 1)).await
+            let vote = log.vote().unwrap_or(Vote::new(1, 1));
+            log.save_vote(&vote).await
         };
         self.runtime.block_on(purge).map_err(text)
     }

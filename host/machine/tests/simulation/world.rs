@@ -24,6 +24,9 @@ const STEPS: usize = 240;
 /// The runs from this seed on have stored machines. Earlier ones stay as they were when they found their faults.
 pub(crate) const FIRST_WITH_MAPS: u64 = 1_000;
 
+/// The runs from this seed on also have faulty disks, and the real snapshot policy.
+pub(crate) const FIRST_WITH_DISKS: u64 = 1_000_000;
+
 /// The log version that each cluster begins with: the first one with several machines.
 const OLD_VERSION: u32 = 5;
 
@@ -68,6 +71,7 @@ pub(crate) struct Troubles {
     /// After it, the model no longer knows the hash of a machine.
     pub(crate) hidden_state: bool,
     pub(crate) repairs: bool,
+    pub(crate) faulty_disks: bool,
 }
 
 pub(crate) struct World<'a> {
@@ -132,6 +136,7 @@ impl<'a> World<'a> {
             many_snapshots: has(60),
             hidden_state: has_maps && has(55),
             repairs: has_maps && has(80),
+            faulty_disks: seed >= FIRST_WITH_DISKS,
         };
         Self {
             rng,
@@ -171,6 +176,7 @@ impl<'a> World<'a> {
                 0..30 => self.clients_step()?,
                 30..52 => self.operator_step()?,
                 52..62 if self.record.has_maps => self.maps_step()?,
+                62..76 if self.troubles.faulty_disks => self.disk_step()?,
                 _ => self.fate_step()?,
             }
         }
@@ -199,6 +205,9 @@ impl<'a> World<'a> {
 
     /// Whatever is wrong with a replica or its disk shows at the latest here.
     pub(crate) fn finish(&mut self) -> Checked {
+        if self.troubles.faulty_disks {
+            self.come_to_rest()?;
+        }
         self.catch_up_all()?;
         self.replicas[self.leader].write_now(Purpose::Backup, &mut self.record)?;
         for replica in &mut self.replicas {

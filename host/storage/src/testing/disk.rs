@@ -60,6 +60,38 @@ impl TestDisk {
         self.maps.arm(operations, Fault::Power);
     }
 
+    /// Fills the disk for the present process, after so many operations on each map and on the other files. The log and
+    /// the database still have room, as if in the reserve.
+    pub fn fill_after(&self, operations: usize) {
+        self.maps.arm(operations, Fault::Full);
+        self.files.arm(operations, Fault::Full);
+    }
+
+    /// Sets the free space that the present process is told of, in bytes. `None` is the usual amount.
+    pub fn report_free(&self, bytes: Option<u64>) {
+        self.maps.report_free(bytes);
+    }
+
+    /// Kills the process, and returns another disk with what a power failure would leave of this one.
+    pub fn copy(&mut self, seed: u64) -> Self {
+        let mut copy = Self {
+            files: self.files.clone(),
+            database: self.database.clone(),
+            log: self.log.clone(),
+            maps: self.maps.clone(),
+        };
+        copy.power_failure(seed);
+        self.kill();
+        copy
+    }
+
+    /// This disk with the log of another one.
+    #[must_use]
+    pub fn with_log_of(self, other: Self) -> Self {
+        let log = other.log;
+        Self { log, ..self }
+    }
+
     /// Kills the process: what it has opened can write no more. The next one sees all writes, synced or not.
     pub fn kill(&mut self) {
         self.files = self.files.kill();

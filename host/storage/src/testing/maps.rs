@@ -17,6 +17,8 @@ pub(crate) struct TestFolder {
     files: Arc<Mutex<BTreeMap<String, TestBackend>>>,
     /// What files are armed with when they are created.
     armed: Arc<Mutex<Option<(usize, Fault)>>>,
+    /// The free space to report instead of the usual amount.
+    free: Arc<Mutex<Option<u64>>>,
 }
 
 impl TestFolder {
@@ -31,6 +33,10 @@ impl TestFolder {
         for file in self.files.lock().values() {
             file.arm(operations, fault);
         }
+    }
+
+    pub(crate) fn report_free(&self, bytes: Option<u64>) {
+        *self.free.lock() = bytes;
     }
 
     /// Kills the process. The next one sees everything that was written.
@@ -51,7 +57,7 @@ impl TestFolder {
         let files = files.map(|(name, file)| (name, next(&file)));
         Self {
             files: Arc::new(Mutex::new(files.collect())),
-            armed: Arc::default(),
+            ..Self::default()
         }
     }
 
@@ -101,7 +107,7 @@ impl Folder for TestFolder {
     fn space(&self) -> io::Result<Space> {
         Ok(Space {
             total: 64 << 20,
-            free: 48 << 20,
+            free: self.free.lock().unwrap_or(48 << 20),
         })
     }
 }

@@ -66,5 +66,5 @@ fn versions_with_independent_machines_keep_their_results() {
 
 #[test]
 fn versions_with_stored_machines_keep_their_results() {
-    compare_all(8..=RELEASED);
+    compare_all(8..=versions::newest_log());
 }

@@ -1,5 +1,6 @@
 //! A node with its disk, driven as openraft and the daemon would, and checked after each call.
 
+mod disk;
 mod maps;
 
 use std::collections::BTreeSet;
@@ -56,6 +57,7 @@ pub(crate) struct Replica {
     disk: TestDisk,
     /// The most that any of its processes was handed.
     committed: LogIndex,
+    earlier: Option<disk::EarlierDisk>,
 }
 
 impl Replica {
@@ -65,6 +67,7 @@ impl Replica {
             process: None,
             disk: TestDisk::default(),
             committed: 0,
+            earlier: None,
         }
     }
 
@@ -335,9 +338,13 @@ impl Process {
     fn start(disk: &TestDisk, id: NodeId, record: &Record<'_>) -> Checked<Self> {
         let store = Store::on_test_disk(disk, id)?;
         let (purged, last) = store.bounds()?;
+        let (mut node, applied) = Node::open(store, &record.modules.engine)?;
         // Memory machines are right wherever a node stops to apply its log again.
-        let committed = store.committed()?.filter(|_| record.has_maps);
-        let (node, applied) = Node::open(store, &record.modules.engine)?;
+        let committed = node.store.committed()?.filter(|_| record.has_maps);
+        if applied > last {
+            // As openraft does, if the last process has ended between storing a snapshot and purging the log.
+            node.purge()?;
+        }
         if purged > applied {
             return Err(format!("it is at {applied:?}, and has purged {purged:?}"));
         }
@@ -345,7 +352,7 @@ impl Process {
         Ok(Self {
             writing: None,
             node,
-            logged: next(last),
+            logged: next(last.max(applied)),
             handed: next(applied),
             checked: None,
             awaited: BTreeSet::new(),
