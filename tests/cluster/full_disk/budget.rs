@@ -138,11 +138,8 @@ async fn full_nodes_catch_up_join_and_are_emptied_without_help() {
         futures::join!(cluster.restart(away), churn);
         expect_keys(&writers, &cluster.client(away)).await;
     }
-    let received = cluster
-        .node(away)
-        .log()
-        .matches("receiving a snapshot")
-        .count();
+    let log = fs::read_to_string(cluster.node(away).log_path()).expect("a log");
+    let received = log.matches("receiving a snapshot").count();
     assert!(received >= 2, "{received} snapshots were received");
 
     let churn = join_all(writers.iter_mut().map(|it| it.churn(&client)));
@@ -176,7 +173,12 @@ async fn overwrites_at_full_speed_keep_the_log_within_its_budget() {
     let (client, value) = (cluster.client(1), "x".repeat(400_000));
     let overwrite = async |key: usize| {
         for _ in 0..100 {
-            assert!(Writer::send(&client, Method::PUT, &key.to_string(), &value).await);
+            // Writes that wait for a flush count against the reserve, so a put may be refused for a moment.
+            until("a put is accepted", TIMEOUT, async || {
+                let is_put = Writer::send(&client, Method::PUT, &key.to_string(), &value).await;
+                check(is_put, || "it is answered 507".to_owned())
+            })
+            .await;
         }
     };
     join_all((0..WRITERS).map(overwrite)).await;
