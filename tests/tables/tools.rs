@@ -146,13 +146,15 @@ async fn a_generated_client_books_a_seat() {
 }
 
 #[tokio::test]
-async fn a_machine_that_a_refusal_leaves_empty_is_reported_and_can_be_added_again() {
+async fn a_machine_that_is_refused_leaves_nothing_and_can_be_added_again() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let module = upload(&cluster.client(1), "rkv-example-seats").await;
     let add = ["machine", "add", "seats", &module];
     let told = warned(&nodes, &[&add[..], &["--memory-mb", "1"]].concat(), 1).await;
-    assert!(told.contains("`rkv machine rm seats`"), "{told}");
+    assert!(told.contains("--memory-mb"), "{told}");
+    let machines = cluster.client(1).get("/machines").await.expect(200);
+    assert!(!machines.text().contains("seats"), "{machines}");
     said(&nodes, &add, 0).await;
     hold(&cluster.client(1), 1, ["A1"]).await;
 }

@@ -174,7 +174,9 @@ impl Replica {
         self.kill(record)?;
         let earlier = self.earlier.take().expect("the disk was copied");
         let mut mixed = self.disk.copy(rng.u64(..)).with_log_of(earlier.disk);
-        let kind = match Process::start(&mixed, self.id, record).map(drop) {
+        // The purge also stores the committed marker, which the start may have raised.
+        let started = Process::start(&mixed, self.id, record).and_then(|mut it| it.node.purge());
+        let kind = match started {
             Ok(()) => {
                 mixed.kill();
                 (self.disk, self.committed) = (mixed, earlier.committed);

@@ -338,9 +338,10 @@ impl Process {
     fn start(disk: &TestDisk, id: NodeId, record: &Record<'_>) -> Checked<Self> {
         let store = Store::on_test_disk(disk, id)?;
         let (purged, last) = store.bounds()?;
+        // Memory machines are right wherever a node stops to apply its log again. Read before the start, which would raise
+        // the marker to a map that was flushed too early, and so hide that.
+        let committed = store.committed()?.filter(|_| record.has_maps);
         let (mut node, applied) = Node::open(store, &record.modules.engine)?;
-        // Memory machines are right wherever a node stops to apply its log again.
-        let committed = node.store.committed()?.filter(|_| record.has_maps);
         if applied > last {
             // As openraft does, if the last process has ended between storing a snapshot and purging the log.
             node.purge()?;
