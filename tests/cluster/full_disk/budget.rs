@@ -147,7 +147,12 @@ async fn full_nodes_catch_up_join_and_are_emptied_without_help() {
     for id in cluster.ids() {
         expect_keys(&writers, &cluster.client(id)).await;
     }
-    client.get("/backup").await.expect(200);
+    // The copy for the new node stays on the leader's disk for some seconds, and a backup may not fit beside it.
+    until("a backup fits", 2 * TIMEOUT, async || {
+        let status = client.get("/backup").await.status;
+        check(status == 200, || format!("it is answered {status}"))
+    })
+    .await;
 
     let nodes = command_line::addresses(&cluster);
     command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;

@@ -92,6 +92,9 @@ mod tests {
                 named_in(&path, names);
                 continue;
             }
+            if path.extension().is_none_or(|extension| extension != "rs") {
+                continue;
+            }
             let text = fs::read_to_string(&path).expect("a source file");
             let calls = text.split("crash_at(\"").skip(1);
             names.extend(calls.filter_map(|call| Some(call.split_once('"')?.0.to_owned())));
