@@ -137,7 +137,7 @@ async fn snapshots_leave_the_map_of_an_idle_machine_alone() {
     client.add_machine("idle", module, "").await;
     let note = async || {
         let answer = client.post_until_final("/machines/idle/apply", r#""note""#);
-        let summary = serde_json::from_str::<serde_json::Value>(&answer.await.expect(200).text());
+        let summary = serde_json::from_str::<serde_json::Value>(answer.await.expect(200).text());
         summary.expect("a summary")["count"].clone()
     };
     let flushes_after_snapshots = async || {
