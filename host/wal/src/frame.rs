@@ -11,6 +11,9 @@
 //!                        length u32, format byte, protobuf message (state.rs)
 //! zeros    up to a multiple of eight bytes
 //! ```
+//!
+//! A *receipt* is the header of a frame without records. It is written behind a frame after that frame was synced, has the
+//! same number, and is overwritten by the next frame. Releases before format 7 ignore receipts.
 
 use bytes::Bytes;
 use prost::Message;
@@ -163,12 +166,23 @@ impl<'a> SealedFrame<'a> {
         }
     }
 
-    /// Whether `bytes` contains, at any aligned offset, a valid frame with one of `numbers`.
+    /// The proof that frame `number` was synced.
+    pub(super) fn receipt(id: &FileId, number: u64) -> [u8; HEADER_BYTES] {
+        let (mut receipt, number) = ([0; HEADER_BYTES], number.to_le_bytes());
+        receipt[4..NUMBER_OFFSET].copy_from_slice(&checksum(id, &number).to_le_bytes());
+        receipt[NUMBER_OFFSET..].copy_from_slice(&number);
+        receipt
+    }
+
+    /// Whether `bytes` contains, at any aligned offset, a valid frame or a receipt with one of `numbers`.
     pub(super) fn is_in(id: &FileId, bytes: &'a [u8], numbers: std::ops::Range<u64>) -> bool {
         (0..bytes.len()).step_by(ALIGNMENT).any(|at| {
             let bytes = &bytes[at..];
-            header(bytes).is_some_and(|(number, _)| numbers.contains(&number))
-                && Self::read(id, bytes).is_some()
+            bytes.first_chunk().is_some_and(|header| {
+                let number = Self::number_in(header);
+                numbers.contains(&number)
+                    && (*header == Self::receipt(id, number) || Self::read(id, bytes).is_some())
+            })
         })
     }
 

@@ -140,13 +140,14 @@ fn check_order(wal: &Wal, sealed: SealedFrame<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Fails if `rest` holds a frame after the missing one. A frame is written only after the one
-/// before it was synced, so the missing frame was durable once.
+/// Fails if `rest` holds a later frame than the missing one, or a receipt for the missing one. Both
+/// are written only after the missing frame was synced, so that frame was durable once.
 fn check_end(wal: &Wal, rest: &[u8]) -> Result<(), Error> {
     let missing = wal.next_frame;
-    let later = missing.saturating_add(1)..missing.saturating_add(SEARCHED_NUMBERS);
-    if SealedFrame::is_in(&wal.file.superblock.id, rest, later) {
-        let reason = format!("frame {missing} does not read back, and later ones do");
+    let numbers = missing..missing.saturating_add(SEARCHED_NUMBERS);
+    if SealedFrame::is_in(&wal.file.superblock.id, rest, numbers) {
+        let reason =
+            format!("frame {missing} does not read back, although it was stored completely");
         return Err(wal.file.damaged(reason));
     }
     Ok(())

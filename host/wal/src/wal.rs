@@ -130,15 +130,19 @@ impl Wal {
     /// After an error the log must not be written any more. The system may have dropped data that
     /// it could not write, and would report success for the next sync.
     pub fn commit(&mut self, frame: &mut Frame) -> Result<Duration, Error> {
-        let last = self.extents.back();
-        if last.is_none_or(|last| self.end + frame.size() > self.end_of(last)) {
-            self.begin_extent(frame.size())?;
+        let (last, id) = (self.extents.back(), self.file.superblock.id);
+        let receipt = SealedFrame::receipt(&id, self.next_frame);
+        let size = frame.size() + receipt.len() as u64;
+        if last.is_none_or(|last| self.end + size > self.end_of(last)) {
+            self.begin_extent(size)?;
         }
-        let (bytes, sealed) = frame.seal(&self.file.superblock.id, self.next_frame)?;
+        let (bytes, sealed) = frame.seal(&id, self.next_frame)?;
         self.file.write(self.end, bytes)?;
         let started = Instant::now();
         self.file.sync()?;
         let duration = started.elapsed();
+        // Not synced: a missing receipt only matters if the frame is also damaged.
+        self.file.write(self.end + sealed.size, &receipt)?;
         self.apply(sealed)?;
         self.free_extents();
         Ok(duration)

@@ -74,7 +74,7 @@ fn an_older_log_can_be_read() {
 }
 
 #[test]
-fn an_incomplete_last_frame_is_dropped_and_a_damaged_earlier_one_is_an_error() {
+fn an_incomplete_last_frame_is_dropped_and_a_damaged_one_is_an_error() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("log.wal");
     std::fs::write(&path, new_file([7; 16], 16 << 10)).unwrap();
@@ -98,6 +98,11 @@ fn an_incomplete_last_frame_is_dropped_and_a_damaged_earlier_one_is_an_error() {
     let within = |frame: u64| SUPERBLOCK + EXTENT_HEADER + frame * frame_bytes + 30;
 
     file.write_all_at(b"b", within(2)).unwrap();
+    let error = open(&file).unwrap_err().to_string();
+    assert!(error.contains("frame 2 does not read back"), "{error}");
+
+    // A commit that was interrupted has no receipt.
+    file.write_all_at(&[0; 16], within(3) - 30).unwrap();
     let wal = open(&file).unwrap();
     assert!(wal.has_torn_frame().unwrap());
     assert_eq!(entries(&wal), written[..2]);

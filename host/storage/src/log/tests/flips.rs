@@ -11,7 +11,7 @@ const COMMITS: u64 = 30;
 const PER_COMMIT: u64 = 10;
 
 #[tokio::test]
-async fn a_flipped_bit_is_refused_unless_it_looks_like_a_torn_last_commit() {
+async fn a_flipped_bit_is_refused_or_harmless() {
     let temp = tempfile::tempdir().unwrap();
     let path = DataDir::open(temp.path()).unwrap().log();
     let open = || {
@@ -32,8 +32,8 @@ async fn a_flipped_bit_is_refused_unless_it_looks_like_a_torn_last_commit() {
     );
     let used = good.iter().rposition(|byte| *byte != 0).unwrap();
 
-    let (mut rng, mut outcomes) = (Rng::with_seed(60), [0; 3]);
-    for _ in 0..500 {
+    let (mut rng, mut outcomes) = (Rng::with_seed(60), [0; 2]);
+    for _ in 0..800 {
         let (at, mut bytes) = (rng.usize(..=used), good.clone());
         bytes[at] ^= 1 << rng.u8(..8);
         fs::write(&path, bytes).unwrap();
@@ -47,16 +47,11 @@ async fn a_flipped_bit_is_refused_unless_it_looks_like_a_torn_last_commit() {
             differing => panic!("byte {at}: {differing:?}"),
         };
         let found = log.read_blocking(0, u64::MAX).unwrap();
-        assert!(written.starts_with(&found), "byte {at}");
+        assert!(found == written, "byte {at}");
         assert_eq!((log.last(), log.vote()), (summary.last, Some(vote(1))));
-        let lost = (written.len() - found.len()) as u64;
-        assert!(
-            lost == 0 || lost == PER_COMMIT && used - at < 2_000,
-            "byte {at}"
-        );
-        outcomes[1 + usize::from(lost > 0)] += 1;
+        outcomes[1] += 1;
         log.close().unwrap();
     }
-    println!("refused, harmless, and taken for a torn commit: {outcomes:?}");
-    assert!(outcomes[0] > 300, "{outcomes:?}");
+    println!("refused and harmless: {outcomes:?}");
+    assert!(outcomes[0] > 500, "{outcomes:?}");
 }
