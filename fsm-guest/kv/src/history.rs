@@ -83,14 +83,29 @@ pub(crate) fn past_revision(data: &impl Read, revision: i64) -> Result<u64, Refu
     match u64::try_from(revision) {
         Ok(0) | Err(_) => Ok(head.revision),
         Ok(revision) if revision > head.revision => Err(Refusal::FutureRevision),
+        // A compaction at this revision may have used `forget_all`, and etcd keeps the compacted revision readable.
+        Ok(revision) if revision + 1 == head.first && !has_changes(data, head.first) => {
+            Ok(head.first)
+        }
         Ok(revision) if revision < head.first => Err(Refusal::Compacted),
         Ok(revision) => Ok(revision),
     }
 }
 
+fn has_changes(data: &impl Read, revision: u64) -> bool {
+    let mut changes = data.changes(Place::start_of(revision), |_| true);
+    changes
+        .next()
+        .is_some_and(|(_, change)| change.revision == revision)
+}
+
 /// Forgets the changes before a revision, as a client asks.
 pub(crate) fn compact(data: &mut impl Write, revision: i64) -> Result<(), Refusal> {
-    let (revision, head) = (past_revision(data, revision)?, *data.head());
+    let head = *data.head();
+    if (1..head.first as i64).contains(&revision) {
+        return Err(Refusal::Compacted);
+    }
+    let revision = past_revision(data, revision)?;
     // The newest revision keeps what it has deleted, and a store without room takes no put that would follow it.
     if revision == head.revision
         && (data.is_nearly_full() || newest_keeps(data, WORTH_A_REVISION_BYTES))

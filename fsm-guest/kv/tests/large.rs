@@ -185,3 +185,20 @@ fn a_pause_is_noticed_after_the_lease_that_caused_it_was_revoked() {
     assert!(resumed.tick(context(24_999)).is_empty());
     assert_eq!(resumed.tick(context(25_000)).len(), 1);
 }
+
+#[test]
+fn a_pause_is_noticed_if_garbage_has_caused_it() {
+    let mut client = Client::default();
+    client.grant(1, 15).unwrap();
+    client.put_with_lease("lock", "", 1).unwrap();
+    let mut revision = 0;
+    for _ in 0..3_000 {
+        revision = client.put("key", "value");
+    }
+    // More garbage than one command deletes, so a wake is due.
+    client.compact(revision).unwrap();
+    let resumed = client.stored.activate::<StoredStore>(&context(10_000));
+    let mut resumed = resumed.unwrap();
+    assert!(resumed.tick(context(24_999)).is_empty());
+    assert_eq!(resumed.tick(context(25_000)).len(), 1);
+}

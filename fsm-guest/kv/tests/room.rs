@@ -1,11 +1,12 @@
-//! The store and its quota: the history gives way, and a compaction frees what was deleted.
+//! The store and its quota: the history is discarded first, and a compaction frees what was deleted.
 
 use prost::Message;
+use rkv_fsm::stored::StoredMachine;
 use rkv_fsm::stored::testing::Host;
 use rkv_fsm::testing;
 use rkv_kv::StoredStore;
 use rkv_kv_api::command::Kind;
-use rkv_kv_api::etcd::{CompactionRequest, DeleteRangeRequest};
+use rkv_kv_api::etcd::{CompactionRequest, DeleteRangeRequest, RangeRequest};
 use rkv_kv_api::{Answer, Command, Query, Reply, StatusQuery, answer, query};
 
 const QUOTA: u64 = 1 << 20;
@@ -126,6 +127,19 @@ fn a_compaction_frees_what_the_newest_revision_has_deleted_at_any_fill_level() {
     node.run(Kind::Compact(CompactionRequest { revision, physical }));
     node.settle();
     assert!(node.used() < 200, "{}", node.used());
+
+    let is_readable = |revision| {
+        let range = RangeRequest {
+            key: b"1".into(),
+            revision,
+            ..RangeRequest::default()
+        };
+        let query = Query::from(query::Kind::Range(range)).encode_to_vec();
+        let answer = node.host.query(&testing::context(node.index), query);
+        let answer = Answer::decode(&answer.unwrap()[..]).unwrap();
+        matches!(answer.kind, Some(answer::Kind::Range(_)))
+    };
+    assert_eq!([revision - 1, revision].map(is_readable), [false, true]);
 }
 
 #[test]
@@ -139,4 +153,38 @@ fn a_map_that_is_full_of_history_gets_room_from_its_activation() {
     node.host = node.host.activate::<StoredStore>(&now).unwrap();
     node.settle();
     assert!(node.used() <= QUOTA / 4 * 3, "{}", node.used());
+}
+
+#[test]
+fn a_wake_that_has_trapped_makes_room_in_smaller_steps() {
+    let deleted_after = |traps| {
+        let mut node = Node::new(1_000 * QUOTA);
+        for _ in 0..200 {
+            node.run(Command::put("key", vec![b'v'; 100_000]));
+        }
+        node.host.set_quota(QUOTA);
+        let (before, now) = (node.used(), testing::context(node.index + 1));
+        let wake = |map: &mut _, events: &mut _| {
+            StoredStore::wake(map, &now, traps, events);
+            Ok(())
+        };
+        node.host.run(wake).0.unwrap();
+        before - node.used()
+    };
+    let [first, second, third] = [0, 1, 2].map(deleted_after);
+    assert!(
+        first > 4 * second && second > 4 * third && third > 0,
+        "{first} {second} {third}"
+    );
+}
+
+#[test]
+fn with_a_quota_of_zero_a_delete_keeps_no_history() {
+    let mut node = Node::new(1_000 * QUOTA);
+    for key in 0..2_000 {
+        node.run(Command::put(key.to_string(), vec![b'v'; 200]));
+    }
+    node.host.set_quota(0);
+    node.delete_all();
+    assert!(node.used() < 200, "{}", node.used());
 }

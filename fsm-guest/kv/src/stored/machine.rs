@@ -90,9 +90,12 @@ impl StoredMachine for StoredStore {
             code: failure::FOREIGN_SNAPSHOT,
             message: format!("the map does not have layout {LAYOUT} of kv"),
         })?;
-        // A paused clock jumps now, and renewals during the pause were counted from its beginning. Earlier versions of the
-        // store leave no sign of a pause but an overdue lease.
-        if header.awaits_wake || header.has_lease_due(now.steady_ms.saturating_sub(1)) {
+        // A paused clock jumps now, and renewals during the pause were counted from its beginning. Any wake that was due
+        // may have paused the clock. Earlier versions of the store do not set `awaits_wake`.
+        if header.awaits_wake
+            || header.is_collecting
+            || header.has_lease_due(now.steady_ms.saturating_sub(1))
+        {
             (header.head.resumed_ms, header.awaits_wake) = (now.steady_ms, false);
             map.set(HEADER, &header.encode());
         }
@@ -118,7 +121,7 @@ impl StoredMachine for StoredStore {
         data.header.awaits_wake |= before.has_lease_due(now.steady_ms);
         let reply = commands::execute(&mut data, now, &command, events)?;
         let after = data.close();
-        let after = save(map, &before, after, COMMAND_GARBAGE, now);
+        let after = save(map, &before, after, [COMMAND_GARBAGE, room::CALL], now);
         if wake_ms(&after, now) != wake_ms(&before, now) {
             map.wake_at(wake_ms(&after, now));
         }
@@ -135,7 +138,8 @@ impl StoredMachine for StoredStore {
             expiry::expire(&mut data, now, limits, events);
         }
         let after = data.close();
-        let after = save(map, &before, after, garbage, now);
+        let for_room = if traps == 0 { room::CALL } else { garbage };
+        let after = save(map, &before, after, [garbage, for_room], now);
         map.wake_at(wake_ms(&after, now));
     }
 
@@ -145,9 +149,15 @@ impl StoredMachine for StoredStore {
 }
 
 /// Ends a call: deletes some garbage, makes room, and writes the header if it has changed.
-fn save(map: &mut Map, before: &Header, mut after: Header, garbage: Size, now: &Context) -> Header {
+fn save(
+    map: &mut Map,
+    before: &Header,
+    mut after: Header,
+    [garbage, for_room]: [Size; 2],
+    now: &Context,
+) -> Header {
     garbage::collect(map, &mut after, garbage);
-    room::make_room(map, &mut after, now);
+    room::make_room(map, &mut after, for_room, now);
     if after != *before {
         map.set(HEADER, &after.encode());
     }

@@ -1,4 +1,4 @@
-//! The history gives way when the map approaches its quota.
+//! Discards history when the map approaches its quota. While the disks are short of space, the host reports a quota of zero.
 //!
 //! Above 75 % the oldest revisions are discarded, but enough stay for watches to keep up. Above 90 % the host refuses
 //! puts, so there all of them go. That happens within the call that crosses the line: the host sees the map only
@@ -20,7 +20,7 @@ const ROUND: Size = Size {
     changes: 256,
     bytes: 1 << 20,
 };
-const CALL: Size = Size {
+pub(super) const CALL: Size = Size {
     changes: 65_536,
     bytes: 16 << 20,
 };
@@ -51,10 +51,14 @@ fn recent(quota_bytes: u64) -> HistoryLimits {
 }
 
 /// Discards history and deletes it, as far as the quota demands. Leaves [`Header::is_collecting`] set if a later call
-/// has to go on.
-pub(super) fn make_room(map: &mut Map, header: &mut Header, now: &Context) {
+/// has to go on, because this one has deleted `limit`.
+pub(super) fn make_room(map: &mut Map, header: &mut Header, limit: Size, now: &Context) {
+    let round = Size {
+        changes: ROUND.changes.min(limit.changes),
+        bytes: ROUND.bytes.min(limit.bytes),
+    };
     let mut deleted = Size::default();
-    while deleted.changes < CALL.changes && deleted.bytes < CALL.bytes {
+    while deleted.changes < limit.changes && deleted.bytes < limit.bytes {
         let space = map.usage();
         let (used, quota) = (space.used_bytes, space.quota_bytes);
         let is_full = used > full_bytes(quota);
@@ -81,9 +85,9 @@ pub(super) fn make_room(map: &mut Map, header: &mut Header, now: &Context) {
             *header = data.close();
         }
         header.is_collecting = true;
-        let round = garbage::collect(map, header, ROUND);
-        deleted.changes += round.changes.max(1);
-        deleted.bytes += round.bytes;
+        let collected = garbage::collect(map, header, round);
+        deleted.changes += collected.changes.max(1);
+        deleted.bytes += collected.bytes;
     }
     header.is_collecting = true;
 }
