@@ -3,6 +3,7 @@
 //!
 //! Mounts a tmpfs, which needs root.
 
+mod beyond_budget;
 mod budget;
 
 use std::path::{Path, PathBuf};

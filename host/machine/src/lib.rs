@@ -47,7 +47,7 @@ pub use handle::{FsmHandle, Pairs};
 pub use head::{ActiveModule, FsmState, Header, MAX_KEYS, Previous};
 pub use log::ClusterState;
 pub use machine::{Answers, QueryError, head_of_map};
-pub use machines::{Cluster, LogRoom, Machines, Pace};
+pub use machines::{Cluster, Machines, Pace};
 pub use queue::Responder;
 pub use raft_state_machine::StateMachine;
 pub use registry::{NodeMemory, Registry};

@@ -101,6 +101,11 @@ impl Accounts {
         [self.live, self.former.unwrap_or_default().tally]
     }
 
+    /// The size of the pairs and of the rollback state, as a quota would count it.
+    pub(crate) fn data_bytes(&self) -> u64 {
+        self.tallies().iter().map(Tally::used_bytes).sum()
+    }
+
     /// Little-endian words. An optional number takes two.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let tally = |it: Tally| [it.pairs, it.bytes, it.hash as u64, (it.hash >> 64) as u64];

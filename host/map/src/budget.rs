@@ -11,7 +11,6 @@
 //! The default quota is the amount of data for which all five fit. `docs/sizing.md` has a table of the results.
 
 use std::fmt;
-use std::io;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -162,7 +161,24 @@ fn remedy(operation: Operation) -> &'static str {
     }
 }
 
+/// The sizes of one map, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MapSizes {
+    /// The disk space of its file.
+    pub file: u64,
+    /// Its pairs and its rollback state.
+    pub data: u64,
+    /// The writes that the file does not have yet.
+    pub unflushed: u64,
+}
+
 impl Space {
+    /// Stands for a file system that reports no size.
+    pub const UNLIMITED: Self = Self {
+        total: 1 << 60,
+        free: 1 << 60,
+    };
+
     /// Checks that an operation fits this disk.
     ///
     /// # Errors
@@ -207,6 +223,25 @@ impl Space {
         (self.total.saturating_sub(taken) / (FILE_FACTOR + WORK_FACTOR)).max(MIN_QUOTA)
     }
 
+    /// How many more bytes of commands this disk can take. Negative if the reserve is in use already. `maps` has the
+    /// sizes of each map.
+    ///
+    /// Deleting data does not shrink a file, but later writes reuse its pages. Such room is hard to predict, so it
+    /// replaces at most half of the reserve.
+    pub fn room_to_grow(self, maps: impl IntoIterator<Item = MapSizes>) -> i64 {
+        let (mut needed, mut reusable) = (self.reserve(), 0);
+        for map in maps {
+            let unflushed = map.unflushed;
+            needed += Operation::Flush { unflushed }.bytes();
+            reusable += map.file.saturating_sub(FILL_FACTOR * map.data);
+        }
+        let available = self.free + reusable.min(self.reserve() / 2);
+        // A command takes room in the log and in a map.
+        let room =
+            (i128::from(available) - i128::from(needed)).div_euclid(i128::from(1 + FILL_FACTOR));
+        i64::try_from(room).unwrap_or(i64::MAX)
+    }
+
     /// Whether a file of `file_bytes` is so much larger than its `data` that a copy is worth writing.
     pub fn is_bloated(self, file_bytes: u64, data: u64) -> bool {
         file_bytes > (FILE_FACTOR * data).max(FILL_FACTOR * data + self.floor())
@@ -240,22 +275,22 @@ impl Budget {
         self.folder.allocated(&id.file_name()).unwrap_or_default()
     }
 
-    fn less(&self, reserved: u64) -> io::Result<Space> {
-        let disk = self.folder.space()?;
-        let free = disk.free.saturating_sub(reserved);
-        Ok(Space { free, ..disk })
+    /// The disk, without regard to reservations.
+    pub fn disk(&self) -> Space {
+        let disk = self.folder.space().ok();
+        disk.filter(|disk| disk.total > 0)
+            .unwrap_or(Space::UNLIMITED)
     }
 
-    /// Reserves the space for an operation. On a file system that reports no size, every operation is allowed.
+    /// Reserves the space for an operation.
     ///
     /// # Errors
     /// If the operation does not fit beside those that are running.
     pub fn reserve(&self, operation: Operation) -> Result<Reservation, Shortage> {
         let mut reserved = self.reserved.lock();
-        let total = match self.less(*reserved) {
-            Ok(disk) if disk.total > 0 => disk.check(operation).map(|()| operation.bytes())?,
-            _ => 0,
-        };
+        let (disk, total) = (self.disk(), operation.bytes());
+        let free = disk.free.saturating_sub(*reserved);
+        Space { free, ..disk }.check(operation)?;
         *reserved += total;
         Ok(Reservation {
             reserved: Arc::clone(&self.reserved),

@@ -134,7 +134,7 @@ fn flipped_bits_give_right_answers_or_an_error_and_the_inspection_agrees() {
                 Some(start..=start + page.iter().rposition(|byte| *byte != 0)?)
             });
         let used: Vec<_> = used.collect();
-        for _ in 0..500 {
+        for _ in 0..700 {
             let page = used[rng.usize(..used.len())].clone();
             let (at, bit, mut bytes) = (rng.usize(page), rng.u8(..8), good.clone());
             println!("bit {bit} of byte {at}, killed: {is_killed}");

@@ -16,7 +16,7 @@ use crate::maps::Home;
 use crate::tree::{Reader, Tree};
 use crate::view::{Layer, merged};
 use crate::walk::Walk;
-use crate::{Accounts, MapError, MapId, View};
+use crate::{Accounts, MapError, MapId, MapSizes, View};
 
 /// Writes wait while more than this is not flushed, in bytes of memory.
 const MAX_WAITING_BYTES: u64 = 128 << 20;
@@ -178,9 +178,13 @@ impl MapFile {
         }
     }
 
-    /// The memory of all writes that the file does not have yet.
-    pub(crate) fn unflushed_bytes(&self) -> u64 {
-        self.queue.lock().usage.waiting_bytes + self.uncut_bytes.load(Ordering::Relaxed)
+    pub(crate) fn sizes(&self) -> MapSizes {
+        let usage = self.usage();
+        MapSizes {
+            file: usage.file_bytes,
+            data: self.view().accounts.data_bytes(),
+            unflushed: usage.waiting_bytes + self.uncut_bytes.load(Ordering::Relaxed),
+        }
     }
 
     /// Whether the next cut may have to wait.

@@ -11,7 +11,6 @@
 //! budget    how the disk is divided, and what each operation needs of it
 //! pages     verifies each page that redb reads
 //! damage    remembers that a file is damaged
-//! budget    how much of the disk each operation needs
 //! folder    files, on a disk that may be full
 //! accounts  size and hash, and the parts of the key space
 //! ```
@@ -39,7 +38,7 @@ mod view;
 mod walk;
 
 pub use accounts::{Accounts, Former, MAX_FORMER_BYTES, Tally};
-pub use budget::{Budget, Operation, Reservation, Shortage};
+pub use budget::{Budget, MapSizes, Operation, Reservation, Shortage};
 pub use error::MapError;
 pub use file::{Cut, FileUsage, Head, MapFile};
 pub use folder::{Folder, OsFolder, Space};

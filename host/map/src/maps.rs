@@ -14,7 +14,7 @@ use crate::file::view_of;
 use crate::folder::{OsFile, Patience, Patient, Untouched};
 use crate::tree::{Check, Tree};
 use crate::walk::scrub;
-use crate::{Budget, Export, Folder, Map, MapError, MapFile, Operation, Space, View};
+use crate::{Budget, Export, Folder, Map, MapError, MapFile, MapSizes, View};
 
 /// The least time from one attempt to shrink a file to the next. Flushes may fill it again at once.
 const SHRINK_INTERVAL: Duration = Duration::from_secs(60);
@@ -288,18 +288,9 @@ impl Maps {
         &self.budget
     }
 
-    /// The disk.
-    pub fn space(&self) -> io::Result<Space> {
-        self.folder.space()
-    }
-
-    /// The disk as it will be when all writes so far are flushed.
-    pub fn space_after_flushes(&self) -> io::Result<Space> {
-        let unflushed: u64 = self.all().iter().map(|file| file.unflushed_bytes()).sum();
-        let mut space = self.space()?;
-        let needed = Operation::Flush { unflushed }.bytes();
-        space.free = space.free.saturating_sub(needed);
-        Ok(space)
+    /// The sizes of all open maps.
+    pub fn sizes(&self) -> Vec<MapSizes> {
+        self.all().iter().map(|file| file.sizes()).collect()
     }
 
     /// Lets flushes fail that wait for room, so that the node can stop.

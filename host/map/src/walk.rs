@@ -56,8 +56,8 @@ impl Drop for Copy {
 impl Walk {
     /// A walk that copies the file in `home`, if that is lost or far larger than its data, and the disk has room.
     pub(crate) fn copying(home: &Home, accounts: &Accounts, is_lost: bool) -> Option<Self> {
-        let data: u64 = accounts.tallies().iter().map(Tally::used_bytes).sum();
-        let is_bloated = home.folder.space().ok()?.is_bloated(home.allocated(), data);
+        let data = accounts.data_bytes();
+        let is_bloated = home.budget.disk().is_bloated(home.allocated(), data);
         if !(is_bloated || is_lost) || !home.may_shrink() {
             return None;
         }

@@ -8,11 +8,9 @@ use rkv_types::Limits;
 use rkv_wire::versions;
 
 use super::activation::{ActivateRequest, Activations};
+use super::disks::EARLIER_DISK_SHARE;
 use super::modules::ModuleCallError;
 use super::node_status::NodeStatus;
-
-/// Earlier releases gave a new stored machine this share of the smallest disk.
-const EARLIER_DISK_SHARE: u64 = 4;
 
 /// The quota if no node knows its disk, in bytes.
 const FALLBACK_QUOTA_BYTES: u64 = 8 << 30;

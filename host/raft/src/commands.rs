@@ -8,6 +8,7 @@ use bytes::Bytes;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
 
 use super::client_command::ClientCommand;
+use super::disks::Shortage;
 use super::hold_back::HoldBack;
 use super::node::RaftNode;
 use super::peers::{ForwardPool, Forwarder, Target};
@@ -16,13 +17,16 @@ use super::steady_clock::{self, SteadyClock};
 use rkv_machine::{FsmHandle, View};
 use rkv_types::clock::{self, Time};
 use rkv_types::{TrapKind, failpoint};
-use rkv_wire::{Command, Proposal, Reply};
+use rkv_wire::{Command, Proposal, Reply, versions};
 
 /// With the failpoint `quorum-not-awaited`, a command is acknowledged after this long without a commit.
 const UNSAFE_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The pause before a command is forwarded again that found no leader.
 const ELECTION_PAUSE: Duration = Duration::from_millis(50);
+
+/// On short disks, a larger command is refused without trying whether it shrinks the state.
+const MAX_TRIAL_BYTES: usize = 4 << 10;
 
 /// Proposes commands for one state machine.
 #[derive(Debug, Clone)]
@@ -121,16 +125,19 @@ impl Commands {
     ) -> Result<Bytes, ProposeError> {
         self.node.expect_leader()?;
         self.expect_current_caller(command).await?;
+        let mut shortage = None;
         let (proposal, admitted) = match &command.change {
             Some(change) => (Proposal::Auth(change.clone()), None),
             None => {
                 if !command.is_small {
                     // Half of the time is left for the command itself.
                     let (bytes, timeout) = (command.bytes.len(), command.timeout() / 2);
-                    self.node.wait_for_log_room(bytes, timeout).await?;
+                    let is_stored = self.fsm.view().is_stored();
+                    (self.node.wait_for_disk_room(bytes, is_stored, timeout)).await?;
                 }
                 let admitted = self.admit(command.timeout()).await?;
-                let entry = Proposal::Command(self.entry(command)?);
+                shortage = self.shortage();
+                let entry = Proposal::Command(self.entry(command, shortage.as_ref())?);
                 (self.fsm.addressed(entry), Some(admitted))
             }
         };
@@ -156,10 +163,13 @@ impl Commands {
             let limit = timeout.saturating_sub(proposed_at.elapsed()) / 2;
             tokio::time::sleep(self.hold_back.delay(Instant::now(), took, limit)).await;
         }
-        match reply {
+        match (reply, shortage) {
             // A change of users has no response.
-            Reply::Done => Ok(Bytes::new()),
-            reply => response(reply),
+            (Reply::Done, _) => Ok(Bytes::new()),
+            (Reply::Trapped(TrapKind::OverQuota), Some(shortage)) if !command.is_small => {
+                Err(ProposeError::NoRoom(shortage.reason))
+            }
+            (reply, _) => response(reply),
         }
     }
 
@@ -204,8 +214,22 @@ impl Commands {
         Arc::clone(&self.gate).write_owned().await
     }
 
+    /// The shortage of disk space, if there is one and it concerns this machine.
+    fn shortage(&self) -> Option<Shortage> {
+        (self.node.disks.shortage()).filter(|_| self.fsm.view().is_stored())
+    }
+
+    /// Whether every member honours [`Command::is_disk_short`].
+    fn knows_shortages(&self) -> bool {
+        self.node.log_version() >= versions::HAS_BOUNDS
+    }
+
     /// The log entry of a command, unless that cannot succeed.
-    fn entry(&self, command: &ClientCommand) -> Result<Command, ProposeError> {
+    fn entry(
+        &self,
+        command: &ClientCommand,
+        shortage: Option<&Shortage>,
+    ) -> Result<Command, ProposeError> {
         let view = self.fsm.view();
         if let Some(quarantine) = view.quarantine() {
             return Err(ProposeError::Quarantined(quarantine.reason.clone()));
@@ -216,8 +240,9 @@ impl Commands {
             return Err(ProposeError::OtherProtocol(protocol.clone()));
         }
         if !command.is_small {
-            self.expect_room(&view, command)?;
+            self.expect_room(&view, command, shortage)?;
         }
+        let is_disk_short = shortage.is_some() && self.knows_shortages();
         let time = self.time(view.steady_ms);
         let is_id_stored = command.is_id_from_client;
         Ok(Command {
@@ -228,11 +253,18 @@ impl Commands {
             idempotency_key: command.idempotency_key.clone(),
             caller: command.caller.clone(),
             auth_revision: command.auth_revision,
+            is_disk_short,
+            must_not_grow: is_disk_short && !command.is_small,
         })
     }
 
     /// Fails if a command that can grow the state must not.
-    fn expect_room(&self, view: &View, command: &ClientCommand) -> Result<(), ProposeError> {
+    fn expect_room(
+        &self,
+        view: &View,
+        command: &ClientCommand,
+        shortage: Option<&Shortage>,
+    ) -> Result<(), ProposeError> {
         let (used, limit) = (view.room().0, view.soft_limit());
         let reason = match (view.is_stored(), view.is_full()) {
             (false, false) => None,
@@ -242,7 +274,16 @@ impl Commands {
                 "the store has {used} bytes, more than 90 % of its quota: delete keys and run `rkv compact`, or raise \
                  the quota by activating the module again with a higher quota_mb (`rkv upgrade store --quota-mb N`)"
             )),
-            (true, _) => self.node.disk_shortage(),
+            (true, _) => {
+                let is_tried = |shortage: &Shortage| {
+                    let may_shrink =
+                        command.protocol.is_none() && command.bytes.len() <= MAX_TRIAL_BYTES;
+                    may_shrink && shortage.allows_trials && self.knows_shortages()
+                };
+                shortage
+                    .filter(|it| !is_tried(it))
+                    .map(|it| it.reason.clone())
+            }
         };
         reason.map(ProposeError::NoRoom).map_or(Ok(()), Err)
     }
@@ -254,6 +295,7 @@ impl Commands {
         let tick = Proposal::Command(Command {
             wall_ms: time.wall_ms,
             steady_ms: time.steady_ms,
+            is_disk_short: self.shortage().is_some() && self.knows_shortages(),
             ..Command::default()
         });
         response(self.node.propose(self.fsm.addressed(tick)).await?).map(drop)

@@ -38,6 +38,8 @@ pub struct Copies {
 #[derive(Debug)]
 struct Copy {
     file: SnapshotFile,
+    /// The estimated size of the state when the file was written, in bytes.
+    state_bytes: u64,
     kept_until: Mutex<Instant>,
 }
 
@@ -125,9 +127,14 @@ impl Copies {
 
     /// A snapshot that has all that it needs, and covers at least as much as `own`.
     pub(crate) async fn complete(&self, own: &SnapshotFile) -> io::Result<Sending> {
+        let state_bytes = self.machines.copy_bytes();
         let new = |file| {
             let kept_until = Mutex::new(Instant::now());
-            Arc::new(Copy { file, kept_until })
+            Arc::new(Copy {
+                file,
+                state_bytes,
+                kept_until,
+            })
         };
         let sending = |copy| Sending {
             copy,
@@ -138,7 +145,10 @@ impl Copies {
         }
         let _turn = self.writing.lock().await;
         let covers = |copy: &Arc<Copy>| copy.file.meta().last_log_id >= own.meta().last_log_id;
-        let last = self.last.lock().take().filter(covers);
+        // A peer that had no room for the last copy may have room after data was deleted.
+        let has_shrunk = |copy: &Arc<Copy>| state_bytes < copy.state_bytes / 4 * 3;
+        let last = self.last.lock().take();
+        let last = last.filter(|copy| covers(copy) && !has_shrunk(copy));
         let copy = match last {
             Some(copy) => copy,
             None => {

@@ -1,158 +1,277 @@
-//! The room on the disks of the voters. All fill up together, and a node whose log finds no room stops. So the leader lets
-//! stored machines grow only while a majority has a reserve. One full disk does not stop the others.
+//! The room on the disks of the members. All disks fill up together, and a node whose log finds no room stops. So the
+//! leader lets stored machines grow only while a majority of the voters has its reserve. One full disk does not stop the
+//! other nodes.
+//!
+//! Near the reserve, commands first wait while all nodes flush their maps. If that leaves no room, the leader declares a
+//! [`Shortage`]: it refuses commands that grow the state, and marks the other commands so that they free space.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use rkv_machine::{Operation, Space};
 use rkv_types::NodeId;
 
+use super::allowance::Allowance;
+use super::checkpoints::Checkpoints;
 use super::node::RaftNode;
+use super::node_status::NodeStatus;
 use super::propose_error::ProposeError;
 
-/// The pause between two looks, and that while a disk is about to be full.
+/// The pause between two measurements, and the pause while a disk is about to be full.
 const INTERVAL: Duration = Duration::from_secs(1);
 const CLOSE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The room below which a disk is about to be full, in bytes: some seconds of writes.
+/// The free space below which a disk is about to be full, in bytes: some seconds of writes.
 const CLOSE_BYTES: u64 = 1 << 30;
 
-/// How often a command that waits for room in the log looks again.
-const LOG_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long commands wait for flushes before a shortage is declared.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What an entry takes in the log beside its command, in bytes.
 const ENTRY_BYTES: usize = 64;
 
-/// Why a node's disk has no room for more state, if it has none.
-pub(super) fn shortage(id: NodeId, disk: Space) -> Option<String> {
-    (disk.free < disk.reserve()).then(|| {
-        format!(
-            "the disk of node {id} has {} MiB free, less than its reserve of {} MiB: free some space, or delete data and run `rkv compact`",
-            disk.free >> 20,
-            disk.reserve() >> 20
-        )
-    })
+/// Earlier releases gave a new stored machine this share of the smallest disk.
+pub(super) const EARLIER_DISK_SHARE: u64 = 4;
+
+/// The disk of one member.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Disk {
+    id: NodeId,
+    space: Space,
+    /// [`Space::room_to_grow`].
+    pub(super) room: i64,
 }
 
-/// The first shortage, unless a majority is known to have room.
-fn shortage_of_majority(disks: &[(NodeId, Space)], voters: usize) -> Option<String> {
-    let shortages = disks.iter().filter_map(|(id, disk)| shortage(*id, *disk));
-    let shortages: Vec<String> = shortages.collect();
-    let with_room = disks.len() - shortages.len();
-    shortages
-        .into_iter()
-        .next()
-        .filter(|_| with_room <= voters / 2)
+impl Disk {
+    /// Older builds report only the space that is free now.
+    pub(super) fn of(status: &NodeStatus) -> Option<Self> {
+        let space = status.disk()?;
+        Some(Self {
+            id: status.id,
+            space,
+            room: (status.disk_room_bytes).unwrap_or_else(|| space.room_to_grow([])),
+        })
+    }
+
+    /// Why the disk has no room for more state, if it has none.
+    pub(super) fn shortage(self) -> Option<String> {
+        (self.room < 0).then(|| {
+            format!(
+                "the disk of node {} has {} MiB free, less than its reserve of {} MiB once all writes are flushed: free \
+                 some space, or delete data and run `rkv compact`",
+                self.id,
+                self.space.free >> 20,
+                self.space.reserve() >> 20
+            )
+        })
+    }
+}
+
+/// Most voters have no room for more state.
+#[derive(Debug, Clone)]
+pub(super) struct Shortage {
+    pub(super) reason: String,
+    /// Whether the log still has room to try commands whose effect on the size of the state is unknown.
+    pub(super) allows_trials: bool,
+}
+
+/// What a leader knows about the disks of the members.
+#[derive(Debug, Default)]
+pub(super) struct Disks {
+    log_room: Allowance,
+    map_room: Allowance,
+    shortage: Mutex<Option<Shortage>>,
+    /// The last report of each other member. A member that is down still has to store the log when it returns.
+    others: Mutex<BTreeMap<NodeId, Space>>,
+}
+
+impl Disks {
+    pub(super) fn shortage(&self) -> Option<Shortage> {
+        self.shortage.lock().clone()
+    }
+
+    /// Sets the room for commands, and declares or ends a shortage. Commands are never unlimited without a shortage.
+    fn follow(&self, room: i64, shortage: Option<Shortage>) {
+        let mut declared = self.shortage.lock();
+        match (&*declared, &shortage) {
+            (None, Some(Shortage { reason, .. })) => {
+                tracing::error!(reason, "commands that can grow the state are refused");
+            }
+            (Some(_), None) => {
+                tracing::info!("commands that can grow the state are no longer refused");
+            }
+            _ => {}
+        }
+        // During a shortage commands are refused at once, and must not wait.
+        let room = if shortage.is_some() { i64::MAX } else { room };
+        self.map_room.set(room);
+        *declared = shortage;
+    }
+}
+
+/// The disk with the least room among the majority with the most room, as far as the voters have answered.
+fn limiting_disk(mut disks: Vec<Disk>, voters: usize) -> Option<Disk> {
+    disks.sort_by_key(|disk| std::cmp::Reverse(disk.room));
+    disks.truncate(voters / 2 + 1);
+    disks.pop()
 }
 
 impl RaftNode {
-    /// The disk of this node, less the writes that wait for it.
-    pub(super) fn disk(&self) -> Option<Space> {
-        self.machines.maps().space_after_flushes().ok()
+    /// The disk of this node, if any state machine has its state there.
+    pub(super) fn disk(&self) -> Option<Disk> {
+        let has_maps = self.machines.all().iter().any(|fsm| fsm.view().is_stored());
+        has_maps.then(|| {
+            let space = self.machines.budget().disk();
+            Disk {
+                id: self.local.id,
+                space,
+                room: space.room_to_grow(self.machines.maps().sizes()),
+            }
+        })
     }
 
-    /// Whether any state machine has its state on disk.
-    pub(super) fn has_maps(&self) -> bool {
-        self.machines.all().iter().any(|fsm| fsm.view().is_stored())
+    /// On a leader, the smallest disk of all members. On other nodes, their own disk.
+    pub fn smallest_disk(&self) -> Space {
+        let smaller =
+            |one: Space, other: &Space| if other.total < one.total { *other } else { one };
+        let own = self.machines.budget().disk();
+        self.disks.others.lock().values().fold(own, smaller)
+    }
+
+    /// Sets how many bytes of commands the log may take until the next call.
+    pub fn set_log_room(&self, bytes: u64) {
+        (self.disks.log_room).set(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
 
     /// What is wrong with the disk of this node, in one line each.
     pub(super) fn disk_warnings(&self) -> impl Iterator<Item = String> {
-        let id = self.local.id;
-        let disk = self.disk().filter(|disk| disk.total > 0 && self.has_maps());
-        let warning = disk.and_then(|disk| {
-            shortage(id, disk).or_else(|| {
-                let size = self.machines.copy_bytes();
-                let shortage = disk.check(Operation::Send { size }).err()?;
-                Some(format!(
-                    "node {id} could neither write a backup nor help another node to catch up, because {shortage}"
-                ))
-            })
-        });
-        let warnings = warning.into_iter().chain(self.network.copies.refusal());
+        let of_disk = |disk: Disk| {
+            let room = disk.shortage().or_else(|| self.no_room_for_copy(disk));
+            room.into_iter().chain(self.oversized_quota(disk))
+        };
+        let warnings = self.disk().map(of_disk).into_iter().flatten();
+        let warnings = warnings.chain(self.network.copies.refusal());
         warnings.map(|warning| format!("disk: {warning}"))
     }
 
-    /// Waits until the log has room for a command of so many bytes. On a small disk, this slows clients down to the pace at
-    /// which snapshots free the log.
-    pub(super) async fn wait_for_log_room(
-        &self,
-        bytes: usize,
-        timeout: Duration,
-    ) -> Result<(), ProposeError> {
-        let has_room = || self.machines.log_room().take(bytes + ENTRY_BYTES);
-        if has_room() {
-            return Ok(());
-        }
-        let wait = async {
-            while !has_room() {
-                tokio::time::sleep(LOG_POLL_INTERVAL).await;
-            }
-        };
-        // Boxed, or every write would have room for this future.
-        let waited = Box::pin(tokio::time::timeout(timeout, wait)).await;
-        waited.map_err(|_| {
-            ProposeError::NoRoom(format!(
-                "the log of node {} has filled its share of the disk, and is freed by the next snapshots: try again. \
-                 If this lasts, `rkv status` tells why there are no snapshots",
-                self.local.id
-            ))
+    fn no_room_for_copy(&self, Disk { id, space, .. }: Disk) -> Option<String> {
+        let size = self.machines.copy_bytes();
+        let shortage = space.check(Operation::Send { size }).err()?;
+        Some(format!(
+            "node {id} could neither write a backup nor help another node to catch up, because {shortage}"
+        ))
+    }
+
+    /// The default of earlier releases is no reason to warn, so that an upgrade leaves a healthy cluster without warnings.
+    fn oversized_quota(&self, Disk { id, space, .. }: Disk) -> Option<String> {
+        self.machines.all().iter().find_map(|fsm| {
+            let quota = fsm.active()?.limits.quota_bytes;
+            (quota > space.total / EARLIER_DISK_SHARE).then(|| {
+                format!(
+                    "the machine {} has a quota of {} MiB, but the disk of node {id} is sized for {} MiB of data and \
+                     will be full first: enlarge the disk, or activate the module again with a lower quota_mb",
+                    fsm.name(),
+                    quota >> 20,
+                    space.default_quota() >> 20
+                )
+            })
         })
     }
 
-    /// Why this leader refuses commands that can grow a stored machine, if it does.
-    pub fn disk_shortage(&self) -> Option<String> {
-        self.disk_shortage.lock().clone()
+    /// Waits until the log and the maps have room for a command of so many bytes. On a small disk, this slows clients
+    /// down to the pace of snapshots and flushes.
+    pub(super) async fn wait_for_disk_room(
+        &self,
+        bytes: usize,
+        is_stored: bool,
+        timeout: Duration,
+    ) -> Result<(), ProposeError> {
+        let bytes = bytes + ENTRY_BYTES;
+        let reason = if is_stored && !self.disks.map_room.take(bytes, timeout / 2).await {
+            "the disks are nearly full, and earlier writes are not flushed yet: try again"
+        } else if !self.disks.log_room.take(bytes, timeout / 2).await {
+            "the log has filled its share of the smallest disk, and is freed by the next snapshots: try again. If this \
+             lasts, `rkv status` tells why there are no snapshots"
+        } else {
+            return Ok(());
+        };
+        Err(ProposeError::NoRoom(reason.to_owned()))
     }
 
-    /// Looks at the disks for as long as this node runs.
+    /// Whether this leader refuses commands that can grow a stored machine.
+    pub fn is_disk_short(&self) -> bool {
+        self.disks.shortage().is_some()
+    }
+
+    /// Measures the disks for as long as this node runs.
     pub(super) async fn watch_disks(self: Arc<Self>) {
-        let (mut pause, mut seen) = (CLOSE_INTERVAL, None);
+        let (mut pause, mut seen, mut short_since) = (CLOSE_INTERVAL, None, None);
         loop {
             tokio::time::sleep(pause).await;
             let applied = self.machines.dispatched();
             let is_idle = std::mem::replace(&mut seen, applied) == applied;
             let own = self.disk();
-            let is_short = own.is_some_and(|disk| shortage(self.local.id, disk).is_some())
-                || self.disk_shortage().is_some();
-            let disks = match self.expect_leader().is_ok() && self.has_maps() {
-                true => self.disks(own, !is_idle || is_short).await,
-                false => Vec::new(),
+            let is_short = short_since.is_some() || own.is_some_and(|disk| disk.room < 0);
+            let limiting = match own.filter(|_| self.expect_leader().is_ok()) {
+                Some(own) => self.limiting_disk(own, !is_idle || is_short).await,
+                None => {
+                    self.disks.others.lock().clear();
+                    None
+                }
             };
-            let found = shortage_of_majority(&disks, self.view().voters().len());
-            match (
-                std::mem::replace(&mut *self.disk_shortage.lock(), found.clone()),
-                found,
-            ) {
-                (None, Some(reason)) => {
-                    tracing::error!(reason, "commands that can grow the state are refused")
-                }
-                (Some(_), None) => {
-                    tracing::info!("commands that can grow the state are no longer refused")
-                }
-                _ => {}
-            }
-            let mut all = disks.iter().map(|(_, disk)| disk).chain(&own);
-            pause = match all.any(|disk| disk.free < CLOSE_BYTES) {
+            let is_close = |disk: Disk| disk.space.free < CLOSE_BYTES;
+            pause = match limiting.into_iter().chain(own).any(is_close) {
                 true => CLOSE_INTERVAL,
                 false => INTERVAL,
             };
+
+            let shortage = limiting.and_then(|disk| {
+                Some(Shortage {
+                    reason: disk.shortage()?,
+                    allows_trials: disk.space.free >= disk.space.reserve() / 2,
+                })
+            });
+            let begins = shortage.is_some() && short_since.is_none();
+            short_since = shortage
+                .as_ref()
+                .map(|_| short_since.unwrap_or_else(Instant::now));
+            let has_lasted = short_since.is_some_and(|since| since.elapsed() >= FLUSH_TIMEOUT);
+            let room = limiting.map_or(i64::MAX, |disk| disk.room.saturating_add(1));
+            self.disks.follow(room, shortage.filter(|_| has_lasted));
+            if begins {
+                self.ask_for_flushes().await;
+            }
         }
     }
 
-    /// The disk of this node, and if it `asks`, those of the voters that answer.
-    async fn disks(&self, own: Option<Space>, asks: bool) -> Vec<(NodeId, Space)> {
+    /// A snapshot flushes all maps. If none can be asked for, the shortage is declared without one.
+    async fn ask_for_flushes(self: &Arc<Self>) {
+        let checkpoints = Checkpoints {
+            node: Arc::clone(self),
+            fsm: self.machines.main().clone(),
+        };
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, checkpoints.propose(true)).await;
+    }
+
+    /// The disk that limits growth. Unless this leader `asks` the other members, that is its own.
+    async fn limiting_disk(&self, own: Disk, asks: bool) -> Option<Disk> {
         let view = self.view();
-        let voters = view.voters().into_iter();
-        let others = voters.filter(|id| asks && *id != self.local.id);
-        let others = join_all(others.map(async |id| {
-            let status = self.peer_status(id, view.membership().get_node(&id)?).await;
-            Some((id, status.ok()?.disk()?))
-        }));
-        let mut disks = others.await;
-        disks.insert(0, own.map(|disk| (self.local.id, disk)));
-        disks.into_iter().flatten().collect()
+        let others = view.membership().nodes();
+        let others = others.filter(|(id, _)| asks && **id != self.local.id);
+        let others =
+            others.map(async |(id, node)| Disk::of(&self.peer_status(*id, node).await.ok()?));
+        let mut disks: Vec<Disk> = join_all(others).await.into_iter().flatten().collect();
+
+        let mut known = self.disks.others.lock();
+        known.retain(|id, _| view.membership().get_node(id).is_some());
+        known.extend(disks.iter().map(|disk| (disk.id, disk.space)));
+        let voters = view.voters();
+        disks.push(own);
+        disks.retain(|disk| voters.contains(&disk.id));
+        limiting_disk(disks, voters.len())
     }
 }
 
@@ -161,15 +280,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn growth_is_refused_unless_a_majority_has_room() {
-        let is_refused = |free: &[u64], voters| {
-            let disks = free.iter().map(|&free| Space { total: 80, free });
-            shortage_of_majority(&(1..).zip(disks).collect::<Vec<_>>(), voters).is_some()
+    fn growth_is_limited_by_the_majority_with_the_most_room() {
+        let room = |rooms: &[i64], voters| {
+            let (id, space) = (1, Space::UNLIMITED);
+            let disks = rooms.iter().map(|&room| Disk { id, space, room });
+            limiting_disk(disks.collect(), voters).unwrap().room
         };
-        assert!(!is_refused(&[0, 40, 40], 3));
-        assert!(is_refused(&[0, 9, 40], 3));
-        assert!(is_refused(&[0, 40], 3), "the third does not answer");
-        assert!(is_refused(&[0], 1));
-        assert!(!is_refused(&[40], 3), "an idle leader asks nobody");
+        assert_eq!(room(&[-9, 40, 30], 3), 30);
+        assert_eq!(room(&[-9, -1, 40], 3), -1);
+        assert_eq!(room(&[-9, 40], 3), -9, "the third does not answer");
+        assert_eq!(room(&[-9], 1), -9);
+        assert_eq!(room(&[40], 3), 40, "an idle leader asks nobody");
     }
 }

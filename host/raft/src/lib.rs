@@ -15,6 +15,7 @@
 mod absence;
 mod activation;
 mod activation_limits;
+mod allowance;
 mod backup;
 mod batch;
 mod catch_up;

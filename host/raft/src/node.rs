@@ -12,6 +12,7 @@ use tokio::sync::{MutexGuard, Semaphore, watch};
 
 use super::absence::Absences;
 use super::claims::Claims;
+use super::disks::Disks;
 use super::local::Local;
 use super::membership_error::MembershipError;
 use super::node_status::{NodeStatus, Receiving};
@@ -84,8 +85,7 @@ pub struct RaftNode {
     /// See [`crate::set_back`].
     pub(super) directory: watch::Sender<Directory>,
     pub(super) absences: Absences,
-    /// See [`crate::disks`].
-    pub(super) disk_shortage: Mutex<Option<String>>,
+    pub(super) disks: Disks,
     pub(super) receiving: Mutex<Option<Receiving>>,
     has_caught_up: AtomicBool,
     has_joined: watch::Sender<bool>,
@@ -118,7 +118,7 @@ impl RaftNode {
             claims: Claims::default(),
             directory: watch::Sender::default(),
             absences: Absences::default(),
-            disk_shortage: Mutex::default(),
+            disks: Disks::default(),
             receiving: Mutex::default(),
             has_caught_up: AtomicBool::default(),
             has_joined: watch::Sender::new(parts.machines.dispatched().is_some()),

@@ -105,9 +105,9 @@ pub struct NodeStatus {
     pub receiving: Option<Receiving>,
     /// Its memory and its disk.
     pub resources: Option<Resources>,
-    /// Why its disk has no room for more state, once the writes so far are flushed.
+    /// How many more bytes of commands its disk can take. Negative if its reserve is in use.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub disk_shortage: Option<String>,
+    pub disk_room_bytes: Option<i64>,
     /// The disk space that it would gain by replacing its state with a snapshot, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaceable_bytes: Option<u64>,

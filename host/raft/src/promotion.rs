@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::disks;
+use super::disks::Disk;
 use super::node_status::NodeStatus;
 use rkv_machine::FsmStatus;
 use rkv_types::{LogIndex, MachineName, NodeId};
@@ -56,17 +56,13 @@ impl Promotion {
         let machines = self.machines.iter();
         let machines = machines.filter_map(|name| Some((name, learner.machine(name)?)));
         let machines: Vec<_> = machines.collect();
-        // Older builds report only the space that is free now, without the writes that wait for it.
         let has_maps = machines.iter().any(|(_, fsm)| fsm.map.is_some());
-        let disk = learner.disk().filter(|_| has_maps);
-        let shortage = learner.disk_shortage.clone();
-        let obstacle = shortage
-            .or_else(|| disks::shortage(learner.id, disk?))
-            .or_else(|| {
-                machines
-                    .iter()
-                    .find_map(|(name, fsm)| obstacle_in(name, fsm))
-            });
+        let disk = Disk::of(learner).filter(|_| has_maps);
+        let obstacle = (disk.and_then(Disk::shortage)).or_else(|| {
+            machines
+                .iter()
+                .find_map(|(name, fsm)| obstacle_in(name, fsm))
+        });
         if obstacle.is_some() {
             return obstacle;
         }
@@ -139,10 +135,11 @@ mod tests {
             change(&mut status);
             promotion().obstacle(&status).unwrap()
         };
-        assert_eq!(
-            obstacle(|it| it.disk_shortage = Some("short".to_owned())),
-            "short"
-        );
+        let short = obstacle(|it| {
+            it.disk_room_bytes = Some(-1);
+            it.resources.get_or_insert_default().disk_bytes = 1 << 30;
+        });
+        assert!(short.contains("less than its reserve"), "{short}");
         let waits = obstacle(|it| it.fsm.map.as_mut().unwrap().waits_for_room = true);
         assert!(waits.contains("no room"), "{waits}");
         assert!(obstacle(|it| it.fsm.loading = true).contains("loading"));

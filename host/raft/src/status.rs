@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::contacts::Contacts;
-use super::disks;
+use super::disks::Disk;
 use super::health::Check;
 use super::measures::{self, lag};
 use super::node::RaftNode;
@@ -93,7 +93,7 @@ impl Status {
             snapshot_bytes: self.node.snapshots.sizes().pop(),
             receiving: *self.node.receiving.lock(),
             resources: Some(Resources::of(self.node.snapshots.path())),
-            disk_shortage: self.disk_shortage(),
+            disk_room_bytes: self.node.disk().map(|disk| disk.room),
             replaceable_bytes: Some(
                 self.node.machines.replaceable_bytes() + self.node.snapshots.partial_bytes(),
             ),
@@ -121,18 +121,13 @@ impl Status {
         warnings
     }
 
-    fn disk_shortage(&self) -> Option<String> {
-        let disk = self.node.disk().filter(|_| self.node.has_maps());
-        disks::shortage(self.node.local.id, disk?)
-    }
-
     /// What keeps this node from becoming a voter, if it is a learner and knows a reason.
     fn why_learner(&self, view: &ClusterView) -> Option<String> {
         let id = self.node.local.id;
         view.membership().learner_ids().find(|it| *it == id)?;
         let machines = self.node.machines.all();
         let of_machine = |fsm: &FsmHandle| promotion::obstacle_in(fsm.name(), &FsmStatus::of(fsm));
-        let shortage = self.disk_shortage();
+        let shortage = self.node.disk().and_then(Disk::shortage);
         let obstacle = shortage.or_else(|| machines.iter().find_map(of_machine))?;
         Some(promotion::stays_learner(id, &obstacle))
     }

@@ -159,6 +159,20 @@ pub struct Command {
     pub caller: Option<String>,
     /// In the module's own encoding. Empty for a tick.
     pub bytes: Bytes,
+    /// Whether the leader has found the disks short of space. Ignored by memory machines.
+    pub pressure: DiskPressure,
+}
+
+/// How a stored machine applies a command while most voters are short of disk space.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DiskPressure {
+    /// The disks have room.
+    None,
+    /// The module is told that its quota is zero, so that it discards optional data such as a history. The rollback
+    /// state is given up if it would grow. Otherwise, deleting data would need more disk space instead of less.
+    Reclaim,
+    /// As [`Self::Reclaim`], and the command is undone if it grows the map.
+    NoGrowth,
 }
 
 /// What a module answers to a command or a query.

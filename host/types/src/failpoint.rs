@@ -18,7 +18,21 @@ pub fn crash_at(name: &str) {
 #[cfg(feature = "failpoints")]
 pub fn is_armed(name: &str) -> bool {
     fail::fail_point!(name, |_| true);
-    false
+    ARMED_HERE.get() == Some(name)
+}
+
+#[cfg(feature = "failpoints")]
+thread_local! {
+    static ARMED_HERE: std::cell::Cell<Option<&'static str>> = const { std::cell::Cell::new(None) };
+}
+
+/// Runs `work` with a point set in this thread only, so that other tests of the process are not affected.
+#[cfg(feature = "failpoints")]
+pub fn while_armed<T>(name: &'static str, work: impl FnOnce() -> T) -> T {
+    let before = ARMED_HERE.replace(Some(name));
+    let result = work();
+    ARMED_HERE.set(before);
+    result
 }
 
 /// Whether this point is triggered now.

@@ -2,7 +2,7 @@
 
 use wasmtime::{ResourceLimiter, Result};
 
-use rkv_types::Limits;
+use rkv_types::{Limits, failpoint};
 
 use super::trap::Fault;
 
@@ -77,6 +77,10 @@ impl ResourceLimiter for Limiter {
             .saturating_add(desired.saturating_sub(current));
         if total > self.memory_limit || maximum.is_some_and(|maximum| desired > maximum) {
             self.refused = true;
+            return Ok(false);
+        }
+        if failpoint::is_armed("no-system-memory") {
+            self.memory_grow_failed(wasmtime::Error::msg("a failpoint is armed"))?;
             return Ok(false);
         }
         self.memory_bytes = total;

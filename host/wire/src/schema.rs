@@ -191,6 +191,12 @@ pub struct Command {
     /// The revision of users and roles at which the rights of the caller were checked. 0 if nothing had to be checked.
     #[prost(uint64, tag = "7")]
     pub auth_revision: u64,
+    /// From log version 10: most voters are short of disk space, so a stored machine should keep only what it must.
+    #[prost(bool, tag = "8")]
+    pub is_disk_short: bool,
+    /// With `is_disk_short`: the command is undone if it grows the map.
+    #[prost(bool, tag = "9")]
+    pub must_not_grow: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

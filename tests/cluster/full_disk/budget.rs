@@ -11,21 +11,21 @@ use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Cluster, SmallDisk, command_line};
 use serde_json::Value;
 
-const DISK_MIB: u32 = 128;
+pub(super) const DISK_MIB: u32 = 128;
 const WRITERS: usize = 4;
 
 /// Just above a power of two, where the file of a map wastes the most.
 const VALUE_BYTES: usize = 17_000;
 
 /// A client with keys of its own, which knows the value of each.
-struct Writer {
+pub(super) struct Writer {
     number: usize,
     writes: usize,
-    keys: BTreeMap<String, String>,
+    pub(super) keys: BTreeMap<String, String>,
 }
 
 impl Writer {
-    fn all() -> Vec<Self> {
+    pub(super) fn all() -> Vec<Self> {
         let new = |number| Self {
             number,
             writes: 0,
@@ -35,7 +35,7 @@ impl Writer {
     }
 
     /// Repeats a request until its outcome is known. Returns whether it was carried out, and not refused as too large.
-    async fn send(client: &Client, method: Method, key: &str, body: &str) -> bool {
+    pub(super) async fn send(client: &Client, method: Method, key: &str, body: &str) -> bool {
         let path = format!("/keys/{key}");
         until("the outcome of a write is known", TIMEOUT, async || {
             let sent = client.try_follow(method.clone(), &path, body.to_owned());
@@ -46,7 +46,7 @@ impl Writer {
         .await
     }
 
-    async fn add(&mut self, client: &Client) -> bool {
+    pub(super) async fn add(&mut self, client: &Client) -> bool {
         self.writes += 1;
         let key = format!("data/{}/{:06}", self.number, self.writes);
         let value = key.repeat(VALUE_BYTES / key.len());
@@ -71,16 +71,16 @@ impl Writer {
     }
 }
 
-async fn stats(client: &Client) -> Value {
+pub(super) async fn stats(client: &Client) -> Value {
     client.get("/stats").await.expect(200).json()
 }
 
-async fn fill(writers: &mut [Writer], client: &Client) {
+pub(super) async fn fill(writers: &mut [Writer], client: &Client) {
     join_all(writers.iter_mut().map(|it| it.fill(client))).await;
 }
 
 /// Writes until the log of `client` no longer has the entry after `index`.
-async fn churn_past(writers: &mut [Writer], client: &Client, index: Option<u64>) {
+pub(super) async fn churn_past(writers: &mut [Writer], client: &Client, index: Option<u64>) {
     until("the log is purged", 8 * TIMEOUT, async || {
         join_all(writers.iter_mut().map(|it| it.churn(client))).await;
         let stats = client.stats().await;
@@ -89,7 +89,7 @@ async fn churn_past(writers: &mut [Writer], client: &Client, index: Option<u64>)
     .await;
 }
 
-async fn expect_keys(writers: &[Writer], client: &Client) {
+pub(super) async fn expect_keys(writers: &[Writer], client: &Client) {
     let expected: BTreeMap<_, _> = writers.iter().flat_map(|it| &it.keys).collect();
     assert!(client.keys().await.iter().eq(expected.keys().copied()));
     for (key, value) in expected {
@@ -97,7 +97,7 @@ async fn expect_keys(writers: &[Writer], client: &Client) {
     }
 }
 
-async fn wait_for_warning(client: &Client, text: &str) {
+pub(super) async fn wait_for_warning(client: &Client, text: &str) {
     until("the status has the warning", 4 * TIMEOUT, async || {
         let warnings = stats(client).await["warnings"].to_string();
         check(warnings.contains(text), || warnings)
@@ -106,7 +106,7 @@ async fn wait_for_warning(client: &Client, text: &str) {
 }
 
 /// Takes so much of a node's disk that `free_mib` are left.
-fn leave_free(cluster: &Cluster, id: u64, free_mib: u64) -> std::path::PathBuf {
+pub(super) fn leave_free(cluster: &Cluster, id: u64, free_mib: u64) -> std::path::PathBuf {
     let dir = cluster.data_dir(id);
     let disk = rustix::fs::statvfs(&dir).expect("a file system");
     let bytes = disk.f_bavail * disk.f_frsize - (free_mib << 20);
@@ -178,12 +178,7 @@ async fn overwrites_at_full_speed_keep_the_log_within_its_budget() {
     let (client, value) = (cluster.client(1), "x".repeat(400_000));
     let overwrite = async |key: usize| {
         for _ in 0..100 {
-            // Writes that wait for a flush count against the reserve, so a put may be refused for a moment.
-            until("a put is accepted", TIMEOUT, async || {
-                let is_put = Writer::send(&client, Method::PUT, &key.to_string(), &value).await;
-                check(is_put, || "it is answered 507".to_owned())
-            })
-            .await;
+            assert!(Writer::send(&client, Method::PUT, &key.to_string(), &value).await);
         }
     };
     join_all((0..WRITERS).map(overwrite)).await;

@@ -143,6 +143,7 @@ fn entries() -> Vec<Seed> {
         idempotency_key: Some("k-1".to_owned()),
         caller: Some("alice".to_owned()),
         auth_revision: 2,
+        ..rkv_wire::Command::default()
     });
     let entry = |proposal: Proposal| {
         Entry::new_normal(LogId::new_term_index(3, 300), proposal.into()).to_wire()

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use rkv_state::{Command, Failed, Outcome, Rules, State, StateError};
+use rkv_state::{Command, DiskPressure, Failed, Outcome, Rules, State, StateError};
 use rkv_types::clock::Time;
 use rkv_types::failpoint;
 use rkv_wasm::{Context, Event};
@@ -176,6 +176,11 @@ impl Planned<'_> {
             bytes: match failpoint::is_armed("command-garbled") {
                 true => Bytes::new(),
                 false => self.command.bytes.clone(),
+            },
+            pressure: match (self.command.is_disk_short, self.command.must_not_grow) {
+                (false, _) => DiskPressure::None,
+                (true, false) => DiskPressure::Reclaim,
+                (true, true) => DiskPressure::NoGrowth,
             },
         }
     }

@@ -1,7 +1,6 @@
 //! The cluster's state and the state machines of a node, as the rest of the node sees them.
 
 mod dispatch;
-mod log_room;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +13,6 @@ use rkv_wire::{LogId, StoredMembership};
 use tokio::sync::{Mutex, oneshot, watch};
 
 pub(crate) use dispatch::command_of;
-pub use log_room::LogRoom;
 
 use crate::catalog::{Hold, Shelf, Stores};
 use crate::error::FsmError;
@@ -63,7 +61,6 @@ struct Shared {
     /// The last checkpoint that asked for a snapshot.
     snapshots_due: watch::Sender<Option<LogIndex>>,
     hold: Hold,
-    log_room: LogRoom,
 }
 
 #[derive(Debug)]
@@ -115,7 +112,6 @@ impl Machines {
             applied: watch::Sender::default(),
             snapshots_due: watch::Sender::default(),
             hold: Hold::default(),
-            log_room: LogRoom::default(),
         })))
     }
 
@@ -156,11 +152,6 @@ impl Machines {
     /// Changes when a checkpoint asks for a snapshot.
     pub fn snapshots_due(&self) -> watch::Receiver<Option<LogIndex>> {
         self.0.snapshots_due.subscribe()
-    }
-
-    /// The room that the log has for commands.
-    pub fn log_room(&self) -> &LogRoom {
-        &self.0.log_room
     }
 
     /// The budget of this node's disk.

@@ -4,7 +4,6 @@
 //! Usually the leader decides: it proposes a checkpoint, at which every node takes a snapshot. A node takes a snapshot on
 //! its own only if the leader's checkpoints do not serve it.
 
-use rkv_map::Space;
 use rkv_types::LogIndex;
 use rkv_types::config::SnapshotPolicy;
 
@@ -48,12 +47,21 @@ pub struct Observed {
     pub new_bytes: u64,
     /// How much more the log may grow.
     pub log_room: u64,
+    /// The growth of the log after which the smallest disk needs a snapshot.
+    pub interval: u64,
     /// The size of the newest snapshot.
     pub snapshot_bytes: u64,
     /// The data in all maps.
     pub map_bytes: u64,
     /// The largest map that a start would have to fill anew, or of which a snapshot still has a copy.
     pub refill_bytes: Option<u64>,
+}
+
+impl Observed {
+    /// Whether the log will soon have no room, so that commands would have to wait.
+    pub fn is_log_short(&self) -> bool {
+        self.log_room < self.interval
+    }
 }
 
 /// What the node has to do, in this order.
@@ -72,8 +80,6 @@ pub struct Actions {
 pub struct Policy {
     max_entries: u64,
     min_bytes: u64,
-    /// [`Space::snapshot_interval`].
-    interval: u64,
     /// [`Observed::snapshot`] and [`Observed::requested`] at the last decision.
     seen: (Option<LogIndex>, Option<LogIndex>),
     /// The last entry at which a snapshot was asked for. The attempt may still be running, or may have failed.
@@ -83,12 +89,11 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// The policy of a node with these settings and this disk.
-    pub fn new(settings: &SnapshotPolicy, disk: Space) -> Self {
+    /// The policy of a node with these settings.
+    pub fn new(settings: &SnapshotPolicy) -> Self {
         Self {
             max_entries: settings.entries,
-            min_bytes: settings.bytes.min(disk.snapshot_interval()),
-            interval: disk.snapshot_interval(),
+            min_bytes: settings.bytes,
             seen: (None, None),
             tried: None,
             rounds: 0,
@@ -100,11 +105,6 @@ impl Policy {
         snapshot.max(self.tried)
     }
 
-    /// Whether the log will soon have no room, so that commands would have to wait.
-    pub fn is_short(&self, log_room: u64) -> bool {
-        log_room < self.interval
-    }
-
     /// The next actions, and the policy for the next decision.
     #[must_use]
     pub fn decide(self, node: &Observed) -> (Actions, Self) {
@@ -114,15 +114,16 @@ impl Policy {
         let is_settled = node.snapshot >= self.tried;
 
         // The cost of snapshots stays in proportion to the writes, whatever the size of the state.
-        let for_maps = (node.map_bytes / MAP_SHARE).min(self.interval);
-        let enough = self.min_bytes.max(node.snapshot_bytes).max(for_maps);
+        let for_maps = (node.map_bytes / MAP_SHARE).min(node.interval);
+        let min_bytes = self.min_bytes.min(node.interval);
+        let enough = min_bytes.max(node.snapshot_bytes).max(for_maps);
         let has_grown = |times: u64| {
             entries / times >= self.max_entries || entries > 0 && node.new_bytes / times >= enough
         };
         // Commands wait when the log has no room, so its growth cannot be relied on to make a snapshot due.
-        let is_short = self.is_short(node.log_room);
+        let is_short = node.is_log_short();
         let frees_log = is_short
-            && node.bytes_after_older >= 2 * self.interval
+            && node.bytes_after_older >= 2 * node.interval
             && (is_settled || self.rounds >= RETRY_ROUNDS);
         // One snapshot at a time, until both that had the machine are replaced.
         let frees_disk = node.keeps_removed && is_settled;
@@ -144,7 +145,7 @@ impl Policy {
 
         // openraft keeps a number of entries for slow followers, however large they are.
         let before_older = node.log_bytes.saturating_sub(node.bytes_after_older);
-        let has_excess = before_older > self.min_bytes || is_short && before_older > 0;
+        let has_excess = before_older > min_bytes || is_short && before_older > 0;
 
         // A requested snapshot is of its checkpoint, which may be much earlier than the last entry.
         let is_attempt = checkpoint || is_own && !is_requested;

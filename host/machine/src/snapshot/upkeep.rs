@@ -3,29 +3,12 @@
 use rkv_map::Space;
 use rkv_storage::{PurgeFloor, StorageError};
 use rkv_types::LogIndex;
-use rkv_types::config::SnapshotPolicy;
 
 use super::policy::{Observed, Policy};
 use crate::handle::FsmHandle;
 use crate::machines::Machines;
 
-/// Stands for a file system that reports no size.
-const UNLIMITED: Space = Space {
-    total: 1 << 60,
-    free: 1 << 60,
-};
-
 impl Machines {
-    /// The snapshot policy for this node's disk.
-    pub fn policy(&self, settings: &SnapshotPolicy) -> Policy {
-        Policy::new(settings, self.disk())
-    }
-
-    fn disk(&self) -> Space {
-        let disk = self.maps().space().ok();
-        disk.filter(|disk| disk.total > 0).unwrap_or(UNLIMITED)
-    }
-
     /// Lets the log be purged up to the older snapshot. Must follow each new snapshot.
     ///
     /// # Errors
@@ -36,7 +19,8 @@ impl Machines {
     }
 
     /// Observes this node, whose newest complete snapshot is of the entry `snapshot`. The caller adds
-    /// [`Observed::is_leader`] and [`Observed::is_sending`]. Also renews [`Self::log_room`].
+    /// [`Observed::is_leader`] and [`Observed::is_sending`]. Every member stores the log, so the log must fit
+    /// the `smallest` disk.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -44,6 +28,7 @@ impl Machines {
         &self,
         policy: &Policy,
         snapshot: Option<LogIndex>,
+        smallest: Space,
     ) -> Result<Observed, StorageError> {
         let (stores, all) = (&self.shelf().stores, self.all());
         let older = match stores.snapshots.purge_floor() {
@@ -53,8 +38,6 @@ impl Machines {
         let maps = all.iter().filter_map(|it| it.view().usage.map);
         let map_bytes = maps.map(|map| map.used_bytes).sum();
         let log_bytes = stores.log.bytes_after(None)?;
-        let log_room = self.disk().log_room(log_bytes, map_bytes);
-        self.log_room().set(log_room);
         let requested = *self.snapshots_due().borrow();
         Ok(Observed {
             is_leader: false,
@@ -69,7 +52,8 @@ impl Machines {
             log_bytes,
             bytes_after_older: stores.log.bytes_after(older)?,
             new_bytes: stores.log.bytes_after(policy.covered(snapshot))?,
-            log_room,
+            log_room: smallest.log_room(log_bytes, map_bytes),
+            interval: smallest.snapshot_interval(),
             snapshot_bytes: stores.snapshots.sizes().pop().unwrap_or_default(),
             map_bytes,
             refill_bytes: all.iter().filter_map(|it| self.refill_bytes(it)).max(),

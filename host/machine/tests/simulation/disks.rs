@@ -37,6 +37,11 @@ impl World<'_> {
             }
             38..46 if has_copy && is_follower => replica.set_back(record),
             46..56 if has_copy && is_follower => replica.start_from_mixed_copy(rng, record),
+            #[cfg(feature = "failpoints")]
+            56..66 if may_repair => {
+                replica.run_without_memory(record)?;
+                self.repair(place)
+            }
             38..56 => replica.copy_disk(rng, record),
             _ => self.follow_policy(place).map(drop),
         }

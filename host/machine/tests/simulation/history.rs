@@ -39,6 +39,8 @@ pub(crate) const KINDS_WITH_MAPS: &[&str] = &[
 pub(crate) const KINDS_WITH_DISKS: &[&str] = &[
     "due checkpoint", "due snapshot", "short disk", "full disk", "full install", "flipped bit",
     "set back", "mixed copy", "refused copy",
+    #[cfg(feature = "failpoints")]
+    "halt for memory",
 ];
 
 /// Has nothing that differs between two runs of a seed, such as paths or times.

@@ -6,7 +6,7 @@
 //! world                         the log, the model and the replicas; picks the steps
 //! clients  operator  fates      the steps: commands, administration, what happens to one replica
 //! maps  scenes                  with stored machines: flushes, lost files, repairs; fixed walks
-//! disks                         with faulty disks: the snapshot policy, full disks, flipped bits, copies
+//! disks                         with faulty disks: the snapshot policy, full disks, flipped bits, copies, no memory
 //! replica  checks               drives one node, and compares it with the model
 //! model  keys  rows             what should happen: to machines, idempotency keys, the guest
 //! node                          the only file that knows the code under test

@@ -186,7 +186,7 @@ impl Node {
         checked.map_err(|mismatch| format!("{MISMATCH}: {mismatch}"))?;
         let machines = Machines::open(stores, Pace::ByHand).map_err(text)?;
         let node = Self {
-            policy: machines.policy(&SNAPSHOTS),
+            policy: Policy::new(&SNAPSHOTS),
             machines,
             snapshots,
             store,
@@ -265,7 +265,9 @@ impl Node {
     }
 
     pub(crate) fn observe(&self) -> Checked<Observed> {
-        let observed = self.machines.observe(&self.policy, self.covered());
+        let observed =
+            self.machines
+                .observe(&self.policy, self.covered(), self.machines.budget().disk());
         observed.map_err(text)
     }
 

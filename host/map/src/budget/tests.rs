@@ -92,7 +92,7 @@ fn only_a_large_disk_lets_the_log_exceed_its_budget() {
 fn two_operations_do_not_count_on_the_same_space() {
     let folder = tempfile::tempdir().unwrap();
     let budget = Budget::new(Arc::new(OsFolder(folder.path().to_owned())));
-    let disk = budget.less(0).unwrap();
+    let disk = budget.disk();
     let size = (disk.free - disk.floor()) / 4 * 3;
     let send = Operation::Send { size };
 
@@ -103,4 +103,23 @@ fn two_operations_do_not_count_on_the_same_space() {
     let second = budget.reserve(send).unwrap();
     drop((first, second));
     assert_eq!(*budget.reserved.lock(), 0);
+}
+
+#[test]
+fn unflushed_writes_take_room_and_unused_pages_replace_half_of_the_reserve() {
+    let room_mib = |free_mib, [file, data, unflushed]: [u64; 3]| {
+        let [file, data, unflushed] = [file, data, unflushed].map(|mib| mib * MIB);
+        let map = MapSizes {
+            file,
+            data,
+            unflushed,
+        };
+        disk(128, free_mib).room_to_grow([map]) >> 20
+    };
+    assert_eq!(room_mib(46, [20, 10, 0]), 10);
+    assert_eq!(room_mib(46, [20, 10, 15]), 0);
+    assert_eq!(room_mib(15, [80, 40, 0]), -1);
+    assert_eq!(room_mib(15, [80, 38, 0]), 1);
+    assert_eq!(room_mib(14, [80, 0, 0]), 2);
+    assert_eq!(room_mib(7, [80, 0, 0]), -1);
 }

@@ -39,6 +39,7 @@ impl Entry {
             caller: None,
             context: self.context,
             bytes: self.command.clone().into(),
+            pressure: rkv_state::DiskPressure::None,
         }
     }
 }

@@ -91,7 +91,7 @@ fn log_members(membership: &StoredMembership) {
 /// Takes snapshots and purges the log, as the [`Policy`] decides.
 pub(super) async fn take_snapshots(consensus: Arc<Consensus>, settings: SnapshotPolicy) {
     let node = &consensus.node;
-    let (mut policy, mut followed) = (node.machines.policy(&settings), None);
+    let (mut policy, mut followed) = (Policy::new(&settings), None);
     let mut metrics = node.raft.metrics();
     // With a timeout: a machine applies an activation after the metrics have changed.
     while !matches!(timeout(CHECK_INTERVAL, metrics.changed()).await, Ok(Err(_))) {
@@ -121,13 +121,13 @@ fn observe(
     if is_new {
         node.machines.follow_snapshots()?;
     }
-    let observed = node.machines.observe(policy, snapshot)?;
+    let observed = node
+        .machines
+        .observe(policy, snapshot, node.smallest_disk())?;
+    node.set_log_room(observed.log_room);
     Ok(Observed {
         is_leader: node.view().is_leader(),
-        is_sending: node
-            .network
-            .copies
-            .tidy_up(policy.is_short(observed.log_room)),
+        is_sending: node.network.copies.tidy_up(observed.is_log_short()),
         ..observed
     })
 }

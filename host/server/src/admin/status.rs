@@ -142,7 +142,7 @@ impl Service {
 
     /// Whether the module has no memory left for commands that need more.
     pub(crate) fn is_full(&self) -> bool {
-        self.consensus.main.fsm.view().is_full() || self.consensus.node.disk_shortage().is_some()
+        self.consensus.main.fsm.view().is_full() || self.consensus.node.is_disk_short()
     }
 
     /// Fails with the reason if a condition does not hold.

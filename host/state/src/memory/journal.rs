@@ -112,6 +112,7 @@ fn read_command(block: &mut Bytes) -> Command {
         },
         caller: caller.map(|caller| String::from_utf8_lossy(&caller).into_owned()),
         bytes: take(size),
+        pressure: crate::DiskPressure::None,
     }
 }
 
@@ -133,6 +134,7 @@ mod tests {
                 state_since: index + 4,
                 seed: u64::MAX - index,
             },
+            pressure: crate::DiskPressure::None,
             caller: [None, Some(""), Some("ännchen")][index as usize % 3].map(str::to_owned),
             bytes: vec![index as u8; index as usize % 5 * 20_000].into(),
         };

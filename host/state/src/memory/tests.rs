@@ -48,6 +48,7 @@ fn apply(state: &mut Memory, commands: &[&'static str]) -> Vec<Response> {
         context: NOW,
         caller: None,
         bytes: (*text).into(),
+        pressure: crate::DiskPressure::None,
     };
     let run: Vec<Command> = commands.iter().map(command).collect();
     let outcomes = state.apply(&run, Rules::Roomy).unwrap();

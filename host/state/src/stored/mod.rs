@@ -20,8 +20,8 @@ pub(crate) use transfer::for_memory;
 
 use crate::streak::Streak;
 use crate::{
-    CHUNK_BYTES, Command, Failed, Frozen, MapUsage, Outcome, Piece, Response, Rules, Saved, Setup,
-    State, StateError, Usage,
+    CHUNK_BYTES, Command, DiskPressure, Failed, Frozen, MapUsage, Outcome, Piece, Response, Rules,
+    Saved, Setup, State, StateError, Usage,
 };
 
 // A cut is due after either of these, or when the map needs one. They decide results, so other values need a new log version.
@@ -170,6 +170,27 @@ impl Stored {
     }
 
     fn apply_one(&mut self, command: &Command) -> Result<Outcome, StateError> {
+        if command.pressure == DiskPressure::None {
+            return self.wake_and_apply(command);
+        }
+        let kept = |this: &Self| (this.map().accounts().former).map(|it| it.tally.used_bytes());
+        let before = kept(self);
+        self.access().is_disk_short = true;
+        let outcome = self.wake_and_apply(command);
+        self.access().is_disk_short = false;
+        if kept(self) > before {
+            let (machine, index) = (self.setup.machine.as_deref(), command.context.index);
+            tracing::warn!(
+                machine,
+                index,
+                "gave up the rollback state, because the disks are short of space"
+            );
+            self.drop_former();
+        }
+        outcome
+    }
+
+    fn wake_and_apply(&mut self, command: &Command) -> Result<Outcome, StateError> {
         let (accounts, mut now) = (*self.map().accounts(), command.context);
         now.time.steady_ms = now.time.steady_ms.min(accounts.held_ms.unwrap_or(u64::MAX));
         self.access().map.age_former(now.time.steady_ms, FORMER_MS);
@@ -183,7 +204,10 @@ impl Stored {
         let done = match bytes.is_empty() {
             true => Ok(Default::default()),
             false => {
-                let quota_bytes = self.setup.limits.quota_bytes;
+                let quota_bytes = match command.pressure {
+                    DiskPressure::None | DiskPressure::Reclaim => self.setup.limits.quota_bytes,
+                    DiskPressure::NoGrowth => 0,
+                };
                 self.transaction(quota_bytes, |it, map| it.apply(map, now, bytes))?
             }
         };

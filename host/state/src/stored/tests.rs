@@ -56,6 +56,7 @@ fn command(steady_ms: u64, text: &str) -> Command {
         context: at(steady_ms),
         caller: None,
         bytes: text.to_owned().into(),
+        pressure: DiskPressure::None,
     }
 }
 
@@ -308,5 +309,32 @@ fn a_state_moves_to_memory_and_back() {
             .map_err(reason)
             .unwrap_err();
         assert!(broken.contains("asked for its state"), "{broken}");
+    });
+}
+
+#[test]
+fn on_a_short_disk_a_map_may_shrink_and_gives_up_its_rollback_state() {
+    with_rows(|_, mut state| {
+        apply(&mut state, 1, r#"{"add":{"rows":9,"bytes":900}}"#);
+        state.access().map.keep_former(2);
+        let mut press = |text| {
+            let pressure = DiskPressure::NoGrowth;
+            let command = Command {
+                pressure,
+                ..command(3, text)
+            };
+            let outcome = state.apply(&[command], Rules::Bounded).unwrap().remove(0);
+            let has_rollback_state = state.map().accounts().former.is_some();
+            (trap_of(outcome.response), has_rollback_state)
+        };
+        let refused = press(r#"{"add":{"rows":1}}"#);
+        assert_eq!(refused, (Some(TrapKind::OverQuota), true));
+        assert_eq!(press(""), (None, true));
+        assert_eq!(press(r#"{"remove":{"rows":5}}"#), (None, false));
+        assert!(
+            apply(&mut state, 4, r#"{"add":{"rows":1}}"#)
+                .response
+                .is_ok()
+        );
     });
 }

@@ -79,6 +79,8 @@ pub struct Access {
     pub map: Map,
     /// The limits of the module. The owner of the map enforces the quota when a call has ended.
     pub limits: Limits,
+    /// Whether the module is told that its quota is zero.
+    pub is_disk_short: bool,
     call: Call,
     /// `None` in a call that must not write.
     budget: Option<Budget>,
@@ -91,6 +93,7 @@ impl Access {
         Box::new(Self {
             map,
             limits: limits.clone(),
+            is_disk_short: false,
             call: Call::Read,
             budget: None,
             stop: None,

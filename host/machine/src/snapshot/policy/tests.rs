@@ -19,14 +19,13 @@ const SNAPSHOT: Actions = Actions {
 };
 
 /// The default settings.
-fn policy(disk_mib: u64) -> Policy {
+fn policy() -> Policy {
     let settings = SnapshotPolicy {
         entries: 1_000_000,
         bytes: 64 * MIB,
         keep_entries: 0,
     };
-    let total = disk_mib * MIB;
-    Policy::new(&settings, Space { total, free: total })
+    Policy::new(&settings)
 }
 
 /// A leader with two snapshots, and a log that has grown since the newer one.
@@ -40,6 +39,7 @@ fn leader(entries: u64, new_mib: u64, snapshot_mib: u64) -> Observed {
         bytes_after_older: new_mib * MIB,
         new_bytes: new_mib * MIB,
         log_room: u64::MAX,
+        interval: 256 * MIB,
         snapshot_bytes: snapshot_mib * MIB,
         ..Observed::default()
     }
@@ -90,20 +90,21 @@ fn each_reason_leads_to_its_action() {
         ("large entries for followers", changed(idle, |it| it.log_bytes = 65 * MIB), purge),
     ];
     for (reason, node, expected) in table {
-        assert_eq!(policy(100_000).decide(&node).0, expected, "{reason}");
+        assert_eq!(policy().decide(&node).0, expected, "{reason}");
     }
 }
 
 #[test]
 fn a_small_disk_lowers_the_minimum() {
-    assert_eq!(policy(128).decide(&leader(9, 7, 1)).0, NOTHING);
-    assert_eq!(policy(128).decide(&leader(9, 8, 1)).0, CHECKPOINT);
+    let small = |new_mib| changed(leader(9, new_mib, 1), |it| it.interval = 8 * MIB);
+    assert_eq!(policy().decide(&small(7)).0, NOTHING);
+    assert_eq!(policy().decide(&small(8)).0, CHECKPOINT);
 }
 
 #[test]
 fn a_request_is_repeated_only_after_another_snapshot_has_ended() {
     let node = changed(follower(9, 0, 1), |it| it.requested = Some(25));
-    let (first, policy) = policy(100_000).decide(&node);
+    let (first, policy) = policy().decide(&node);
     let (second, policy) = policy.decide(&node);
     let (third, _) = policy.decide(&changed(node, |it| it.snapshot = Some(22)));
     assert_eq!([first, second, third], [SNAPSHOT, NOTHING, SNAPSHOT]);
@@ -116,9 +117,10 @@ fn a_full_log_is_freed_without_new_entries_and_after_a_failed_snapshot() {
         log_bytes: 32 * MIB,
         bytes_after_older: 32 * MIB,
         log_room: 0,
+        interval: 8 * MIB,
         ..leader(1, 0, 1)
     };
-    let mut policy = policy(128);
+    let mut policy = policy();
     let mut checkpoints = Vec::new();
     for round in 0..=2 * RETRY_ROUNDS {
         let actions;

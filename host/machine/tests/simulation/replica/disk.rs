@@ -136,6 +136,29 @@ impl Replica {
         self.hand_over(record.end(), record.end(), record)
     }
 
+    /// Follows the log while the system gives modules no more memory. A machine may halt, but must not answer
+    /// differently from the other nodes. A repair must come next.
+    #[cfg(feature = "failpoints")]
+    pub(crate) fn run_without_memory(&mut self, record: &mut Record<'_>) -> Checked {
+        self.finish_job(record)?;
+        self.process().is_damaged = true;
+        self.hand_over(record.end(), record.end(), record)?;
+        self.step(("small memory", ""), record, |process, record| {
+            let node = &mut process.node;
+            rkv_types::failpoint::while_armed("no-system-memory", || node.settle())?;
+            for name in node.names() {
+                if node
+                    .status(&name)?
+                    .quarantine
+                    .is_some_and(|it| it.contains("no memory left"))
+                {
+                    record.history.count("halt for memory");
+                }
+            }
+            Ok(())
+        })
+    }
+
     /// The end of the cluster's log when the disk was last copied.
     pub(crate) fn copied_at(&self) -> Option<LogIndex> {
         self.earlier.as_ref().map(|earlier| earlier.end)

@@ -1,0 +1,108 @@
+//! Quotas that the disk cannot hold, and disks of different sizes: deleting data still leads out.
+//!
+//! Mounts a tmpfs for each node, which needs root.
+
+use reqwest::Method;
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Client, Cluster, SmallDisk, command_line};
+
+use super::budget::{DISK_MIB, Writer, churn_past, expect_keys, fill, stats, wait_for_warning};
+
+/// Gives the store a quota that is far above its disk. The activation also starts a rollback state.
+async fn raise_quota(cluster: &Cluster) {
+    let nodes = command_line::addresses(cluster);
+    command_line::said(&nodes, &["upgrade", "store", "--quota-mb", "1000"], 0).await;
+}
+
+async fn wait_until_a_put_is_accepted(client: &Client) {
+    until("a put is accepted", TIMEOUT, async || {
+        let is_put = Writer::send(client, Method::PUT, "probe", "x").await;
+        check(is_put, || "it is answered 507".to_owned())
+    })
+    .await;
+    assert!(Writer::send(client, Method::DELETE, "probe", "").await);
+}
+
+fn expect_no_full_disk(cluster: &Cluster) {
+    for id in cluster.ids() {
+        let log = cluster.node(id).log();
+        assert!(!log.contains("the disk is full"), "node {id}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn deleting_a_quarter_frees_full_disks_despite_a_rollback_state() {
+    let mut cluster = Cluster::empty(&[]);
+    let _disks = [1, 2, 3].map(|id| SmallDisk::mount(&cluster.data_dir(id), DISK_MIB));
+    cluster.grow_to(3).await;
+    let leader = cluster.leader().await;
+    let (client, mut writers) = (cluster.client(leader), Writer::all());
+    raise_quota(&cluster).await;
+    wait_for_warning(&client, "has a quota of 1000 MiB, but the disk").await;
+    fill(&mut writers, &client).await;
+    // From here on, the rollback state would keep a copy of each deleted value.
+    raise_quota(&cluster).await;
+    fill(&mut writers, &client).await;
+    wait_for_warning(&client, "less than its reserve").await;
+
+    let nodes = command_line::addresses(&cluster);
+    command_line::said(&nodes, &["del", "--prefix", "data/0/", "--yes"], 0).await;
+    writers[0].keys.clear();
+    wait_until_a_put_is_accepted(&client).await;
+    for _ in 0..100 {
+        assert!(writers[0].add(&client).await);
+    }
+    for id in cluster.ids() {
+        expect_keys(&writers, &cluster.client(id)).await;
+    }
+    expect_no_full_disk(&cluster);
+    cluster.assert_equal_digests().await;
+}
+
+/// The history would copy small values when they are deleted.
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_disk_that_is_full_of_small_values_can_be_emptied() {
+    let mut cluster = Cluster::empty(&[]);
+    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
+    cluster.grow_to(1).await;
+    let (client, value) = (cluster.client(1), "v".repeat(400));
+    raise_quota(&cluster).await;
+    let fill = async |writer: usize| {
+        let key = |number: usize| format!("data/{number:06}/{writer}");
+        let mut number = 0;
+        while Writer::send(&client, Method::PUT, &key(number), &value).await {
+            number += 1;
+        }
+    };
+    futures::future::join_all((0..32).map(fill)).await;
+
+    let nodes = command_line::addresses(&cluster);
+    command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
+    wait_until_a_put_is_accepted(&client).await;
+    let map = stats(&client).await["fsm"]["map"].clone();
+    assert!(map["used_bytes"].as_u64() < Some(1 << 20), "{map}");
+    expect_no_full_disk(&cluster);
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn the_log_fits_the_disk_of_the_smallest_member() {
+    let mut cluster = Cluster::empty(&[]);
+    let sizes = [(1, 512), (2, 512), (3, 64)];
+    let _disks = sizes.map(|(id, mib)| SmallDisk::mount(&cluster.data_dir(id), mib));
+    cluster.grow_to(3).await;
+    wait_for_warning(&cluster.client(3), "the disk of node 3 is sized for 6 MiB").await;
+    let (client, value) = (cluster.client(1), "x".repeat(100_000));
+    let nodes = command_line::addresses(&cluster);
+    command_line::said(&nodes, &["upgrade", "store", "--quota-mb", "6"], 0).await;
+    for _ in 0..1_500 {
+        assert!(Writer::send(&client, Method::PUT, "key", &value).await);
+    }
+    assert!(Writer::send(&client, Method::DELETE, "key", "").await);
+    let (mut writers, reached) = (Writer::all(), client.stats().await.last_log_index);
+    churn_past(&mut writers, &client, reached).await;
+    expect_keys(&writers, &cluster.client(3)).await;
+    expect_no_full_disk(&cluster);
+}
