@@ -135,9 +135,9 @@ fn a_compaction_frees_what_the_newest_revision_has_deleted_at_any_fill_level() {
             ..RangeRequest::default()
         };
         let query = Query::from(query::Kind::Range(range)).encode_to_vec();
-        let answer = node.host.query(&testing::context(node.index), query);
-        let answer = Answer::decode(&answer.unwrap()[..]).unwrap();
-        matches!(answer.kind, Some(answer::Kind::Range(_)))
+        node.host
+            .query(&testing::context(node.index), query)
+            .is_ok()
     };
     assert_eq!([revision - 1, revision].map(is_readable), [false, true]);
 }

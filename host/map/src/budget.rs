@@ -242,6 +242,13 @@ impl Space {
         i64::try_from(room).unwrap_or(i64::MAX)
     }
 
+    /// The bytes that one command may write at a [`Self::room_to_grow`] of `room`. Deletes must succeed, so their
+    /// flush may use half of the reserve.
+    pub fn room_for_copies(self, room: i64) -> u64 {
+        let beyond_reserve = room.saturating_mul(1 + FILL_FACTOR.cast_signed());
+        (self.reserve() / 2).saturating_add_signed(beyond_reserve) / FILL_FACTOR
+    }
+
     /// Whether a file of `file_bytes` is so much larger than its `data` that a copy is worth writing.
     pub fn is_bloated(self, file_bytes: u64, data: u64) -> bool {
         file_bytes > (FILE_FACTOR * data).max(FILL_FACTOR * data + self.floor())

@@ -219,7 +219,13 @@ impl Commands {
         (self.node.disks.shortage()).filter(|_| self.fsm.view().is_stored())
     }
 
-    /// Whether every member honours [`Command::is_disk_short`].
+    /// The value for [`Command::disk_room`].
+    fn disk_room(&self, view: &View) -> Option<u64> {
+        let is_honoured = view.is_stored() && self.knows_shortages();
+        is_honoured.then(|| self.node.room_for_copies())?
+    }
+
+    /// Whether every member honours [`Command::disk_room`] and [`Command::must_not_grow`].
     fn knows_shortages(&self) -> bool {
         self.node.log_version() >= versions::HAS_BOUNDS
     }
@@ -242,7 +248,6 @@ impl Commands {
         if !command.is_small {
             self.expect_room(&view, command, shortage)?;
         }
-        let is_disk_short = shortage.is_some() && self.knows_shortages();
         let time = self.time(view.steady_ms);
         let is_id_stored = command.is_id_from_client;
         Ok(Command {
@@ -253,8 +258,8 @@ impl Commands {
             idempotency_key: command.idempotency_key.clone(),
             caller: command.caller.clone(),
             auth_revision: command.auth_revision,
-            is_disk_short,
-            must_not_grow: is_disk_short && !command.is_small,
+            disk_room: self.disk_room(&view),
+            must_not_grow: shortage.is_some() && !command.is_small,
         })
     }
 
@@ -295,7 +300,7 @@ impl Commands {
         let tick = Proposal::Command(Command {
             wall_ms: time.wall_ms,
             steady_ms: time.steady_ms,
-            is_disk_short: self.shortage().is_some() && self.knows_shortages(),
+            disk_room: self.disk_room(&self.fsm.view()),
             ..Command::default()
         });
         response(self.node.propose(self.fsm.addressed(tick)).await?).map(drop)

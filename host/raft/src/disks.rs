@@ -3,7 +3,8 @@
 //! other nodes.
 //!
 //! Near the reserve, commands first wait while all nodes flush their maps. If that leaves no room, the leader declares a
-//! [`Shortage`]: it refuses commands that grow the state, and marks the other commands so that they free space.
+//! [`Shortage`]: it refuses commands that grow the state. While the disks are nearly full, each command also tells the
+//! machine how much room there is for copies of deleted data ([`rkv_wire::Command::disk_room`]).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -84,6 +85,8 @@ pub(super) struct Disks {
     log_room: Allowance,
     map_room: Allowance,
     shortage: Mutex<Option<Shortage>>,
+    /// While the disks are nearly full: the limiting disk, and the room of the leader's own disk at the same time.
+    close: Mutex<Option<(Disk, i64)>>,
     /// The last report of each other member. A member that is down still has to store the log when it returns.
     others: Mutex<BTreeMap<NodeId, Space>>,
 }
@@ -201,6 +204,17 @@ impl RaftNode {
         Err(ProposeError::NoRoom(reason.to_owned()))
     }
 
+    /// While the disks are nearly full, the bytes of optional data that the next command may write.
+    pub(super) fn room_for_copies(&self) -> Option<u64> {
+        if self.is_disk_short() {
+            return Some(0);
+        }
+        let (limiting, own_before) = (*self.disks.close.lock())?;
+        // All nodes apply the same commands, so the limiting disk has lost as much room as the leader's.
+        let room = limiting.room + (self.disk()?.room - own_before);
+        Some(limiting.space.room_for_copies(room))
+    }
+
     /// Whether this leader refuses commands that can grow a stored machine.
     pub fn is_disk_short(&self) -> bool {
         self.disks.shortage().is_some()
@@ -227,6 +241,8 @@ impl RaftNode {
                 true => CLOSE_INTERVAL,
                 false => INTERVAL,
             };
+            let close = limiting.filter(|disk| is_close(*disk));
+            *self.disks.close.lock() = close.zip(own.map(|own| own.room));
 
             let shortage = limiting.and_then(|disk| {
                 Some(Shortage {

@@ -163,15 +163,18 @@ pub struct Command {
     pub pressure: DiskPressure,
 }
 
-/// How a stored machine applies a command while most voters are short of disk space.
+/// How a stored machine applies a command while the disks are nearly full.
+///
+/// Deleting data can need more disk space instead of less, because a history or the rollback state keeps copies. Such
+/// optional data is given up if the copies do not fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskPressure {
-    /// The disks have room.
+    /// The disks have room for any command.
     None,
-    /// The module is told that its quota is zero, so that it discards optional data such as a history. The rollback
-    /// state is given up if it would grow. Otherwise, deleting data would need more disk space instead of less.
-    Reclaim,
-    /// As [`Self::Reclaim`], and the command is undone if it grows the map.
+    /// Once a call has written this many bytes, the module is told that its quota is zero, so that it discards optional
+    /// data. The rollback state is given up if the command adds more than this to it.
+    Room(u64),
+    /// As a room of zero, and the command is undone if it grows the map.
     NoGrowth,
 }
 

@@ -191,10 +191,11 @@ pub struct Command {
     /// The revision of users and roles at which the rights of the caller were checked. 0 if nothing had to be checked.
     #[prost(uint64, tag = "7")]
     pub auth_revision: u64,
-    /// From log version 10: most voters are short of disk space, so a stored machine should keep only what it must.
-    #[prost(bool, tag = "8")]
-    pub is_disk_short: bool,
-    /// With `is_disk_short`: the command is undone if it grows the map.
+    /// From log version 10, while the disks are nearly full: how many bytes of optional data a stored machine may write for
+    /// this command.
+    #[prost(uint64, optional, tag = "8")]
+    pub disk_room: Option<u64>,
+    /// From log version 10: the command is undone if it grows the map, and has no room for optional data.
     #[prost(bool, tag = "9")]
     pub must_not_grow: bool,
 }

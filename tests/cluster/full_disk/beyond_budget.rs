@@ -56,33 +56,45 @@ async fn deleting_a_quarter_frees_full_disks_despite_a_rollback_state() {
     for id in cluster.ids() {
         expect_keys(&writers, &cluster.client(id)).await;
     }
+
+    // Puts are accepted, but there is no room for a copy of all remaining values.
+    raise_quota(&cluster).await;
+    command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
+    wait_until_a_put_is_accepted(&client).await;
+    until("the file shrinks", 8 * TIMEOUT, async || {
+        command_line::said(&nodes, &["compact"], 0).await;
+        let map = stats(&client).await["fsm"]["map"].clone();
+        check(map["file_bytes"].as_u64() < Some(8 << 20), || {
+            map.to_string()
+        })
+    })
+    .await;
     expect_no_full_disk(&cluster);
     cluster.assert_equal_digests().await;
 }
 
-/// The history would copy small values when they are deleted.
+/// The history keeps a copy of each deleted key.
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_disk_that_is_full_of_small_values_can_be_emptied() {
+async fn a_disk_that_is_full_of_long_keys_can_be_emptied() {
     let mut cluster = Cluster::empty(&[]);
     let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
     cluster.grow_to(1).await;
-    let (client, value) = (cluster.client(1), "v".repeat(400));
+    let (client, padding) = (cluster.client(1), "k".repeat(2_000));
     raise_quota(&cluster).await;
     let fill = async |writer: usize| {
-        let key = |number: usize| format!("data/{number:06}/{writer}");
+        let key = |number: usize| format!("data/{number:06}/{writer}/{padding}");
         let mut number = 0;
-        while Writer::send(&client, Method::PUT, &key(number), &value).await {
+        while Writer::send(&client, Method::PUT, &key(number), "v").await {
             number += 1;
         }
     };
-    futures::future::join_all((0..32).map(fill)).await;
+    futures::future::join_all((0..8).map(fill)).await;
 
     let nodes = command_line::addresses(&cluster);
     command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
     wait_until_a_put_is_accepted(&client).await;
-    let map = stats(&client).await["fsm"]["map"].clone();
-    assert!(map["used_bytes"].as_u64() < Some(1 << 20), "{map}");
+    assert_eq!(client.keys().await, [""; 0]);
     expect_no_full_disk(&cluster);
 }
 

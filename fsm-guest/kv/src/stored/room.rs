@@ -1,4 +1,4 @@
-//! Discards history when the map approaches its quota. While the disks are short of space, the host reports a quota of zero.
+//! Discards history when the map approaches its quota. If the disks have no room for a call, the host reports a quota of zero.
 //!
 //! Above 75 % the oldest revisions are discarded, but enough stay for watches to keep up. Above 90 % the host refuses
 //! puts, so there all of them go. That happens within the call that crosses the line: the host sees the map only

@@ -177,10 +177,9 @@ impl Planned<'_> {
                 true => Bytes::new(),
                 false => self.command.bytes.clone(),
             },
-            pressure: match (self.command.is_disk_short, self.command.must_not_grow) {
-                (false, _) => DiskPressure::None,
-                (true, false) => DiskPressure::Reclaim,
-                (true, true) => DiskPressure::NoGrowth,
+            pressure: match (self.command.must_not_grow, self.command.disk_room) {
+                (true, _) => DiskPressure::NoGrowth,
+                (false, room) => room.map_or(DiskPressure::None, DiskPressure::Room),
             },
         }
     }

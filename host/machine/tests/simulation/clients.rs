@@ -1,5 +1,6 @@
 //! Steps that send commands.
 
+use rkv_state::DiskPressure;
 use rkv_wire::{Command, Proposal};
 
 use crate::Checked;
@@ -222,6 +223,36 @@ impl World<'_> {
         }
     }
 
+    /// Adds rows while the leader finds the disks nearly full.
+    pub(crate) fn send_on_short_disks(&mut self) {
+        let (name, bytes) = (self.some_machine(), self.rng.u64(200..2_000));
+        let (op, state) = (Op::Add { rows: 5, bytes }, &self.model.state);
+        let (rows, has_new_rules) = (&state.machines[name].rows, state.has_new_rules);
+        if !has_new_rules
+            || !rows.is_stored()
+            || rows.wake_ms().is_some()
+            || rows.fits(op) != Some(true)
+        {
+            return;
+        }
+        let pressures = [
+            DiskPressure::Room(0),
+            DiskPressure::Room(1 << 20),
+            DiskPressure::NoGrowth,
+        ];
+        let pressure = self.rng.choice(pressures).unwrap();
+        self.record
+            .history
+            .add("disk pressure", format!("{pressure:?}"));
+        self.send(
+            name,
+            Request {
+                pressure,
+                ..Request::plain(op)
+            },
+        );
+    }
+
     fn pause(&mut self) {
         let ms = self
             .rng
@@ -268,6 +299,11 @@ impl World<'_> {
             idempotency_key: request.key.map(|key| key.to_string()),
             caller: request.caller.map(str::to_owned),
             auth_revision: request.auth_revision,
+            disk_room: match request.pressure {
+                DiskPressure::Room(bytes) => Some(bytes),
+                DiskPressure::None | DiskPressure::NoGrowth => None,
+            },
+            must_not_grow: request.pressure == DiskPressure::NoGrowth,
             ..Command::default()
         };
         let expected = self.model.command(name, request, context);

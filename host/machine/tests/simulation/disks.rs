@@ -42,6 +42,10 @@ impl World<'_> {
                 replica.run_without_memory(record)?;
                 self.repair(place)
             }
+            66..80 => {
+                self.send_on_short_disks();
+                Ok(())
+            }
             38..56 => replica.copy_disk(rng, record),
             _ => self.follow_policy(place).map(drop),
         }

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rkv_types::{LogIndex, MAIN_MACHINE, ModuleId};
+use rkv_state::DiskPressure;
+use rkv_types::{LogIndex, MAIN_MACHINE, ModuleId, TrapKind};
 use rkv_wire::{Activation, Reply, StateSource};
 
 use crate::keys::{Key, Keys};
@@ -59,6 +60,8 @@ pub(crate) struct Request {
     pub(crate) caller: Option<&'static str>,
     pub(crate) key: Option<u64>,
     pub(crate) auth_revision: u64,
+    /// Only for a stored machine without timers, and a command that adds rows.
+    pub(crate) pressure: DiskPressure,
 }
 
 impl Request {
@@ -68,6 +71,7 @@ impl Request {
             caller: None,
             key: None,
             auth_revision: 0,
+            pressure: DiskPressure::None,
         }
     }
 
@@ -254,6 +258,13 @@ impl Model {
             return Expected::Exactly(Reply::RightsChanged);
         }
         machine.kept.take_if(|kept| kept.has_expired(steady_ms));
+        match request.pressure {
+            DiskPressure::NoGrowth => {
+                return Expected::Exactly(Reply::Trapped(TrapKind::OverQuota));
+            }
+            DiskPressure::Room(0) => drop(machine.kept.take_if(|kept| kept.is_in_map)),
+            DiskPressure::Room(_) | DiskPressure::None => {}
+        }
         let of_module = Context {
             steady_ms,
             ..context

@@ -170,15 +170,17 @@ impl Stored {
     }
 
     fn apply_one(&mut self, command: &Command) -> Result<Outcome, StateError> {
-        if command.pressure == DiskPressure::None {
-            return self.wake_and_apply(command);
-        }
+        let room = match command.pressure {
+            DiskPressure::None => return self.wake_and_apply(command),
+            DiskPressure::Room(bytes) => bytes,
+            DiskPressure::NoGrowth => 0,
+        };
         let kept = |this: &Self| (this.map().accounts().former).map(|it| it.tally.used_bytes());
-        let before = kept(self);
-        self.access().is_disk_short = true;
+        let allowed = kept(self).map(|bytes| bytes.saturating_add(room));
+        self.access().disk_room = Some(room);
         let outcome = self.wake_and_apply(command);
-        self.access().is_disk_short = false;
-        if kept(self) > before {
+        self.access().disk_room = None;
+        if kept(self) > allowed {
             let (machine, index) = (self.setup.machine.as_deref(), command.context.index);
             tracing::warn!(
                 machine,
@@ -205,7 +207,7 @@ impl Stored {
             true => Ok(Default::default()),
             false => {
                 let quota_bytes = match command.pressure {
-                    DiskPressure::None | DiskPressure::Reclaim => self.setup.limits.quota_bytes,
+                    DiskPressure::None | DiskPressure::Room(_) => self.setup.limits.quota_bytes,
                     DiskPressure::NoGrowth => 0,
                 };
                 self.transaction(quota_bytes, |it, map| it.apply(map, now, bytes))?

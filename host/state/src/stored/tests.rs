@@ -317,8 +317,7 @@ fn on_a_short_disk_a_map_may_shrink_and_gives_up_its_rollback_state() {
     with_rows(|_, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":9,"bytes":900}}"#);
         state.access().map.keep_former(2);
-        let mut press = |text| {
-            let pressure = DiskPressure::NoGrowth;
+        let mut press = |pressure, text| {
             let command = Command {
                 pressure,
                 ..command(3, text)
@@ -327,10 +326,16 @@ fn on_a_short_disk_a_map_may_shrink_and_gives_up_its_rollback_state() {
             let has_rollback_state = state.map().accounts().former.is_some();
             (trap_of(outcome.response), has_rollback_state)
         };
-        let refused = press(r#"{"add":{"rows":1}}"#);
+        let refused = press(DiskPressure::NoGrowth, r#"{"add":{"rows":1}}"#);
         assert_eq!(refused, (Some(TrapKind::OverQuota), true));
-        assert_eq!(press(""), (None, true));
-        assert_eq!(press(r#"{"remove":{"rows":5}}"#), (None, false));
+        assert_eq!(press(DiskPressure::NoGrowth, ""), (None, true));
+        let room = DiskPressure::Room(2_000);
+        assert_eq!(press(room, r#"{"remove":{"rows":1}}"#), (None, true));
+        assert_eq!(press(room, r#"{"remove":{"rows":5}}"#), (None, false));
+        assert_eq!(
+            press(DiskPressure::NoGrowth, r#"{"remove":{"rows":1}}"#),
+            (None, false)
+        );
         assert!(
             apply(&mut state, 4, r#"{"add":{"rows":1}}"#)
                 .response

@@ -79,8 +79,8 @@ pub struct Access {
     pub map: Map,
     /// The limits of the module. The owner of the map enforces the quota when a call has ended.
     pub limits: Limits,
-    /// Whether the module is told that its quota is zero.
-    pub is_disk_short: bool,
+    /// The bytes that a call may write before the module is told that its quota is zero.
+    pub disk_room: Option<u64>,
     call: Call,
     /// `None` in a call that must not write.
     budget: Option<Budget>,
@@ -93,7 +93,7 @@ impl Access {
         Box::new(Self {
             map,
             limits: limits.clone(),
-            is_disk_short: false,
+            disk_room: None,
             call: Call::Read,
             budget: None,
             stop: None,
@@ -128,6 +128,17 @@ impl Access {
             writable_bytes: MAX_WRITTEN_BYTES,
             max_held_bytes: self.map.held_bytes() + memory_bytes,
             max_used_bytes: allowed.saturating_add(used + SCRATCH_BYTES),
+        }
+    }
+
+    /// The quota that the module is told. Once zero, it stays zero while the module discards data.
+    pub(super) fn reported_quota(&mut self) -> u64 {
+        match &mut self.disk_room {
+            Some(room) if self.map.held_bytes() >= *room => {
+                *room = 0;
+                0
+            }
+            _ => self.limits.quota_bytes,
         }
     }
 

@@ -98,10 +98,7 @@ fn usage(store: Caller<'_>, (): ()) -> wasmtime::Result<(Usage,)> {
     serve(store, |access, _, _| {
         let usage = Usage {
             used_bytes: access.used_bytes(),
-            quota_bytes: match access.is_disk_short {
-                true => 0,
-                false => access.limits.quota_bytes,
-            },
+            quota_bytes: access.reported_quota(),
             writable_bytes: access.writable_bytes(),
         };
         Ok(((usage,), PAIR_FUEL))
