@@ -43,7 +43,7 @@ def send(cluster: Cluster, path: str, bodies: Iterable[object], method: str = "P
 def module(cluster: Cluster, folder: str) -> str:
     """Builds a module, and returns its id once all nodes have compiled it."""
     environment = os.environ | cluster.certified
-    uploaded: str = cluster.rkv("fsm", "upload", str(ROOT / "fsm-guest" / folder), environment=environment).strip()
+    uploaded: str = cluster.rkv("fsm", "upload", str(ROOT / folder), environment=environment).strip()
     while not all(uploaded in node["ready"] for node in send(cluster, "main", [None], "GET")["nodes"]):
         time.sleep(0.2)
     return uploaded
@@ -77,7 +77,7 @@ def with_cpu(measure: Callable[[], float], seconds: int) -> tuple[float, float]:
 
 
 def ledger(cluster: Cluster, stack: ExitStack, rounds: int = 5, seconds: int = 5) -> None:
-    cluster.rkv("machine", "add", "ledger", module(cluster, "examples/ledger"))
+    cluster.rkv("machine", "add", "ledger", module(cluster, "fsm-guest/examples/ledger"))
 
     def open_accounts(first: int) -> None:
         names = [str(number + 1) for number in range(first, ACCOUNTS, 16)]
@@ -108,7 +108,7 @@ def ledger(cluster: Cluster, stack: ExitStack, rounds: int = 5, seconds: int = 5
 
 
 def index(cluster: Cluster, _: ExitStack, rows: int = 1_000_000) -> None:
-    first, second = module(cluster, "examples/seats"), module(cluster, "seats-2")
+    first, second = module(cluster, "fsm-guest/examples/seats"), module(cluster, "tests/guests/seats-2")
     cluster.rkv("machine", "add", "seats", first)
     seats = [str(seat) for seat in range(1_000)]
     send(cluster, "seats/commands/hold", ({"show": show, "seats": seats} for show in range(rows // 1_000)))

@@ -2,7 +2,7 @@
 //!
 //! To add one, run the daemon of that commit with `--snapshot-entries 5`, write the keys below through it, take a backup
 //! into its data directory, stop it with SIGTERM, and pack the directory without `cache`. From format 2 on there is also a state
-//! machine `counter` (`fsm-guest/faulty`) that has counted to 3. In format 3 it got `break-restore` on the way, so that its
+//! machine `counter` (`tests/guests/faulty`) that has counted to 3. In format 3 it got `break-restore` on the way, so that its
 //! part of the snapshots lags. Format 4 was restarted with `--secure --tls-clients optional`, and has the user `ann` and a
 //! rotation of the CAs after its second step. In format 5 the key `changed` was `before` at an activation of the store, and is `after`.
 //! Format 6 has the example `seats` with one seat sold, and a role that may only `hold`.

@@ -19,12 +19,12 @@ pub(crate) fn queue() -> Bytes {
     guest("rkv-example-queue")
 }
 
-/// `fsm-guest/faulty`, which fails on command.
+/// `tests/guests/faulty`, which fails on command.
 pub(crate) fn faulty() -> Bytes {
     guest("rkv-faulty")
 }
 
-/// `fsm-guest/faulty-next`, whose state is compatible with [`faulty`] in both directions.
+/// `tests/guests/faulty-next`, whose state is compatible with [`faulty`] in both directions.
 pub(crate) fn faulty_next() -> Bytes {
     guest("rkv-faulty-next")
 }

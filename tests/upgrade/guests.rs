@@ -22,17 +22,17 @@ pub(crate) fn lock() -> Bytes {
     guest("rkv-example-lock")
 }
 
-/// `fsm-guest/jobs`, a memory machine whose state grows with its jobs.
+/// `tests/guests/jobs`, a memory machine whose state grows with its jobs.
 pub(crate) fn jobs() -> Bytes {
     guest("rkv-jobs")
 }
 
-/// `fsm-guest/faulty`, which fails on command.
+/// `tests/guests/faulty`, which fails on command.
 pub(crate) fn faulty() -> Bytes {
     guest("rkv-faulty")
 }
 
-/// `fsm-guest/faulty-next`, which reads the state of [`faulty`] and has other results.
+/// `tests/guests/faulty-next`, which reads the state of [`faulty`] and has other results.
 pub(crate) fn faulty_next() -> Bytes {
     guest("rkv-faulty-next")
 }
