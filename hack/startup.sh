@@ -13,6 +13,8 @@ source hack/lib/progress.sh
 source hack/lib/image.sh
 # shellcheck source=lib/containers.sh
 source hack/lib/containers.sh
+# shellcheck source=lib/tested.sh
+source hack/lib/tested.sh
 
 readonly WAIT_SECONDS=60
 started=()
@@ -37,7 +39,7 @@ print_help() {
   curl http://$(http_addr 2)/keys/hello                          read, from any node
   curl http://$(http_addr 3)/servers                             the members
   curl http://$(http_addr 1)/stats                               the statistics of a node
-  ${CARGO_TARGET_DIR:-target}/quick/rkv status                                      the same cluster on the command line
+  ${CARGO_TARGET_DIR:-target}/debug/rkv status                                      the same cluster on the command line
 
 EOF
 }
@@ -62,8 +64,8 @@ EOF
 
 build() {
     hack/setup.sh
-    cargo build --profile quick --locked -p rkvd -p rkv
-    rkvd=$(realpath "${CARGO_TARGET_DIR:-target}/quick/rkvd")
+    cargo build "${without_tests[@]}"
+    rkvd=$target/debug/rkvd
 }
 
 give_up() {

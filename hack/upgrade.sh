@@ -44,5 +44,5 @@ if git grep --quiet 'package rkv:fsm@0\.2' "$commit" -- wit/fsm.wit; then
         "$target/debug/rkv-replace" --from "$old" --to "$target/debug/rkvd" --secure
     fi
 else
-    RKV_OLD_DAEMON=$old cargo test "${tested[@]}" --test command another_cluster_is_copied
+    RKV_OLD_DAEMON=$old cargo test "${tested[@]}" --quiet --tests another_cluster_is_copied
 fi

@@ -1,8 +1,21 @@
 # shellcheck shell=bash disable=SC2034 # used by other scripts
-# Builds what the black-box tests run. Source this from the root of the repository.
+# The builds of hack/startup.sh and hack/test.sh, which share all dependencies. Source this from the root of the repository.
 
-# Build everything with these options. With others, the same code would be compiled a second time.
+# The options of the tests' build. With other options, cargo compiles many dependencies a second time.
 tested=(--locked --workspace --features rkvd/failpoints)
+
+# The options of `cargo build` for rkvd and rkv alone. .ci/run checks that they need no library that the tests do not need.
+without_tests=(
+    --locked --workspace --bin rkvd --bin rkv
+    # The libraries have their failpoints, but this rkvd does not read FAILPOINTS, so none can be armed.
+    --features rkv-machine/failpoints
+    # With any example, cargo enables the features that dev-dependencies ask for.
+    --example keys
+    # `lto = "off"` applies to a dependency of build scripts and macros only if a program links it, too. This program
+    # links heck, as the tests do. With another heck, cranelift, wasmtime and openraft would be compiled again.
+    --bin rkv-guest-tools
+)
+
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
 # build_programs: the daemon, the command line, the tests and their tools.
