@@ -31,7 +31,7 @@ def furnish(cluster):
         cluster.put({f"trial/draft-{at}": "hello"})
     cluster.rkv("machine", "add", "ledger", module("rkv-example-ledger"))
     cluster.rkv("fsm", "call", "--machine", "ledger", '{"open":{"account":"till"}}')
-    quota = cluster.rkv("fsm", "upload", module("rkv-quota")).strip()
+    quota = cluster.rkv("fsm", "upload", module("rkv-quota-memory")).strip()
     cluster.require_users()
     for line in [
         "role add shop",

@@ -76,13 +76,13 @@ def test_quota_is_shipped_and_rolled_back(cluster, console):
     for key, value in [("quota/acme/", "keys=1"), ("acme/a", "1"), ("acme/b", "2")]:
         cluster.put({key: value})
     page = console.open(cluster, "machines", name="main", tab="ship")
-    (cluster.folder / "broken.wasm").write_bytes(module("rkv-quota").read_bytes()[:5000])
+    (cluster.folder / "broken.wasm").write_bytes(module("rkv-quota-memory").read_bytes()[:5000])
     console.choose("Choose a file", cluster.folder / "broken.wasm")
     expect(page.get_by_role("alert")).to_contain_text("invalid_module")
 
     files = page.evaluate_handle(
         "bytes => { const it = new DataTransfer(); it.items.add(new File([Uint8Array.fromHex(bytes)], 'quota.wasm')); return it }",
-        module("rkv-quota").read_bytes().hex(),
+        module("rkv-quota-memory").read_bytes().hex(),
     )
     page.locator(".drop").dispatch_event("drop", {"dataTransfer": files})
     expect(page.get_by_text(": compiled")).to_have_count(3)
@@ -104,7 +104,7 @@ def test_what_cargo_builds_is_taken_as_it_is(cluster, console):
 
 
 def test_an_activation_does_not_replace_one_that_came_after_its_dry_run(cluster, console):
-    quota = cluster.rkv("fsm", "upload", module("rkv-quota")).strip()
+    quota = cluster.rkv("fsm", "upload", module("rkv-quota-memory")).strip()
     console.open(cluster, "machines", name="main", tab="ship", module=quota)
     console.click("Activate…")
     cluster.rkv("fsm", "ship", module("rkv-example-ledger"), "--reset", "--unchecked", "--yes")
@@ -115,7 +115,7 @@ def test_an_activation_does_not_replace_one_that_came_after_its_dry_run(cluster,
 def test_the_last_copy_of_a_state_is_deleted_only_on_demand(cluster, console):
     cluster.put({"precious": "x"})
     store = cluster.api("GET", "/fsm")["active"]["module"]
-    cluster.rkv("fsm", "ship", module("rkv-quota"), "--reset", "--unchecked", "--yes")
+    cluster.rkv("fsm", "ship", module("rkv-quota-memory"), "--reset", "--unchecked", "--yes")
     for query, button, choice in [
         ({"tab": "ship", "module": store}, "Activate…", {}),
         ({}, "Roll back", {"state": "migrate"}),

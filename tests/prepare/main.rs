@@ -13,7 +13,7 @@ use rkv_tests::Cluster;
 use rkv_tests::wait::{check, until};
 use serde::Deserialize;
 
-const PACKAGES: [&str; 15] = [
+const PACKAGES: [&str; 16] = [
     "rkv-example-inventory",
     "rkv-example-ledger",
     "rkv-example-lock",
@@ -25,6 +25,7 @@ const PACKAGES: [&str; 15] = [
     "rkv-jobs",
     "rkv-kv",
     "rkv-quota",
+    "rkv-quota-memory",
     "rkv-rows",
     "rkv-rows-stored",
     "rkv-seats-2",

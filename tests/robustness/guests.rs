@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use rkv_tests::guest;
 
-/// Modules that can replace the bundled store, and be replaced by it: `fsm-guest/examples/quota`, a memory machine, and
+/// Modules that can replace the bundled store, and be replaced by it: `tests/guests/quota-memory`, a memory machine, and
 /// the store itself with another sha256, which takes over the map.
 pub(crate) fn stores() -> Vec<Bytes> {
-    vec![guest("rkv-quota"), guest("next-store")]
+    vec![guest("rkv-quota-memory"), guest("next-store")]
 }
 
 /// `fsm-guest/examples/ledger`: accounts and transfers. An account is never overdrawn.

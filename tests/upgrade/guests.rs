@@ -7,9 +7,9 @@ use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Cluster, guest};
 use serde::Deserialize;
 
-/// `fsm-guest/examples/quota`, whose state is compatible with the bundled store in both directions.
+/// `tests/guests/quota-memory`, a memory machine whose state is compatible with the bundled store in both directions.
 pub(crate) fn quota() -> Bytes {
-    guest("rkv-quota")
+    guest("rkv-quota-memory")
 }
 
 /// `fsm-guest/examples/ledger`, whose state is not compatible with the store.

@@ -15,6 +15,7 @@ mod guests;
 mod machines;
 mod neighbours;
 mod own_trouble;
+mod quota;
 mod refusals;
 mod refused_machines;
 mod replay;

@@ -10,8 +10,8 @@
 //! The rules exist once, over a trait of the data. [`Store`] has the data in the module's heap, and is what
 //! this package exports. [`StoredStore`] has them in the host's map, and `rkv-kv-stored` exports it.
 //!
-//! A state machine with rules of its own can contain a [`Store`] and pass commands on to it. It disables
-//! the feature `component`, because a component has only one state machine.
+//! A state machine with rules of its own can wrap either of them, as `examples/quota` wraps [`StoredStore`]. It
+//! disables the feature `component`, because a component has only one state machine.
 
 mod commands;
 mod data;
@@ -36,7 +36,7 @@ mod writes;
 pub use heap::{Store, StoreRecords, StoreRestore};
 pub use key::Key;
 pub use protocol::SCHEMA;
-pub use stored::{MapRestore, MapSnapshot, StoredStore};
+pub use stored::{KeyChange, MapRestore, MapSnapshot, StoredStore};
 
 #[cfg(feature = "component")]
 rkv_fsm::export!(Store);

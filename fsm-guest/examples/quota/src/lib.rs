@@ -3,88 +3,73 @@
 //! A quota is a key of the store: `quota/tenant-1/` with the value `keys=1000 bytes=1000000` limits all keys
 //! that begin with `tenant-1/`. Either number can be left out. A command that would exceed a quota is refused
 //! as a whole.
+//!
+//! The module wraps the bundled store and uses the same map, so the two can replace each other without copying keys.
 
 mod quotas;
 
-use rkv_fsm::{Context, Description, Events, Failure, Restore, StateMachine, check_readable};
-use rkv_kv::{Store, StoreRestore};
+use rkv_fsm::stored::{Map, Portable, StoredMachine};
+use rkv_fsm::{Context, Description, Events, Failure};
+use rkv_kv::{MapRestore, MapSnapshot, StoredStore};
 
 pub use quotas::OVER_QUOTA;
-use quotas::Quotas;
 
-rkv_fsm::export!(LimitedStore);
+rkv_fsm::export_portable!(LimitedStore);
 
-/// A store and its quotas.
-#[derive(Debug, Default, Clone)]
-pub struct LimitedStore {
-    store: Store,
-    quotas: Quotas,
-}
+/// The store with quotas.
+#[derive(Debug)]
+pub struct LimitedStore;
 
-impl StateMachine for LimitedStore {
-    type Snapshot = <Store as StateMachine>::Snapshot;
-    type Restore = Restoring;
-
+impl StoredMachine for LimitedStore {
     fn describe() -> Description {
         Description {
             version: concat!(env!("CARGO_PKG_VERSION"), "-quota").to_owned(),
-            ..Store::describe()
+            ..StoredStore::describe()
         }
     }
 
+    fn adopt(map: &mut Map, now: &Context, before: Option<&Description>) -> Result<(), Failure> {
+        StoredStore::adopt(map, now, before)?;
+        // The bundled store does not update the counters while it is active.
+        quotas::count_all(map);
+        Ok(())
+    }
+
     fn apply(
-        &mut self,
-        context: &Context,
+        map: &mut Map,
+        now: &Context,
         command: Vec<u8>,
         events: &mut Events,
     ) -> Result<Vec<u8>, Failure> {
-        // Copying the store is cheap, and a refused command must change nothing.
-        let mut after = self.clone();
-        let response = after.store.execute(context, &command, events)?;
-        after.quotas.count(&after.store, self.store.revision())?;
-        *self = after;
-        Ok(response)
+        let mut changes = Vec::new();
+        let reply =
+            StoredStore::apply_with_changes(map, now, &command, events, Some(&mut changes))?;
+        // After a failure, the host undoes all writes of the command.
+        quotas::update(map, &changes)?;
+        Ok(reply)
     }
 
-    fn query(&self, now: &Context, request: Vec<u8>) -> Result<Vec<u8>, Failure> {
-        self.store.answer(now, &request)
+    fn wake(map: &mut Map, now: &Context, traps: u32, events: &mut Events) {
+        let mut changes = Vec::new();
+        StoredStore::wake_with_changes(map, now, traps, events, Some(&mut changes));
+        quotas::update(map, &changes).expect("deleting expired keys exceeds no quota");
     }
 
-    fn next_wake(&self) -> Option<u64> {
-        self.store.next_expiry()
-    }
-
-    fn wake(&mut self, now: &Context, events: &mut Events) {
-        let before = self.store.revision();
-        self.store.expire(now, events);
-        // Keys only end here, which no quota refuses.
-        let _ = self.quotas.count(&self.store, before);
-    }
-
-    fn freeze(&self) -> Self::Snapshot {
-        self.store.freeze()
-    }
-
-    fn restore(saved: Description) -> Result<Restoring, Failure> {
-        check_readable(&Self::describe(), &saved)?;
-        Ok(Restoring(StoreRestore::default()))
+    fn query(map: &Map, now: &Context, request: Vec<u8>) -> Result<Vec<u8>, Failure> {
+        StoredStore::query(map, now, request)
     }
 }
 
-/// Restores a snapshot of the store, with or without quotas: they are keys.
-#[derive(Debug)]
-pub struct Restoring(StoreRestore);
+/// Lets the module take over from a store that keeps its keys in memory, and hand them back.
+impl Portable for LimitedStore {
+    type Snapshot = MapSnapshot;
+    type Restore = MapRestore;
 
-impl Restore for Restoring {
-    type Machine = LimitedStore;
-
-    fn write(&mut self, chunk: &[u8]) -> Result<(), Failure> {
-        self.0.write(chunk)
+    fn snapshot(map: &Map) -> MapSnapshot {
+        StoredStore::snapshot(map)
     }
 
-    fn finish(self) -> Result<LimitedStore, Failure> {
-        let store = self.0.finish()?;
-        let quotas = Quotas::of(&store);
-        Ok(LimitedStore { store, quotas })
+    fn restore(saved: Description) -> Result<MapRestore, Failure> {
+        StoredStore::restore(saved)
     }
 }

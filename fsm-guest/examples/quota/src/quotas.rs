@@ -1,104 +1,133 @@
-//! The quotas, and what is used of them.
+//! The counters of the quotas. Each is a pair of the map, beside the pairs of the store.
 
-use imbl::OrdMap;
 use rkv_fsm::Failure;
-use rkv_kv::Store;
+use rkv_fsm::stored::{Map, Span};
+use rkv_kv::{KeyChange, StoredStore};
 
-/// The beginning of the keys that set quotas.
+/// The prefix of the store's keys that set quotas.
 const SETTINGS: &[u8] = b"quota/";
+
+/// The prefix of the counters in the map. The rest of a counter's key is the prefix that its quota limits.
+const COUNTERS: &[u8] = StoredStore::WRAPPER_PREFIX;
 
 /// The failure code of a command that would exceed a quota.
 pub const OVER_QUOTA: u32 = 30;
 
-/// The limits for a prefix, and the keys that there are.
-#[derive(Debug, Clone, Copy, Default)]
+/// The limits for a prefix, and its usage. Bytes are those of keys and values. No limit is `u64::MAX`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Quota {
-    max_keys: Option<u64>,
-    max_bytes: Option<u64>,
+    max_keys: u64,
+    max_bytes: u64,
     keys: u64,
     bytes: u64,
 }
 
-/// Quotas by prefix.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Quotas(OrdMap<Vec<u8>, Quota>);
-
-impl Quotas {
-    /// The quotas that are set in a store.
-    pub(crate) fn of(store: &Store) -> Self {
-        let settings = store.with_prefix(SETTINGS);
-        let quota = |(key, value): (&[u8], &[u8])| {
-            let prefix = &key[SETTINGS.len()..];
-            (prefix.to_vec(), Quota::count(store, prefix, value))
-        };
-        Self(settings.map(quota).collect())
+/// Replaces all counters by new ones, counted from the keys of the store.
+pub(crate) fn count_all(map: &mut Map) {
+    let counters: Vec<_> = map.scan(Span::prefix(COUNTERS)).collect();
+    for (counter, _) in counters {
+        map.delete(&counter);
     }
-
-    /// Counts the changes after a revision. Fails if a quota is exceeded by them.
-    pub(crate) fn count(&mut self, store: &Store, revision: u64) -> Result<(), Failure> {
-        let Some(changes) = store.changes_after(revision) else {
-            *self = Self::of(store);
-            return Ok(());
-        };
-        for (key, before, after) in changes {
-            if key.starts_with(SETTINGS) {
-                *self = Self::of(store);
-                return Ok(());
-            }
-            // A quota is for a beginning of the key.
-            for length in 0..=key.len() {
-                let prefix = &key[..length];
-                if let Some(quota) = self.0.get_mut(prefix) {
-                    let used = *quota;
-                    quota.change(key, before, after);
-                    quota.check(used, prefix)?;
-                }
-            }
-        }
-        Ok(())
+    let settings: Vec<_> = StoredStore::keys(map, SETTINGS).collect();
+    for (setting, _) in settings {
+        count(map, &setting);
     }
 }
 
-impl Quota {
-    fn count(store: &Store, prefix: &[u8], setting: &[u8]) -> Self {
-        let text = String::from_utf8_lossy(setting);
-        let number = |name: &str| {
-            let mut words = text.split_whitespace();
-            words.find_map(|word| word.strip_prefix(name)?.parse().ok())
-        };
-        let mut quota = Self {
-            max_keys: number("keys="),
-            max_bytes: number("bytes="),
-            ..Self::default()
-        };
-        for (key, value) in store.with_prefix(prefix) {
-            quota.change(key, None, Some(value));
+/// Adds the changes of a call to the counters. Fails if the changes exceed a quota.
+pub(crate) fn update(map: &mut Map, changes: &[KeyChange]) -> Result<(), Failure> {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let counters: Vec<_> = map.scan(Span::prefix(COUNTERS)).collect();
+    for (counter, bytes) in counters {
+        let prefix = &counter[COUNTERS.len()..];
+        let before = Quota::decode(&bytes);
+        let mut quota = before;
+        for change in changes.iter().filter(|it| it.key.starts_with(prefix)) {
+            quota.change(&change.key, change.len_before, change.len_after);
         }
-        quota
+        if quota == before {
+            continue;
+        }
+        // A command that changes a quota is not limited by the old value, so that a quota can always be raised.
+        let setting = [SETTINGS, prefix].concat();
+        if changes.iter().all(|change| change.key != setting) {
+            quota.check(before, prefix)?;
+            map.set(&counter, &quota.encode());
+        }
+    }
+    for change in changes.iter().filter(|it| it.key.starts_with(SETTINGS)) {
+        count(map, &change.key);
+    }
+    Ok(())
+}
+
+/// Writes a new counter for the quota that the key `setting` sets. Deletes the counter if the store has no such key.
+fn count(map: &mut Map, setting: &[u8]) {
+    let prefix = &setting[SETTINGS.len()..];
+    let counter = [COUNTERS, prefix].concat();
+    let Some(limits) = StoredStore::value(map, setting) else {
+        return map.delete(&counter);
+    };
+    let mut quota = Quota::parse(&String::from_utf8_lossy(&limits));
+    for (key, len) in StoredStore::keys(map, prefix) {
+        quota.change(&key, None, Some(len));
+    }
+    map.set(&counter, &quota.encode());
+}
+
+impl Quota {
+    fn parse(limits: &str) -> Self {
+        let limit = |name: &str| {
+            let mut words = limits.split_whitespace();
+            let number = words.find_map(|word| word.strip_prefix(name)?.parse().ok());
+            number.unwrap_or(u64::MAX)
+        };
+        Self {
+            max_keys: limit("keys="),
+            max_bytes: limit("bytes="),
+            keys: 0,
+            bytes: 0,
+        }
     }
 
-    fn change(&mut self, key: &[u8], before: Option<&[u8]>, after: Option<&[u8]>) {
-        let bytes = |value: &[u8]| (key.len() + value.len()) as u64;
-        self.keys = self.keys + u64::from(after.is_some()) - u64::from(before.is_some());
-        self.bytes = self.bytes + after.map_or(0, bytes) - before.map_or(0, bytes);
+    fn encode(self) -> Vec<u8> {
+        let numbers = [self.max_keys, self.max_bytes, self.keys, self.bytes];
+        numbers.map(u64::to_le_bytes).concat()
     }
 
-    /// Fails if a change from `before` has exceeded the quota. What was over it already may shrink.
+    fn decode(bytes: &[u8]) -> Self {
+        let (numbers, _) = bytes.as_chunks();
+        let [max_keys, max_bytes, keys, bytes] =
+            std::array::from_fn(|index| u64::from_le_bytes(numbers[index]));
+        Self {
+            max_keys,
+            max_bytes,
+            keys,
+            bytes,
+        }
+    }
+
+    fn change(&mut self, key: &[u8], len_before: Option<usize>, len_after: Option<usize>) {
+        let bytes = |len: Option<usize>| len.map_or(0, |len| (key.len() + len) as u64);
+        self.keys = self.keys + u64::from(len_after.is_some()) - u64::from(len_before.is_some());
+        self.bytes = self.bytes + bytes(len_after) - bytes(len_before);
+    }
+
+    /// Fails if the usage is over a limit and has grown since `before`. Usage that was already too high may shrink.
     fn check(self, before: Self, prefix: &[u8]) -> Result<(), Failure> {
-        let exceeds =
-            |used, was, limit: Option<u64>| limit.is_some_and(|limit| used > limit.max(was));
-        let (what, used, limit) = if exceeds(self.keys, before.keys, self.max_keys) {
+        let (unit, used, limit) = if self.keys > self.max_keys.max(before.keys) {
             ("keys", self.keys, self.max_keys)
-        } else if exceeds(self.bytes, before.bytes, self.max_bytes) {
+        } else if self.bytes > self.max_bytes.max(before.bytes) {
             ("bytes", self.bytes, self.max_bytes)
         } else {
             return Ok(());
         };
         let prefix = String::from_utf8_lossy(prefix);
-        let limit = limit.unwrap_or_default();
         Err(Failure {
             code: OVER_QUOTA,
-            message: format!("{prefix} would have {used} {what}, and its quota is {limit}"),
+            message: format!("{prefix} would have {used} {unit}, and its quota is {limit}"),
         })
     }
 }

@@ -1,34 +1,47 @@
-//! Quotas limit what a prefix has, and nothing else.
+//! Quotas limit the keys below their prefix, and their counters stay correct.
 
-use rkv_fsm::testing::{apply, context, entries, replicate, restore, snapshot};
-use rkv_fsm::{Failure, StateMachine};
-use rkv_kv::Store;
-use rkv_kv_api::{Answer, Command, Message, Query};
+use rkv_fsm::stored::testing::Host;
+use rkv_fsm::stored::{Span, StoredMachine};
+use rkv_fsm::testing::context;
+use rkv_kv::StoredStore;
+use rkv_kv_api::etcd::{LeaseGrantRequest, PutRequest};
+use rkv_kv_api::{Command, Message, PutAll, command::Kind};
 use rkv_quota::{LimitedStore, OVER_QUOTA};
 
-fn run(store: &mut LimitedStore, command: Command) -> Result<(), Failure> {
-    let response = apply(store, context(1), command.encode_to_vec()).response;
-    response.map(drop)
+/// Late enough that the store may raise its revision to make room.
+const INDEX: u64 = 1_000_000;
+
+fn run<M: StoredMachine>(store: &mut Host<M>, command: Command) -> Result<(), u32> {
+    let outcome = store.apply(context(INDEX), command.encode_to_vec());
+    outcome.response.map(drop).map_err(|failure| failure.code)
 }
 
-fn put(store: &mut LimitedStore, key: &str, value: &str) -> Result<(), u32> {
-    run(store, Command::put(key, value)).map_err(|failure| failure.code)
+fn put<M: StoredMachine>(store: &mut Host<M>, key: &str, value: &str) -> Result<(), u32> {
+    run(store, Command::put(key, value))
 }
 
-fn has(store: &LimitedStore, key: &str) -> bool {
-    let answer = store.query(&context(1), Query::get(key).encode_to_vec());
-    let answer = Answer::decode(&answer.expect("an answer")[..]).expect("it is valid");
-    answer.into_kv().is_some()
+fn request(key: &str, value: &str, lease: i64) -> PutRequest {
+    PutRequest {
+        key: key.into(),
+        value: value.into(),
+        lease,
+        ..PutRequest::default()
+    }
+}
+
+fn counters(store: &Host<LimitedStore>) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let span = Span::prefix(StoredStore::WRAPPER_PREFIX);
+    store.map().scan(span).collect()
 }
 
 #[test]
 fn a_write_over_a_quota_is_refused_and_changes_nothing() {
-    let mut store = LimitedStore::default();
+    let mut store = Host::<LimitedStore>::new();
     assert_eq!(put(&mut store, "a/1", "x"), Ok(()));
     assert_eq!(put(&mut store, "quota/a/", "keys=2 bytes=20"), Ok(()));
     assert_eq!(put(&mut store, "a/2", "x"), Ok(()));
     assert_eq!(put(&mut store, "a/3", "x"), Err(OVER_QUOTA));
-    assert!(!has(&store, "a/3"));
+    assert_eq!(StoredStore::value(store.map(), b"a/3"), None);
     assert_eq!(put(&mut store, "a/1", &"x".repeat(20)), Err(OVER_QUOTA));
     assert_eq!(put(&mut store, "b/1", &"x".repeat(20)), Ok(()));
     assert_eq!(run(&mut store, Command::delete("a/1")), Ok(()));
@@ -36,8 +49,8 @@ fn a_write_over_a_quota_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn what_is_over_a_new_quota_stays_and_may_shrink() {
-    let mut store = LimitedStore::default();
+fn keys_over_a_new_quota_stay_and_may_shrink() {
+    let mut store = Host::<LimitedStore>::new();
     assert_eq!(put(&mut store, "a/1", "long value"), Ok(()));
     assert_eq!(put(&mut store, "quota/a/", "bytes=5"), Ok(()));
     assert_eq!(put(&mut store, "a/1", "longer value"), Err(OVER_QUOTA));
@@ -45,36 +58,64 @@ fn what_is_over_a_new_quota_stays_and_may_shrink() {
 }
 
 #[test]
-fn the_bundled_store_and_this_one_read_each_others_snapshots() {
-    let mut store = Store::default();
-    for (key, value) in [("a/1", "x"), ("quota/a/", "keys=1")] {
-        apply(
-            &mut store,
-            context(1),
-            Command::put(key, value).encode_to_vec(),
-        );
-    }
-    let mut limited: LimitedStore = restore(&snapshot(&store, 100), 7).expect("it reads them");
-    assert_eq!(put(&mut limited, "a/2", "x"), Err(OVER_QUOTA));
-    let back: Store = restore(&snapshot(&limited, 100), 7).expect("it reads them");
-    assert_eq!(snapshot(&back, 100), snapshot(&store, 100));
+fn a_batch_can_raise_a_quota_and_use_it() {
+    let mut store = Host::<LimitedStore>::new();
+    assert_eq!(put(&mut store, "quota/a/", "keys=0"), Ok(()));
+    let batch = |setting| {
+        let puts = vec![request("a/1", "x", 0), request(setting, "keys=1", 0)];
+        Command::from(Kind::PutAll(PutAll { puts }))
+    };
+    assert_eq!(run(&mut store, batch("quota/b/")), Err(OVER_QUOTA));
+    assert_eq!(run(&mut store, batch("quota/a/")), Ok(()));
+    assert_eq!(put(&mut store, "a/2", "x"), Err(OVER_QUOTA));
+    assert_eq!(run(&mut store, Command::delete("quota/a/")), Ok(()));
+    assert_eq!(put(&mut store, "a/2", "x"), Ok(()));
 }
 
 #[test]
-fn nodes_agree() {
-    let commands = (0..400_u32).map(|number| {
-        let key = format!("{}/{}", number % 3, number % 50);
-        match number {
-            9 => Command::put("quota/1/", "keys=9 bytes=100").encode_to_vec(),
-            _ if number % 5 == 0 => Command::delete(key).encode_to_vec(),
-            _ => Command::put(key, "x".repeat(number as usize % 20)).encode_to_vec(),
-        }
-    });
-    let run =
-        replicate::<LimitedStore>(&entries(commands), &[Query::get("1/1").encode_to_vec()], 3);
-    let refused = run
-        .outcomes
-        .iter()
-        .filter(|outcome| outcome.response.is_err());
-    assert!(refused.count() > 10);
+fn an_expired_key_no_longer_counts() {
+    let mut store = Host::<LimitedStore>::new();
+    assert_eq!(put(&mut store, "quota/a/", "keys=1"), Ok(()));
+    let grant = Kind::Grant(LeaseGrantRequest { id: 7, ttl: 5 });
+    assert_eq!(run(&mut store, grant.into()), Ok(()));
+    let leased = Kind::Put(request("a/1", "x", 7));
+    assert_eq!(run(&mut store, leased.into()), Ok(()));
+    assert_eq!(put(&mut store, "a/2", "x"), Err(OVER_QUOTA));
+    let put = Command::put("a/2", "x").encode_to_vec();
+    assert!(store.apply(context(INDEX + 6_000), put).response.is_ok());
+}
+
+#[test]
+fn an_activation_counts_what_the_bundled_store_has_written() {
+    let mut limited = Host::<LimitedStore>::new();
+    assert_eq!(put(&mut limited, "quota/a/", "keys=1"), Ok(()));
+    assert_eq!(put(&mut limited, "quota/b/", "keys=0"), Ok(()));
+    let mut bundled: Host<StoredStore> = limited.activate(&context(INDEX)).expect("the same map");
+    assert_eq!(put(&mut bundled, "a/1", "x"), Ok(()));
+    assert_eq!(run(&mut bundled, Command::delete("quota/b/")), Ok(()));
+    let mut limited: Host<LimitedStore> = bundled.activate(&context(INDEX)).expect("the same map");
+    assert_eq!(put(&mut limited, "a/2", "x"), Err(OVER_QUOTA));
+    assert_eq!(put(&mut limited, "b/1", "x"), Ok(()));
+}
+
+#[test]
+fn the_counters_equal_those_of_a_restored_snapshot_even_if_the_history_is_discarded() {
+    let mut store = Host::<LimitedStore>::new();
+    // So small that each command discards the whole history.
+    store.set_quota(1_000);
+    assert_eq!(put(&mut store, "quota/", "keys=40"), Ok(()));
+    assert_eq!(put(&mut store, "quota/1/", "keys=9 bytes=1000"), Ok(()));
+    let mut refused = 0;
+    for number in 0..400_usize {
+        let key = format!("{}/{}", number % 3, number % 49);
+        let result = match number % 5 {
+            0 => run(&mut store, Command::delete(key)),
+            _ => put(&mut store, &key, &"x".repeat(number % 300)),
+        };
+        refused += usize::from(result == Err(OVER_QUOTA));
+    }
+    assert!(refused > 10, "{refused}");
+    let (saved, snapshot) = (LimitedStore::describe(), store.snapshot(100));
+    let restored = Host::restore(&context(INDEX), saved, &snapshot, 7).expect("its own snapshot");
+    assert_eq!(counters(&restored), counters(&store));
 }

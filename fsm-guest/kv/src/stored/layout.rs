@@ -10,6 +10,7 @@
 //! | `m`, lease, key | empty: the key is attached to the lease |
 //! | `t`, key | only during a restore: a record that a later change replaces |
 //! | `v`, number | a large value |
+//! | `x`, anything | never used by the store: [reserved](super::StoredStore::WRAPPER_PREFIX) for a module that wraps it |
 
 use prost::encoding::{decode_varint, encode_varint};
 use rkv_fsm::stored::Span;

@@ -9,6 +9,7 @@ use super::header::{Header, LAYOUT};
 use super::layout::{self, HEADER, NOTES};
 use super::record::MapRecord;
 use super::room;
+use super::wrapping::{self, KeyChange};
 use crate::commands;
 use crate::data::Write;
 use crate::deletes::Allowance;
@@ -113,10 +114,36 @@ impl StoredMachine for StoredStore {
         command: Vec<u8>,
         events: &mut Events,
     ) -> Result<Vec<u8>, Failure> {
+        Self::apply_with_changes(map, now, &command, events, None)
+    }
+
+    fn wake(map: &mut Map, now: &Context, traps: u32, events: &mut Events) {
+        Self::wake_with_changes(map, now, traps, events, None);
+    }
+
+    fn query(map: &Map, now: &Context, request: Vec<u8>) -> Result<Vec<u8>, Failure> {
+        queries::answer(&MapData::open(map), now, &request)
+    }
+}
+
+impl StoredStore {
+    /// Like [`StoredMachine::apply`], and appends the changed keys to `changes`.
+    ///
+    /// # Errors
+    ///
+    /// A [`Refusal`](rkv_kv_api::Refusal). The caller must return it, so that the host undoes the writes.
+    pub fn apply_with_changes(
+        map: &mut Map,
+        now: &Context,
+        command: &[u8],
+        events: &mut Events,
+        changes: Option<&mut Vec<KeyChange>>,
+    ) -> Result<Vec<u8>, Failure> {
         let mut data = MapData::open(&mut *map);
         let before = data.header;
         data.header.awaits_wake |= before.has_lease_due(now.steady_ms);
-        let reply = commands::execute(&mut data, now, &command, events)?;
+        let reply = commands::execute(&mut data, now, command, events)?;
+        wrapping::report_changes(&data, &before, changes);
         let after = data.close();
         let after = save(map, &before, after, COMMAND_GARBAGE, now);
         if wake_ms(&after, now) != wake_ms(&before, now) {
@@ -125,7 +152,14 @@ impl StoredMachine for StoredStore {
         Ok(reply)
     }
 
-    fn wake(map: &mut Map, now: &Context, traps: u32, events: &mut Events) {
+    /// Like [`StoredMachine::wake`], and appends the expired keys to `changes`.
+    pub fn wake_with_changes(
+        map: &mut Map,
+        now: &Context,
+        traps: u32,
+        events: &mut Events,
+        changes: Option<&mut Vec<KeyChange>>,
+    ) {
         let (limits, garbage) = WAKE_STEPS[(traps as usize).min(WAKE_STEPS.len() - 1)];
         let mut data = MapData::open(&mut *map);
         let before = data.header;
@@ -134,13 +168,10 @@ impl StoredMachine for StoredStore {
         if before.has_lease_due(now.steady_ms) {
             expiry::expire(&mut data, now, limits, events);
         }
+        wrapping::report_changes(&data, &before, changes);
         let after = data.close();
         let after = save(map, &before, after, garbage, now);
         map.wake_at(wake_ms(&after, now));
-    }
-
-    fn query(map: &Map, now: &Context, request: Vec<u8>) -> Result<Vec<u8>, Failure> {
-        queries::answer(&MapData::open(map), now, &request)
     }
 }
 

@@ -8,5 +8,7 @@ mod layout;
 mod machine;
 mod record;
 mod room;
+mod wrapping;
 
 pub use machine::{MapRestore, MapSnapshot, StoredStore};
+pub use wrapping::KeyChange;
