@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compares rkv with etcd on this machine, with three nodes each and with one, then with NATS and ZooKeeper.
+# Compares rkv with etcd on this machine, with three nodes each and with one, then over gRPC.
 # Usage: hack/bench.sh [ROUNDS] [SECONDS]
 # Default: 5 rounds, and 4 seconds for each of the 28 measurements of a round.
 set -euo pipefail
@@ -13,4 +13,4 @@ target=$(cargo metadata --format-version 1 --no-deps --locked |
 for nodes in 3 1; do
     "$target/release/rkv-bench" compare --nodes "$nodes" --rounds "${1:-5}" --seconds "${2:-4}"
 done
-"$target/release/rkv-bench" compare --protocol grpc --others --rounds "${1:-5}" --seconds "${2:-4}"
+"$target/release/rkv-bench" compare --protocol grpc --rounds "${1:-5}" --seconds "${2:-4}"

@@ -70,10 +70,10 @@ impl NodeSpec {
 
     /// The command that starts the node. Variables beginning with `RKV_` are not passed on.
     pub fn command(&self) -> Command {
-        let mut command = match &self.daemon {
-            Some(daemon) => Self::bare_command_of(daemon),
-            None => Self::bare_command_with(self.failpoints.as_deref()),
-        };
+        let mut command = Self::bare_command_of(&self.daemon.clone().unwrap_or_else(rkvd));
+        if let Some(failpoints) = &self.failpoints {
+            command.env("FAILPOINTS", failpoints);
+        }
         if let Some(members) = &self.cgroup {
             // Join the group before the daemon starts, because it reads the limit at the start.
             let mut shell = Command::new("sh");
@@ -176,6 +176,11 @@ impl NodeProcess {
         let process = Process::spawn(self.spec.command(), &self.log)
             .unwrap_or_else(|error| panic!("start node {}: {error}", self.spec.id));
         self.process = Some(process);
+    }
+
+    /// The process id, if the node was started and has not been killed or awaited.
+    pub fn pid(&self) -> Option<u32> {
+        self.process.as_ref().map(Process::id)
     }
 
     /// Whether the process runs.

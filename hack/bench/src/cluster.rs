@@ -1,13 +1,13 @@
 //! A cluster of `rkvd` processes. Dropping it ends them and deletes their data.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use rkv_tests::{Loopback, NodeSpec};
 use tempfile::TempDir;
 
-use crate::node::{Node, NodeSpec};
+use crate::node::Node;
 use crate::wait;
 
 /// Timeout for an election, a join or replication.
@@ -34,34 +34,31 @@ impl Launch {
     }
 }
 
-/// A running cluster.
+/// A running cluster. Unlike that of the tests, it keeps its data on the measured disk, has the daemon's own timeouts, and
+/// waits as long as a large state takes to load.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     // Before the folder, so that the processes end before their files are deleted.
     nodes: Vec<Node>,
     dir: TempDir,
+    loopback: Loopback,
 }
 
 impl Cluster {
     /// Starts `size` nodes and waits until all are voters and ready.
     pub(crate) async fn start(launch: &Launch, size: u64, flags: &[String]) -> Result<Self> {
-        Self::start_of(&launch.daemon, launch, size, flags).await
-    }
-
-    /// Like [`Self::start`], with another build of the daemon.
-    pub(crate) async fn start_of(
-        daemon: &Path,
-        launch: &Launch,
-        size: u64,
-        flags: &[String],
-    ) -> Result<Self> {
-        let dir = launch.temp_dir()?;
+        ensure!(
+            launch.daemon.is_file(),
+            "there is no {}: build it with `cargo build --release -p rkvd`",
+            launch.daemon.display()
+        );
         let mut cluster = Self {
             nodes: Vec::new(),
-            dir,
+            dir: launch.temp_dir()?,
+            loopback: Loopback::random(),
         };
         for _ in 0..size {
-            cluster.grow(daemon, flags, STARTUP_TIMEOUT).await?;
+            cluster.grow(launch, flags, STARTUP_TIMEOUT).await?;
         }
         Ok(cluster)
     }
@@ -69,13 +66,25 @@ impl Cluster {
     /// Starts another node and waits until it is a voter.
     pub(crate) async fn grow(
         &mut self,
-        daemon: &Path,
+        launch: &Launch,
         flags: &[String],
         limit: Duration,
     ) -> Result<()> {
         let id = self.nodes.len() as u64 + 1;
-        let spec = self.spec(id, daemon, flags)?;
-        self.nodes.push(Node::start(spec).await?);
+        let spec = NodeSpec {
+            id,
+            data_dir: self.dir.path().join(id.to_string()),
+            raft_addr: self.loopback.free()?,
+            raft_advertise_addr: None,
+            http_addr: self.loopback.free()?,
+            join: self.nodes.iter().take(1).map(Node::http_addr).collect(),
+            flags: flags.to_vec(),
+            failpoints: None,
+            daemon: Some(launch.daemon.clone()),
+            cgroup: None,
+        };
+        let log = self.dir.path().join(format!("{id}.log"));
+        self.nodes.push(Node::start(spec, log).await?);
         let what = format!("nodes 1 to {id} are voters and serve");
         wait::until(&what, limit, async || {
             for node in &self.nodes {
@@ -85,21 +94,6 @@ impl Cluster {
             Ok((voters.len() as u64 == id).then_some(()))
         })
         .await
-    }
-
-    fn spec(&self, id: u64, daemon: &Path, flags: &[String]) -> Result<NodeSpec> {
-        let dir = self.dir.path();
-        let [raft_addr, http_addr] = free_addresses()?;
-        Ok(NodeSpec {
-            id,
-            daemon: daemon.to_owned(),
-            data_dir: dir.join(id.to_string()),
-            log_file: dir.join(format!("{id}.log")),
-            raft_addr,
-            http_addr,
-            join: self.nodes.first().map(Node::http_addr),
-            flags: flags.to_vec(),
-        })
     }
 
     pub(crate) fn nodes(&self) -> &[Node] {
@@ -155,27 +149,9 @@ impl Cluster {
     }
 }
 
-/// Two unused loopback addresses.
-pub(crate) fn free_addresses() -> Result<[SocketAddr; 2]> {
-    // Its own address in 127/8. On 127.0.0.1, an outgoing connection could take the port of a node
-    // that restarts.
-    let [_, high, middle, low] = std::process::id().to_be_bytes();
-    let ip = Ipv4Addr::new(127, high.max(1), middle, low.clamp(1, 254));
-    let raft = TcpListener::bind((ip, 0))?;
-    let http = TcpListener::bind((ip, 0))?;
-    Ok([raft.local_addr()?, http.local_addr()?])
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn free_addresses_differ_and_can_be_bound() {
-        let [raft, http] = free_addresses().unwrap();
-        assert_ne!(raft, http);
-        TcpListener::bind(raft).unwrap();
-    }
 
     #[tokio::test]
     async fn a_daemon_that_exits_is_reported_with_its_log() {

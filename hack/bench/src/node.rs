@@ -1,12 +1,12 @@
-//! One `rkvd` process.
+//! One `rkvd` process: a node of the test harness, with the requests that the scenarios need.
 
-use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
+use rkv_tests::wait::TIMEOUT;
+use rkv_tests::{Exit, NodeProcess, NodeSpec};
 
 use crate::client::{Connection, Response};
 use crate::stats::Stats;
@@ -15,129 +15,67 @@ use crate::wait;
 /// Lines of the log in error messages.
 const TAIL_LINES: usize = 15;
 
-/// The settings of a node.
-#[derive(Debug)]
-pub(crate) struct NodeSpec {
-    pub(crate) id: u64,
-    pub(crate) daemon: PathBuf,
-    pub(crate) data_dir: PathBuf,
-    pub(crate) log_file: PathBuf,
-    pub(crate) raft_addr: SocketAddr,
-    pub(crate) http_addr: SocketAddr,
-    /// HTTP address of the member to join; `None` for the first node.
-    pub(crate) join: Option<SocketAddr>,
-    pub(crate) flags: Vec<String>,
-}
-
 /// How long a node may take to start. It reads its whole state first.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A node, running or not. Dropping it kills the process.
 #[derive(Debug)]
-pub(crate) struct Node {
-    spec: NodeSpec,
-    failpoints: &'static str,
-    process: Option<Child>,
-}
+pub(crate) struct Node(NodeProcess);
 
 impl Node {
-    /// Starts the process and waits until it is healthy.
-    pub(crate) async fn start(spec: NodeSpec) -> Result<Self> {
-        let mut node = Self {
-            spec,
-            failpoints: "",
-            process: None,
-        };
+    /// Starts the process and waits until it is healthy. `log` is the file for its output.
+    pub(crate) async fn start(spec: NodeSpec, log: PathBuf) -> Result<Self> {
+        let mut node = Self(NodeProcess::new(spec, log));
         node.restart().await?;
         Ok(node)
     }
 
     /// Sets the failpoints for the next start. Without the feature `failpoints`, the daemon ignores them.
-    pub(crate) fn set_failpoints(&mut self, failpoints: &'static str) {
-        self.failpoints = failpoints;
+    pub(crate) fn set_failpoints(&mut self, failpoints: &str) {
+        self.0.spec_mut().failpoints = Some(failpoints.to_owned());
     }
 
-    /// Starts the process again after [`Node::kill`] or [`Node::terminate`].
+    /// Starts the process again after [`Node::kill`] or [`Node::wait_for_exit`].
     pub(crate) async fn restart(&mut self) -> Result<()> {
-        let spec = &self.spec;
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(&spec.log_file)?;
-        let mut command = Command::new(&spec.daemon);
-        command
-            .args(["--id", &spec.id.to_string()])
-            .arg("--data-dir")
-            .arg(&spec.data_dir)
-            .args(["--raft-addr", &spec.raft_addr.to_string()])
-            .args(["--server-addr", &spec.http_addr.to_string()])
-            .args(&spec.flags)
-            .env("FAILPOINTS", self.failpoints);
-        if let Some(member) = spec.join {
-            command.args(["--join", &member.to_string()]);
-        }
-        command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log);
-        let process = command.spawn().with_context(|| {
-            format!(
-                "cannot start {}: build it with `cargo build --release -p rkvd`",
-                spec.daemon.display()
-            )
-        })?;
-        self.process = Some(process);
-        self.wait_until_healthy().await
-    }
-
-    async fn wait_until_healthy(&mut self) -> Result<()> {
-        let what = format!("node {} is healthy", self.spec.id);
-        let healthy = wait::until(&what, START_TIMEOUT, async || {
-            if let Some(status) = self.exited()? {
-                return Ok(Some(Err(status)));
+        self.0.start();
+        let what = format!("node {} is healthy", self.id());
+        let is_running = wait::until(&what, START_TIMEOUT, async || {
+            if !self.0.is_running() {
+                return Ok(Some(false));
             }
             self.get("/health").await?.success()?;
-            Ok(Some(Ok(())))
+            Ok(Some(true))
         });
-        match healthy.await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(status)) => bail!("node {} ended: {status}{}", self.spec.id, self.log_tail()),
-            Err(error) => bail!("{error:#}{}", self.log_tail()),
+        match is_running.await {
+            Ok(true) => Ok(()),
+            Ok(false) => {
+                let Exit { status, log } = self.0.exit(TIMEOUT).await;
+                bail!("node {} ended: {status}{}", self.id(), tail(&log))
+            }
+            Err(error) => bail!("{error:#}{}", tail(&self.0.log())),
         }
-    }
-
-    fn exited(&mut self) -> Result<Option<ExitStatus>> {
-        let process = self.process.as_mut().context("the node is not running")?;
-        Ok(process.try_wait()?)
-    }
-
-    fn log_tail(&self) -> String {
-        let log = fs::read_to_string(&self.spec.log_file).unwrap_or_default();
-        let lines: Vec<_> = log.lines().collect();
-        let tail = &lines[lines.len().saturating_sub(TAIL_LINES)..];
-        format!("; the end of its log:\n{}", tail.join("\n"))
     }
 
     pub(crate) fn id(&self) -> u64 {
-        self.spec.id
+        self.0.spec().id
     }
 
     pub(crate) fn data_dir(&self) -> &Path {
-        &self.spec.data_dir
+        &self.0.spec().data_dir
     }
 
     /// The process, if it runs.
     pub(crate) fn pid(&self) -> Option<u32> {
-        self.process.as_ref().map(Child::id)
+        self.0.pid()
     }
 
     pub(crate) fn http_addr(&self) -> SocketAddr {
-        self.spec.http_addr
+        self.0.spec().http_addr
     }
 
     /// A client of this node.
     pub(crate) fn connect(&self) -> Result<Connection> {
-        Connection::open(self.spec.http_addr)
+        Connection::open(self.http_addr())
     }
 
     async fn get(&self, path: &str) -> Result<Response> {
@@ -159,7 +97,7 @@ impl Node {
 
     /// Kills the process, and returns how long a new one takes until it serves requests.
     pub(crate) async fn time_restart(&mut self, timeout: Duration) -> Result<Duration> {
-        self.kill()?;
+        self.kill();
         let begin = Instant::now();
         self.restart().await?;
         wait::until("the node serves again", timeout, async || {
@@ -171,48 +109,26 @@ impl Node {
     }
 
     /// Sends SIGKILL and waits until the process has ended.
-    pub(crate) fn kill(&mut self) -> Result<()> {
-        if let Some(mut process) = self.process.take() {
-            process.kill()?;
-            process.wait()?;
-        }
-        Ok(())
+    pub(crate) fn kill(&mut self) {
+        self.0.kill9();
     }
 
     /// Sends SIGTERM. Use [`Node::wait_for_exit`] to wait for the end.
-    pub(crate) fn terminate(&self) -> Result<()> {
-        let process = self.process.as_ref().context("the node is not running")?;
-        // The standard library cannot send SIGTERM.
-        let sent = Command::new("sh")
-            .args(["-c", "kill -TERM \"$1\"", "sh", &process.id().to_string()])
-            .status()?;
-        ensure!(
-            sent.success(),
-            "cannot send SIGTERM to node {}",
-            self.spec.id
-        );
-        Ok(())
+    pub(crate) fn terminate(&self) {
+        self.0.terminate();
     }
 
     /// Waits until the process exits, which must be with 0.
     pub(crate) async fn wait_for_exit(&mut self) -> Result<()> {
-        let what = format!("node {} has ended", self.spec.id);
-        let ended = wait::until(&what, Duration::from_secs(30), async || self.exited());
-        let status = ended.await?;
-        self.process = None;
-        ensure!(
-            status.success(),
-            "node {} failed: {status}{}",
-            self.spec.id,
-            self.log_tail()
-        );
+        let Exit { status, log } = self.0.exit(TIMEOUT).await;
+        let id = self.id();
+        ensure!(status.success(), "node {id} failed: {status}{}", tail(&log));
         Ok(())
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        // Fails only if the process has already ended.
-        let _ = self.kill();
-    }
+fn tail(log: &str) -> String {
+    let lines: Vec<_> = log.lines().collect();
+    let tail = &lines[lines.len().saturating_sub(TAIL_LINES)..];
+    format!("; the end of its log:\n{}", tail.join("\n"))
 }

@@ -1,19 +1,18 @@
 //! An etcd cluster with default durability. Dropping it ends the processes and deletes their data.
 
-use std::fs::File;
 use std::net::SocketAddr;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use rkv_tests::{Loopback, Process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::client::Connection;
-use crate::cluster::{Launch, free_addresses};
-use crate::process::Running;
+use crate::cluster::Launch;
 use crate::scenarios::store::key;
 use crate::wait;
 
@@ -31,7 +30,7 @@ pub(crate) struct Etcd {
 
 #[derive(Debug)]
 struct Member {
-    process: Running,
+    process: Process,
     client_addr: SocketAddr,
 }
 
@@ -42,7 +41,9 @@ impl Etcd {
             nodes: Vec::new(),
             dir: launch.temp_dir()?,
         };
-        let addresses: Vec<_> = (0..size).map(|_| free_addresses()).collect::<Result<_>>()?;
+        let mut loopback = Loopback::random();
+        let addresses = (0..size).map(|_| Ok([loopback.free()?, loopback.free()?]));
+        let addresses: Vec<_> = addresses.collect::<Result<_>>()?;
         let members: Vec<_> = addresses
             .iter()
             .enumerate()
@@ -64,7 +65,7 @@ impl Etcd {
         members: &str,
     ) -> Result<Member> {
         let name = format!("m{number}");
-        let log = File::create(self.dir.path().join(format!("{name}.log")))?;
+        let log = self.dir.path().join(format!("{name}.log"));
         let [peer, url] = [peer, client].map(|address| format!("http://{address}"));
         let mut command = Command::new("etcd");
         command
@@ -75,21 +76,17 @@ impl Etcd {
             .args(["--initial-advertise-peer-urls", &peer])
             .args(["--listen-client-urls", &url])
             .args(["--advertise-client-urls", &url])
-            .args(["--log-level", "warn"])
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log);
-        let process = command
-            .spawn()
+            .args(["--log-level", "warn"]);
+        let process = Process::spawn(command, &log)
             .context("cannot start etcd: run hack/setup.sh --bench")?;
         Ok(Member {
-            process: Running(process),
+            process,
             client_addr: client,
         })
     }
 
     pub(crate) fn pids(&self) -> Vec<u32> {
-        self.nodes.iter().map(|node| node.process.0.id()).collect()
+        self.nodes.iter().map(|node| node.process.id()).collect()
     }
 
     /// The client address of the current leader.

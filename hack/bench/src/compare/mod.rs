@@ -1,14 +1,11 @@
-//! Compares rkv with etcd, and with other stores.
+//! Compares rkv with etcd.
 
 mod constant;
 mod etcd;
 mod figures;
 mod grpc;
-mod load;
-mod nats;
 mod system;
 mod wrk;
-mod zookeeper;
 
 use std::time::Duration;
 
@@ -62,17 +59,13 @@ pub(crate) struct CompareArgs {
     /// How clients talk to the systems
     #[arg(long, value_enum, default_value_t = Protocol::Rest)]
     pub(crate) protocol: Protocol,
-    /// Measure NATS and ZooKeeper, too, by their own protocols
-    #[arg(long)]
-    pub(crate) others: bool,
 }
 
 impl CompareArgs {
     /// The number of runs of the load generator.
     pub(crate) fn runs(&self) -> u64 {
-        // Systems with three operations, and one with one.
-        let runs = if self.others { 13 } else { 7 };
-        runs * self.rounds * self.connections.len() as u64
+        // rkv and etcd have three operations each, and the constant server has one.
+        7 * self.rounds * self.connections.len() as u64
     }
 }
 

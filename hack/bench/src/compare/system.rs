@@ -2,17 +2,13 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::path::Path;
 
 use anyhow::{Context, Result};
 
 use super::constant::Constant;
 use super::etcd::Etcd;
-use super::grpc::Grpc;
-use super::nats::{self, Nats};
 use super::wrk::{Load, Operation, Outcome};
-use super::zookeeper::{self, Zookeeper};
-use super::{CompareArgs, Protocol, load};
+use super::{CompareArgs, Protocol, grpc};
 use crate::cluster::{Cluster, Launch};
 use crate::scenarios::load::VALUE;
 use crate::scenarios::store;
@@ -23,8 +19,6 @@ use crate::usage;
 pub(crate) enum System {
     Rkv,
     Etcd,
-    Nats,
-    Zookeeper,
     /// An axum server that answers a constant.
     Constant,
 }
@@ -34,8 +28,6 @@ impl fmt::Display for System {
         f.pad(match self {
             Self::Rkv => "rkv",
             Self::Etcd => "etcd",
-            Self::Nats => "nats",
-            Self::Zookeeper => "zookeeper",
             Self::Constant => "axum",
         })
     }
@@ -46,8 +38,6 @@ impl fmt::Display for System {
 pub(crate) enum SystemUnderTest {
     Rkv(Cluster),
     Etcd(Etcd),
-    Nats(Nats),
-    Zookeeper(Zookeeper),
     Constant(Constant),
 }
 
@@ -65,29 +55,20 @@ impl SystemUnderTest {
     /// Starts all systems with the same numbers of nodes and keys.
     pub(crate) async fn start_all(launch: &Launch, args: &CompareArgs) -> Result<Vec<Self>> {
         let (nodes, keys) = (args.nodes, args.keys);
-        let rkv = filled(&launch.daemon, launch, nodes, keys).await?;
+        let rkv = filled(launch, nodes, keys).await?;
         let etcd = Etcd::start(launch, nodes).await?;
         etcd.fill(keys, VALUE).await?;
-        let mut systems = vec![
+        Ok(vec![
             Self::Rkv(rkv),
             Self::Etcd(etcd),
             Self::Constant(Constant::start()?),
-        ];
-        if args.others {
-            systems.push(Self::Nats(Nats::start(launch, nodes, keys).await?));
-            systems.push(Self::Zookeeper(
-                Zookeeper::start(launch, nodes, keys).await?,
-            ));
-        }
-        Ok(systems)
+        ])
     }
 
     pub(crate) fn system(&self) -> System {
         match self {
             Self::Rkv(_) => System::Rkv,
             Self::Etcd(_) => System::Etcd,
-            Self::Nats(_) => System::Nats,
-            Self::Zookeeper(_) => System::Zookeeper,
             Self::Constant(_) => System::Constant,
         }
     }
@@ -95,9 +76,7 @@ impl SystemUnderTest {
     /// Whether the system supports this operation.
     pub(crate) fn serves(&self, operation: Operation, protocol: Protocol) -> bool {
         match self {
-            Self::Rkv(_) | Self::Etcd(_) | Self::Zookeeper(_) => true,
-            // It has no linearizable reads.
-            Self::Nats(_) => operation != Operation::Get,
+            Self::Rkv(_) | Self::Etcd(_) => true,
             Self::Constant(_) => operation == Operation::Stale && protocol == Protocol::Rest,
         }
     }
@@ -112,11 +91,9 @@ impl SystemUnderTest {
         };
         let target = self.target().await?;
         let before = usage::cpu(&pids)?;
-        let outcome = match (self, load.protocol) {
-            (Self::Nats(_), _) => load::run::<nats::Connection>(&load, target).await?,
-            (Self::Zookeeper(_), _) => load::run::<zookeeper::Connection>(&load, target).await?,
-            (_, Protocol::Grpc) => load::run::<Grpc>(&load, target).await?,
-            (_, Protocol::Rest | Protocol::Gateway) => load.run(target).await?,
+        let outcome = match load.protocol {
+            Protocol::Grpc => grpc::run(&load, target).await?,
+            Protocol::Rest | Protocol::Gateway => load.run(target).await?,
         };
         let cpu = usage::cpu(&pids)? - before;
         anyhow::ensure!(
@@ -135,8 +112,6 @@ impl SystemUnderTest {
         match self {
             Self::Rkv(cluster) => Ok(cluster.nodes()[cluster.leader().await?].http_addr()),
             Self::Etcd(etcd) => etcd.leader().await,
-            Self::Nats(nats) => nats.leader().await,
-            Self::Zookeeper(ensemble) => ensemble.leader().await,
             Self::Constant(constant) => Ok(constant.address()),
         }
     }
@@ -148,15 +123,13 @@ impl SystemUnderTest {
                 pids.collect::<Option<_>>().context("a node has ended")
             }
             Self::Etcd(etcd) => Ok(etcd.pids()),
-            Self::Nats(nats) => Ok(nats.pids()),
-            Self::Zookeeper(ensemble) => Ok(ensemble.pids()),
             Self::Constant(constant) => Ok(vec![constant.pid()]),
         }
     }
 }
 
-async fn filled(daemon: &Path, launch: &Launch, nodes: u64, keys: u64) -> Result<Cluster> {
-    let cluster = Cluster::start_of(daemon, launch, nodes, &[]).await?;
+async fn filled(launch: &Launch, nodes: u64, keys: u64) -> Result<Cluster> {
+    let cluster = Cluster::start(launch, nodes, &[]).await?;
     let leader = &cluster.nodes()[cluster.leader().await?];
     store::load(leader, keys, std::str::from_utf8(VALUE)?).await?;
     Ok(cluster)

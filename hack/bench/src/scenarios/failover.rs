@@ -76,8 +76,8 @@ async fn round(cluster: &mut Cluster, departure: Departure) -> Result<Duration> 
     let node = cluster.node_mut(leader);
     let mut last = Instant::now();
     match departure {
-        Departure::Crash => node.kill()?,
-        Departure::Terminate => node.terminate()?,
+        Departure::Crash => node.kill(),
+        Departure::Terminate => node.terminate(),
     }
     let mut gap = Duration::ZERO;
     loop {

@@ -33,7 +33,7 @@ pub(crate) async fn leases(launch: &Launch, duration: Duration, args: LeasesArgs
     let renewals = renew_for(&cluster, duration).await?;
 
     let node = cluster.node_mut(NODES - 1);
-    node.terminate()?;
+    node.terminate();
     node.wait_for_exit().await?;
     node.set_failpoints("clock-ahead=return");
     node.restart().await?;
@@ -109,7 +109,7 @@ async fn round(cluster: &mut Cluster, leases: u64) -> Result<Round> {
         granted.push((requested, Instant::now()));
     }
 
-    cluster.node_mut(leader).kill()?;
+    cluster.node_mut(leader).kill();
     let killed = Instant::now();
     wait::until("another node leads", ELECTION_TIMEOUT, async || {
         client.put("/keys/leader", b"").await?.success()?;

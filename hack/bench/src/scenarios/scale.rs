@@ -46,7 +46,7 @@ pub(crate) async fn scale(launch: &Launch, args: ScaleArgs) -> Result<Table> {
     let restart = cluster.node_mut(0).time_restart(RESTART_TIMEOUT).await?;
 
     let begin = Instant::now();
-    cluster.grow(&launch.daemon, &[], RESTART_TIMEOUT).await?;
+    cluster.grow(launch, &[], RESTART_TIMEOUT).await?;
     cluster.wait_until_applied().await?;
     let join = begin.elapsed();
 
