@@ -1,8 +1,61 @@
 //! State machines of this workspace.
 
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
 use bytes::Bytes;
+use rkv_guest_build::{PROFILE, SHARED_FOLDER};
 
 /// The component of a package, such as `rkv-example-ledger`, as `rkv-prepare` has built it.
 pub fn guest(package: &str) -> Bytes {
     rkv_guest_tools::guest(package).into()
+}
+
+/// The target folder in which the modules of this workspace are built.
+///
+/// # Panics
+///
+/// If the running program is not in a target folder.
+pub fn guest_target() -> PathBuf {
+    let components = rkv_guest_tools::components();
+    let target = components.ancestors().nth(2).expect("the target folder");
+    target.join(SHARED_FOLDER)
+}
+
+/// Creates the target folder for a module outside of this workspace, with the procedural macros of [`guest_target`],
+/// which take a minute to compile. The code for WebAssembly is not shared: its flags contain the workspace's path, so
+/// each workspace would overwrite that of the other.
+///
+/// # Panics
+///
+/// If `target` cannot be written.
+pub fn share_macros(target: &Path) {
+    fs::create_dir_all(target).expect("a folder");
+    let link = target.join("release");
+    // Removes only a link. It is wrong if the target folder was moved.
+    let _ = fs::remove_file(&link);
+    if !link.exists() {
+        symlink(guest_target().join("release"), link).expect("a link");
+    }
+}
+
+/// Lets `cargo test` use the macros of [`share_macros`]. That needs the profile with which modules are built, except for
+/// the settings that do not apply to macros.
+pub fn use_shared_macros(cargo_test: &mut Command) {
+    cargo_test
+        .arg("--release")
+        .envs(PROFILE)
+        .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0")
+        .env("CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS", "true")
+        .env(
+            "CARGO_PROFILE_RELEASE_BUILD_OVERRIDE_DEBUG_ASSERTIONS",
+            "false",
+        )
+        .env("CARGO_PROFILE_RELEASE_OVERFLOW_CHECKS", "true")
+        .env(
+            "CARGO_PROFILE_RELEASE_BUILD_OVERRIDE_OVERFLOW_CHECKS",
+            "false",
+        );
 }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use clap::Parser;
 use reqwest::Method;
 use rkv_guest_tools::{compiled, components};
-use rkv_tests::Cluster;
 use rkv_tests::wait::{check, until};
+use rkv_tests::{Cluster, guest_target};
 use serde::Deserialize;
 
 const PACKAGES: [&str; 16] = [
@@ -95,10 +95,7 @@ async fn main() {
 
 fn build(package: &str) -> Vec<u8> {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent();
-    let folder = components();
-    let target = folder.ancestors().nth(2).expect("the target folder");
-    let target = target.join(rkv_guest_build::SHARED_FOLDER);
-    let built = rkv_guest_build::build(workspace.expect("the workspace"), package, &target);
+    let built = rkv_guest_build::build(workspace.expect("the workspace"), package, &guest_target());
     built.unwrap_or_else(|error| panic!("{error}"))
 }
 
