@@ -11,9 +11,9 @@ pub enum Refusal {
     KeyNotProvided = 10,
     /// `ignore_value` or `ignore_lease` for a key that does not exist, or an operation without content.
     KeyNotFound = 11,
-    /// A value beside `ignore_value`.
+    /// The request has both a value and `ignore_value`.
     ValueProvided = 12,
-    /// A lease beside `ignore_lease`.
+    /// The request has both a lease and `ignore_lease`.
     LeaseProvided = 13,
     /// More than [`MAX_TXN_OPS`](Self::MAX_TXN_OPS) comparisons or operations.
     TooManyOps = 14,
@@ -43,8 +43,8 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// Comparisons, or operations of one branch, that a transaction may have. Those of nested
-    /// transactions count from what is left.
+    /// The maximum number of comparisons, and of operations in one branch, of a transaction. A nested transaction may
+    /// only have as many as its parent leaves unused.
     pub const MAX_TXN_OPS: usize = 128;
 
     /// The longest TTL of a lease.
@@ -88,7 +88,7 @@ impl Refusal {
         Self::ALL.into_iter().find(|refusal| refusal.code() == code)
     }
 
-    /// One line for people. Clients of etcd compare these texts, so they are etcd's where it has one.
+    /// A one-line message. Clients of etcd compare these texts, so they equal etcd's wherever etcd has the same error.
     #[must_use]
     pub fn text(self) -> &'static str {
         match self {

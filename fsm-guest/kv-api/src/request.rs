@@ -105,7 +105,7 @@ pub struct Reply {
 pub mod reply {
     use super::{Added, DeletedPart, KeptAlive, Oneof, etcd};
 
-    /// The answer to the command of the same name. Headers are left to the host.
+    /// The reply to the command of the same name. The host fills in etcd's response headers.
     #[derive(Clone, PartialEq, Oneof)]
     pub enum Kind {
         /// A key was set.
@@ -160,13 +160,13 @@ pub struct DeletedPart {
     pub next_key: Vec<u8>,
 }
 
-/// Ends a lease at once. The store deletes its keys afterwards, in as many revisions as they need.
+/// Expires a lease immediately. The store then deletes its keys, over as many revisions as necessary.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Message)]
 pub struct EndLease {
     /// The lease.
     #[prost(int64, tag = "1")]
     pub id: i64,
-    /// Ends nothing, and succeeds only while the keys of an ended lease are being deleted.
+    /// Only polls: changes nothing, and succeeds only while the keys of the expired lease are still being deleted.
     #[prost(bool, tag = "2")]
     pub is_poll: bool,
 }
@@ -174,7 +174,7 @@ pub struct EndLease {
 /// Sets many keys in one revision: more than a transaction may have.
 #[derive(Clone, PartialEq, Eq, Hash, Message)]
 pub struct PutAll {
-    /// A key may be there once.
+    /// The puts. No key may occur twice.
     #[prost(message, repeated, tag = "1")]
     pub puts: Vec<etcd::PutRequest>,
 }
@@ -195,7 +195,7 @@ pub struct KeptAlive {
     pub ttls: Vec<i64>,
 }
 
-/// Adds to the whole number that a value is, in decimal digits. A missing key counts as 0.
+/// Adds to a value that is a decimal integer. A missing key counts as 0.
 #[derive(Clone, PartialEq, Eq, Hash, Message)]
 pub struct Add {
     /// The key.
@@ -214,13 +214,13 @@ pub struct Added {
     pub value: i64,
 }
 
-/// How much history is kept. What is older is compacted with the next change.
+/// How much history is kept. The next change compacts older history.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Message)]
 pub struct HistoryLimits {
     /// Changes of keys. At least 1.
     #[prost(uint64, tag = "1")]
     pub changes: u64,
-    /// Bytes of keys and values. Those that are current are shared, and count all the same.
+    /// Bytes of keys and values. A value counts even if it is still current, and so takes no extra space.
     #[prost(uint64, tag = "2")]
     pub bytes: u64,
 }
@@ -348,7 +348,7 @@ pub struct Changes {
     /// The first revision.
     #[prost(int64, tag = "3")]
     pub from_revision: i64,
-    /// Whether each event has what the key was before.
+    /// Whether each event includes the key's previous value.
     #[prost(bool, tag = "4")]
     pub prev_kv: bool,
 }
@@ -356,7 +356,7 @@ pub struct Changes {
 /// The answer to [`Changes`].
 #[derive(Clone, PartialEq, Message)]
 pub struct ChangesAnswer {
-    /// The changes of each revision that has any, in order. A revision is never cut.
+    /// The changes of each revision that has any, in order. A revision is never split between answers.
     #[prost(message, repeated, tag = "1")]
     pub revisions: Vec<RevisionEvents>,
     /// The `from_revision` of the next query: every change before it was in this answer or an earlier one.

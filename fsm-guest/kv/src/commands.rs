@@ -1,4 +1,4 @@
-//! A command from its bytes to its reply.
+//! Decodes a command, executes it, and encodes the reply.
 
 use prost::Message;
 use rkv_fsm::{Context, Events, Failure};
@@ -60,8 +60,8 @@ fn execute_kind(
     Ok(kind)
 }
 
-/// If the state was set back, continues behind all revisions that clients can have seen, and forgets the
-/// history, so that watches read the state again.
+/// After a reset, a rollback or a restore, skips all revisions that clients may have seen before, and discards the
+/// history, so that watches must read the state again.
 pub(crate) fn skip_lost_revisions(data: &mut impl Write, context: &Context) {
     let head = data.head_mut();
     if context.state_since > head.state_since {

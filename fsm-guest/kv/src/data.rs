@@ -1,4 +1,4 @@
-//! What the rules of the store need of its data, which is in the module's heap or in the host's map.
+//! The storage traits of the store. One implementation uses the module's heap, the other the host's map.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ use crate::record::{Meta, Record};
 /// The revision of an empty store.
 const FIRST_REVISION: u64 = 1;
 
-/// The numbers of the whole store.
+/// The metadata of the whole store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Head {
     pub(crate) revision: u64,
@@ -38,7 +38,7 @@ impl Default for Head {
     }
 }
 
-/// How much the store has.
+/// The numbers of keys and leases, and the size of the history.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Counts {
     pub(crate) keys: u64,
@@ -70,7 +70,7 @@ pub(crate) trait Read {
         expected: usize,
     ) -> impl Iterator<Item = Pair<'a, Self::Record>> + use<'a, Self>;
 
-    /// The number of those keys, up to `at_most`. `None` if going through them is as fast.
+    /// Counts the keys from `start` to before `end`, up to `at_most`. `None` if counting is no faster than iterating.
     fn count(&self, start: &[u8], end: Option<&[u8]>, at_most: u64) -> Option<u64>;
 
     fn lease(&self, id: i64) -> Option<Lease>;
@@ -94,7 +94,7 @@ pub(crate) trait Read {
         wanted: impl Fn(&[u8]) -> bool,
     ) -> impl Iterator<Item = (u64, Cow<'_, Change<Self::Record>>)>;
 
-    /// The revisions of the history, each with the size of the history from there on.
+    /// The revisions of the history, oldest first, each with the total size of itself and all later revisions.
     fn revisions(&self) -> impl Iterator<Item = (u64, Size)>;
 
     fn to_kv(&self, key: &[u8], record: &Self::Record, keys_only: bool) -> KeyValue {
@@ -113,11 +113,12 @@ pub(crate) trait Read {
     }
 }
 
-/// Data that can be changed. Each method changes one part: the rules keep the parts in step.
+/// Data that can be changed. Each method changes one structure, and the caller keeps keys, leases and history
+/// consistent.
 pub(crate) trait Write: Read {
     fn head_mut(&mut self) -> &mut Head;
 
-    /// Runs `change`. If that refuses, the caller refuses its whole command, and nothing has changed.
+    /// Runs `change` so that a refusal leaves no writes behind. The caller must then refuse its whole command.
     fn atomically<T>(
         &mut self,
         change: impl FnOnce(&mut Self) -> Result<T, Refusal>,
@@ -156,7 +157,7 @@ pub(crate) trait Write: Read {
     /// Calls `visit` with the key of each change of the present call, which began at `revision`.
     fn visit_changed(&mut self, revision: u64, visit: impl FnMut(&[u8]));
 
-    /// Forgets the changes before a revision, which becomes [`Head::first`].
+    /// Discards the changes before a revision, which becomes [`Head::first`].
     fn compact(&mut self, first: u64);
 
     /// Whether the host refuses puts for lack of room, or soon will.
@@ -164,6 +165,6 @@ pub(crate) trait Write: Read {
         false
     }
 
-    /// As [`compact`](Self::compact), where the size of what stays is known.
+    /// Like [`compact`](Self::compact), for a caller that knows the size `rest` of the remaining history.
     fn trim_to(&mut self, first: u64, rest: Size);
 }

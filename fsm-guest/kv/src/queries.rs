@@ -1,4 +1,4 @@
-//! A query from its bytes to its answer.
+//! Decodes a query, runs it, and encodes the answer.
 
 use prost::Message;
 use rkv_fsm::{Context, Failure};
@@ -8,7 +8,7 @@ use crate::data::Read;
 use crate::protocol::{failure, malformed};
 use crate::{history, lease, range, txn};
 
-/// The most that the store answers, in bytes of keys and values. The host allows twice as much.
+/// The maximum size of an answer, in bytes of keys and values. The host allows twice as much.
 pub(crate) const MAX_ANSWER_BYTES: usize = 32 << 20;
 
 /// The size of an answer that cannot be split into pages. The host traps above 64 MiB.

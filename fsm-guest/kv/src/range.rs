@@ -13,10 +13,10 @@ use crate::key::Key;
 use crate::key_range::KeyRange;
 use crate::record::Record;
 
-/// About how many keys are read of a range without a limit.
+/// The estimated number of keys in a range without a limit. It sizes the first page of the scan.
 const EXPECTED_KEYS: usize = 64;
 
-/// Keys that may gather beyond twice the limit, before those that cannot be in the response are dropped.
+/// The sorter collects twice the limit plus this many keys before it sorts them and drops the surplus.
 const SORTED_AT_ONCE: usize = 16;
 
 /// Reads a range. Without sorting, the response ends with `more` set when it has `max_bytes`.
@@ -48,7 +48,7 @@ pub(crate) fn range<D: Read>(
         data,
         order,
         target,
-        // One more shows that there are more.
+        // Keep one key more than the limit, to find out whether `more` must be set.
         kept: page.left.saturating_add(1),
         items: Vec::new(),
     };
@@ -94,7 +94,7 @@ pub(crate) fn range<D: Read>(
     let wanted = sorter.items.len().min(page.left);
     sorter.items.iter().for_each(|(item, _)| page.add(item));
     if !is_sorted && page.response.kvs.len() < wanted {
-        // The client could not ask for the rest.
+        // A sorted response cannot be continued, so refuse it instead of truncating it.
         return Err(Refusal::AnswerTooLarge);
     }
     Ok(page.response)
@@ -106,7 +106,7 @@ fn sorting(request: &RangeRequest) -> Result<(SortOrder, SortTarget), Refusal> {
     Ok((order, target))
 }
 
-/// Checks what does not depend on the state.
+/// Validates the parts of a request that do not depend on the state.
 pub(crate) fn check_range(request: &RangeRequest) -> Result<(), Refusal> {
     KeyRange::new(&request.key, &request.range_end)?;
     sorting(request).map(drop)
@@ -116,7 +116,7 @@ pub(crate) fn check_range(request: &RangeRequest) -> Result<(), Refusal> {
 struct View<'a, D: Read> {
     data: &'a D,
     range: KeyRange<'a>,
-    /// Its keys that have changed since.
+    /// The keys of the range that have changed after that revision.
     changed: BTreeMap<Key, Changed<D::Record>>,
 }
 
@@ -146,13 +146,13 @@ impl<D: Read> View<'_, D> {
         }))
     }
 
-    /// The number of its keys from `start` on. `None` if there are more than `allowed`, or if the data has no
-    /// faster way than going through them.
+    /// Counts the keys from `start` on. `None` if there are more than `allowed`, or if counting is no faster than
+    /// iterating.
     fn count_from(&self, start: &[u8], allowed: u64) -> Option<u64> {
         if self.range.single().is_some() {
             return None;
         }
-        // So many are too many, even if all changed keys are new.
+        // With this many current keys, the range had more than `allowed` even if all changed keys were created later.
         let at_most = allowed.saturating_add(1 + self.changed.len() as u64);
         let mut count = self.data.count(start, self.range.end(), at_most)?;
         for (_, changed) in self.changed.range(Key::from(start)..) {
@@ -180,7 +180,7 @@ impl<D: Read> Page<'_, D> {
         }
     }
 
-    /// Whether another key would fit, but for its size.
+    /// Whether the page is below its limit of keys, but has too many bytes to take `item`.
     fn is_full_for(&self, item: &Pair<'_, D::Record>) -> bool {
         let is_wanted = !self.request.count_only && is_wanted(self.request, &*item.1);
         is_wanted
@@ -226,12 +226,12 @@ fn is_wanted(request: &RangeRequest, record: &impl Record) -> bool {
 /// A key to be sorted, with its value if sorting needs that and it had to be loaded.
 type Sortable<'a, R> = (Pair<'a, R>, Option<Vec<u8>>);
 
-/// The first keys in another order than that of the keys.
+/// Collects the first keys of a range in a sort order other than the order of the keys.
 struct Sorter<'a, D: Read> {
     data: &'a D,
     order: SortOrder,
     target: SortTarget,
-    /// How many are needed.
+    /// The number of keys to keep.
     kept: usize,
     items: Vec<Sortable<'a, D::Record>>,
 }

@@ -11,7 +11,7 @@ pub(crate) trait Record: Clone + Debug + 'static {
     fn value_len(&self) -> usize;
 }
 
-/// What a [`Record`] has beside its value.
+/// The metadata of a [`Record`].
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Meta {
     pub(crate) create_revision: u64,
@@ -23,14 +23,14 @@ pub(crate) struct Meta {
 }
 
 impl Meta {
-    /// The most bytes of the encoding.
+    /// The maximum length of the encoding.
     pub(crate) const MAX_BYTES: usize = 40;
 
     /// Appends the numbers as varints. This is part of the layout in the host's map.
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
         encode_varint(self.create_revision, out);
-        // Mostly a small number, which takes few bytes. It is negative only in a damaged snapshot, which must not
-        // panic.
+        // The difference is usually small, and so takes few bytes. It is negative only in a damaged snapshot, which
+        // must not cause a panic.
         encode_varint(self.mod_revision.saturating_sub(self.create_revision), out);
         encode_varint(self.version, out);
         encode_varint(self.lease as u64, out);

@@ -14,15 +14,16 @@ use crate::snapshot::{End, Header, Item, Kind, StoredChange, StoredLease};
 /// The longest encoding of a length.
 const MAX_LENGTH_BYTES: usize = 10;
 
-/// What a restore has to remember of earlier items. It grows with the state.
+/// Temporary data that a restore keeps about earlier items. It can be as large as the state.
 pub(crate) trait Notes<D: Write> {
     /// Attaches a key to a lease that does not exist yet: the leases follow all keys.
     fn attach_early(&mut self, data: &mut D, lease: i64, key: &Key);
 
-    /// Remembers what a change has left under a key that changes again.
+    /// Remembers the record that a change has written, because a later change of the key needs it as its previous
+    /// record.
     fn keep(&mut self, data: &mut D, key: &Key, record: &D::Record);
 
-    /// Returns and forgets that.
+    /// Removes and returns the record that [`keep`](Self::keep) has remembered.
     fn take(&mut self, data: &mut D, key: &Key) -> Option<D::Record>;
 }
 

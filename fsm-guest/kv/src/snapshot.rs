@@ -67,7 +67,7 @@ pub(crate) struct StoredRecord {
     pub(crate) lease: i64,
 }
 
-/// The keys of a lease are those that name it.
+/// A lease. Its keys are not listed, because each key names its lease.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct StoredLease {
     #[prost(int64, tag = "1")]
@@ -88,12 +88,12 @@ pub(crate) struct StoredChange {
     pub(crate) key: Vec<u8>,
     #[prost(message, optional, tag = "3")]
     pub(crate) before: Option<StoredRecord>,
-    /// The state before is that after the change of the key that precedes this one.
+    /// The previous record is omitted: it is the result of the key's preceding change.
     #[prost(bool, tag = "4")]
     pub(crate) follows: bool,
     #[prost(message, optional, tag = "5")]
     pub(crate) after: Option<StoredRecord>,
-    /// The state after is the present one.
+    /// The new record is omitted: it is the key's current record.
     #[prost(bool, tag = "6")]
     pub(crate) is_current: bool,
 }
@@ -141,10 +141,10 @@ impl End {
     }
 }
 
-/// About the bytes of a small key in a snapshot.
+/// The estimated size of a small key in a snapshot.
 const BYTES_PER_KEY: usize = 128;
 
-/// Writes the snapshot of data that does not change meanwhile: what comes next.
+/// The position of a snapshot that is being written. The data must not change meanwhile.
 #[derive(Debug, Default)]
 pub(crate) enum Writer {
     #[default]
@@ -170,7 +170,8 @@ impl Writer {
         matches!(self, Self::Done)
     }
 
-    /// Appends what comes next, up to a length of `out`. Returns what follows.
+    /// Appends items until `out` reaches the length `goal` or this part of the snapshot ends. Returns the next
+    /// position.
     fn append_part(&self, data: &impl Read, goal: usize, out: &mut Vec<u8>) -> Self {
         let head = data.head();
         match self {
@@ -251,6 +252,6 @@ fn stored_change<D: Read>(data: &D, oldest: u64, change: &Change<D::Record>) -> 
 
 fn put(out: &mut Vec<u8>, kind: Kind) {
     let item = Item { kind: Some(kind) };
-    // A vector grows, so there is always room.
+    // Encoding fails only if the buffer is full, which a `Vec` never is.
     let _ = item.encode_length_delimited(out);
 }

@@ -41,7 +41,7 @@ pub(crate) fn read(data: &impl Read, request: &TxnRequest) -> Result<TxnResponse
     Execution::new(data, request).run(&mut Reading(data), request)
 }
 
-/// What the operations of a transaction work on.
+/// The data on which the operations of a transaction run.
 trait Target {
     fn data(&self) -> &impl Read;
     fn put(&mut self, request: &PutRequest) -> Result<PutResponse, Refusal>;
@@ -73,7 +73,7 @@ impl<D: Write> Target for Writing<'_, D> {
     }
 }
 
-/// Refuses what would change a key.
+/// A [`Target`] that refuses all writes.
 struct Reading<'a, D>(&'a D);
 
 impl<D: Read> Target for Reading<'_, D> {
@@ -99,8 +99,9 @@ impl<D: Read> Target for Reading<'_, D> {
 }
 
 struct Execution {
-    /// Whether the comparisons hold, for each transaction in the order in which they run. All see the state
-    /// before the first write. An invalid one is only refused in its turn, after the operations before it.
+    /// The result of the comparisons of each nested transaction, in execution order. All comparisons see the state
+    /// before the first write. An invalid comparison is reported only when its transaction runs, so that errors of
+    /// earlier operations come first.
     decisions: VecDeque<Result<bool, Refusal>>,
     bytes_left: usize,
 }
@@ -179,8 +180,8 @@ impl Execution {
         })
     }
 
-    /// Counts the keys and values of a response. A range that was cut for its size is refused: a client
-    /// of a transaction cannot ask for the rest.
+    /// Counts the keys and values of a response towards the size limit. Refuses a range that was truncated for its
+    /// size, because the client of a transaction cannot ask for the rest.
     fn take_room(&mut self, request: &Operation, response: &Outcome) -> Result<(), Refusal> {
         let kvs = match response {
             Outcome::Range(response) => &response.kvs[..],
@@ -234,8 +235,8 @@ fn holds<D: Read>(data: &D, compare: &Compare) -> Result<bool, Refusal> {
     Ok(pairs.all(|(_, record)| holds(Some(&record))))
 }
 
-/// The stored side of a comparison against the given one. `None`: a missing key has no value, so no
-/// comparison of it holds.
+/// Compares the stored value with the one in the request. `None` for the value of a missing key, for which no
+/// comparison holds.
 fn order<D: Read>(
     data: &D,
     record: Option<&D::Record>,

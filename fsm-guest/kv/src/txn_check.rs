@@ -1,4 +1,4 @@
-//! What makes a transaction invalid, whatever the state.
+//! Validates a transaction without reading the state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -49,7 +49,7 @@ fn check_operations(request: &TxnRequest, max: usize) -> Result<(), Refusal> {
 #[derive(Debug, Default)]
 struct Writes {
     puts: BTreeSet<Vec<u8>>,
-    /// Deleted ranges that do not overlap: first key and end, which is missing where there is none.
+    /// Disjoint deleted ranges, from the first key to the exclusive end. `None` is an unbounded end.
     deletes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
 
@@ -119,7 +119,7 @@ impl Writes {
         Ok(())
     }
 
-    /// Adds a deleted range to those that overlap it.
+    /// Adds a deleted range, and merges it with the ranges that overlap it.
     fn join(&mut self, mut start: Vec<u8>, mut end: Option<Vec<u8>>) {
         if end.as_ref().is_some_and(|end| *end <= start) {
             return;

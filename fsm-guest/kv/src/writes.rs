@@ -96,7 +96,7 @@ pub(crate) fn add(data: &mut impl Write, step: Step, request: &Add) -> Result<Ad
     Ok(Added { value })
 }
 
-/// Follows each change of a key: moves the revision, and adds the change to the history.
+/// Records the change of a key: advances the revision, and appends the change to the history.
 pub(crate) fn note<D: Write>(
     data: &mut D,
     revision: u64,
@@ -113,7 +113,7 @@ pub(crate) fn note<D: Write>(
     });
 }
 
-/// Checks what does not depend on the state.
+/// Validates the parts of a request that do not depend on the state.
 pub(crate) fn check_put(request: &PutRequest) -> Result<(), Refusal> {
     if request.key.is_empty() {
         return Err(Refusal::KeyNotProvided);

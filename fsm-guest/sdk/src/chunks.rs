@@ -16,7 +16,7 @@ pub trait Records: 'static {
 pub struct Chunks<R> {
     records: R,
     buffer: Vec<u8>,
-    /// Number of bytes of the buffer that were returned.
+    /// The number of bytes of the buffer that were already returned.
     given: usize,
 }
 

@@ -180,7 +180,7 @@ pub(crate) fn read<T: DeserializeOwned>(what: &str, json: &[u8]) -> Result<T, Fa
     })
 }
 
-/// A trap is the only way to undo a command after it has changed the state.
+/// Panics if the value cannot be encoded. The command has already changed the state, and only a trap undoes that.
 pub(crate) fn write(value: &impl Serialize) -> Vec<u8> {
     match serde_json::to_vec(value) {
         Ok(json) => json,

@@ -1,11 +1,11 @@
-//! Where reading a state failed: postcard itself tells neither the type nor the field.
+//! Finds the type and the field at which decoding a state failed. postcard's errors name neither.
 
 use serde::de::value::Error as Unread;
 use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
 use serde::forward_to_deserialize_any;
 use serde_path_to_error::Segment;
 
-/// The error of postcard with the type and the field at which it came.
+/// Describes a decoding error of postcard, with the type and the field at which it occurred.
 pub(crate) fn located<S: DeserializeOwned>(snapshot: &[u8], error: &postcard::Error) -> String {
     let mut decoder = postcard::Deserializer::from_bytes(snapshot);
     let again = serde_path_to_error::deserialize::<_, S>(&mut decoder);
@@ -22,10 +22,11 @@ pub(crate) fn located<S: DeserializeOwned>(snapshot: &[u8], error: &postcard::Er
     format!("{field}{state}: {error}{hint}")
 }
 
-/// `field of `, if the state has fields. Postcard writes no names, so the path begins with the number of the field.
+/// Returns `NAME of ` for the failed field, if the state is a struct. postcard stores no names, so the path starts with
+/// the field's position.
 fn field<S: DeserializeOwned>(path: &serde_path_to_error::Path) -> String {
     let mut names: &[&str] = &[];
-    // Fails after the type has told its fields.
+    // This always fails, but only after the type has passed its field names.
     let _ = S::deserialize(Fields(&mut names));
     match path.iter().next() {
         Some(Segment::Seq { index }) => names
@@ -35,7 +36,7 @@ fn field<S: DeserializeOwned>(path: &serde_path_to_error::Path) -> String {
     }
 }
 
-/// Asks a type for the names of its fields, and reads nothing.
+/// A deserializer that only records the field names of a struct.
 struct Fields<'a>(&'a mut &'static [&'static str]);
 
 impl<'de> Deserializer<'de> for Fields<'_> {

@@ -129,7 +129,7 @@ fn bad(what: impl fmt::Display) -> Failure {
     }
 }
 
-/// The remaining expected bytes. Compares them with the encoded state without storing that.
+/// The snapshot's remaining bytes. The encoder's output is compared with them as it is produced, and not stored.
 struct Expected<'a>(&'a [u8]);
 
 impl Flavor for Expected<'_> {

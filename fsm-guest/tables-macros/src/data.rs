@@ -6,7 +6,7 @@ use syn::{Attribute, Fields, Item, Result, parse_quote};
 
 use crate::misplaced;
 
-/// Puts the derives before the author's attributes, which may be theirs.
+/// Inserts the derives first, because the author's `#[serde(..)]` attributes must follow the derive that defines them.
 pub(crate) fn derive(attributes: &mut Vec<Attribute>) {
     let derives: [Attribute; 3] = [
         parse_quote!(#[derive(
@@ -28,7 +28,8 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
                 Fields::Unnamed(fields) if fields.unnamed.len() == 1 => Some(&fields.unnamed[0].ty),
                 _ => None,
             };
-            // With a lifetime, a bound that does not hold is no error until the type is used in a key.
+            // `for<'a>` defers the check of the bound, so a newtype that cannot be a key is an error only when it is
+            // used as one.
             let bound = quote!(where for<'a> #inner: ::rkv_tables::KeyPart);
             let pack = quote!(::rkv_tables::KeyPart::pack(&self.0, key));
             (&it.ident, &it.generics, inner.map(|_| (bound, pack)))

@@ -68,7 +68,7 @@ pub fn data(options: TokenStream, item: TokenStream) -> TokenStream {
     after(&item, expanded)
 }
 
-/// The item stays after an error, so that its uses cause no further ones.
+/// Emits the item even after an error, so that code that uses the item causes no further errors.
 fn after(item: &Item, expanded: Result<Tokens>) -> TokenStream {
     let expanded = expanded.unwrap_or_else(Error::into_compile_error);
     quote!(#item #expanded).into()
@@ -78,7 +78,7 @@ fn misplaced<T>(tokens: impl ToTokens, message: impl std::fmt::Display) -> Resul
     Err(Error::new_spanned(tokens, message))
 }
 
-/// A name as it is stored, and as paths have it.
+/// The name of an identifier as it is stored and as it appears in URLs.
 fn name_of(ident: &Ident) -> Result<String> {
     let name = ident.unraw().to_string();
     match name.is_ascii() {

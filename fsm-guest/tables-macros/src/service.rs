@@ -120,7 +120,7 @@ pub(crate) fn expand(options: TokenStream, block: &mut ItemImpl) -> Result<Token
     })
 }
 
-/// Returns a function as it is, and removes the attributes of its parameters that Rust does not know.
+/// Removes the parameter attributes that only this macro understands. Returns the function as it was before.
 fn take_attributes(function: &mut ImplItemFn) -> ImplItemFn {
     let whole = function.clone();
     for parameter in &mut function.sig.inputs {
@@ -151,7 +151,7 @@ fn is_command(signature: &Signature) -> Result<bool> {
     misplaced(first, FIRST_PARAMETER)
 }
 
-/// The `Call` of a function. Adds the type of its arguments to `structs`.
+/// Generates the `Call` of a function, and appends the struct of its arguments to `structs`.
 fn call(
     service: &Type,
     function: &ImplItemFn,

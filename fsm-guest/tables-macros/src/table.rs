@@ -13,7 +13,7 @@ use syn::{
 
 use crate::{constant, data, misplaced, name_of};
 
-/// The most fields of a key or an index, as in `rkv_tables::Prefix`.
+/// The maximum number of fields in a key or an index. `rkv_tables::Prefix` is implemented for tuples up to this size.
 const MAX_PARTS: usize = 5;
 
 const MARKS: [&str; 4] = ["key", "index", "unique", "timer"];
@@ -273,7 +273,8 @@ impl Table {
     }
 }
 
-/// The stored names of some fields, the tuple of their types, and the statements that append them to `key`.
+/// Returns the stored names of `fields`, the tuple of their types, and the statements that append their values to
+/// `key`.
 fn parts(fields: &[Field]) -> (TokenStream, TokenStream, TokenStream) {
     let names = fields.iter().map(|field| &field.stored);
     let types = fields.iter().map(|it| optional(&it.ty).unwrap_or(&it.ty));
@@ -327,8 +328,8 @@ fn timer_of(mark: &Attribute, field: &Field) -> Result<Path> {
     mark.parse_args().map_err(|_| Error::new_spanned(mark, fix))
 }
 
-/// The name of `#[serde(rename)]`. Refuses the options with which a row could lack a field, or hold another type than the
-/// schema says.
+/// The name under which a field is stored, which `#[serde(rename)]` can set. Rejects serde options that would omit the
+/// field, or store another type than the schema says.
 fn stored_name(field: &syn::Field) -> Result<Option<String>> {
     let mut name = None;
     for attribute in field.attrs.iter().filter(|it| it.path().is_ident("serde")) {

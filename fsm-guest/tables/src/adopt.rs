@@ -1,4 +1,5 @@
-//! An activation: compares the module's tables with the stored ones, and refuses or starts what the change needs.
+//! Activation of a service: compares the module's tables with the stored ones, and either refuses the module or starts
+//! the jobs that migrate the rows.
 
 use std::collections::BTreeSet;
 
@@ -15,13 +16,13 @@ use crate::shape::Fields;
 use crate::timers::Timers;
 use crate::{Result, refuse, row, schema};
 
-/// The rows that an activation works on by itself. Commands wait for that.
+/// The number of rows that the activation itself migrates, while commands wait. Larger jobs run in the background.
 const AT_ONCE: u64 = 10_000;
 
-/// The rows on which an activation tries a conversion.
+/// The number of rows on which an activation tests a conversion.
 const TRIED_ROWS: usize = 1_000;
 
-/// The host cuts a refusal off at 1 KiB.
+/// The host truncates the message of a refusal at 1 KiB.
 const MAX_REASONS_BYTES: usize = 960;
 
 struct Adoption<'a> {
@@ -29,7 +30,7 @@ struct Adoption<'a> {
     now: &'a Context,
     definition: &'static Definition,
     catalog: Catalog,
-    /// For people: what is done, and why it cannot be.
+    /// Messages for the user: the changes that the activation makes, and the reasons for refusing it.
     changes: Vec<String>,
     reasons: Vec<String>,
 }
@@ -68,7 +69,7 @@ pub(crate) fn adopt(map: &mut Map, now: &Context, definition: &'static Definitio
     Ok(())
 }
 
-/// The reasons in one line. Those that do not fit are logged.
+/// Joins the reasons into one line, and logs the reasons that do not fit.
 fn all_of(reasons: &[String]) -> String {
     let mut line = reasons[0].clone();
     for (at, reason) in reasons.iter().enumerate().skip(1) {
@@ -83,7 +84,7 @@ fn all_of(reasons: &[String]) -> String {
 }
 
 impl Adoption<'_> {
-    /// Deals with the tables that the module does not list.
+    /// Deletes the tables in the module's `drop(..)`, and marks other tables that the module does not list as unused.
     fn leave_tables(&mut self, shapes: &mut Shapes) {
         let mut names = BTreeSet::new();
         let listed = self.definition.tables.iter().map(|it| &it.layout.name);
@@ -162,7 +163,7 @@ impl Adoption<'_> {
         }
     }
 
-    /// Removes the indexes whose entries would not be those of the module.
+    /// Removes each stored index that the module no longer declares, or declares with other fields or types.
     fn remove_indexes(&mut self, layout: &Layout, fields: &Fields, stored: &mut Stored) {
         let is_kept = |name: &String, old: &StoredIndex| {
             let is_same = |new: &IndexInfo| new.name == name && new.fields == old.fields;
@@ -190,13 +191,14 @@ impl Adoption<'_> {
             let default = default.unwrap_or_else(|| "null".to_owned());
             job.carried.insert(name.clone(), default);
         }
-        // Before the indexes that wait for it.
+        // The conversion goes first, because the table's indexes are built only after it.
         self.catalog.jobs.insert(0, job);
         stored.version = version;
         stored.former = std::mem::replace(&mut stored.columns, Columns::new(fields));
     }
 
-    /// Refuses a function for a conversion that changes the key or an indexed field of one of the next rows.
+    /// Tests the conversion on the next rows, and refuses the module if the conversion changes a key or an indexed
+    /// field.
     fn try_conversion(&mut self, table: &TableInfo, stored: &Stored) {
         let name = table.layout.name;
         let mut jobs = self.catalog.jobs.iter_mut();
@@ -249,7 +251,8 @@ impl Adoption<'_> {
         }
     }
 
-    /// Finishes the index, because uniqueness is never half enforced.
+    /// Returns why the index cannot be unique. Finishes building it first, because a partial index cannot enforce
+    /// uniqueness.
     fn why_not_unique(&mut self, layout: &Layout, index: &IndexInfo) -> Option<String> {
         let place = self.place(layout).clone();
         let id = place.indexes[index.name];
@@ -276,7 +279,8 @@ impl Adoption<'_> {
         None
     }
 
-    /// Does the small jobs at once, so that a small table is never seen half done.
+    /// Completes small jobs during the activation, so that clients never see a small table half migrated. Queues the
+    /// others.
     fn start_jobs(&mut self) {
         let (mut left, mut at) = (AT_ONCE, 0);
         while let Some(job) = self.catalog.jobs.get(at) {
@@ -287,7 +291,7 @@ impl Adoption<'_> {
                 Kind::Convert => true,
             };
             let rows = self.map.count(&job.rest(&self.catalog), left + 1);
-            // One that has failed would prevent every activation that does not mend it.
+            // A failed job would trap again here, and so fail every activation that does not fix it.
             if is_ready && rows <= left && job.state != State::Failed {
                 left -= rows;
                 jobs::finish(self.map, self.now, self.definition, &mut self.catalog, at);
@@ -300,13 +304,13 @@ impl Adoption<'_> {
     }
 }
 
-/// The fields of the key and of the indexes.
+/// The fields of the key and of the indexes, which a conversion must not change.
 fn carried(stored: &Stored) -> impl Iterator<Item = &String> {
     let indexed = stored.indexes.values().flat_map(|index| &index.fields);
     stored.key.iter().chain(indexed)
 }
 
-/// Whether these fields of the module read all values of the stored ones.
+/// Whether the module's types for the fields `names` can read every stored value of those fields.
 fn are_read(names: &[String], fields: &Fields, columns: &Columns) -> bool {
     names.iter().all(|name| {
         let both = fields.get(name).zip(columns.get(name));

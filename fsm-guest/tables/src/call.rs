@@ -14,10 +14,10 @@ use crate::failure::MALFORMED;
 use crate::layout::json;
 use crate::{Result, refuse};
 
-/// What a message quotes of a client's text, in characters.
+/// The maximum number of characters of a client's input that an error message quotes.
 const MAX_QUOTED: usize = 200;
 
-/// The beginning of a text, in one line.
+/// Shortens a text to one line of limited length.
 pub(crate) fn brief(text: &str) -> String {
     let line = |char: char| if char.is_control() { ' ' } else { char };
     text.chars().take(MAX_QUOTED).map(line).collect()
@@ -61,7 +61,7 @@ impl<'a> Visitor<'a> for OneName {
     }
 }
 
-/// The function that a message names, and its arguments. `what` is `command` or `query`.
+/// Finds the function that a message names, and returns it with its arguments. `what` is `command` or `query`.
 pub(crate) fn find<'a, Run>(
     calls: &'static [Call<Run>],
     what: &str,
@@ -85,11 +85,11 @@ fn list(names: &[&str]) -> String {
     }
 }
 
-/// Reads the arguments of the function `name`. Refuses a field that no type has, at any depth.
+/// Parses the arguments of the function `name`. Refuses unknown fields at any depth.
 ///
 /// # Errors
 ///
-/// [`MALFORMED`], with the argument that is wrong and the names of all.
+/// [`MALFORMED`]. The message names the invalid argument, and lists all arguments.
 pub fn arguments<A: DeserializeOwned + JsonSchema>(name: &str, json: &str) -> Result<A> {
     let (reader, mut unknown) = (|| serde_json::Deserializer::from_str(json), None);
     let note = |path: serde_ignored::Path<'_>| unknown = Some(path.to_string());
@@ -105,7 +105,7 @@ pub fn arguments<A: DeserializeOwned + JsonSchema>(name: &str, json: &str) -> Re
     let properties = schema.get("properties").and_then(Value::as_object);
     let names = properties.into_iter().flat_map(|it| it.keys());
     let names: Vec<&str> = names.map(String::as_str).collect();
-    // A place in the arguments is not one in what the client has sent.
+    // Drop serde's line and column: they count from the start of the arguments, not of the client's message.
     let reason = brief(reason.rsplit_once(" at line ").map_or(&reason, |it| it.0));
     let names = list(&names);
     refuse(
@@ -114,16 +114,16 @@ pub fn arguments<A: DeserializeOwned + JsonSchema>(name: &str, json: &str) -> Re
     )
 }
 
-/// What a command or query returns.
+/// The return type of a command or query.
 #[diagnostic::on_unimplemented(
     message = "a command or query returns `Result<T>`, not `{Self}`",
     note = "write `-> Result<{Self}>`, and wrap the value in `Ok`"
 )]
 pub trait Outcome {
-    /// What the client gets.
+    /// The value that the client receives.
     type Value;
 
-    /// Itself.
+    /// Converts the return value to a `Result`.
     ///
     /// # Errors
     ///
@@ -139,7 +139,7 @@ impl<T> Outcome for Result<T> {
     }
 }
 
-/// A result as JSON.
+/// Encodes the result of a function as JSON.
 ///
 /// # Errors
 ///

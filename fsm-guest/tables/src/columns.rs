@@ -1,4 +1,4 @@
-//! What the stored rows of a table may hold, and whether a struct reads all of that.
+//! Records which fields the stored rows of a table can have, and checks whether a new struct can read them.
 
 use std::collections::BTreeMap;
 
@@ -7,24 +7,24 @@ use serde::{Deserialize, Serialize};
 use crate::call::brief;
 use crate::shape::{Field, Fields};
 
-/// What all modules so far have declared.
+/// The tables that all modules so far have declared, and the calls of the latest module.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Shapes {
     pub(crate) tables: BTreeMap<String, Stored>,
-    /// The arguments of the last module's commands and queries, as in `command hold`.
+    /// The arguments of each command and query of the latest module, under a name such as `command hold`.
     pub(crate) calls: BTreeMap<String, Fields>,
 }
 
-/// A table as it is stored.
+/// The stored definition of a table.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub(crate) struct Stored {
     pub(crate) version: u32,
     pub(crate) key: Vec<String>,
     pub(crate) columns: Columns,
-    /// Those of the version before.
+    /// The columns of the table's previous version.
     pub(crate) former: Columns,
     pub(crate) indexes: BTreeMap<String, StoredIndex>,
-    /// Whether the last module has the table.
+    /// Whether the latest module declares the table.
     pub(crate) is_used: bool,
 }
 
@@ -34,21 +34,21 @@ pub(crate) struct StoredIndex {
     pub(crate) unique: bool,
 }
 
-/// The fields that rows may have, also those that were removed.
+/// The fields that stored rows can have, including fields that a later module has removed.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub(crate) struct Columns(BTreeMap<String, Column>);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Column {
     field: Field,
-    /// Whether each module that has written rows had it.
+    /// Whether every module that has written rows had this field.
     is_in_all_rows: bool,
-    /// Whether the last one has it.
+    /// Whether the latest module has this field.
     is_used: bool,
 }
 
 impl Columns {
-    /// Those of a table whose rows are all written with these fields.
+    /// The columns of a table in which every row has exactly these fields.
     pub(crate) fn new(fields: &Fields) -> Self {
         let column = |field: &Field| Column {
             field: field.clone(),
@@ -85,20 +85,20 @@ impl Columns {
         reasons.collect()
     }
 
-    /// The fields that no module has had.
+    /// The names in `fields` that no earlier module had.
     pub(crate) fn added<'a>(&self, fields: &'a Fields) -> Vec<&'a str> {
         let names = fields.keys().filter(|name| !self.0.contains_key(*name));
         names.map(String::as_str).collect()
     }
 
-    /// The fields of the last module that these lack.
+    /// The fields of the latest module that are missing from `fields`.
     pub(crate) fn removed(&self, fields: &Fields) -> Vec<&str> {
         let used = self.0.iter().filter(|(_, column)| column.is_used);
         let names = used.filter(|(name, _)| !fields.contains_key(*name));
         names.map(|(name, _)| name.as_str()).collect()
     }
 
-    /// Notes that rows are written with these fields from now on. Returns the names of all others.
+    /// Records that new rows have these fields. Returns the names of the other fields, which old rows may still have.
     pub(crate) fn take_on(&mut self, fields: &Fields) -> Vec<String> {
         for (name, mut new) in Self::new(fields).0 {
             new.is_in_all_rows = self.0.get(&name).is_some_and(|old| old.is_in_all_rows);
@@ -114,7 +114,7 @@ impl Columns {
     }
 }
 
-/// What the clients of the last module could send, and this one would refuse.
+/// Warnings about calls that the latest module accepted and the new module would refuse.
 pub(crate) fn broken_calls(
     old: &BTreeMap<String, Fields>,
     new: &BTreeMap<String, Fields>,

@@ -18,7 +18,8 @@ pub(crate) enum Access<'a> {
     Write(&'a mut Map),
 }
 
-/// The tables of a service at one moment. A query gets it, and a command's [`Tx`](crate::Tx) is one, too.
+/// A consistent, read-only view of a service's tables. Queries receive a `Db`, and a command's [`Tx`](crate::Tx)
+/// dereferences to one.
 ///
 /// Using a table that the service does not list panics.
 #[derive(Debug)]
@@ -90,19 +91,19 @@ impl<'a> Db<'a> {
         Steady(self.now.steady_ms)
     }
 
-    /// The user who calls. Empty without a login, and in a timer.
+    /// The name of the calling user. Empty without a login, and in a timer.
     #[must_use]
     pub fn caller(&self) -> String {
         self.now.caller.clone().unwrap_or_default()
     }
 
-    /// All that is known of the call: also the wall clock, the log index and a seed for random numbers.
+    /// The full context of the call, including the wall clock, the log index and a seed for random numbers.
     #[must_use]
     pub fn context(&self) -> &Context {
         self.now
     }
 
-    /// What the service uses of its quota.
+    /// The service's quota, and how much of it is used.
     #[must_use]
     pub fn usage(&self) -> Space {
         self.map().usage()
@@ -131,7 +132,7 @@ impl<'a> Db<'a> {
         tuple
     }
 
-    /// Reads a stored row, which may be of the version before.
+    /// Decodes a stored row, and converts it if it has the table's previous version.
     pub(crate) fn decode<T: Table>(&self, stored: &[u8]) -> T {
         match self.catalog.conversion(T::LAYOUT.name) {
             Some(job) if !row::is_current(T::LAYOUT, stored) => {

@@ -1,4 +1,4 @@
-//! What the macros say about tables and services.
+//! The descriptions of tables and services that the macros generate.
 
 use std::any::TypeId;
 use std::fmt;
@@ -14,12 +14,12 @@ use crate::{Db, Result, Tx, timers};
 /// Returns the schema of a type.
 pub(crate) type Describe = fn(&mut SchemaGenerator) -> Schema;
 
-/// The schema of a type, which may be a reference.
+/// The schema of a type, or a `$ref` to it.
 pub fn referenced<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
     generator.subschema_for::<T>()
 }
 
-/// The schema of a type itself.
+/// The schema of a type, never a `$ref`.
 pub fn inline<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
     T::json_schema(generator)
 }
@@ -41,60 +41,60 @@ pub trait Table: Serialize + DeserializeOwned + JsonSchema + 'static {
     const FORMER: Option<Former<Self>>;
     #[doc(hidden)]
     fn pack_key(&self, key: &mut Vec<u8>);
-    /// `None` if the row has no entry.
+    /// Appends the row's values for an index. Returns `None` if the row is not in that index.
     #[doc(hidden)]
     fn pack_index(&self, index: usize, values: &mut Vec<u8>) -> Option<()>;
-    /// Clears the field of a timer.
+    /// Clears the field of a timer, and returns the timer's function.
     #[doc(hidden)]
     fn disarm(&mut self, index: usize) -> Option<Timer<Self>>;
 }
 
-/// A table as it is declared. Fields have their stored names.
+/// The declaration of a table. Fields are listed by their stored names.
 #[derive(Debug)]
 pub struct Layout {
-    /// Its name.
+    /// The name of the table.
     pub name: &'static str,
-    /// From 1.
+    /// The version of the table, starting at 1.
     pub version: u32,
     /// The fields of the key.
     pub key: &'static [&'static str],
-    /// With the timers.
+    /// The indexes, including those of timers.
     pub indexes: &'static [IndexInfo],
     /// Whether each write is an event.
     pub emits_changes: bool,
 }
 
-/// An index as it is declared.
+/// The declaration of an index.
 #[derive(Debug, Serialize)]
 pub struct IndexInfo {
-    /// Its name.
+    /// The name of the index.
     #[serde(skip)]
     pub name: &'static str,
-    /// What it sorts by.
+    /// The fields that the index sorts by.
     pub fields: &'static [&'static str],
-    /// Whether two rows must differ in these.
+    /// Whether no two rows may have the same values in these fields.
     pub unique: bool,
-    /// Whether a function is called at the time in its field.
+    /// Whether the index is a timer: its field is a time at which a function is called.
     pub timer: bool,
 }
 
-/// The rows of the version before.
+/// How to read rows of the table's previous version.
 #[derive(Debug)]
 pub struct Former<T> {
-    /// Their type.
+    /// The schema of the previous row type.
     pub describe: Describe,
-    /// Reads one, and converts it.
+    /// Decodes a row of the previous version, and converts it.
     pub read: fn(&[u8]) -> serde_json::Result<T>,
 }
 
-/// A table without its type.
+/// A table with its row type erased.
 #[derive(Debug)]
 pub struct TableInfo {
     pub(crate) layout: &'static Layout,
     pub(crate) type_id: fn() -> TypeId,
     pub(crate) describe: Describe,
     pub(crate) describe_former: Option<Describe>,
-    /// What a stored row has in each index.
+    /// Computes a stored row's values for each index.
     pub(crate) values: fn(&Db<'_>, &[u8]) -> Values,
     pub(crate) convert: fn(&[u8], &Carried) -> row::Converted,
     /// Runs a timer for a stored row.
@@ -102,7 +102,7 @@ pub struct TableInfo {
 }
 
 impl TableInfo {
-    /// That of a type.
+    /// Describes the table whose rows are `T`.
     #[must_use]
     pub const fn of<T: Table>() -> Self {
         Self {
@@ -123,33 +123,33 @@ impl TableInfo {
 /// A command or query.
 #[derive(Debug)]
 pub struct Call<Run> {
-    /// That of its function.
+    /// The name of the function.
     pub name: &'static str,
     /// The function's documentation.
     pub doc: &'static str,
-    /// An object.
+    /// The schema of the arguments, which are one JSON object.
     pub arguments: Describe,
-    /// What it returns.
+    /// The schema of the result.
     pub result: Describe,
-    /// From the arguments as JSON to the result as JSON.
+    /// Parses the JSON arguments, calls the function, and encodes its result as JSON.
     pub run: Run,
 }
 
 type Command = Call<fn(&mut Tx<'_>, &str) -> Result<Vec<u8>>>;
 type Query = Call<fn(&Db<'_>, &str) -> Result<Vec<u8>>>;
 
-/// A service as it is declared.
+/// The declaration of a service.
 #[derive(Debug)]
 pub struct Definition {
-    /// All versions have the same.
+    /// The name of the service, which must be the same in all versions.
     pub name: &'static str,
-    /// That of its package.
+    /// The version of the Cargo package.
     pub version: &'static str,
-    /// Beside that of tables.
+    /// The protocols that the service supports in addition to the protocol of tables.
     pub protocols: &'static [&'static str],
     /// The tables that it uses.
     pub tables: &'static [TableInfo],
-    /// The names of those whose rows are deleted.
+    /// The names of the tables that an activation deletes.
     pub dropped: &'static [&'static str],
     /// Its commands.
     pub commands: &'static [Command],
@@ -175,8 +175,8 @@ pub trait Service: 'static {
     const DEFINITION: &'static Definition;
 }
 
-/// An order of the rows `T`, by fields with the types of the tuple `Key`. A table has a constant for each: `BY_KEY`, and
-/// `BY_` with the name of an index.
+/// An index of the rows `T`, sorted by fields whose types are the tuple `Key`. A table has a constant for each index:
+/// `BY_KEY`, and `BY_` followed by the name of the index.
 pub struct Index<T, Key> {
     /// `None` for the table's own key.
     pub(crate) position: Option<usize>,
@@ -198,7 +198,7 @@ impl<T, Key> fmt::Debug for Index<T, Key> {
     }
 }
 
-/// A kind of events, whose data is a `T`. A service has a constant for each.
+/// A kind of event whose data is a `T`. A service has a constant for each kind.
 #[derive(Debug)]
 pub struct Event<T> {
     pub(crate) name: &'static str,

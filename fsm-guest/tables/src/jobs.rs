@@ -1,4 +1,4 @@
-//! Work on all rows of a table or all entries of an index, in steps between commands.
+//! Background jobs, which visit all rows of a table or all entries of an index in small steps between commands.
 
 use rkv_fsm::stored::{Map, Span};
 use rkv_fsm::{Context, log};
@@ -10,15 +10,15 @@ use crate::layout::Catalog;
 use crate::row::{self, Carried};
 use crate::{Cursor, Tx};
 
-/// The most that a step reads.
+/// The maximum number of rows, and of bytes, that one step reads.
 const STEP_ROWS: u32 = 1_000;
 const STEP_BYTES: u32 = 1 << 20;
 
-/// The time between two steps, and between two looks at a full quota.
+/// The pause between two steps, and the pause before a full quota is checked again.
 const PAUSE_MS: u64 = 50;
 const FULL_PAUSE_MS: u64 = 5_000;
 
-/// The rows of the next step: fewer after a trap.
+/// The number of rows in the next step. It drops after a trap, and doubles after a success.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Pace(u32);
 
@@ -47,7 +47,7 @@ impl Pace {
 pub(crate) enum Kind {
     /// Adds the entries of an index.
     Build,
-    /// Rewrites the rows of the version before.
+    /// Rewrites the rows of the table's previous version.
     Convert,
     /// Deletes a table or an index.
     Delete,
@@ -56,15 +56,15 @@ pub(crate) enum Kind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum State {
-    /// It has the next step.
+    /// The job runs the next step.
     Running,
     /// Another job comes first.
     Queued,
-    /// Nine tenths of the quota are used.
+    /// The job is paused, because 90 % of the quota is used.
     Full,
-    /// The active module does not have its table.
+    /// The active module does not declare the job's table.
     Unused,
-    /// It has trapped on one row, and waits for the next activation.
+    /// The job has trapped on a single row, and waits for the next activation.
     Failed,
 }
 
@@ -74,10 +74,10 @@ pub(crate) struct Job {
     pub(crate) table: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) index: Option<String>,
-    /// The number of the table or index that it writes.
+    /// The id of the table or index that the job writes.
     pub(crate) id: u32,
     pub(crate) state: State,
-    /// The rows or entries so far, and the key of the last one.
+    /// The number of rows or entries visited so far, and the key of the last one.
     rows: u64,
     pub(crate) after: Option<Cursor>,
     pace: Pace,
@@ -100,7 +100,7 @@ impl Job {
         }
     }
 
-    /// The keys that it has yet to read.
+    /// The span of keys that the job has not read yet.
     pub(crate) fn rest(&self, catalog: &Catalog) -> Span {
         let all = span_of(&numbered(match self.kind {
             Kind::Build => catalog.tables[&self.table].id,
@@ -112,7 +112,7 @@ impl Job {
         }
     }
 
-    /// Returns whether there are more rows.
+    /// Runs one step. Returns whether more rows are left.
     fn step(&mut self, tx: &mut Tx<'_>) -> bool {
         let rest = self.rest(tx.catalog);
         let page = tx.map().page(&rest, false, self.pace.0, STEP_BYTES);
@@ -146,7 +146,7 @@ impl Job {
     }
 }
 
-/// Gives each job its state, and sets the time of the next step.
+/// Updates the state of each job, and schedules the next step.
 pub(crate) fn plan(map: &Map, now: &Context, definition: &Definition, catalog: &mut Catalog) {
     let space = map.usage();
     let is_full = space.used_bytes > space.quota_bytes / 10 * 9;
@@ -154,7 +154,8 @@ pub(crate) fn plan(map: &Map, now: &Context, definition: &Definition, catalog: &
     for at in 0..catalog.jobs.len() {
         let job = &catalog.jobs[at];
         let grows = job.kind != Kind::Delete;
-        // So no entry depends on the author's function for a conversion, which the next module may change.
+        // Build an index only after the conversion of its table. Otherwise its entries would depend on the author's
+        // conversion function, which the next module may change.
         let is_early = job.kind == Kind::Build && catalog.conversion(&job.table).is_some();
         catalog.jobs[at].state = if job.state == State::Failed {
             State::Failed
@@ -178,7 +179,7 @@ fn running(catalog: &Catalog) -> Option<usize> {
     jobs.position(|job| job.state == State::Running)
 }
 
-/// Does a step of the job that runs.
+/// Runs one step of the running job.
 pub(crate) fn step(
     map: &mut Map,
     now: &Context,
@@ -194,7 +195,7 @@ pub(crate) fn step(
     }
 }
 
-/// Does all the rest of a job. Its table must be one of the module's, unless it is deleted.
+/// Runs a job to completion. Unless the job deletes, the active module must declare its table.
 pub(crate) fn finish(
     map: &mut Map,
     now: &Context,
@@ -208,7 +209,7 @@ pub(crate) fn finish(
     catalog.jobs.remove(at);
 }
 
-/// Follows a trap in a step.
+/// Halves the step size after a trap. If the step had only one row, marks the job as failed.
 pub(crate) fn slow_down(catalog: &mut Catalog) {
     let Some(job) = running(catalog).map(|at| &mut catalog.jobs[at]) else {
         return;

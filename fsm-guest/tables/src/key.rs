@@ -1,18 +1,18 @@
-//! Keys as FoundationDB's tuples, whose bytes are in the order of their values.
+//! Encodes keys as FoundationDB tuples, whose bytes sort in the same order as their values.
 
 use foundationdb_tuple::{PackResult, TupleDepth, TuplePack, TupleUnpack};
 use rkv_fsm::stored::Span;
 use serde::Serialize;
 use serde_json::Value;
 
-/// A type that a key or an index can have.
+/// A type that can be a field of a key or an index.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be part of a key; use an integer or a string",
     label = "not a key",
     note = "`bool` and `Steady` work too, and with `#[data]` a newtype of these or an enum without fields"
 )]
 pub trait KeyPart {
-    /// Appends it as one element of a tuple.
+    /// Appends the value to `key` as one element of a tuple.
     fn pack(&self, key: &mut Vec<u8>);
 }
 
@@ -36,7 +36,7 @@ impl KeyPart for String {
     }
 }
 
-/// Packs a variant without fields by the name that rows have for it.
+/// Packs an enum variant without fields as its serialized name.
 pub fn pack_variant(variant: &impl Serialize, key: &mut Vec<u8>) {
     match serde_json::to_value(variant) {
         Ok(Value::String(name)) => KeyPart::pack(&name, key),
@@ -44,10 +44,10 @@ pub fn pack_variant(variant: &impl Serialize, key: &mut Vec<u8>) {
     }
 }
 
-/// What can stand for a part of a key: the type itself, a reference to it, or `&str` for a `String`.
+/// A value that can be passed for a part of a key: the type itself, a reference to it, or `&str` for a `String`.
 #[diagnostic::on_unimplemented(message = "this part of the key is a `{Part}`, not a `{Self}`")]
 pub trait Like<Part> {
-    /// Appends it as that part.
+    /// Appends the value to `key` as a `Part`.
     fn pack_like(&self, key: &mut Vec<u8>);
 }
 
@@ -69,7 +69,7 @@ impl Like<String> for &str {
     }
 }
 
-/// The first parts of the tuple `Key`, after which `Rest` follows: `()`, one value, or a tuple of values.
+/// A prefix of the tuple `Key`: `()`, one value, or a tuple of values. `Rest` is the tuple of the remaining parts.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` does not fit the key `{Key}`",
     note = "pass the parts in the order of their fields: one as it is, several as a tuple"
@@ -79,13 +79,13 @@ pub trait Prefix<Key, Rest> {
     fn pack_prefix(&self, key: &mut Vec<u8>);
 }
 
-/// The parts of a key that a range can limit.
+/// A non-empty tuple of key parts. A range applies to its first part.
 #[diagnostic::on_unimplemented(
     message = "no part of the key is left for a range",
     note = "pass a shorter prefix to `find`"
 )]
 pub trait Parts {
-    /// The first of them.
+    /// The type of the first part.
     type First: KeyPart;
 }
 
@@ -127,19 +127,20 @@ several_parts! {
     [0 V A, 1 W B, 2 X C, 3 Y D, 4 Z E;]
 }
 
-/// The number of a table or index, with room for what follows.
+/// Starts a key with the id of a table or index, and reserves capacity for the rest.
 pub(crate) fn numbered(id: u32) -> Vec<u8> {
     let mut key = Vec::with_capacity(48);
     KeyPart::pack(&id, &mut key);
     key
 }
 
-/// The first key behind a tuple and all that begin with it. No element begins with 0xff, but a longer string can go on with it.
+/// The exclusive end of the keys that start with `tuple`. No element starts with 0xff, so 0xff sorts after every
+/// further element. It also excludes longer strings, in which 0xff follows an escaped zero byte.
 pub(crate) fn end_of(tuple: &[u8]) -> Vec<u8> {
     [tuple, &[0xff]].concat()
 }
 
-/// A tuple, and all that begin with it.
+/// The span of `tuple` and of all longer tuples that start with it.
 pub(crate) fn span_of(tuple: &[u8]) -> Span {
     Span::between(tuple, end_of(tuple))
 }
@@ -169,7 +170,7 @@ pub(crate) fn take(tuple: &mut &[u8]) -> Value {
     }
 }
 
-/// A tuple without its first elements.
+/// Skips the first `elements` elements of a tuple.
 pub(crate) fn skip(mut tuple: &[u8], elements: usize) -> &[u8] {
     (0..elements).for_each(|_| drop(take(&mut tuple)));
     tuple
@@ -180,7 +181,7 @@ pub(crate) fn to_json(mut tuple: &[u8]) -> Value {
     std::iter::from_fn(|| (!tuple.is_empty()).then(|| take(&mut tuple))).collect()
 }
 
-/// A tuple for a message.
+/// Formats a tuple for an error message.
 pub(crate) fn shown(tuple: &[u8]) -> String {
     crate::call::brief(&to_json(tuple).to_string())
 }

@@ -28,7 +28,7 @@ pub(crate) const SCHEMA: &[u8] = b"\x14\x02schema\0";
 pub(crate) const SHAPES: &[u8] = b"\x14\x02shapes\0";
 pub(crate) const TIMERS: &[u8] = b"\x14\x02timers\0";
 
-/// One of our own values, or its default.
+/// Reads one of the JSON values listed above, or returns the default if it is missing.
 pub(crate) fn read<T: DeserializeOwned + Default>(map: &Map, key: &[u8]) -> T {
     let parse = |bytes: Vec<u8>| {
         let value = serde_json::from_slice(&bytes);
@@ -37,33 +37,33 @@ pub(crate) fn read<T: DeserializeOwned + Default>(map: &Map, key: &[u8]) -> T {
     map.get(key).map(parse).unwrap_or_default()
 }
 
-/// A panic is the way to undo a call.
+/// Encodes a value as JSON. Panics if that fails, so that the host undoes the call.
 pub(crate) fn json(value: &impl Serialize) -> Vec<u8> {
     let json = serde_json::to_vec(value);
     json.unwrap_or_else(|error| panic!("a value cannot be written as JSON: {error}"))
 }
 
-/// Where tables and indexes are in the map.
+/// The ids under which tables and indexes are stored, and the pending jobs.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub(crate) struct Catalog {
-    /// Also those that the active module does not use.
+    /// All stored tables, including those that the active module does not declare.
     pub(crate) tables: BTreeMap<String, Place>,
-    /// No number is used twice: the keys of a deleted one may still be there.
+    /// The highest id so far. Ids are never reused, because the keys of a deleted table or index may still exist.
     pub(crate) last_id: u32,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) jobs: Vec<Job>,
-    /// The steady time of their next step.
+    /// The steady time of the next step of a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) jobs_ms: Option<u64>,
 }
 
-/// The numbers of a table and its indexes.
+/// The ids of a table and its indexes.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub(crate) struct Place {
     pub(crate) id: u32,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) indexes: BTreeMap<String, u32>,
-    /// The fields that rows may have, and that the active module does not know.
+    /// Fields that stored rows may have but the active module does not know. A write preserves them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) kept: Vec<String>,
 }
@@ -79,13 +79,13 @@ impl Catalog {
         jobs.any(|job| job.kind == Kind::Build && job.id == index)
     }
 
-    /// The job that converts the rows of a table, as long as some are of the version before.
+    /// The job that converts a table's rows. It exists as long as any row has the previous version.
     pub(crate) fn conversion(&self, table: &str) -> Option<&Job> {
         let mut jobs = self.jobs.iter();
         jobs.find(|job| job.kind == Kind::Convert && job.table == table)
     }
 
-    /// Has the host wake the machine for the next timer, or for the jobs.
+    /// Asks the host to wake the machine for the next timer or the next step of a job, whichever is earlier.
     pub(crate) fn wake(&self, map: &mut Map, timer_ms: Option<u64>) {
         map.wake_at(timer_ms.into_iter().chain(self.jobs_ms).min());
     }

@@ -46,7 +46,7 @@ impl<S: Service> StoredMachine for Machine<S> {
         Description {
             name: S::DEFINITION.name.to_owned(),
             version: S::DEFINITION.version.to_owned(),
-            // That of the layout. Each table has a version of its own.
+            // The version of the map's layout. Each table has its own version.
             schema: 1,
             reads_schemas: vec![1],
             protocols: protocols.map(|&name| name.to_owned()).collect(),
@@ -68,8 +68,10 @@ impl<S: Service> StoredMachine for Machine<S> {
         Self::transact(map, now, events, |tx| run(tx, arguments))
     }
 
-    /// A trap leaves no trace of its cause, and a third one would stop the clock. So the second attempt does a part of the
-    /// first, and the third only notes what has failed. That takes a smaller step the next time, until one row is left.
+    /// Runs due timers and one step of a job. The host undoes a call that traps and repeats it, and pauses the clock
+    /// after the third trap. An undone call cannot record which row trapped, so the second attempt repeats only part of
+    /// the work, and the third runs no code of the author and only reduces the step size. This narrows the cause down
+    /// to one row, which is set aside.
     fn wake(map: &mut Map, now: &Context, traps: u32, events: &mut Events) {
         let definition = S::DEFINITION;
         let mut catalog: Catalog = layout::read(map, CATALOG);

@@ -9,10 +9,10 @@ use crate::Table;
 use crate::definition::Layout;
 use crate::layout::json;
 
-/// What a row has in each index of its table, packed.
+/// A row's packed values for each index of its table. `None` if the row is not in that index.
 pub(crate) type Values = Vec<Option<Vec<u8>>>;
 
-/// The fields that a conversion must not change, each with what a row without it has, as JSON.
+/// The fields that a conversion must not change, each with its default as JSON for rows that lack the field.
 pub(crate) type Carried = BTreeMap<String, String>;
 
 pub(crate) fn values<T: Table>(row: &T) -> Values {
@@ -45,7 +45,7 @@ pub(crate) fn is_current(layout: &Layout, row: &[u8]) -> bool {
     version.unwrap_or(1) == layout.version
 }
 
-/// Adds what is stored beside a row's own fields: its version, and the `kept` fields of the row that it replaces.
+/// Appends the row's version to its JSON, and copies the `kept` fields from the row that it replaces.
 pub(crate) fn complete(layout: &Layout, row: &mut Vec<u8>, old: Option<&[u8]>, kept: &[String]) {
     let mut append = |name: &str, value: &str| {
         row.pop();
@@ -62,11 +62,11 @@ pub(crate) fn complete(layout: &Layout, row: &mut Vec<u8>, old: Option<&[u8]>, k
     }
 }
 
-/// A row of the version before, as one of this version.
+/// A row that was converted from the previous version.
 #[derive(Debug)]
 pub(crate) struct Converted {
     pub(crate) row: Vec<u8>,
-    /// A carried field that the author's function has changed. It has its old value all the same.
+    /// A carried field that the author's conversion tried to change. `row` still has the old value.
     pub(crate) changed: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Goes through rows in the order of a key or an index.
+//! Iterates over rows in the order of the key or of an index.
 
 use std::marker::PhantomData;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -32,7 +32,7 @@ pub struct Page<T> {
 #[must_use = "rows are read only when they are iterated"]
 pub struct Rows<'a, T, Rest> {
     db: &'a Db<'a>,
-    /// The number of the table or index.
+    /// The id of the table or index.
     id: u32,
     index: Option<&'static IndexInfo>,
     prefix: Vec<u8>,
@@ -97,7 +97,7 @@ impl<'a, T: Table, Rest> Rows<'a, T, Rest> {
     ///
     /// None. It returns a `Result` so that a query can end with it.
     pub fn page(mut self, after: Option<Cursor>, limit: usize) -> Result<Page<T>> {
-        // Without the number, so that a cursor outlasts its index being built again.
+        // A cursor omits the id of the index, so that it stays valid when the index is rebuilt under a new id.
         let number = numbered(self.id);
         match after.map(|cursor| [&number[..], &cursor.0].concat()) {
             Some(last) if self.is_backwards => self.end_before(last),
@@ -132,7 +132,7 @@ impl<'a, T: Table, Rest> Rows<'a, T, Rest> {
         }
     }
 
-    /// The stored row of a pair.
+    /// The stored row for a pair of the table or of an index.
     fn row(&self, key: &[u8], value: Vec<u8>) -> Vec<u8> {
         let Some(index) = self.index else {
             return value;
@@ -154,7 +154,7 @@ impl<T: Table, Rest> Iterator for Rows<'_, T, Rest> {
         Some(self.db.decode(&self.row(&key, value)))
     }
 
-    /// Reads no row, but takes time for each.
+    /// Counts without decoding rows. The time is still proportional to their number.
     fn count(self) -> usize {
         match self.scan {
             Some(rest) => rest.count(),

@@ -1,4 +1,4 @@
-//! Describes a service: for the host in the dialect of OpenAPI 3.0, and as shapes for the next activation.
+//! Describes a service twice: as an OpenAPI 3.0 schema for the host, and as shapes that the next activation compares.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::shape::{Fields, fields};
 pub(crate) struct Described {
     /// `tables`, `commands`, `queries`, `events` and `types`.
     pub(crate) schema: Value,
-    /// For each table of the definition: its fields, and those of the version before.
+    /// For each table of the definition: its fields, and the fields of its previous version.
     pub(crate) tables: Vec<(Fields, Option<Fields>)>,
     pub(crate) calls: BTreeMap<String, Fields>,
 }
@@ -41,7 +41,7 @@ impl Generator {
 }
 
 pub(crate) fn describe(definition: &Definition) -> Described {
-    // Another generator, so that the types of the version before are not published.
+    // A separate generator keeps the types of previous versions out of the published schema.
     let mut plain = SchemaGenerator::default();
     let mut fields_of = |describe: Describe| {
         let schema = describe(&mut plain);

@@ -1,4 +1,4 @@
-//! The JSON that a type reads, reduced from its schema. Names of types and documentation are no part of it.
+//! The shape of a type: which JSON values it can read. It is the type's schema without type names and documentation.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,10 +6,10 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// The schemas that references name.
+/// The targets of `$ref`, by name.
 pub(crate) type Types = Map<String, Value>;
 
-/// The keywords that must stay the same.
+/// The schema keywords whose values must not change between versions.
 const RULES: [&str; 9] = [
     "const",
     "format",
@@ -22,7 +22,7 @@ const RULES: [&str; 9] = [
     "uniqueItems",
 ];
 
-/// The keywords that have a schema, or a list or an object of them.
+/// The schema keywords that contain a schema, a list of schemas, or an object of schemas.
 const SINGLE_PARTS: [&str; 3] = ["additionalProperties", "items", "propertyNames"];
 const LISTED_PARTS: [&str; 4] = ["allOf", "anyOf", "oneOf", "prefixItems"];
 const NAMED_PARTS: [&str; 2] = ["patternProperties", "properties"];
@@ -34,9 +34,9 @@ pub(crate) struct Shape(Vec<Form>);
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct Form {
-    /// With the type, and the defaults of properties.
+    /// The keywords that must not change, including the type and the defaults of properties.
     rules: BTreeMap<String, Value>,
-    /// Of an integer.
+    /// The range of values, if the type is an integer.
     #[serde(skip_serializing_if = "Option::is_none")]
     range: Option<(i64, u64)>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -47,7 +47,7 @@ struct Form {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Field {
     pub(crate) shape: Shape,
-    /// What a missing one reads as, as JSON. `None` if it is required.
+    /// The value of the field if it is missing, as JSON. `None` if the field is required.
     pub(crate) default: Option<String>,
 }
 
@@ -82,7 +82,7 @@ fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
 }
 
 impl Shape {
-    /// `path` has the types that contain this one.
+    /// `path` lists the enclosing types, to detect recursion.
     fn of<'a>(schema: &Value, types: &'a Types, path: &mut Vec<&'a String>) -> Self {
         if let Some((name, target)) = referred(schema, types) {
             if let Some(up) = path.iter().rev().position(|outer| *outer == name) {
@@ -91,7 +91,7 @@ impl Shape {
             path.push(name);
             let mut shape = Self::of(target, types, path);
             path.pop();
-            // The tag of a variant that wraps a struct.
+            // An internally tagged variant that wraps a struct has its tag as a property beside the `$ref`.
             if schema["properties"].is_object() {
                 let mut own = Form::of(schema, &schema["type"], types, path);
                 own.parts.insert("$ref".to_owned(), shape);
@@ -125,7 +125,7 @@ impl Shape {
         old.0.iter().all(is_read)
     }
 
-    /// Whether it has an `f32` or `f64` anywhere.
+    /// Whether the shape contains an `f32` or `f64` at any depth.
     pub(crate) fn has_float(&self) -> bool {
         self.0.iter().any(|form| {
             let format = form.rules.get("format").and_then(Value::as_str);

@@ -14,7 +14,7 @@ use crate::layout::{self, CATALOG, Catalog, SCHEMA};
 use crate::tx::entry;
 use crate::{Db, Machine, Result, Service, Steady, Tx};
 
-/// So many wakes without any time in between are a timer that is always due.
+/// After this many wakes at the same time, the test assumes that a timer keeps rescheduling itself, and panics.
 const MAX_WAKES_AT_ONCE: u32 = 100_000;
 
 /// A service on a map in memory, with a clock that the test moves. There is no fuel.
@@ -31,7 +31,7 @@ impl<S: Service> Test<S> {
     ///
     /// # Panics
     ///
-    /// If it refuses that.
+    /// If the service refuses the activation.
     #[must_use]
     pub fn new() -> Self {
         let now = Context {
@@ -89,7 +89,7 @@ impl<S: Service> Test<S> {
         self.check();
     }
 
-    /// The keys and data of the events since the last call of this.
+    /// Takes the keys and data of the events that were emitted since the last call of this method.
     pub fn events(&mut self) -> Vec<(String, Value)> {
         let parsed = self.events.drain(..).map(|event| {
             let data = serde_json::from_slice(&event.data).unwrap_or_default();
@@ -126,7 +126,7 @@ impl<S: Service> Test<S> {
         !catalog.jobs.is_empty()
     }
 
-    /// What it runs on: for commands as JSON, the raw pairs and the quota.
+    /// The underlying host, for JSON commands, the raw pairs of the map, and the quota.
     pub fn host(&mut self) -> &mut Host<Machine<S>> {
         &mut self.host
     }

@@ -1,4 +1,4 @@
-//! Timers: indexes on a time, whose due rows are passed to a function.
+//! Timers. A timer is an index on a time field, and its function is called for each row whose time has come.
 
 use rkv_fsm::log;
 use rkv_fsm::stored::Map;
@@ -11,28 +11,29 @@ use crate::key::{numbered, shown, skip, span_of, take, to_json};
 use crate::layout::{self, Catalog, NEXT_TIMER, TIMERS, json};
 use crate::{Cursor, KeyPart, Table, Tx};
 
-/// A timer stops when it has trapped on this many rows. Each costs some log entries, and the list is read at each wake.
+/// A timer is stopped after it has trapped on this many rows. Each trap costs several log entries, and every wake reads
+/// the list of these rows.
 const MAX_ASIDE: usize = 100;
 
-/// What has gone wrong with timers since the last activation.
+/// The step size of timers, and the rows that have trapped since the last activation.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Timers {
     pace: Pace,
     aside: Vec<Aside>,
 }
 
-/// A row on which a timer has trapped.
+/// A row on which a timer has trapped. The timer skips it until the next activation.
 #[derive(Debug, Serialize, Deserialize)]
 struct Aside {
     table: String,
     timer: String,
     key: Value,
     entry: Cursor,
-    /// Whether the timer runs for no other row either.
+    /// Whether the whole timer is stopped, because too many of its rows have trapped.
     stopped: bool,
 }
 
-/// An entry of a timer.
+/// An entry of a timer's index.
 #[derive(Debug)]
 pub(crate) struct Due {
     ms: u64,
@@ -42,7 +43,7 @@ pub(crate) struct Due {
 }
 
 impl Due {
-    /// Its row's key, behind the number of the index and the time.
+    /// The key of the row. It follows the index's id and the time in the entry.
     fn key(&self) -> &[u8] {
         skip(&self.entry, 2)
     }
@@ -53,7 +54,7 @@ impl Timers {
         layout::read(map, TIMERS)
     }
 
-    /// Lets all timers run again, for another module.
+    /// Forgets all traps at an activation, so that the new module runs every timer again.
     pub(crate) fn restart(map: &mut Map, definition: &Definition, catalog: &Catalog) {
         map.set(NEXT_TIMER, b"0");
         Self::default().save(map, definition, catalog);
@@ -78,7 +79,7 @@ impl Timers {
         until_ms: u64,
         most: usize,
     ) -> Vec<Due> {
-        // A scan from there passes over no entries that were just deleted.
+        // Start at the earliest due time, so that the scan does not have to skip recently deleted entries.
         let Some(first_ms) = layout::read::<Option<u64>>(map, NEXT_TIMER) else {
             return Vec::new();
         };
@@ -115,7 +116,7 @@ impl Timers {
     }
 
     pub(crate) fn run(&mut self, tx: &mut Tx<'_>, due: &[Due]) {
-        // An earlier function may have changed the row.
+        // The function for an earlier row may have changed or deleted this one.
         for due in due {
             if tx.map().get(&due.entry).is_some() {
                 let mut key = numbered(tx.catalog.tables[due.table.layout.name].id);
@@ -127,7 +128,8 @@ impl Timers {
         self.pace.raise();
     }
 
-    /// Runs the first of `all` rows after a trap. If that works and there are others, the cause is among them.
+    /// After a trap in a step of `all` rows, retries the first `part` of them. If that succeeds, one of the remaining
+    /// rows has caused the trap, so the next step takes only those.
     pub(crate) fn run_part(&mut self, tx: &mut Tx<'_>, part: &[Due], all: usize) {
         self.run(tx, part);
         if part.len() < all {
@@ -135,7 +137,7 @@ impl Timers {
         }
     }
 
-    /// Follows a trap in one of these rows.
+    /// Halves the step size after a trap in one of the rows `due`. If there is only one row, sets it aside.
     pub(crate) fn slow_down(&mut self, due: &[Due]) {
         self.pace.set(due.len() / 2);
         if let [due] = due {
@@ -146,7 +148,8 @@ impl Timers {
                 shown(due.key())
             ));
             let earlier = self.aside_of(table, timer).count();
-            // If it is not the first, the next row will probably trap, too.
+            // Return to full steps only after the timer's first bad row. After a second one, the next row will probably
+            // trap, too.
             if earlier == 0 {
                 self.pace = Pace::default();
             }
@@ -166,7 +169,7 @@ impl Timers {
         }
     }
 
-    /// Ends a wake, and asks for the next one.
+    /// Saves the state at the end of a wake, and schedules the next wake.
     pub(crate) fn save(&self, map: &mut Map, definition: &Definition, catalog: &Catalog) {
         let next = self.earliest(map, definition, catalog, u64::MAX, 1);
         let next_ms = next.first().map(|due| due.ms);

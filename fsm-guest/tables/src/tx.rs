@@ -1,4 +1,4 @@
-//! Writes tables, and keeps their indexes right.
+//! Writes rows, and updates their indexes.
 
 use std::fmt::Display;
 use std::ops::Deref;
@@ -19,7 +19,7 @@ use crate::{Db, Event, Result, Table, refuse};
 
 const MAX_KEY_BYTES: usize = 4 << 10;
 
-/// A key with what it was before a write.
+/// A key of the map, and its value before a write.
 type Replaced = (Vec<u8>, Option<Vec<u8>>);
 
 /// The transaction of a command or timer. It reads as a [`Db`] does, and sees its own writes.
@@ -30,7 +30,7 @@ type Replaced = (Vec<u8>, Option<Vec<u8>>);
 pub struct Tx<'a> {
     db: Db<'a>,
     events: Vec<(String, Vec<u8>)>,
-    /// Only within [`Self::attempt`]. The host undoes whole calls.
+    /// The undo log, only during [`Self::attempt`]. Otherwise none is needed, because the host undoes a failed call.
     undo: Option<Vec<Replaced>>,
 }
 
@@ -88,7 +88,8 @@ impl<'a> Tx<'a> {
         self.events.push((key.into(), json(data)));
     }
 
-    /// The next number of the service's one counter, from 1. A call that is undone uses none up.
+    /// Returns the next number of a counter that all tables of the service share, starting at 1. A call that is undone
+    /// consumes no number.
     pub fn next_id(&mut self) -> u64 {
         let id = layout::read::<u64>(self.map(), LAST_ID) + 1;
         self.write(LAST_ID.to_vec(), Some(&json(&id)));
@@ -175,7 +176,7 @@ impl<'a> Tx<'a> {
         Ok(())
     }
 
-    /// Moves the entries of a row. Checks all before it changes any.
+    /// Updates the index entries of a row. Checks all indexes first, so that an error changes nothing.
     fn reindex(
         &mut self,
         layout: &Layout,

@@ -1,4 +1,4 @@
-//! The rules.
+//! The commands, queries and timer of the inventory.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,8 @@ const NEXT_DUE: &[u8] = b"next-due";
 const MAX_NAME_BYTES: usize = 128;
 const MAX_ITEMS_OF_ORDER: usize = 100;
 const MAX_PAGE: usize = 1_000;
-/// Orders that expire in one log entry. More wait for the next one, so that none takes long.
+/// The maximum number of orders that expire in one log entry. The rest wait for the next entry, so that no entry is
+/// slow.
 const MAX_EXPIRED: usize = 100;
 
 /// The state machine. It has no fields, because its state is the map.
@@ -67,7 +68,7 @@ impl JsonStoredMachine for Inventory {
     }
 
     fn wake(map: &mut Map, now: &Context, _traps: u32, events: &mut Events) {
-        // Begins behind the deleted keys, which a scan would have to pass over.
+        // Start at the earliest due time, so that the scan does not have to skip recently deleted keys.
         let start = due_key(map.get_json(NEXT_DUE).unwrap_or_default(), "");
         let first = map
             .scan(Span::prefix(DUE).starting_at(start))
@@ -195,7 +196,7 @@ fn order_key(order: &str) -> Vec<u8> {
     format!("order/{order}").into_bytes()
 }
 
-/// With leading zeros, the order of the keys is that of the times.
+/// Leading zeros make the keys sort by time.
 fn due_key(until_ms: u64, order: &str) -> Vec<u8> {
     format!("{DUE}{until_ms:020}/{order}").into_bytes()
 }

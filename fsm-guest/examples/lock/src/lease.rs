@@ -10,7 +10,7 @@ pub(crate) struct Lease {
     /// The log index of the command that acquired the lock. So later holders always have higher
     /// tokens, even if the state was restored from a backup.
     pub(crate) token: u64,
-    /// When the lease ends, in steady time.
+    /// When the lease expires, in steady time.
     pub(crate) ends_ms: u64,
 }
 

@@ -14,8 +14,8 @@ use crate::{
 const MAX_NAME_BYTES: usize = 256;
 const MAX_TTL_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// All leases can end at the same time. The events of one log entry are limited to 64 MiB, and this
-/// many fit in any case.
+/// All leases can expire in the same log entry, whose events are limited to 64 MiB. The events of this many locks
+/// always fit.
 const MAX_LOCKS: usize = 10_000;
 
 /// All locks that are held.
@@ -23,7 +23,7 @@ const MAX_LOCKS: usize = 10_000;
 #[serde(from = "Saved")]
 pub struct Locks {
     leases: BTreeMap<String, Lease>,
-    /// End and lock of each lease, in the order in which they end.
+    /// The expiry time and the lock of each lease, earliest first.
     #[serde(skip)]
     ends: BTreeSet<(u64, String)>,
 }
@@ -153,8 +153,7 @@ impl JsonMachine for Locks {
         self.ends.first().map(|(end, _)| *end)
     }
 
-    /// Ends all leases that are over. This runs before each command, so `leases` never has one that
-    /// is over when a command or query reads it.
+    /// Removes all expired leases. This runs before each command, so commands and queries never see an expired lease.
     fn wake(&mut self, now: &Context, events: &mut Events) {
         while let Some((end, lock)) = self.ends.first().cloned()
             && end <= now.steady_ms

@@ -31,7 +31,7 @@ async fn main() -> Result<(), Error> {
         if taken.jobs.is_empty() {
             tokio::select! {
                 heard = ready.next() => drop(heard?),
-                // A job can have come before the first call began to listen.
+                // Poll as well, because a job may have been added before the event stream was opened.
                 () = tokio::time::sleep(Duration::from_secs(5)) => {}
             }
         }
@@ -62,7 +62,7 @@ async fn finish(client: &Client, job: &JobView, result: Result<(), String>) -> R
     };
     match client.apply::<Status>(&command).await {
         Ok(status) => println!("job {} is {:?}", status.id, status.state),
-        // Its time was over, and another worker may have it.
+        // The job has timed out, and another worker may have taken it.
         Err(Error::Refused { problem, .. }) => println!("{}", problem.detail),
         Err(error) => return Err(error),
     }

@@ -68,7 +68,7 @@ pub(crate) fn in_state(db: &Db, id: &str, states: &[State]) -> Result<Job> {
     }
 }
 
-/// Changes a job, and tells those who wait for that. A new one comes from the state `Deleted`.
+/// Saves a job's new state, and emits the events for it. For a new job, the old state is `Deleted`.
 pub(crate) fn change(
     tx: &mut Tx,
     job: &mut Job,
@@ -80,7 +80,7 @@ pub(crate) fn change(
         name: job.queue.clone(),
         ..Queue::default()
     });
-    // Workers wait only while no job is ready.
+    // Workers wait for events only while no job is ready, so only the first ready job needs one.
     let is_first = job.state == State::Ready && queue.counts.ready == 0;
     match (before, job.state) {
         (_, State::Ready) if is_first => queue.first = (job.rank, job.number),
@@ -117,7 +117,7 @@ fn store(tx: &mut Tx, job: &Job) -> Result<()> {
     }
     match job.state {
         State::Deleted => tx.delete(job),
-        // Nobody can add an id of the queue's own again, so it need not be remembered.
+        // Clients cannot choose ids that start with `#`, so such an id need not be remembered to detect duplicates.
         State::Done if job.id.starts_with('#') => tx.delete(job),
         _ => tx.put(job),
     }

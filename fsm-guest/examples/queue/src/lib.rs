@@ -1,12 +1,12 @@
 //! A job queue with the protocol `rkv:queue@1`: priorities, delays, retries and dead letters.
 //!
-//! Commands and queries are the functions of [`Queues`]. A worker takes jobs for a while,
-//! and marks them done. If it is silent for longer, or fails, the job is ready again, until its
-//! tries are used up: then it is a dead letter. So each job is done at least once. Who takes it gets
-//! a token, and one whose time is over can no longer mark it done.
+//! Commands and queries are the functions of [`Queues`]. A worker takes a job for a limited time, and marks it done. If
+//! the time runs out or the worker reports a failure, the job becomes ready again. After its last try it becomes a dead
+//! letter. So each job is done at least once. Each `take` returns a new token, and an earlier token can no longer mark
+//! the job done.
 //!
-//! Times are measured with the steady clock, so a wall clock that jumps ends none of them. That
-//! clock stands still while the cluster cannot apply commands.
+//! Times use the steady clock, so a jump of the wall clock causes no timeouts. The steady clock stands still while the
+//! cluster cannot apply commands.
 
 mod job;
 mod jobs;

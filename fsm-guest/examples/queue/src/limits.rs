@@ -1,4 +1,4 @@
-//! What a request may ask for, and how much fits.
+//! Limits of requests, and of the size of the queue.
 
 use std::ops::RangeInclusive;
 
@@ -13,18 +13,18 @@ const MAX_ERROR_BYTES: usize = 1024;
 
 const HOUR_MS: u64 = 60 * 60 * 1000;
 pub(crate) const DELAYS_MS: RangeInclusive<u64> = 0..=365 * 24 * HOUR_MS;
-/// How long a worker can have a job without a word.
+/// The allowed range of `visible_after_ms`: how long a worker can keep a job without extending it.
 pub(crate) const SILENCES_MS: RangeInclusive<u64> = 1..=24 * HOUR_MS;
 
 /// How long the id of a job that is done is remembered.
 pub(crate) const REMEMBERED_MS: u64 = HOUR_MS / 6;
 
-/// An answer gets no further job after this many, or after this many bytes of payloads.
+/// The maximum number of jobs in an answer, and the payload bytes after which an answer takes no further job.
 pub(crate) const MAX_PAGE_JOBS: usize = 100;
 pub(crate) const FULL_PAGE_BYTES: usize = 1 << 20;
 pub(crate) const MAX_PAGE_QUEUES: usize = 1000;
 
-/// A job grows when it is taken, and a machine at its quota refuses that. So the queue is full long before.
+/// Refuses new jobs well below the quota. Taking a job makes its row larger, which the host would refuse at the quota.
 pub(crate) fn check_room(db: &Db) -> Result<()> {
     let space = db.usage();
     if space.used_bytes <= space.quota_bytes / 2 {
@@ -54,12 +54,12 @@ pub(crate) fn check_time(what: &str, ms: u64, range: RangeInclusive<u64>) -> Res
     check(failure::BAD_TIME, what, ms, range)
 }
 
-/// Refuses a payload that common parsers cannot read, such as one with the number 1e999. A worker
-/// could not read the answer with it, and all other jobs in there would fail with it.
+/// Refuses a payload that common JSON parsers cannot read, such as the number 1e999. A worker could not parse an answer
+/// that contains it, and so could not do the other jobs in that answer either.
 pub(crate) fn check_payload(payload: &RawValue) -> Result<()> {
     let (code, bytes) = (failure::BAD_PAYLOAD, payload.get().len() as u64);
     check(code, "bytes of the payload", bytes, 1..=MAX_PAYLOAD_BYTES)?;
-    // As deep as in an answer.
+    // Nest the payload as deeply as an answer does, because parsers limit the depth.
     let answer = format!(r#"{{"jobs":[{{"payload":{payload}}}]}}"#);
     match serde_json::from_str::<Value>(&answer) {
         Ok(_) => Ok(()),
@@ -70,7 +70,7 @@ pub(crate) fn check_payload(payload: &RawValue) -> Result<()> {
     }
 }
 
-/// The beginning of an error, which can be a long backtrace.
+/// Truncates an error message, which can be a long backtrace.
 pub(crate) fn shortened(mut error: String) -> String {
     error.truncate(error.floor_char_boundary(MAX_ERROR_BYTES));
     error

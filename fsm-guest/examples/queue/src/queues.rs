@@ -154,8 +154,8 @@ impl Queues {
         Ok(page)
     }
 
-    /// A job whose turn has not come yet still belongs to its worker, who can mark it done: nobody
-    /// else can have it.
+    /// The timer of a job. Until the timer has run, a job that has timed out still belongs to its worker, who can mark
+    /// it done: no other worker can have taken it yet.
     pub(crate) fn end_state(tx: &mut Tx, mut job: Job) -> Result<()> {
         let ended = change(tx, &mut job, |job, now| match job.state {
             // Its id was remembered for long enough.

@@ -19,8 +19,8 @@ const MAX_CAPACITY: u64 = 1_000_000_000;
 const MIN_REFILL: f64 = 0.001;
 const MAX_REFILL: f64 = 1_000_000.0;
 
-/// The number of full buckets that one log entry removes. If more are full at the same time, the
-/// next entries remove them. Until then they are the same as no bucket.
+/// The maximum number of full buckets that one log entry removes. Later entries remove the rest. Until then, a full
+/// bucket behaves like a missing one.
 const MAX_FORGOTTEN: usize = 1000;
 
 /// All buckets that are not full.

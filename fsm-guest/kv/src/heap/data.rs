@@ -17,7 +17,7 @@ use crate::record::Meta;
 impl Heap {
     /// The index of the first change from a revision on.
     pub(super) fn index_of(&self, revision: u64) -> usize {
-        // Never equal, so that the search ends at the first change of the revision.
+        // The comparison never returns `Equal`, so that the search ends at the first change of the revision.
         let found = self
             .changes
             .binary_search_by(|change| match change.revision < revision {
@@ -189,7 +189,7 @@ impl Write for Heap {
     }
 
     fn visit_changed(&mut self, revision: u64, mut visit: impl FnMut(&[u8])) {
-        // There are few, so this is faster than a search.
+        // A call makes few changes, so scanning backwards is faster than a binary search.
         let newest = self.changes.iter().rev();
         let count = newest
             .take_while(|change| change.revision > revision)

@@ -66,7 +66,7 @@ impl Records for StoreRecords {
     fn append(&mut self, wanted: usize, out: &mut Vec<u8>) {
         self.writer.append(&self.heap, wanted, out);
         if self.writer.is_done() {
-            // Frees what only the frozen version held, before the host drops the snapshot.
+            // Free the data that only the frozen copy refers to now, instead of when the host drops the snapshot.
             self.heap = Heap::default();
         }
     }

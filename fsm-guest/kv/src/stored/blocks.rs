@@ -15,17 +15,18 @@ use crate::record::Record;
 
 /// A block ends when it has this many bytes.
 const FULL_BYTES: usize = 2_048;
-/// Or when its changes have replaced this many bytes of values, which are deleted together with it.
+/// A block also ends when its changes have replaced this many bytes of values, because deleting the block deletes those
+/// values, too.
 const FULL_REPLACED_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Clone)]
 pub(super) struct Block {
     /// The place of its last change.
     pub(super) last: Place,
-    /// All changes before it.
+    /// The size of all changes before the block.
     pub(super) start: Size,
     bytes: Vec<u8>,
-    /// Where the next change to be taken begins, and its number.
+    /// The position and the number of the change that [`Block::take`] returns next.
     offset: usize,
     number: u64,
 }

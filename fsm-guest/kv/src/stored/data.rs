@@ -18,9 +18,10 @@ use crate::key::Key;
 use crate::lease::Lease;
 use crate::record::Meta;
 
-/// A watch that keeps up asks for few blocks.
+/// The expected number of blocks in a scan of changes. A watch that keeps up reads few.
 const EXPECTED_CHANGES: usize = 16;
-/// In a full history, a put mostly pushes out one revision, and the next one has the new size.
+/// The expected number of blocks in a scan of revisions. In a full history, a put usually discards one revision, and
+/// the block after it gives the new size.
 const EXPECTED_REVISIONS: usize = 3;
 
 /// `M` is `&Map` or `&mut Map`.
@@ -28,7 +29,8 @@ const EXPECTED_REVISIONS: usize = 3;
 pub(super) struct MapData<M> {
     pub(super) map: M,
     pub(super) header: Header,
-    /// Whether the lease of [`Header::next_deadline`] has left it, so that the next one is somewhere behind.
+    /// Whether the deadline in [`Header::next_deadline`] was removed, so that the next one must be found by a scan from
+    /// there.
     is_deadline_stale: bool,
     open: OpenBlock,
     /// The keys that this call has changed.

@@ -1,4 +1,4 @@
-//! Deletes what the history has forgotten: its blocks, and the large values that their changes replaced.
+//! Deletes the blocks of discarded history, and the large values that their changes replaced.
 
 use rkv_fsm::stored::{Map, Span};
 
@@ -8,7 +8,7 @@ use super::layout;
 use super::record::Value;
 use crate::history::{Place, Size};
 
-/// So much garbage gathers before it is deleted, so that many commands share one scan.
+/// Garbage is deleted only from this amount on, so that many commands share one scan.
 const WORTHWHILE: Size = Size {
     changes: 64,
     bytes: 1 << 20,
@@ -16,7 +16,7 @@ const WORTHWHILE: Size = Size {
 
 const MAX_PAGE_BYTES: u32 = 1 << 20;
 
-/// Deletes garbage if there is enough: at least one block, and no further one after `budget`. Returns how much.
+/// Deletes garbage if there is enough: at least one block, and further ones until `budget` is used. Returns the amount.
 pub(super) fn collect(map: &mut Map, header: &mut Header, budget: Size) -> Size {
     let garbage = header.forgotten - header.clean;
     header.is_collecting |=

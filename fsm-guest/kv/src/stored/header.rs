@@ -1,4 +1,4 @@
-//! The one pair that each call reads: the version of the layout as a byte, and the numbers of the store.
+//! The header, which every call reads: one byte with the layout version, followed by the store's metadata as varints.
 
 use prost::encoding::encode_varint;
 use rkv_kv_api::HistoryLimits;
@@ -17,13 +17,13 @@ pub(super) struct Header {
     pub(super) leases: u64,
     /// The number of the newest large value.
     pub(super) last_value: u64,
-    /// All changes that this map has had. Their count is the number of the next one.
+    /// The size of all changes that were ever added to this map. Their count is the number of the next change.
     pub(super) pushed: Size,
-    /// Those of them before [`Head::first`].
+    /// The part of `pushed` that is before [`Head::first`], and so has been discarded.
     pub(super) forgotten: Size,
-    /// What `forgotten` was when the map last had no garbage.
+    /// The value of `forgotten` when the map last had no garbage.
     pub(super) clean: Size,
-    /// No block is before this place. Scans begin here, behind the deleted ones.
+    /// All blocks before this position are deleted. Scans start here, so that they do not have to skip deleted keys.
     pub(super) collected: Place,
     /// Whether garbage is being deleted, until none is left.
     pub(super) is_collecting: bool,

@@ -21,7 +21,7 @@ wit_bindgen::generate!({
     export_macro_name: "export_stored_component",
 });
 
-/// What the world `portable` adds. A component has the union of the worlds that it was linked with.
+/// The exports that the world `portable` adds. A component has the union of all worlds whose bindings it links.
 pub mod portable {
     wit_bindgen::generate!({
         path: ["../../wit", "../../wit/stored"],

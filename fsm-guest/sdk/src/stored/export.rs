@@ -16,7 +16,7 @@ use super::transfer::Reading;
 use super::{Map, Portable, Restore, StoredMachine};
 use crate::{Chunks, Context, Description, Event, Events, Failure, Snapshot};
 
-/// Any call can be the first of an instance.
+/// Starts every exported call, because the host may use a new instance for any call.
 fn enter() -> Map {
     static HOOK: Once = Once::new();
     HOOK.call_once(crate::export::log_panics);

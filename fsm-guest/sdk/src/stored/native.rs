@@ -1,4 +1,4 @@
-//! A map in memory with the rules of the host's, for native tests.
+//! An in-memory map that behaves like the host's map, for native tests.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -6,7 +6,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use super::{Page, Space, Span};
 
-/// What a pair counts beyond its key and value.
+/// The bytes that a pair counts towards the quota in addition to its key and value.
 const PAIR_BYTES: u64 = 32;
 const MAX_PAIR_BYTES: usize = 64 << 20;
 const WRITABLE_BYTES: u64 = 1 << 30;
@@ -18,7 +18,7 @@ pub(super) struct Backend {
     pub(super) quota_bytes: Option<u64>,
     pub(super) wake_ms: Option<u64>,
     pub(super) calls: Cell<u64>,
-    /// What the writes of the present transaction have replaced, in their order.
+    /// The undo log of the current transaction: each written key with its previous value, oldest first.
     undo: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     written_bytes: u64,
 }

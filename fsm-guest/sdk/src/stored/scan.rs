@@ -6,7 +6,7 @@ use super::{Map, Span};
 const FIRST_PAIRS: u32 = 4;
 const MAX_PAIRS: u32 = 1_024;
 const GROWTH: u32 = 4;
-/// What a page may have for each of its pairs, so that a page of large values has fewer.
+/// The byte limit of a page is this much for each requested pair, so that pages of large values have fewer pairs.
 const BYTES_PER_PAIR: u32 = 4_096;
 
 /// The keys and values of a span. Reads a small page first, and then larger ones.
@@ -14,7 +14,7 @@ const BYTES_PER_PAIR: u32 = 4_096;
 #[must_use = "a scan reads nothing until it is iterated"]
 pub struct Scan<'a> {
     map: &'a Map,
-    /// What lies behind the page, if anything.
+    /// The part of the span after the current page, if any.
     rest: Option<Span>,
     backwards: bool,
     next_pairs: u32,
@@ -32,7 +32,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Sizes the first page for this many pairs, which saves calls of the host. It is no limit.
+    /// Sets the size of the first page, which saves calls of the host. The scan can still return more pairs.
     pub fn expecting(mut self, pairs: usize) -> Self {
         self.next_pairs = pairs.clamp(1, MAX_PAIRS as usize) as u32;
         self

@@ -10,7 +10,7 @@ use super::{Map, Portable, Restore, StoredMachine};
 use crate::testing::{context, read_all};
 use crate::{Chunks, Context, Description, Event, Events, Failure, Outcome};
 
-/// The code of the failure that [`Host`] makes of a panic. A real host answers with an error of its own.
+/// The failure code that [`Host`] returns for a panic. A real node answers with an error of its own instead.
 pub const TRAPPED: u32 = u32::MAX;
 
 const WAKE_ATTEMPTS: u32 = 3;
@@ -66,7 +66,7 @@ impl<M: StoredMachine> Host<M> {
         (result, events)
     }
 
-    /// Sets the quota that [`Map::usage`] tells. It is not enforced.
+    /// Sets the quota that [`Map::usage`] reports. It is not enforced.
     pub fn set_quota(&mut self, bytes: u64) {
         self.map.0.quota_bytes = Some(bytes);
     }

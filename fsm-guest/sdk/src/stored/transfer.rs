@@ -1,4 +1,4 @@
-//! The traits of a stored machine that can take turns with one that keeps its state in memory.
+//! The traits that let a stored machine replace a memory machine with its state, and be replaced by one.
 
 use super::{Map, StoredMachine};
 use crate::{Description, Failure, Records};
