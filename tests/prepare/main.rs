@@ -9,11 +9,11 @@ use bytes::Bytes;
 use clap::Parser;
 use reqwest::Method;
 use rkv_guest_tools::{compiled, components};
-use rkv_tests::Cluster;
 use rkv_tests::wait::{check, until};
+use rkv_tests::{Cluster, guest_target};
 use serde::Deserialize;
 
-const PACKAGES: [&str; 15] = [
+const PACKAGES: [&str; 16] = [
     "rkv-example-inventory",
     "rkv-example-ledger",
     "rkv-example-lock",
@@ -25,6 +25,7 @@ const PACKAGES: [&str; 15] = [
     "rkv-jobs",
     "rkv-kv",
     "rkv-quota",
+    "rkv-quota-memory",
     "rkv-rows",
     "rkv-rows-stored",
     "rkv-seats-2",
@@ -94,10 +95,7 @@ async fn main() {
 
 fn build(package: &str) -> Vec<u8> {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent();
-    let folder = components();
-    let target = folder.ancestors().nth(2).expect("the target folder");
-    let target = target.join(rkv_guest_build::SHARED_FOLDER);
-    let built = rkv_guest_build::build(workspace.expect("the workspace"), package, &target);
+    let built = rkv_guest_build::build(workspace.expect("the workspace"), package, &guest_target());
     built.unwrap_or_else(|error| panic!("{error}"))
 }
 

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use rkv_tests::guest;
 
-/// Modules that can replace the bundled store, and be replaced by it: `fsm-guest/examples/quota`, a memory machine, and
+/// Modules that can replace the bundled store, and be replaced by it: `tests/guests/quota-memory`, a memory machine, and
 /// the store itself with another sha256, which takes over the map.
 pub(crate) fn stores() -> Vec<Bytes> {
-    vec![guest("rkv-quota"), guest("next-store")]
+    vec![guest("rkv-quota-memory"), guest("next-store")]
 }
 
 /// `fsm-guest/examples/ledger`: accounts and transfers. An account is never overdrawn.
@@ -19,12 +19,12 @@ pub(crate) fn queue() -> Bytes {
     guest("rkv-example-queue")
 }
 
-/// `fsm-guest/faulty`, which fails on command.
+/// `tests/guests/faulty`, which fails on command.
 pub(crate) fn faulty() -> Bytes {
     guest("rkv-faulty")
 }
 
-/// `fsm-guest/faulty-next`, whose state is compatible with [`faulty`] in both directions.
+/// `tests/guests/faulty-next`, whose state is compatible with [`faulty`] in both directions.
 pub(crate) fn faulty_next() -> Bytes {
     guest("rkv-faulty-next")
 }
