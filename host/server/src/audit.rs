@@ -23,8 +23,7 @@ use rkv_auth::{Access, Need};
 use rkv_types::clock;
 use serde::Serialize;
 
-use crate::access::Caller;
-use crate::http::Relayed;
+use crate::request::Relayed;
 
 /// Lines that wait for the disk. More are lost, and counted.
 const MAX_WAITING: usize = 65_536;
@@ -78,9 +77,9 @@ impl From<&Need> for Range {
 
 impl Notes {
     /// Notes who sends the request.
-    pub(crate) fn caller(&mut self, caller: &Caller, by: &'static str) {
-        if let Caller::User(name, _) = caller {
-            self.user = name.to_string();
+    pub(crate) fn caller(&mut self, user: Option<&str>, by: &'static str) {
+        if let Some(user) = user {
+            self.user = user.to_owned();
         }
         self.by = by;
     }
@@ -180,9 +179,9 @@ impl Audit {
     }
 
     /// Logs that the right to watch was refused or has ended. Such calls have no answer of their own.
-    pub(crate) fn refused_watch(&self, caller: &Caller, needs: &[Need]) {
+    pub(crate) fn refused_watch(&self, user: Option<&str>, needs: &[Need]) {
         let mut notes = Notes::default();
-        notes.caller(caller, "");
+        notes.caller(user, "");
         notes.keys(needs);
         self.write(&Line {
             time_ms: clock::now_ms(),

@@ -1,7 +1,16 @@
-//! The HTTP interface of a node.
+//! The client API of a node: REST and etcd's API on one address.
 //!
-//! [`Server`] accepts connections, `http` translates requests, and the services in `kv` and `admin` hold
-//! the rules. Another protocol would be a second translation in front of the same services.
+//! Each layer imports only from the layers below it:
+//!
+//! | layer | job |
+//! | --- | --- |
+//! | [`Server`] | accepts connections |
+//! | `http`, `etcd` | translate a protocol to calls of the services. `http/routes.rs` lists the REST routes |
+//! | `kv`, `admin`, `streams` | the key-value store, cluster administration, the end of long-lived responses |
+//! | `machines` | commands, queries and events of any machine |
+//! | `access` | identifies callers. `access/authorize.rs` checks their rights |
+//! | `audit` | the audit log |
+//! | `request` | bodies, errors and TLS, for both protocols |
 
 mod access;
 mod admin;
@@ -10,11 +19,16 @@ mod authority_header;
 mod etcd;
 mod http;
 mod kv;
+mod machines;
+mod request;
 mod server;
+mod services;
+mod settings;
 mod streams;
 
 pub use access::{invite, new_password, open_warning};
 pub use audit::Audit;
 #[doc(hidden)]
 pub use http::fuzz;
-pub use server::{Server, Settings};
+pub use server::Server;
+pub use settings::Settings;

@@ -19,15 +19,17 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::access::Access;
-use crate::audit::Audit;
 use crate::authority_header;
-use crate::http::{self, Api, Relayed, tls};
+use crate::etcd::Etcd;
+use crate::http::{self, Api};
+use crate::request::{Relayed, tls};
+use crate::services::Services;
+use crate::settings::Settings;
 use rkv_metrics::HttpMetrics;
 use rkv_net::limiter::{ConnectionLimiter, Slot};
 use rkv_net::stream::{NetStream, socket};
 use rkv_net::tls::Certificate;
 use rkv_raft::Consensus;
-use rkv_types::config::RequestLimits;
 
 /// Bytes of a request's head: an encoded key of 4 KiB and a value in the query fit.
 const MAX_HEAD_BYTES: u32 = 64 << 10;
@@ -45,26 +47,6 @@ const MAX_PENDING_RESETS: usize = 4_096;
 
 /// The pause after a failed accept, which is mostly due to a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// Static files, each with its path.
-pub(crate) type Files = &'static [(&'static str, &'static [u8])];
-
-/// How a node serves its clients.
-#[derive(Debug)]
-pub struct Settings {
-    /// The files of the web console. `None` to serve none.
-    pub console: Option<Files>,
-    /// Limits for requests.
-    pub limits: RequestLimits,
-    /// The names by which browsers may call this node.
-    pub hosts: Vec<String>,
-    /// Connections at once. An idle one costs about 10 KiB.
-    pub max_connections: usize,
-    /// `None` to serve without TLS.
-    pub certificate: Option<Arc<Certificate>>,
-    /// Where changes are logged, with their users.
-    pub audit: Option<Arc<Audit>>,
-}
 
 /// Serves HTTP/1.1 and HTTP/2 on one address.
 #[derive(Debug)]
@@ -93,10 +75,13 @@ impl Server {
         let (head_timeout, body_timeout) = (limits.head_timeout, limits.body_timeout);
         let (hosts, max_connections) = (settings.hosts.clone(), settings.max_connections);
         let (certificate, is_audited) = (settings.certificate.clone(), settings.audit.is_some());
-        let api = Api::new(consensus, settings, stop_streams.clone(), metrics.clone());
+        let services = Services::start(&consensus, &settings, stop_streams.clone());
+        let access = Arc::clone(&services.access);
+        let etcd = Etcd::new(services.clone(), settings.limits.clone());
+        let api = Api::new(consensus, services, settings, metrics.clone());
         Self {
-            access: Arc::clone(&api.access),
-            router: http::router(api, hosts),
+            access,
+            router: http::router(api, etcd.router(), hosts),
             certificate,
             is_audited,
             metrics,

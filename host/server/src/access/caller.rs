@@ -1,12 +1,11 @@
-//! The sender of a request, and the checks of its rights.
+//! The sender of a request, and whether its credentials are still valid.
 
 use std::fmt;
 use std::sync::Arc;
 
-use rkv_auth::{Auth, Right};
+use rkv_auth::Auth;
 use rkv_net::tls::Shown;
 use rkv_raft::ClientCommand;
-use rkv_types::MachineName;
 
 /// Who sends a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -62,28 +61,6 @@ pub(crate) enum Refused {
     Behind,
 }
 
-/// What a request needs beside rights for keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Needs {
-    /// Nothing: everybody may know it.
-    Nothing,
-    /// A user. The service of the key-value store looks for further needs in the request.
-    Keys,
-    /// Any user.
-    User,
-    /// A right of a role.
-    Right(Right),
-    /// The role root.
-    Root,
-}
-
-impl Needs {
-    /// Whether rights for keys are not enough.
-    pub(crate) fn is_privileged(self) -> bool {
-        matches!(self, Self::Right(_) | Self::Root)
-    }
-}
-
 impl Caller {
     /// The user of a token, if that is valid at `now_ms`.
     pub(super) fn of_token(auth: &Auth, digest: &str, now_ms: u64) -> Option<Self> {
@@ -99,6 +76,14 @@ impl Caller {
     pub(super) fn of_certificate(shown: &Shown) -> Self {
         let proof = shown.generation.map_or(Proof::Vouched, Proof::Certificate);
         Self::User(Arc::clone(&shown.user), proof)
+    }
+
+    /// The name of the user, even if its credentials are no longer valid.
+    pub(crate) fn name(&self) -> Option<&str> {
+        match self {
+            Self::User(name, _) => Some(name),
+            Self::Nobody | Self::Unknown => None,
+        }
     }
 
     /// The name of the user. Fails if its credentials have ended in `auth`.
@@ -129,46 +114,5 @@ impl Caller {
             }
         }
         command
-    }
-
-    /// Fails unless the caller is this user, or root.
-    pub(crate) fn expect_self(&self, auth: &Auth, user: &str) -> Result<(), Refused> {
-        if !auth.enabled {
-            return Ok(());
-        }
-        let caller = self.user(auth)?;
-        let may = caller == user || auth.is_root(caller);
-        may.then_some(()).ok_or(Refused::Denied)
-    }
-
-    /// Fails unless the caller may call a state machine beside the main one, or has the right to one of its commands or
-    /// queries that `is_enough`.
-    pub(crate) fn expect_to_call(
-        &self,
-        auth: &Auth,
-        machine: &MachineName,
-        is_enough: impl Fn(&str) -> bool,
-    ) -> Result<(), Refused> {
-        if !auth.enabled {
-            return Ok(());
-        }
-        let (user, machine) = (self.user(auth)?, machine.as_str());
-        let may = auth.may_call(user, machine) || auth.commands_of(user, machine).any(is_enough);
-        may.then_some(()).ok_or(Refused::Denied)
-    }
-
-    /// Fails unless the caller may send a request.
-    pub(crate) fn expect(&self, auth: &Auth, needs: Needs) -> Result<(), Refused> {
-        if !auth.enabled || needs == Needs::Nothing {
-            return Ok(());
-        }
-        let user = self.user(auth)?;
-        let may = match needs {
-            Needs::Nothing => true,
-            Needs::Keys | Needs::User => auth.users.contains_key(user),
-            Needs::Right(right) => auth.has_right(user, right),
-            Needs::Root => auth.is_root(user),
-        };
-        may.then_some(()).ok_or(Refused::Denied)
     }
 }

@@ -1,12 +1,13 @@
-//! Who sends a request, and what that user may do.
+//! Authentication and authorization.
 //!
-//! [`Access`] finds out who it is, once for each request, and the [`Caller`] travels with the call from there on. The
-//! services say what it needs: `kv` ranges of keys, the tables of routes and of etcd's methods everything else. All of them
-//! check that through [`checks`].
+//! [`Access`] identifies the [`Caller`] once for each request. [`authorize`] decides whether the caller has a right, and
+//! [`freshness`] decides when this node must first catch up with the log. The required rights are declared in
+//! `http/routes.rs` and `etcd/rights.rs`; `kv/rights.rs` derives the key ranges that a request needs.
 
+mod authorize;
 mod caller;
-mod checks;
 mod credentials;
+mod freshness;
 mod invitations;
 mod logins;
 mod passwords;
@@ -23,10 +24,11 @@ use rkv_wire::versions;
 use sha2::{Digest, Sha256};
 
 use crate::audit::{self, Notes};
-pub(crate) use caller::{Caller, Needs, Proof, Refused};
-pub(crate) use checks::{confirmed, propose_checked};
+pub(crate) use authorize::{Needs, Part};
+pub(crate) use caller::{Caller, Proof, Refused};
 use credentials::Credentials;
 pub(crate) use credentials::remove_from;
+pub(crate) use freshness::{confirmed, propose_checked};
 pub use invitations::invite;
 pub(crate) use invitations::{Joiner, invitation};
 pub(crate) use logins::LOGIN_MS;
@@ -101,7 +103,7 @@ impl Access {
 
     /// Users, roles and tokens after this node has tried to catch up.
     pub(crate) async fn current(&self) -> Arc<Auth> {
-        checks::current(&self.consensus).await
+        freshness::current(&self.consensus).await
     }
 
     /// Whether authentication is on, or could be turned on.
@@ -126,7 +128,7 @@ impl Access {
             Err(Refused::Unknown) => false,
         };
         match is_in_doubt {
-            true => checks::afresh(&self.consensus, |auth| caller.expect(&auth, needs)).await,
+            true => freshness::afresh(&self.consensus, |auth| caller.expect(&auth, needs)).await,
             false => allowed,
         }
     }
@@ -148,7 +150,7 @@ impl Access {
             Some(Credentials::Password { .. }) => "password",
         };
         let caller = self.identify_by(&auth, credentials, certified).await;
-        audit::note(|notes| notes.caller(&caller, by));
+        audit::note(|notes| notes.caller(caller.name(), by));
         caller
     }
 

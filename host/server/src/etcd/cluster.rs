@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 
 use super::Etcd;
 use super::errors::admin_status;
-use crate::http::tls::Tls;
+use crate::request::tls::Tls;
 
 fn not_here(instead: &str) -> Status {
     Status::unimplemented(format!("rkv: {instead}"))

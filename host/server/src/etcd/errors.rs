@@ -24,17 +24,15 @@ pub(super) fn status(error: kv::Error) -> Status {
         kv::Error::EmptyKey => refused(Refusal::KeyNotProvided),
         kv::Error::TooLarge { .. } => Status::invalid_argument(REQUEST_TOO_LARGE),
         kv::Error::RefusedWrite(refusal) | kv::Error::RefusedRead(refusal) => refused(refusal),
-        kv::Error::TooManyListeners { .. } | kv::Error::TooManyScans { .. } => {
+        kv::Error::TooManyListeners(_) | kv::Error::TooManyScans { .. } => {
             Status::resource_exhausted(TOO_MANY_REQUESTS)
         }
         kv::Error::NotKv => Status::unimplemented(text),
         kv::Error::Access(refused) => refused_access(refused),
         kv::Error::Read(error) => read(error),
         kv::Error::Write(error) => write(error),
-        kv::Error::EmptyCommand
-        | kv::Error::NoSuchKey(_)
+        kv::Error::NoSuchKey(_)
         | kv::Error::PreconditionFailed { .. }
-        | kv::Error::EventsGone(_)
         | kv::Error::Indivisible
         | kv::Error::BrokenModule => Status::internal(text),
     }

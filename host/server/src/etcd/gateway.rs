@@ -26,7 +26,7 @@ use tonic::{Code, Status};
 use tower::ServiceExt;
 
 use super::{ETCD_VERSION, Etcd, MAX_REQUEST_BYTES};
-use crate::http::{UNBUFFERED, without_mark};
+use crate::request::content::{UNBUFFERED, without_mark};
 use routes::ROUTES;
 
 /// Bytes before a message of gRPC: whether it is compressed, and its length.

@@ -9,7 +9,8 @@ use rkv_raft::ClientCommand;
 use tonic::Status;
 
 use super::{Etcd, status};
-use crate::kv::{Consistency, Error};
+use crate::kv::Error;
+use crate::machines::Consistency;
 
 /// The TTL of a lease that the server creates for a client without one, in seconds.
 const DEFAULT_TTL: i64 = 60;

@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 use super::errors::{admin_status, refused_access};
 use super::{ETCD_VERSION, Etcd, status};
 use crate::access::Needs;
-use crate::kv::Consistency;
+use crate::machines::Consistency;
 
 #[tonic::async_trait]
 impl Maintenance for Etcd {

@@ -43,7 +43,9 @@ use tower::ServiceExt;
 
 use crate::access::{Access, Caller};
 use crate::audit::{self, Notes};
-use crate::http::{BodyReader, client_command};
+use crate::machines::Consistency;
+use crate::request::{BodyReader, client_command};
+use crate::services::Services;
 use crate::streams::{BRIEF, End, Streams};
 use crate::{admin, kv as store};
 use errors::{NO_LEADER, SERVER_STOPPED, admin_status, status};
@@ -76,14 +78,15 @@ struct Parts {
 }
 
 impl Etcd {
-    pub(crate) fn new(
-        kv: store::Service,
-        access: Arc<Access>,
-        admin: Arc<admin::Service>,
-        bodies: Arc<BodyReader>,
-        limits: RequestLimits,
-        streams: Streams,
-    ) -> Self {
+    pub(crate) fn new(services: Services, limits: RequestLimits) -> Self {
+        let Services {
+            kv,
+            access,
+            admin,
+            bodies,
+            streams,
+            ..
+        } = services;
         let shared = Parts {
             access,
             admin,
@@ -184,12 +187,12 @@ impl Etcd {
     }
 
     /// As etcd, waits for a leader as long as the client does.
-    fn consistency(&self, is_serializable: bool, client: &ClientCommand) -> store::Consistency {
+    fn consistency(&self, is_serializable: bool, client: &ClientCommand) -> Consistency {
         if is_serializable {
-            return store::Consistency::Stale;
+            return Consistency::Stale;
         }
         let limit = self.shared.limits.request_timeout;
-        store::Consistency::LinearizableWithin(client.timeout_within(limit))
+        Consistency::LinearizableWithin(client.timeout_within(limit))
     }
 
     /// Fails if this node cannot know what happens in the cluster.

@@ -10,7 +10,8 @@ use rkv_kv_api::{Message, Refusal};
 use tonic::Status;
 
 use super::{Etcd, status};
-use crate::kv::{Consistency, Error, Revision, Watch};
+use crate::kv::{Error, Revision, Watch};
+use crate::machines::Consistency;
 
 /// The most bytes of events in a response, if the client takes them in fragments.
 const FRAGMENT_BYTES: usize = 3 << 19;

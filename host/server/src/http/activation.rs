@@ -6,7 +6,7 @@ use super::Api;
 use super::machines::Target;
 use super::modules::find_module;
 use super::parameters::Parameters;
-use super::problem::Problem;
+use crate::request::Problem;
 use rkv_raft::{ActivateRequest, StartWith, Switched};
 use rkv_types::{Limits, ModuleId};
 

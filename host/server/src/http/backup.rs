@@ -11,9 +11,9 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::Api;
 use super::parameters::Parameters;
-use super::problem::Problem;
 use crate::access::Needs;
-use crate::kv::Consistency;
+use crate::machines::Consistency;
+use crate::request::Problem;
 use rkv_raft::BackupFile;
 
 /// Bytes of the file that are in memory at a time.
@@ -23,7 +23,7 @@ pub(super) async fn backup(api: Api, parameters: Parameters) -> Result<Response,
     let is_stale = parameters.consistency()? == Consistency::Stale;
     let (backup, permit) = api.admin.backup(is_stale).await?;
     // What was taken away before the request began is known since the wait for earlier writes.
-    api.kv.caller().expect(&api.access.auth(), Needs::Root)?;
+    api.caller().expect(&api.access.auth(), Needs::Root)?;
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
         (header::CONTENT_LENGTH, backup.size().to_string()),

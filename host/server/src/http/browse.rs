@@ -8,8 +8,9 @@ use serde_json::json;
 use super::Api;
 use super::json::{Item, Key, Values};
 use super::parameters::Parameters;
-use super::problem::Problem;
-use crate::kv::{Consistency, Needle, Range, Within};
+use crate::kv::{Needle, Range, Within};
+use crate::machines::Consistency;
+use crate::request::Problem;
 
 /// Where a search can look, as it is written.
 pub(super) const WITHIN: [(&str, Within); 3] = [

@@ -8,7 +8,7 @@
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri, header};
 
-use super::problem::Problem;
+use crate::request::Problem;
 
 /// Set by browsers, and only by them: a page cannot change or remove headers that begin with `Sec-`. Absent on
 /// plain HTTP to anything but loopback.

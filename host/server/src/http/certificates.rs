@@ -11,9 +11,9 @@ use serde::Serialize;
 
 use super::Api;
 use super::options::Forwarded;
-use super::problem::Problem;
-use super::tls::Tls;
 use crate::access::AccessError;
+use crate::request::Problem;
+use crate::request::tls::Tls;
 
 pub(super) fn authorities(api: &Api) -> Result<Authorities, Problem> {
     let auth = api.access.auth();

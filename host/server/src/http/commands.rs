@@ -7,8 +7,7 @@ use super::Api;
 use super::machines::Target;
 use super::options::Forwarded;
 use super::parameters::Parameters;
-use super::problem::Problem;
-use crate::kv::Part;
+use crate::request::Problem;
 
 pub(super) async fn apply(
     api: Api,
@@ -18,10 +17,10 @@ pub(super) async fn apply(
 ) -> Result<Bytes, Problem> {
     let limit = api.limits.max_body_bytes;
     let body = api.bodies.read(body, "the command", limit).await?;
-    Ok(api
-        .kv
-        .apply(&machine, Part::All, body.bytes.clone(), command)
-        .await?)
+    let response = api
+        .machines
+        .apply(api.caller(), &machine, body.bytes.clone(), command);
+    Ok(response.await?)
 }
 
 pub(super) async fn query(
@@ -33,8 +32,8 @@ pub(super) async fn query(
     let limit = api.limits.max_body_bytes;
     let query = api.bodies.read(body, "the query", limit).await?;
     let consistency = parameters.consistency()?;
-    Ok(api
-        .kv
-        .query(&machine, Part::All, query.bytes.clone(), consistency)
-        .await?)
+    let response = api
+        .machines
+        .query(api.caller(), &machine, query.bytes.clone(), consistency);
+    Ok(response.await?)
 }

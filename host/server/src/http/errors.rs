@@ -4,9 +4,9 @@
 
 use axum::http::StatusCode;
 
-use super::problem::Problem;
 use crate::access::{AccessError, Refused};
-use crate::{admin, kv};
+use crate::request::Problem;
+use crate::{admin, kv, machines};
 use rkv_auth::AuthError;
 use rkv_kv_api::Refusal;
 use rkv_raft::{BackupError, MembershipError, ModuleCallError, ProposeError, ReadError};
@@ -16,7 +16,7 @@ impl From<kv::Error> for Problem {
     fn from(error: kv::Error) -> Self {
         let detail = error.to_string();
         match error {
-            kv::Error::EmptyKey | kv::Error::EmptyCommand => Self::bad_request(detail),
+            kv::Error::EmptyKey => Self::bad_request(detail),
             kv::Error::TooLarge { what, limit } => Self::too_large(what, limit),
             kv::Error::NoSuchKey(_) => {
                 Self::new(StatusCode::NOT_FOUND, "no_such_key", "No such key", detail)
@@ -33,15 +33,27 @@ impl From<kv::Error> for Problem {
             kv::Error::Indivisible => trapped(detail).not_applied(),
             kv::Error::NotKv => not_kv(detail),
             kv::Error::BrokenModule => broken_module(detail),
-            kv::Error::TooManyListeners { limit } | kv::Error::TooManyScans { limit } => {
-                Self::overloaded(detail, limit)
-            }
-            kv::Error::EventsGone(_) => {
-                Self::new(StatusCode::GONE, "events_gone", "Events are gone", detail)
-            }
+            kv::Error::TooManyListeners(error) => Self::overloaded(detail, error.limit),
+            kv::Error::TooManyScans { limit } => Self::overloaded(detail, limit),
             kv::Error::Access(refused) => refused.into(),
             kv::Error::Read(error) => error.into(),
             kv::Error::Write(error) => error.into(),
+        }
+    }
+}
+
+impl From<machines::Error> for Problem {
+    fn from(error: machines::Error) -> Self {
+        let detail = error.to_string();
+        match error {
+            machines::Error::EmptyCommand => Self::bad_request(detail),
+            machines::Error::TooManyListeners(error) => Self::overloaded(detail, error.limit),
+            machines::Error::EventsGone(_) => {
+                Self::new(StatusCode::GONE, "events_gone", "Events are gone", detail)
+            }
+            machines::Error::Access(refused) => refused.into(),
+            machines::Error::Read(error) => error.into(),
+            machines::Error::Write(error) => error.into(),
         }
     }
 }

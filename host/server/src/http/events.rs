@@ -13,12 +13,11 @@ use serde::Serialize;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::Api;
-use super::content::UNBUFFERED;
 use super::json::Key;
 use super::machines::Target;
 use super::parameters::Parameters;
-use super::problem::Problem;
-use crate::kv::Part;
+use crate::request::Problem;
+use crate::request::content::UNBUFFERED;
 use crate::streams::{End, until};
 use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange, MachineHandle, ReadError};
 
@@ -37,17 +36,14 @@ pub(super) async fn listen(
     let range = key_range(&parameters)?;
     let after = starting_point(&parameters, &headers)?;
     expect_fit(&api, &machine)?;
-    let (reader, permit) = api.kv.listen(&machine, range, after).await?;
-    let listener = (
-        Feed::new(reader, permit),
-        api.kv.clone(),
-        Arc::clone(&machine),
-    );
+    let listening = api.machines.listen(api.caller(), &machine, range, after);
+    let (reader, permit, grant) = listening.await?;
+    let listener = (Feed::new(reader, permit), grant);
     let events = stream::unfold(Some(listener), async |listener| {
-        let (mut feed, kv, machine) = listener?;
+        let (mut feed, grant) = listener?;
         let event = feed.next().await?;
-        Some(match kv.expect_right_to_call(&machine, Part::All) {
-            Ok(_) => (event, Some((feed, kv, machine))),
+        Some(match grant.expect_valid() {
+            Ok(()) => (event, Some((feed, grant))),
             Err(refused) => (Ok(failed(&refused.to_string())), None),
         })
     });
@@ -57,7 +53,7 @@ pub(super) async fn listen(
 /// Fails if a new stream would end at once.
 pub(super) fn expect_fit(api: &Api, machine: &MachineHandle) -> Result<(), Problem> {
     if api.streams.is_stopping() {
-        let reason = api.kv.stopped();
+        let reason = api.consensus.node.stopped();
         let reason = reason.unwrap_or_else(|| "it is shutting down".to_owned());
         return Err(ReadError::Stopped(reason).into());
     }

@@ -23,7 +23,7 @@ use super::lists;
 use super::members::{node_id, raft_addr, transfer_target};
 use super::modules::module_id;
 use super::parameters::Parameters;
-use super::problem::Problem;
+use crate::request::Problem;
 use rkv_raft::Check;
 use rkv_types::NodeInfo;
 

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::Api;
 use super::parameters::Parameters;
-use super::problem::Problem;
+use crate::request::Problem;
 use rkv_raft::Check;
 
 pub(super) async fn live(api: Api, parameters: Parameters) -> Result<Response, Problem> {

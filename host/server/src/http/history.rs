@@ -10,8 +10,8 @@ use super::Api;
 use super::json::{Item, Key, Values};
 use super::options::Forwarded;
 use super::parameters::Parameters;
-use super::problem::Problem;
-use crate::kv::Consistency;
+use crate::machines::Consistency;
+use crate::request::Problem;
 
 /// Changes of a key in an answer: without a limit of the client's, and at most.
 const CHANGES: u32 = 100;

@@ -15,9 +15,9 @@ use serde::Serialize;
 use super::Api;
 use super::certificates::{authorities, expect_tls};
 use super::options::Forwarded;
-use super::problem::Problem;
-use super::tls::Tls;
 use crate::access::{AccessError, Joiner, invitation};
+use crate::request::Problem;
+use crate::request::tls::Tls;
 
 /// The longest secret in bytes. Those of invitations have 64.
 const MAX_SECRET_BYTES: usize = 1 << 10;

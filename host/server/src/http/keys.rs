@@ -16,10 +16,10 @@ use super::events::expect_fit;
 use super::json::Values;
 use super::options::{Forwarded, Redirected, preference};
 use super::parameters::Parameters;
-use super::problem::Problem;
 use super::watch;
-use super::without_mark;
 use crate::kv::{self, Found, Known, Precondition};
+use crate::request::Problem;
+use crate::request::content::without_mark;
 use crate::streams::LONG;
 use rkv_raft::ReadError;
 

@@ -8,17 +8,15 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::browser::{self, BrowserGuard};
-use super::leader::{self, Relayed};
-use super::options::RequestId;
-use super::problem::Problem;
+use super::leader;
 use super::route::{Route, RouteTable};
 use super::routes;
-use super::tls::Tls;
 use super::users::RIGHTS;
-use super::{body, content};
 use crate::access::{Access, Needs};
 use crate::admin;
 use crate::audit::{self, Notes};
+use crate::request::tls::Tls;
+use crate::request::{Problem, Relayed, RequestId, body, content};
 use rkv_metrics::HttpMetrics;
 use rkv_raft::RaftNode;
 

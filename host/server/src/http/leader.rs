@@ -15,8 +15,8 @@ use rkv_raft::{ProposeError, RaftNode};
 use rkv_types::NodeId;
 
 use super::layers::REQUEST_ID;
-use super::problem::Problem;
 use crate::access::{self, Caller, Proof};
+use crate::request::{Problem, Relayed};
 
 /// How long a former leader has to answer: it may have handed over because of the request.
 const LAST_ANSWER: Duration = Duration::from_secs(5);
@@ -33,10 +33,6 @@ const OF_CONNECTION: [HeaderName; 6] = [
 
 /// Who sent a request that a node passes on. A node that gets one from a client removes it.
 const CALLER: HeaderName = HeaderName::from_static("rkv-caller");
-
-/// Marks a request that another node has passed on.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Relayed;
 
 /// The caller of a request that another node has passed on: that node has identified it. `None` for a request of a client.
 pub(super) fn voucher(request: &mut Request) -> Option<Caller> {

@@ -11,9 +11,10 @@ use super::Api;
 use super::json::Key;
 use super::options::Forwarded;
 use super::parameters::Parameters;
-use super::problem::Problem;
 use super::txn::lease_id;
-use crate::kv::{self, Consistency};
+use crate::kv;
+use crate::machines::Consistency;
+use crate::request::Problem;
 
 /// Leases in a list with details, each of which is a call into the module: without a limit of the client's, and at most.
 const DETAILS: usize = 100;

@@ -7,12 +7,13 @@ use futures::stream::{self, Stream, StreamExt};
 use serde::Serialize;
 
 use super::Api;
-use super::content::UNBUFFERED;
 use super::json::{Item, Key, Values, line};
 use super::parameters::Parameters;
-use super::problem::Problem;
 use super::{browse, watch};
-use crate::kv::{self, Consistency, Page, Range};
+use crate::kv::{self, Page, Range};
+use crate::machines::Consistency;
+use crate::request::Problem;
+use crate::request::content::UNBUFFERED;
 
 const NDJSON: &str = "application/x-ndjson";
 

@@ -15,7 +15,7 @@ use super::Api;
 use super::activation::activate_request;
 use super::modules::find_module;
 use super::parameters::Parameters;
-use super::problem::Problem;
+use crate::request::Problem;
 
 /// How long a description of state machines waits for them to catch up.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);

@@ -5,7 +5,7 @@ use axum::extract::Path;
 
 use super::Api;
 use super::parameters::Parameters;
-use super::problem::Problem;
+use crate::request::Problem;
 use rkv_raft::Leadership;
 use rkv_types::NodeId;
 use rkv_types::config::is_host_port;

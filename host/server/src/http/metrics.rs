@@ -7,8 +7,8 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use super::Api;
-use super::problem::Problem;
 use crate::access::open_warning;
+use crate::request::Problem;
 use rkv_metrics::{Page, write_process};
 
 /// Scrapes at once.
@@ -49,7 +49,7 @@ fn write(api: &Api) -> Result<String, impl std::error::Error + use<>> {
     page.gauge(
         "rkv_http_event_listeners",
         "Clients that listen to events.",
-        api.kv.listeners() as f64,
+        api.listeners.count() as f64,
     );
     page.gauge(
         "rkv_open",

@@ -2,13 +2,11 @@
 
 mod activation;
 mod backup;
-mod body;
 mod browse;
 mod browser;
 mod certificates;
 mod commands;
 mod console;
-mod content;
 mod errors;
 mod events;
 #[doc(hidden)]
@@ -29,13 +27,11 @@ mod modules;
 mod openapi;
 mod options;
 mod parameters;
-mod problem;
 mod route;
 mod routes;
 mod state;
 mod status;
 mod tables;
-pub(crate) mod tls;
 mod txn;
 mod users;
 mod watch;
@@ -51,25 +47,20 @@ use axum::http::request::Parts;
 use axum::middleware::from_fn_with_state;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
 
 use crate::access::{Access, Caller};
 use crate::audit::{self, Audit};
-use crate::etcd::Etcd;
-use crate::server::{Files, Settings};
+use crate::request::{BodyReader, Listeners};
+use crate::services::Services;
+use crate::settings::{Files, Settings};
 use crate::streams::Streams;
 use crate::{admin, kv};
-pub(crate) use body::BodyReader;
 use browser::BrowserGuard;
-pub(crate) use content::{UNBUFFERED, without_mark};
 use layers::Gate;
-pub(crate) use leader::Relayed;
-pub(crate) use options::client_command;
 use rkv_metrics::HttpMetrics;
 use rkv_net::tls::Certificate;
 use rkv_raft::Consensus;
 use rkv_types::config::RequestLimits;
-pub(crate) use routes::wrong_method;
 
 /// What a handler needs, for the caller of its request.
 #[derive(Debug, Clone)]
@@ -101,10 +92,12 @@ impl FromRequestParts<Self> for Api {
 /// What all handlers share.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    pub(crate) access: Arc<Access>,
+    machines: Arc<crate::machines::Service>,
+    access: Arc<Access>,
     admin: Arc<admin::Service>,
     limits: RequestLimits,
     bodies: Arc<BodyReader>,
+    listeners: Listeners,
     metrics: HttpMetrics,
     /// A permit for each scrape at once.
     scrapes: Arc<Semaphore>,
@@ -124,8 +117,8 @@ pub(crate) struct Shared {
 impl Api {
     pub(crate) fn new(
         consensus: Arc<Consensus>,
+        services: Services,
         settings: Settings,
-        stop_streams: CancellationToken,
         metrics: HttpMetrics,
     ) -> Self {
         let Settings {
@@ -142,15 +135,14 @@ impl Api {
             audit: audit.clone(),
         };
         consensus.status.include(Box::new(report.clone()));
-        let bodies = BodyReader::new(limits.body_timeout, body::MAX_BODIES_BYTES);
-        let admin = Arc::new(admin::Service::new(Arc::clone(&consensus)));
-        let kv = kv::Service::new(Arc::clone(&consensus), limits.clone(), audit.clone());
         let shared = Shared {
-            streams: Streams::start(&consensus, Arc::clone(&admin), stop_streams),
-            access: Arc::new(Access::new(Arc::clone(&consensus))),
-            admin,
+            machines: services.machines,
+            access: services.access,
+            admin: services.admin,
+            bodies: services.bodies,
+            listeners: services.listeners,
+            streams: services.streams,
             consensus,
-            bodies: Arc::new(bodies),
             limits,
             metrics,
             scrapes: Arc::new(Semaphore::new(metrics::MAX_SCRAPES)),
@@ -162,23 +154,20 @@ impl Api {
             schemas: tables::Schemas::default(),
         };
         Self {
-            kv,
+            kv: services.kv,
             shared: Arc::new(shared),
         }
     }
+
+    /// The sender of the request.
+    fn caller(&self) -> &Caller {
+        self.kv.caller()
+    }
 }
 
-/// All routes, behind the layer that every request passes.
-pub(crate) fn router(api: Api, hosts: Vec<String>) -> Router {
+/// The REST routes and the routes in `etcd`, behind the middleware that every request passes through.
+pub(crate) fn router(api: Api, etcd: Router, hosts: Vec<String>) -> Router {
     let (router, table) = routes::routes();
-    let etcd = Etcd::new(
-        api.kv.clone(),
-        Arc::clone(&api.access),
-        Arc::clone(&api.admin),
-        Arc::clone(&api.bodies),
-        api.limits.clone(),
-        api.streams.clone(),
-    );
     let gate = Gate {
         metrics: api.metrics.clone(),
         browsers: BrowserGuard::new(hosts),
@@ -188,7 +177,7 @@ pub(crate) fn router(api: Api, hosts: Vec<String>) -> Router {
     };
     let layer = from_fn_with_state(Arc::new(gate), layers::pass);
     let audit = api.audit.clone();
-    let router = router.with_state(api).merge(etcd.router()).layer(layer);
+    let router = router.with_state(api).merge(etcd).layer(layer);
     match audit {
         Some(audit) => router.layer(from_fn_with_state(audit, audit::record)),
         None => router,

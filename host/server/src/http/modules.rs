@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::Api;
 use super::machines::{Id, PATIENCE, Target};
 use super::parameters::Parameters;
-use super::problem::Problem;
+use crate::request::Problem;
 use rkv_raft::{
     ActiveModule, ClusterStatus, DryRun, LogError, MapStatus, ModuleCallError, ModuleInfo, Previous,
 };

@@ -2,10 +2,10 @@
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{Extensions, HeaderMap, HeaderName, header};
+use axum::http::{HeaderMap, HeaderName, header};
 
 use super::Api;
-use super::problem::Problem;
+use crate::request::{Problem, client_command};
 use rkv_raft::{ClientCommand, ProposeError};
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -54,24 +54,6 @@ impl<S: Sync> FromRequestParts<S> for Forwarded {
             idempotency_key: idempotency_key(&parts.headers)?,
             ..client_command(&parts.extensions)
         }))
-    }
-}
-
-/// The id by which a request is found in the logs of the nodes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RequestId {
-    /// Printable ASCII.
-    pub(crate) text: String,
-    pub(crate) is_from_client: bool,
-}
-
-/// The command of a request of any protocol, with what the common layer knows of its client.
-pub(crate) fn client_command(extensions: &Extensions) -> ClientCommand {
-    let id = extensions.get::<RequestId>();
-    ClientCommand {
-        request_id: id.map(|id| id.text.clone()),
-        is_id_from_client: id.is_some_and(|id| id.is_from_client),
-        ..ClientCommand::default()
     }
 }
 

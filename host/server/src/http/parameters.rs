@@ -8,8 +8,8 @@ use axum::http::request::Parts;
 use percent_encoding::percent_decode_str;
 
 use super::json::Values;
-use super::problem::Problem;
-use crate::kv::Consistency;
+use crate::machines::Consistency;
+use crate::request::Problem;
 
 /// The query parameters of a request.
 #[derive(Debug)]

@@ -7,8 +7,8 @@ use axum::extract::Request;
 use axum::http::{HeaderName, Method, header};
 
 use super::parameters::pairs;
-use super::problem::Problem;
 use crate::access::Needs;
+use crate::request::Problem;
 
 /// Names of query parameters.
 pub(super) type Names = &'static [&'static str];

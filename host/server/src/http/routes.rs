@@ -8,14 +8,14 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{self, MethodFilter};
 
-use super::problem::Problem;
 use super::route::{Names, Route, RouteTable};
 use super::{
-    Api, activation, backup, body, certificates, commands, console, events, health, history, join,
-    keys, leases, lists, machines, members, metrics, modules, openapi, state, status, tables, txn,
-    users, whoami,
+    Api, activation, backup, certificates, commands, console, events, health, history, join, keys,
+    leases, lists, machines, members, metrics, modules, openapi, state, status, tables, txn, users,
+    whoami,
 };
 use crate::access::Needs;
+use crate::request::{Problem, body, wrong_method};
 use rkv_auth::Right;
 
 /// Routes whose last part may have slashes, as they are documented and for the router. Proxies decode `%2F`, or refuse
@@ -236,14 +236,6 @@ async fn no_such_route(request: Request) -> Response {
 pub(super) fn nothing_at(path: &str) -> Problem {
     let detail = format!("there is nothing at {path}");
     Problem::new(StatusCode::NOT_FOUND, "no_such_route", "Not found", detail)
-}
-
-pub(crate) async fn wrong_method(request: Request) -> Problem {
-    let (path, method) = (request.uri().path(), request.method());
-    let detail = format!("{path} does not take {method}; see the Allow header");
-    body::discard(request).await;
-    let status = StatusCode::METHOD_NOT_ALLOWED;
-    Problem::new(status, "method_not_allowed", "Method not allowed", detail)
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use serde::Serialize;
 use super::json::{Key, Value, Values, preview};
 use super::machines::Target;
 use super::parameters::Parameters;
-use super::problem::Problem;
-use crate::kv::Consistency;
+use crate::machines::Consistency;
+use crate::request::Problem;
 
 pub(super) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 

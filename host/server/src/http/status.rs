@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::Api;
 use super::parameters::Parameters;
-use super::problem::Problem;
+use crate::request::Problem;
 use rkv_raft::{Check, ClusterStatus, ServerStatus};
 
 /// Answers in etcd's form if the request has etcd's parameters, as probes of kubeadm have, or asks for JSON.

@@ -19,10 +19,10 @@ use super::machines::{Name, Target};
 use super::openapi::problem;
 use super::options::Forwarded;
 use super::parameters::Parameters;
-use super::problem::Problem;
 use super::state::{catch_up, page_size, pairs};
-use crate::access::Needs;
-use crate::kv::Part;
+use crate::access::{Needs, Part};
+use crate::machines::Grant;
+use crate::request::Problem;
 
 const JSON: [(header::HeaderName, &str); 1] = [(header::CONTENT_TYPE, "application/json")];
 
@@ -76,15 +76,16 @@ fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
     }
 }
 
-/// Fails unless the caller may call this function or, without a name, any.
-async fn expect_right(
+/// Checks the right to call the function `name`, or any function if `name` is `None`. Call this before looking at the
+/// schema, because error messages reveal parts of it.
+async fn authorize<'a>(
     api: &Api,
-    machine: &MachineHandle,
-    name: Option<&str>,
-) -> Result<(), Problem> {
+    machine: &Arc<MachineHandle>,
+    name: Option<&'a str>,
+) -> Result<Grant<'a>, Problem> {
     let part = name.map_or(Part::Schema, Part::Function);
-    let allowed = api.kv.confirm_right_to_call(machine, part).await;
-    allowed.map(drop).map_err(|refused| {
+    let grant = api.machines.authorize(api.caller(), machine, part).await;
+    grant.map_err(|refused| {
         let only = name.map(|name| format!(" --only {name:.200}"));
         let needs = machine.fsm.name().beside_main().map(|machine| {
             format!(
@@ -96,15 +97,13 @@ async fn expect_right(
     })
 }
 
-/// The message for the module, if it has this function and the caller may use it.
+/// Encodes a call for the module. Fails if the service has no such function.
 async fn message(
     api: &Api,
     machine: &MachineHandle,
     (kind, name): (Kind, &str),
     arguments: &[u8],
 ) -> Result<Bytes, Problem> {
-    // First, since a refusal tells of the schema.
-    expect_right(api, machine, Some(name)).await?;
     if !(schema_of(api, machine).await).is_ok_and(|it| it.has(kind, name)) {
         // Its module may have been activated on another node just now.
         let caught_up = machine.reads.catch_up().await;
@@ -140,11 +139,9 @@ pub(super) async fn command(
 ) -> Result<Response, Problem> {
     let limit = api.limits.max_body_bytes;
     let body = api.bodies.read(body, "the command", limit).await?;
+    let grant = authorize(&api, &machine, Some(&name)).await?;
     let command = message(&api, &machine, (Kind::Command, &name), &body.bytes).await?;
-    let result = api
-        .kv
-        .apply(&machine, Part::Function(&name), command, client);
-    Ok((JSON, result.await?).into_response())
+    Ok((JSON, grant.apply(command, client).await?).into_response())
 }
 
 pub(super) async fn query(
@@ -157,20 +154,18 @@ pub(super) async fn query(
     let limit = api.limits.max_body_bytes;
     let body = api.bodies.read(body, "the query", limit).await?;
     let consistency = parameters.consistency()?;
+    let grant = authorize(&api, &machine, Some(&name)).await?;
     let query = message(&api, &machine, (Kind::Query, &name), &body.bytes).await?;
-    let result = api
-        .kv
-        .query(&machine, Part::Function(&name), query, consistency);
-    Ok((JSON, result.await?).into_response())
+    Ok((JSON, grant.query(query, consistency).await?).into_response())
 }
 
 /// The schema, for a caller that may use any of its functions.
 async fn described(
     api: &Api,
-    machine: &MachineHandle,
+    machine: &Arc<MachineHandle>,
     parameters: &Parameters,
 ) -> Result<Arc<Schema>, Problem> {
-    expect_right(api, machine, None).await?;
+    authorize(api, machine, None).await?;
     catch_up(machine, parameters).await?;
     schema_of(api, machine).await
 }
@@ -192,7 +187,7 @@ pub(super) async fn schema(
     let schema = &described(&api, &machine, &parameters).await?;
     let catalog = &Catalog::parse(value(&machine, CATALOG_KEY).await?.as_deref())?;
     let timers = value(&machine, TIMERS_KEY).await?;
-    let may_read_rows = api.kv.caller().expect(&api.consensus.auth(), Needs::Root);
+    let may_read_rows = api.caller().expect(&api.consensus.auth(), Needs::Root);
     let status = Status {
         schema,
         catalog,

@@ -17,8 +17,8 @@ use super::Api;
 use super::json::Item;
 use super::options::Forwarded;
 use super::parameters::{parse_duration, whole_seconds};
-use super::problem::Problem;
-use super::without_mark;
+use crate::request::Problem;
+use crate::request::content::without_mark;
 
 pub(super) async fn execute(
     api: Api,

@@ -14,8 +14,8 @@ use super::Api;
 use super::machines::machine_name;
 use super::options::Forwarded;
 use super::parameters::Parameters;
-use super::problem::Problem;
 use crate::access::LOGIN_MS;
+use crate::request::Problem;
 
 /// The longest password in bytes.
 const MAX_PASSWORD_BYTES: usize = 1 << 10;
@@ -360,7 +360,7 @@ pub(super) async fn tokens(api: Api) -> Json<Vec<TokenView>> {
     let auth = api.access.current().await;
     let now_ms = clock::now_ms();
     let tokens = auth.tokens.values();
-    let caller = api.kv.caller();
+    let caller = api.caller();
     let shown = tokens
         .filter(|token| token.is_valid(now_ms) && caller.expect_self(&auth, &token.user).is_ok());
     let view = |token: &Token| TokenView {
@@ -375,7 +375,7 @@ pub(super) async fn tokens(api: Api) -> Json<Vec<TokenView>> {
 fn named(api: &Api, auth: &Auth, parameters: &Parameters) -> Result<(String, String), Problem> {
     match (parameters.text("user")?, parameters.text("name")?) {
         (Some(user), Some(name)) if !name.is_empty() => {
-            api.kv.caller().expect_self(auth, &user)?;
+            api.caller().expect_self(auth, &user)?;
             Ok((user, name))
         }
         _ => Err(Problem::bad_request(

@@ -13,9 +13,10 @@ use super::Api;
 use super::events::{LAST_EVENT_ID, expect_fit, failed, serve};
 use super::json::{Change, Item, Values};
 use super::parameters::Parameters;
-use super::problem::Problem;
 use super::route::Names;
-use crate::kv::{self, Consistency, Range, Revision, Watch};
+use crate::kv::{self, Range, Revision, Watch};
+use crate::machines::Consistency;
+use crate::request::Problem;
 
 /// The longest silence of a stream. Proxies close connections that are silent for a minute.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);

@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use super::Api;
 use super::json::Key;
-use super::problem::Problem;
 use super::users::{RIGHTS, access_of};
+use crate::request::Problem;
 
 #[derive(Serialize)]
 struct Me<'a> {
@@ -59,10 +59,7 @@ impl<'a> From<&'a Permission> for Range<'a> {
 
 pub(super) async fn whoami(api: Api) -> Result<Response, Problem> {
     let auth = api.access.current().await;
-    let user = auth
-        .enabled
-        .then(|| api.kv.caller().user(&auth))
-        .transpose()?;
+    let user = auth.enabled.then(|| api.caller().user(&auth)).transpose()?;
     let root = user.is_none_or(|user| auth.is_root(user));
     let roles: Vec<&Role> = user
         .into_iter()

@@ -78,7 +78,7 @@ impl Service {
             subscriber: None,
             progress: Progress::default(),
             auth_revision,
-            _permit: self.listener()?,
+            _permit: self.listeners.admit()?,
         })
     }
 

@@ -1,14 +1,13 @@
 use crate::access::Refused;
+use crate::request::TooManyListeners;
 use rkv_kv_api::{PROTOCOL, Refusal};
-use rkv_raft::{EventsGone, ProposeError, ReadError};
+use rkv_raft::{ProposeError, ReadError};
 
 /// Why a call of the key-value service failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("the key is empty")]
     EmptyKey,
-    #[error("a command has at least one byte")]
-    EmptyCommand,
     #[error("{what} is over the limit of {limit}")]
     TooLarge { what: &'static str, limit: usize },
     #[error("there is no key `{0}`")]
@@ -33,12 +32,10 @@ pub(crate) enum Error {
     /// The module claims to speak the protocol.
     #[error("the active module lists {PROTOCOL} and answers in another encoding")]
     BrokenModule,
-    #[error("too many clients wait for changes or events on this node: the limit is {limit}")]
-    TooManyListeners { limit: usize },
+    #[error(transparent)]
+    TooManyListeners(#[from] TooManyListeners),
     #[error("too many searches, counts and histories at once on this node: the limit is {limit}")]
     TooManyScans { limit: usize },
-    #[error(transparent)]
-    EventsGone(#[from] EventsGone),
     /// The caller has not the rights.
     #[error(transparent)]
     Access(#[from] Refused),

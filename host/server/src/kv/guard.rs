@@ -65,7 +65,7 @@ impl Service {
         let user = self.caller.user(&auth)?;
         if !auth.is_root(user) {
             for &(lease, access) in &rights.leases {
-                self.expect_lease(&auth, user, lease, access).await?;
+                self.expect_lease(&auth, lease, access).await?;
             }
         }
         Ok(auth.revision())
@@ -73,32 +73,23 @@ impl Service {
 
     /// Fails unless the caller has the rights for keys. Returns `auth`.
     fn expect_keys(&self, auth: Arc<Auth>, rights: &Rights) -> Result<Arc<Auth>, Refused> {
-        let may = !auth.enabled || rights.are_had_by(&auth, self.caller.user(&auth)?);
-        may.then_some(auth).ok_or(Refused::Denied)
+        rights.check(&self.caller, &auth)?;
+        Ok(auth)
     }
 
     /// Fails unless the caller may access every key of a lease.
-    async fn expect_lease(
-        &self,
-        auth: &Auth,
-        user: &str,
-        id: i64,
-        access: Access,
-    ) -> Result<(), Error> {
+    async fn expect_lease(&self, auth: &Auth, id: i64, access: Access) -> Result<(), Error> {
         let lease = query::Kind::TimeToLive(LeaseTimeToLiveRequest { id, keys: true });
         let found = self.ask_unguarded(lease.into(), Consistency::Stale).await?;
         let answer::Kind::TimeToLive(lease) = found.1 else {
             return Err(Error::BrokenModule);
         };
-        let may = lease.keys.into_iter().all(|key| {
-            let need = Need {
-                access,
-                key,
-                range_end: Vec::new(),
-            };
-            auth.covers(user, &need)
+        let keys = lease.keys.into_iter().map(|key| Need {
+            access,
+            key,
+            range_end: Vec::new(),
         });
-        may.then_some(()).ok_or_else(|| Refused::Denied.into())
+        Ok(self.caller.expect_keys(auth, &keys.collect::<Vec<_>>())?)
     }
 
     /// Fails unless the caller may read a range of keys. Returns the revision at which it may.
@@ -172,7 +163,7 @@ impl Service {
             && !audit::note(|notes| notes.keys(&rights.keys))
             && let Some(audit) = &self.audit
         {
-            audit.refused_watch(&self.caller, &rights.keys);
+            audit.refused_watch(self.caller.name(), &rights.keys);
         }
         Ok(checked?.checked_revision())
     }

@@ -113,7 +113,7 @@ impl Service {
         known: Known,
         wait: Duration,
     ) -> Result<Found, Error> {
-        let _permit = self.listener()?;
+        let _permit = self.listeners.admit()?;
         let deadline = Instant::now() + wait;
         // Before the first read, so that no later change is missed.
         let changes = self

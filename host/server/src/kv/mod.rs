@@ -1,10 +1,9 @@
-//! Reads and writes of the state machine, whatever protocol they came by.
+//! The key-value store in the machine `main`, independent of the client's protocol.
 //!
-//! [`Service`] checks and sends commands and queries; `keys`, `leases` and `changes` add the calls of the
-//! key-value store, for modules that speak [`PROTOCOL`].
+//! [`Service`] validates, authorizes and sends commands and queries. Every call fails unless the active module
+//! implements [`PROTOCOL`].
 
 mod browse;
-mod calls;
 mod changes;
 mod error;
 mod gather;
@@ -21,21 +20,20 @@ mod versions;
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use rkv_kv_api::{Answer, Command, Message, PROTOCOL, Query, Reply, answer, command, query};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::Instant;
+use tokio::sync::Semaphore;
 
 use crate::access::{Caller, Refused};
 use crate::audit::{self, Audit};
+use crate::machines::{self, Consistency};
+use crate::request::Listeners;
 use rights::Rights;
-use rkv_raft::{ClientCommand, Consensus, MachineHandle, ReadError, Reads};
+use rkv_raft::{ClientCommand, Consensus, ReadError};
 use rkv_types::config::RequestLimits;
 
 pub(crate) use browse::{Needle, Within};
-pub(crate) use calls::Part;
 pub(crate) use changes::Watch;
 pub(crate) use error::Error;
 pub(crate) use keys::{Found, Known, Precondition};
@@ -46,21 +44,7 @@ use parts::Divisible;
 pub(crate) use range::{Page, Range};
 use scans::Scans;
 
-/// The pause before a read is repeated that found no leader.
-const ELECTION_PAUSE: Duration = Duration::from_millis(50);
-
-/// What a read may miss.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Consistency {
-    /// Nothing: it reflects every write that was acknowledged before it.
-    Linearizable,
-    /// As [`Linearizable`](Self::Linearizable). While there is no leader, waits for one up to this long.
-    LinearizableWithin(Duration),
-    /// What this node has not applied yet.
-    Stale,
-}
-
-/// The key-value store, and the raw interface of its module, for one caller. Clones share their parts.
+/// The key-value store, as seen by one caller. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Service {
     parts: Arc<Parts>,
@@ -80,7 +64,7 @@ impl Deref for Service {
 pub(crate) struct Parts {
     consensus: Arc<Consensus>,
     limits: RequestLimits,
-    listeners: Arc<Semaphore>,
+    listeners: Listeners,
     /// A permit for each byte of large answers.
     answers: Arc<Semaphore>,
     keep_alives: KeepAlives,
@@ -93,9 +77,9 @@ impl Service {
     pub(crate) fn new(
         consensus: Arc<Consensus>,
         limits: RequestLimits,
+        listeners: Listeners,
         audit: Option<Arc<Audit>>,
     ) -> Self {
-        let listeners = Arc::new(Semaphore::new(limits.max_event_listeners));
         let parts = Parts {
             keep_alives: KeepAlives::start(&consensus),
             live: LiveChanges::start(&consensus),
@@ -194,9 +178,9 @@ impl Service {
         query: Query,
         consistency: Consistency,
     ) -> Result<(i64, answer::Kind), Error> {
-        let answer = self.read(None, query.encode_to_vec().into(), consistency);
-        let answer = answer.await;
-        let answer = answer.map_err(Error::of_query)?;
+        let query = query.encode_to_vec().into();
+        let answer = machines::read(&self.consensus.main, None, query, consistency).await;
+        let answer = answer.map_err(|error| Error::of_query(error.into()))?;
         match Answer::decode(answer) {
             Ok(Answer {
                 revision,
@@ -204,18 +188,6 @@ impl Service {
             }) => Ok((revision, kind)),
             _ => Err(Error::BrokenModule),
         }
-    }
-
-    /// A permit for a client that waits for changes or events.
-    fn listener(&self) -> Result<OwnedSemaphorePermit, Error> {
-        let permit = Arc::clone(&self.listeners).try_acquire_owned();
-        let limit = self.limits.max_event_listeners;
-        permit.map_err(|_| Error::TooManyListeners { limit })
-    }
-
-    /// The number of clients that listen to changes and events.
-    pub(crate) fn listeners(&self) -> usize {
-        self.limits.max_event_listeners - self.listeners.available_permits()
     }
 
     /// Runs a task that ends by itself, also if its client leaves.
@@ -227,70 +199,13 @@ impl Service {
         self.consensus.node.tasks.spawn(name, task);
     }
 
-    /// Why this node stopped, if it did.
-    pub(crate) fn stopped(&self) -> Option<String> {
-        self.consensus.node.stopped()
-    }
-
     async fn write(&self, command: ClientCommand) -> Result<Bytes, Error> {
         Ok(self.consensus.main.commands.propose(command).await?)
     }
 
-    /// Every read of the store passes here.
-    async fn read(
-        &self,
-        caller: Option<Arc<str>>,
-        query: Bytes,
-        consistency: Consistency,
-    ) -> Result<Bytes, Error> {
-        self.read_of(&self.consensus.main, caller, query, consistency)
-            .await
-    }
-
-    async fn read_of(
-        &self,
-        machine: &MachineHandle,
-        caller: Option<Arc<str>>,
-        query: Bytes,
-        consistency: Consistency,
-    ) -> Result<Bytes, Error> {
-        let reads = &machine.reads;
-        Ok(match consistency {
-            Consistency::Linearizable => reads.linearizable(caller, query).await?,
-            Consistency::LinearizableWithin(timeout) => {
-                read_within(reads, caller, query, timeout).await?
-            }
-            Consistency::Stale => reads.stale(caller, query).await?,
-        })
-    }
-
-    /// Waits while a state machine loads, and for the first module of a new node, which is activated moments after the
-    /// node starts.
-    async fn wait_for_module(&self, machine: &MachineHandle) -> Result<(), ReadError> {
-        let fsm = &machine.fsm;
-        if machine.is_loaded() && fsm.active().is_some() {
-            return Ok(());
-        }
-        let ready = async {
-            machine.wait_loaded().await?;
-            fsm.wait_for(|view| view.active.is_some() || view.is_halted())
-                .await;
-            match fsm.quarantine().filter(|_| fsm.active().is_none()) {
-                Some(quarantine) => Err(ReadError::Quarantined(quarantine.reason)),
-                None => Ok(()),
-            }
-        };
-        // Boxed, or every request would have room for this future.
-        let waited = Box::pin(tokio::time::timeout(self.limits.request_timeout, ready)).await;
-        waited.unwrap_or(Err(match machine.is_loaded() {
-            true => ReadError::NoModule,
-            false => ReadError::Loading,
-        }))
-    }
-
     /// Fails unless the active module is a key-value store.
     async fn expect_kv(&self) -> Result<(), Error> {
-        self.wait_for_module(&self.consensus.main).await?;
+        machines::wait_for_module(&self.consensus.main, self.limits.request_timeout).await?;
         if self.consensus.main.fsm.view().speaks(PROTOCOL) == Some(true) {
             return Ok(());
         }
@@ -301,28 +216,6 @@ impl Service {
             Some(true) => Ok(()),
             None => Err(ReadError::NoModule.into()),
             Some(false) => Err(Error::NotKv),
-        }
-    }
-}
-
-/// Reads, and waits for a leader while there is none.
-async fn read_within(
-    reads: &Reads,
-    caller: Option<Arc<str>>,
-    query: Bytes,
-    timeout: Duration,
-) -> Result<Bytes, ReadError> {
-    let deadline = Instant::now() + timeout;
-    loop {
-        let read = reads.linearizable(caller.clone(), query.clone());
-        match tokio::time::timeout_at(deadline, read).await {
-            Ok(Err(ReadError::NoLeader | ReadError::NoQuorum(_)))
-                if Instant::now() + ELECTION_PAUSE < deadline =>
-            {
-                tokio::time::sleep(ELECTION_PAUSE).await;
-            }
-            Ok(read) => return read,
-            Err(_) => return Err(ReadError::Deadline(timeout)),
         }
     }
 }

@@ -4,6 +4,8 @@ use rkv_auth::{Access, Auth, Need};
 use rkv_kv_api::etcd::{Compare, Operation, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use rkv_kv_api::{command, query};
 
+use crate::access::{Caller, Needs, Refused};
+
 /// What a command or a query needs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Rights {
@@ -60,12 +62,12 @@ impl Rights {
         rights
     }
 
-    /// Whether a user has the rights for keys. Those of leases are left out.
-    pub(super) fn are_had_by(&self, auth: &Auth, user: &str) -> bool {
-        auth.is_root(user)
-            || !self.is_for_root
-                && auth.users.contains_key(user)
-                && self.keys.iter().all(|need| auth.covers(user, need))
+    /// Fails unless the caller has these rights. Does not check `leases`, whose keys only the store knows.
+    pub(super) fn check(&self, caller: &Caller, auth: &Auth) -> Result<(), Refused> {
+        match self.is_for_root {
+            true => caller.expect(auth, Needs::Root),
+            false => caller.expect_keys(auth, &self.keys),
+        }
     }
 
     pub(super) fn range(&mut self, access: Access, key: &[u8], range_end: &[u8]) {
@@ -311,7 +313,8 @@ mod tests {
             let mut needed = Letters::default();
             let txn = draw_txn(&mut random, &mut needed, 2);
             let rights = Rights::of_command(&command::Kind::Txn(txn.clone()));
-            let is_allowed = rights.are_had_by(&auth, "user");
+            let caller = Caller::User("user".into(), crate::access::Proof::Vouched);
+            let is_allowed = rights.check(&caller, &auth).is_ok();
             assert_eq!(
                 is_allowed,
                 had.cover(&needed),

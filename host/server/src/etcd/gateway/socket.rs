@@ -15,7 +15,7 @@ use tonic::Status;
 
 use super::super::MAX_REQUEST_BYTES;
 use super::{Call, StreamError, decode, line, lines};
-use crate::http::wrong_method;
+use crate::request::wrong_method;
 
 /// WebSockets at once. The limit of connections does not count them.
 pub(super) const MAX_SOCKETS: usize = 1_024;

@@ -20,7 +20,7 @@ const MAX_DISCARDED_BYTES: usize = 64 << 20;
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Bytes of all large bodies that are held at once: sixteen modules of the largest size. Over it: 429.
-pub(super) const MAX_BODIES_BYTES: usize = 512 << 20;
+pub(crate) const MAX_BODIES_BYTES: usize = 512 << 20;
 
 /// Bodies up to this size bypass the shared memory budget.
 const UNCOUNTED_BYTES: usize = 16 << 10;
@@ -41,7 +41,7 @@ pub(crate) struct Received {
 }
 
 impl BodyReader {
-    pub(super) fn new(timeout: Duration, max_bytes: usize) -> Self {
+    pub(crate) fn new(timeout: Duration, max_bytes: usize) -> Self {
         Self {
             timeout,
             max_bytes,
@@ -120,7 +120,7 @@ impl BodyReader {
 }
 
 /// Reads the body of a refused request, so that its client sees the answer.
-pub(super) async fn discard(request: Request) {
+pub(crate) async fn discard(request: Request) {
     // The client sends the body only if it is asked to.
     if request.headers().contains_key(header::EXPECT) {
         return;

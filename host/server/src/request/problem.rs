@@ -55,7 +55,7 @@ struct Document {
 }
 
 impl Problem {
-    pub(super) fn new(
+    pub(crate) fn new(
         status: StatusCode,
         code: &'static str,
         title: &'static str,
@@ -82,12 +82,12 @@ impl Problem {
         &self.0.detail
     }
 
-    pub(super) fn bad_request(detail: impl Into<String>) -> Self {
+    pub(crate) fn bad_request(detail: impl Into<String>) -> Self {
         let status = StatusCode::BAD_REQUEST;
         Self::new(status, "bad_request", "Bad request", detail).not_applied()
     }
 
-    pub(super) fn too_large(what: &str, limit: usize) -> Self {
+    pub(crate) fn too_large(what: &str, limit: usize) -> Self {
         let detail = format!("{what} is larger than the limit of {limit} bytes");
         let status = StatusCode::PAYLOAD_TOO_LARGE;
         Self::new(status, "too_large", "Too large", detail)
@@ -95,14 +95,14 @@ impl Problem {
             .not_applied()
     }
 
-    pub(super) fn slow_body(detail: impl Into<String>) -> Self {
+    pub(crate) fn slow_body(detail: impl Into<String>) -> Self {
         let status = StatusCode::REQUEST_TIMEOUT;
         Self::new(status, "slow_body", "The body came too slowly", detail)
             .retryable()
             .not_applied()
     }
 
-    pub(super) fn too_many_bodies(limit: usize) -> Self {
+    pub(crate) fn too_many_bodies(limit: usize) -> Self {
         let detail = format!(
             "the bodies of all requests in flight exceed {} MiB",
             limit >> 20
@@ -110,71 +110,71 @@ impl Problem {
         Self::overloaded(detail, limit).not_applied()
     }
 
-    pub(super) fn overloaded(detail: impl Into<String>, limit: usize) -> Self {
+    pub(crate) fn overloaded(detail: impl Into<String>, limit: usize) -> Self {
         let status = StatusCode::TOO_MANY_REQUESTS;
         Self::new(status, "overloaded", "Too much in flight", detail)
             .limit(limit as u64)
             .retryable()
     }
 
-    pub(super) fn not_leader(leader: NodeInfo, detail: String) -> Self {
+    pub(crate) fn not_leader(leader: NodeInfo, detail: String) -> Self {
         let (status, title) = (StatusCode::TEMPORARY_REDIRECT, "This node does not lead");
         let mut problem = Self::new(status, "not_leader", title, detail);
         problem.0.leader = Some(leader.http_addr);
         problem.retryable().not_applied()
     }
 
-    pub(super) fn unavailable(code: &'static str, title: &'static str, detail: String) -> Self {
+    pub(crate) fn unavailable(code: &'static str, title: &'static str, detail: String) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, code, title, detail).retryable()
     }
 
     /// Adds to the detail what helps.
-    pub(super) fn advise(mut self, advice: &str) -> Self {
+    pub(crate) fn advise(mut self, advice: &str) -> Self {
         self.0.detail = format!("{}: {advice}", self.0.detail);
         self
     }
 
-    pub(super) fn retryable(mut self) -> Self {
+    pub(crate) fn retryable(mut self) -> Self {
         self.0.retryable = true;
         self
     }
 
     /// The write had no effect.
-    pub(super) fn not_applied(mut self) -> Self {
+    pub(crate) fn not_applied(mut self) -> Self {
         self.0.outcome = Some(WriteOutcome::NotApplied);
         self
     }
 
     /// The write may have an effect.
-    pub(super) fn outcome_unknown(mut self) -> Self {
+    pub(crate) fn outcome_unknown(mut self) -> Self {
         self.0.outcome = Some(WriteOutcome::Unknown);
         self
     }
 
     /// The write had its effect.
-    pub(super) fn applied(mut self) -> Self {
+    pub(crate) fn applied(mut self) -> Self {
         self.0.outcome = Some(WriteOutcome::Applied);
         self
     }
 
-    pub(super) fn revision(mut self, revision: i64) -> Self {
+    pub(crate) fn revision(mut self, revision: i64) -> Self {
         self.0.revision = Some(revision);
         self
     }
 
-    pub(super) fn limit(mut self, limit: u64) -> Self {
+    pub(crate) fn limit(mut self, limit: u64) -> Self {
         self.0.limit = Some(limit);
         self
     }
 
-    pub(super) fn failure(mut self, failure: Failure) -> Self {
+    pub(crate) fn failure(mut self, failure: Failure) -> Self {
         self.0.failure = Some(failure);
         self
     }
 
     /// Writes the document into the response to a request for `uri`. If it names a leader, the response
     /// redirects to the same path there.
-    pub(super) fn write(mut self, response: &mut Response, uri: &Uri, request_id: &str) {
+    pub(crate) fn write(mut self, response: &mut Response, uri: &Uri, request_id: &str) {
         let headers = response.headers_mut();
         if let Some(leader) = &self.0.leader {
             let target = uri.path_and_query().map_or("/", |target| target.as_str());

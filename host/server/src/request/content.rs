@@ -18,7 +18,7 @@ const OTHER_METHODS: [HeaderName; 3] = [
 ];
 
 /// Refuses a request whose headers give it, or its body, another meaning than the one that it has here.
-pub(super) fn check(method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
+pub(crate) fn check(method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
     if let Some(name) = OTHER_METHODS
         .iter()
         .find(|name| headers.contains_key(*name))

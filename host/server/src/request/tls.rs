@@ -28,7 +28,7 @@ pub(crate) enum Tls {
 
 impl Tls {
     /// Whether a request for this route may be answered.
-    pub(super) fn check(self, path: &str) -> Result<(), Problem> {
+    pub(crate) fn check(self, path: &str) -> Result<(), Problem> {
         let detail = match self {
             Self::Used | Self::Optional => return Ok(()),
             _ if OPEN.contains(&path) => return Ok(()),
@@ -45,7 +45,7 @@ impl Tls {
         Err(problem.not_applied())
     }
 
-    pub(super) fn is_used(self) -> bool {
+    pub(crate) fn is_used(self) -> bool {
         matches!(self, Self::Used | Self::Uncertified)
     }
 
@@ -55,7 +55,7 @@ impl Tls {
     }
 
     /// Lets a redirect lead to the same scheme.
-    pub(super) fn redirect(self, headers: &mut HeaderMap) {
+    pub(crate) fn redirect(self, headers: &mut HeaderMap) {
         let location = headers.get(header::LOCATION);
         let location = location.and_then(|location| location.to_str().ok());
         if self.is_used()

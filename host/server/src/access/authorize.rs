@@ -1,0 +1,97 @@
+//! Decides whether a caller has a right: for a route, for key ranges, or for calling a machine.
+//!
+//! Every check passes while authentication is off. The checks only read the [`Auth`] that they are given; see
+//! [`freshness`](super::freshness) for when that must be up to date.
+
+use rkv_auth::{Auth, Need, Right};
+use rkv_types::MachineName;
+
+use super::{Caller, Refused};
+
+/// The right that a route or a gRPC method requires.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Needs {
+    /// No right: the route is public.
+    Nothing,
+    /// Any user. `kv` or `machines` then checks the rights that depend on the content of the request.
+    Keys,
+    /// Any user.
+    User,
+    /// A role with this right.
+    Right(Right),
+    /// The role root.
+    Root,
+}
+
+impl Needs {
+    /// Whether this requires an administrative right, which key permissions do not give.
+    pub(crate) fn is_privileged(self) -> bool {
+        matches!(self, Self::Right(_) | Self::Root)
+    }
+}
+
+/// The part of a machine's interface that a request uses.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Part<'a> {
+    /// Raw commands, raw queries or events.
+    All,
+    /// One command or query of a service. The host builds the message, so the caller cannot reach another function.
+    Function(&'a str),
+    /// The schema of a service.
+    Schema,
+}
+
+impl Caller {
+    /// Fails unless the caller has the right that a route requires.
+    pub(crate) fn expect(&self, auth: &Auth, needs: Needs) -> Result<(), Refused> {
+        match needs {
+            Needs::Nothing => Ok(()),
+            Needs::Keys | Needs::User => self.check(auth, |user| auth.users.contains_key(user)),
+            Needs::Right(right) => self.check(auth, |user| auth.has_right(user, right)),
+            Needs::Root => self.check(auth, |user| auth.is_root(user)),
+        }
+    }
+
+    /// Fails unless the caller is the user `name`, or root.
+    pub(crate) fn expect_self(&self, auth: &Auth, name: &str) -> Result<(), Refused> {
+        self.check(auth, |user| user == name || auth.is_root(user))
+    }
+
+    /// Fails unless the caller may access all of these key ranges.
+    pub(crate) fn expect_keys(&self, auth: &Auth, keys: &[Need]) -> Result<(), Refused> {
+        self.check(auth, |user| {
+            auth.is_root(user)
+                || auth.users.contains_key(user) && keys.iter().all(|need| auth.covers(user, need))
+        })
+    }
+
+    /// Fails unless the caller may use `part` of a machine. `is_store` is true if the machine serves the key-value API.
+    pub(crate) fn expect_to_call(
+        &self,
+        auth: &Auth,
+        machine: &MachineName,
+        is_store: bool,
+        part: Part<'_>,
+    ) -> Result<(), Refused> {
+        let machine = match machine.beside_main() {
+            Some(machine) => machine.as_str(),
+            // Raw commands and queries to the store would bypass the key permissions.
+            None if is_store => return self.expect(auth, Needs::Root),
+            None => return self.expect(auth, Needs::Right(Right::Call)),
+        };
+        let covers_part = |granted: &str| match part {
+            Part::All => false,
+            Part::Function(function) => granted == function,
+            Part::Schema => true,
+        };
+        self.check(auth, |user| {
+            auth.may_call(user, machine) || auth.commands_of(user, machine).any(covers_part)
+        })
+    }
+
+    /// Fails unless the caller's credentials are valid and `is_allowed` accepts the user's name.
+    fn check(&self, auth: &Auth, is_allowed: impl FnOnce(&str) -> bool) -> Result<(), Refused> {
+        let is_allowed = !auth.enabled || is_allowed(self.user(auth)?);
+        is_allowed.then_some(()).ok_or(Refused::Denied)
+    }
+}

@@ -1,0 +1,89 @@
+//! Commands, queries and events of a machine, in its module's own encoding.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rkv_raft::{ClientCommand, Consensus, EventId, EventReader, KeyRange, MachineHandle};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::{Consistency, Error, Grant, wait_for_module};
+use crate::access::{Caller, Part, Refused};
+use crate::audit::{self, Notes};
+use crate::request::Listeners;
+
+/// The entry point for calls to machines.
+#[derive(Debug)]
+pub(crate) struct Service {
+    consensus: Arc<Consensus>,
+    /// How long a call waits for its machine to load.
+    timeout: Duration,
+    listeners: Listeners,
+}
+
+impl Service {
+    pub(crate) fn new(consensus: Arc<Consensus>, timeout: Duration, listeners: Listeners) -> Self {
+        Self {
+            consensus,
+            timeout,
+            listeners,
+        }
+    }
+
+    /// Checks that the caller may use `part` of the machine.
+    pub(crate) async fn authorize<'a>(
+        &self,
+        caller: &Caller,
+        machine: &Arc<MachineHandle>,
+        part: Part<'a>,
+    ) -> Result<Grant<'a>, Refused> {
+        Grant::new(&self.consensus, caller, machine, part).await
+    }
+
+    /// Applies a raw command.
+    pub(crate) async fn apply(
+        &self,
+        caller: &Caller,
+        machine: &Arc<MachineHandle>,
+        bytes: Bytes,
+        client: ClientCommand,
+    ) -> Result<Bytes, Error> {
+        if bytes.is_empty() {
+            return Err(Error::EmptyCommand);
+        }
+        // Also audit a command that fails before it is proposed.
+        audit::note(Notes::log);
+        wait_for_module(machine, self.timeout).await?;
+        let grant = self.authorize(caller, machine, Part::All).await?;
+        grant.apply(bytes, client).await
+    }
+
+    /// Answers a raw query.
+    pub(crate) async fn query(
+        &self,
+        caller: &Caller,
+        machine: &Arc<MachineHandle>,
+        query: Bytes,
+        consistency: Consistency,
+    ) -> Result<Bytes, Error> {
+        wait_for_module(machine, self.timeout).await?;
+        let grant = self.authorize(caller, machine, Part::All).await?;
+        grant.query(query, consistency).await
+    }
+
+    /// Subscribes to the machine's events after the id `after`. Keep the permit while the client listens, and call
+    /// [`Grant::expect_valid`] before sending each event.
+    pub(crate) async fn listen(
+        &self,
+        caller: &Caller,
+        machine: &Arc<MachineHandle>,
+        range: KeyRange,
+        after: Option<EventId>,
+    ) -> Result<(EventReader, OwnedSemaphorePermit, Grant<'static>), Error> {
+        machine.wait_loaded().await?;
+        let grant = self.authorize(caller, machine, Part::All).await?;
+        let permit = self.listeners.admit()?;
+        let reader = machine.fsm.events().read(after, range)?;
+        Ok((reader, permit, grant))
+    }
+}

@@ -1,0 +1,102 @@
+//! A caller's permission to call a machine, and the calls that require it.
+
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use rkv_auth::Auth;
+use rkv_kv_api::PROTOCOL;
+use rkv_raft::{ClientCommand, Consensus, MachineHandle};
+
+use super::{Consistency, Error, read};
+use crate::access::{self, Caller, Part, Refused};
+use crate::audit::{self, Notes};
+
+/// Proof that a caller may use a part of a machine.
+///
+/// The right is checked once, when the grant is created. The check is repeated only if its inputs change during the
+/// request, so that revoking a right also stops the requests in flight.
+#[derive(Debug)]
+pub(crate) struct Grant<'a> {
+    consensus: Arc<Consensus>,
+    caller: Caller,
+    machine: Arc<MachineHandle>,
+    part: Part<'a>,
+    /// The users, roles and tokens that the check saw. Only the address is used, to detect a change: the auth revision
+    /// would miss a deleted token.
+    checked_auth: Weak<Auth>,
+    /// Whether the machine was the store at the check.
+    was_store: bool,
+}
+
+impl<'a> Grant<'a> {
+    pub(super) async fn new(
+        consensus: &Arc<Consensus>,
+        caller: &Caller,
+        machine: &Arc<MachineHandle>,
+        part: Part<'a>,
+    ) -> Result<Self, Refused> {
+        let check = |auth: Arc<Auth>| {
+            let was_store = is_store(machine);
+            caller.expect_to_call(&auth, machine.fsm.name(), was_store, part)?;
+            Ok(Self {
+                consensus: Arc::clone(consensus),
+                caller: caller.clone(),
+                machine: Arc::clone(machine),
+                part,
+                checked_auth: Arc::downgrade(&auth),
+                was_store,
+            })
+        };
+        access::confirmed(consensus, check).await
+    }
+
+    /// Proposes a command, and returns the module's response.
+    pub(crate) async fn apply(&self, bytes: Bytes, client: ClientCommand) -> Result<Bytes, Error> {
+        audit::note(Notes::log);
+        let command = ClientCommand { bytes, ..client };
+        let signed = || async {
+            let auth_revision = self.confirm().await?;
+            Ok(self.caller.sign(command.clone(), auth_revision))
+        };
+        access::propose_checked(&self.consensus, &self.machine.commands, signed).await
+    }
+
+    /// Runs a query, and returns the module's response.
+    pub(crate) async fn query(
+        &self,
+        query: Bytes,
+        consistency: Consistency,
+    ) -> Result<Bytes, Error> {
+        self.confirm().await?;
+        let caller = self.caller.name().map(Arc::from);
+        let answer = read(&self.machine, caller, query, consistency).await;
+        // A linearizable read catches up with the log, which may reveal a revocation from before the request.
+        self.expect_valid()?;
+        Ok(answer?)
+    }
+
+    /// Fails if the caller has lost the right, as far as this node knows.
+    pub(crate) fn expect_valid(&self) -> Result<(), Refused> {
+        self.revision_in(self.consensus.auth()).map(drop)
+    }
+
+    /// Like [`Self::expect_valid`], but catches up with the log before it refuses. Returns the auth revision.
+    async fn confirm(&self) -> Result<u64, Refused> {
+        access::confirmed(&self.consensus, |auth| self.revision_in(auth)).await
+    }
+
+    /// The revision of `auth`, if the grant is valid under it.
+    fn revision_in(&self, auth: Arc<Auth>) -> Result<u64, Refused> {
+        let is_store = is_store(&self.machine);
+        if Arc::as_ptr(&auth) != self.checked_auth.as_ptr() || is_store != self.was_store {
+            let name = self.machine.fsm.name();
+            self.caller
+                .expect_to_call(&auth, name, is_store, self.part)?;
+        }
+        Ok(auth.checked_revision())
+    }
+}
+
+fn is_store(machine: &MachineHandle) -> bool {
+    machine.fsm.name().is_main() && machine.fsm.view().speaks(PROTOCOL) == Some(true)
+}

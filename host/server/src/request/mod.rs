@@ -1,0 +1,17 @@
+//! Request handling that the REST API (`http`) and etcd's API (`etcd`) share.
+//!
+//! This is the lowest layer of the crate: it imports neither the protocols nor the services.
+
+pub(crate) mod body;
+pub(crate) mod content;
+mod listeners;
+mod method;
+mod origin;
+mod problem;
+pub(crate) mod tls;
+
+pub(crate) use body::BodyReader;
+pub(crate) use listeners::{Listeners, TooManyListeners};
+pub(crate) use method::wrong_method;
+pub(crate) use origin::{Relayed, RequestId, client_command};
+pub(crate) use problem::Problem;

@@ -1,0 +1,55 @@
+//! Creates the services that the REST API and etcd's API share.
+
+use std::sync::Arc;
+
+use rkv_raft::Consensus;
+use tokio_util::sync::CancellationToken;
+
+use crate::access::Access;
+use crate::request::body::MAX_BODIES_BYTES;
+use crate::request::{BodyReader, Listeners};
+use crate::settings::Settings;
+use crate::streams::Streams;
+use crate::{admin, kv, machines};
+
+/// The services of one node. Clones share all state and limits.
+#[derive(Debug, Clone)]
+pub(crate) struct Services {
+    /// Has no caller yet: see [`kv::Service::of`].
+    pub(crate) kv: kv::Service,
+    pub(crate) machines: Arc<machines::Service>,
+    pub(crate) access: Arc<Access>,
+    pub(crate) admin: Arc<admin::Service>,
+    pub(crate) bodies: Arc<BodyReader>,
+    pub(crate) listeners: Listeners,
+    pub(crate) streams: Streams,
+}
+
+impl Services {
+    /// Also starts the services' background tasks. Cancelling `stop_streams` ends all watches and event streams.
+    pub(crate) fn start(
+        consensus: &Arc<Consensus>,
+        settings: &Settings,
+        stop_streams: CancellationToken,
+    ) -> Self {
+        let (limits, audit) = (&settings.limits, settings.audit.clone());
+        let listeners = Listeners::new(limits.max_event_listeners);
+        let admin = Arc::new(admin::Service::new(Arc::clone(consensus)));
+        let timeout = limits.request_timeout;
+        let machines = machines::Service::new(Arc::clone(consensus), timeout, listeners.clone());
+        Self {
+            kv: kv::Service::new(
+                Arc::clone(consensus),
+                limits.clone(),
+                listeners.clone(),
+                audit,
+            ),
+            machines: Arc::new(machines),
+            streams: Streams::start(consensus, Arc::clone(&admin), stop_streams),
+            access: Arc::new(Access::new(Arc::clone(consensus))),
+            admin,
+            bodies: Arc::new(BodyReader::new(limits.body_timeout, MAX_BODIES_BYTES)),
+            listeners,
+        }
+    }
+}

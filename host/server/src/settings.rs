@@ -1,0 +1,28 @@
+//! The configuration of the server.
+
+use std::sync::Arc;
+
+use rkv_net::tls::Certificate;
+use rkv_types::config::RequestLimits;
+
+use crate::audit::Audit;
+
+/// Static files, each with its path.
+pub(crate) type Files = &'static [(&'static str, &'static [u8])];
+
+/// How a node serves its clients.
+#[derive(Debug)]
+pub struct Settings {
+    /// The files of the web console. `None` to serve none.
+    pub console: Option<Files>,
+    /// Limits for requests.
+    pub limits: RequestLimits,
+    /// The names by which browsers may call this node.
+    pub hosts: Vec<String>,
+    /// Connections at once. An idle one costs about 10 KiB.
+    pub max_connections: usize,
+    /// `None` to serve without TLS.
+    pub certificate: Option<Arc<Certificate>>,
+    /// Where changes are logged, with their users.
+    pub audit: Option<Arc<Audit>>,
+}
