@@ -120,9 +120,12 @@ type Module = {
   description: { name: string; version: string; protocols: string[] } | null;
 };
 
+type Remedy = { reason: string; actions: string[] };
+
 type DryRun = {
   accepted: boolean;
   reason: string | null;
+  remedy?: Remedy;
   state_bytes: number;
   state_changed: boolean;
   tables?: { changes: string[]; warnings: string[]; jobs: Job[] };

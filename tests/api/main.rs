@@ -21,6 +21,7 @@ mod proxy;
 mod reads;
 mod recipes;
 mod redirects;
+mod remedies;
 mod routes;
 mod status;
 mod store;

@@ -103,6 +103,18 @@ def test_what_cargo_builds_is_taken_as_it_is(cluster, console):
     assert cluster.rkv("fsm", "upload", core).strip() in page.url
 
 
+def test_a_refused_activation_is_explained_without_http_parameters(cluster, console):
+    ledger = cluster.rkv("fsm", "upload", module("rkv-example-ledger")).strip()
+    page = console.open(cluster, "machines", name="main", tab="ship", module=ledger)
+    advice = "You can activate it with an empty state."
+    expect(page.get_by_text(advice)).to_be_visible()
+    console.click("Activate…")
+    console.click("Activate")
+    alert = console.dialog.get_by_role("alert")
+    expect(alert).to_contain_text(advice)
+    expect(alert).not_to_contain_text("state=reset")
+
+
 def test_an_activation_does_not_replace_one_that_came_after_its_dry_run(cluster, console):
     quota = cluster.rkv("fsm", "upload", module("rkv-quota")).strip()
     console.open(cluster, "machines", name="main", tab="ship", module=quota)

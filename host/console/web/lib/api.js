@@ -1,6 +1,7 @@
 // The only module that sends requests. `calls.js` has what can be sent.
 
 import { queryText, toArray } from "./bytes.js";
+import { adviceFor } from "./remedies.js";
 import { wait } from "./time.js";
 
 /** The node that has served the page. */
@@ -14,9 +15,12 @@ const RETRY_MS = 700;
 export const identity = { authorization: "", onRefused: () => {} };
 
 export class ApiError extends Error {
-  /** @param {{ detail: string, status?: number, code?: string, retryable?: boolean, outcome?: string, request_id?: string }} problem */
+  /** @param {{ detail: string, status?: number, code?: string, retryable?: boolean, outcome?: string, remedy?: Remedy, request_id?: string }} problem */
   constructor(problem) {
-    super(problem.detail);
+    const advice = adviceFor(problem.remedy);
+    // Keep the node's own advice if the console has none.
+    super(problem.remedy && advice.length > 0 ? problem.remedy.reason : problem.detail);
+    this.advice = advice;
     this.status = problem.status ?? 0;
     this.code = problem.code ?? "";
     this.retryable = problem.retryable ?? false;

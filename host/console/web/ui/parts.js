@@ -158,6 +158,7 @@ export function problem(error, ...actions) {
       "",
       known.message.replace(/^[a-z](?![\w-]*[_/.=])/, (letter) => letter.toUpperCase()),
     ),
+    known.advice.map((it) => h("p", "", it)),
     HINTS[known.code] && h("p", "", HINTS[known.code]),
     known.requestId && h("p", "hint", `${known.code} · request ${known.requestId}`),
     actions.length > 0 && h("div", "buttons", actions),

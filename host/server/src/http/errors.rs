@@ -5,7 +5,7 @@
 use axum::http::StatusCode;
 
 use crate::access::{AccessError, Refused};
-use crate::request::Problem;
+use crate::request::{Problem, Remedy};
 use crate::{admin, kv, machines};
 use rkv_auth::AuthError;
 use rkv_kv_api::Refusal;
@@ -190,7 +190,7 @@ impl From<ProposeError> for Problem {
             }
             ProposeError::NoRoom(_) => {
                 let status = StatusCode::INSUFFICIENT_STORAGE;
-                Self::new(status, "full", "The state machine is full", detail)
+                Self::new(status, "full", "The state machine is full", detail).remedy_from_detail()
             }
             ProposeError::Unknown(_) => {
                 let status = StatusCode::GATEWAY_TIMEOUT;
@@ -272,7 +272,9 @@ impl From<MembershipError> for Problem {
             }
             MembershipError::CostsQuorum { .. } => {
                 let title = "The removal would cost the quorum";
-                Self::new(StatusCode::CONFLICT, "costs_quorum", title, detail).not_applied()
+                Self::new(StatusCode::CONFLICT, "costs_quorum", title, detail)
+                    .remedy_from_detail()
+                    .not_applied()
             }
             MembershipError::CatchingUp(_) => {
                 Self::unavailable("catching_up", "The node is catching up", detail)
@@ -298,8 +300,11 @@ impl From<ModuleCallError> for Problem {
                 let title = "Not every voter has the module ready";
                 Self::new(StatusCode::CONFLICT, "not_ready", title, detail).retryable()
             }
-            ModuleCallError::Conflict(_) => conflict(detail),
-            ModuleCallError::Refused { failure, .. } => refused(detail, failure),
+            ModuleCallError::Conflict(_) => conflict(detail).remedy_from_detail(),
+            ModuleCallError::Refused { failure, advice } => {
+                let remedy = Remedy::of_refusal(&detail, &failure, advice);
+                refused(detail, failure).remedy(remedy)
+            }
             ModuleCallError::Node(_) => Self::unavailable("stopped", "This node failed", detail),
             ModuleCallError::Propose(error) => error.into(),
         }

@@ -15,7 +15,7 @@ use super::Api;
 use super::activation::activate_request;
 use super::modules::find_module;
 use super::parameters::Parameters;
-use crate::request::Problem;
+use crate::request::{Action, Problem, Remedy};
 
 /// How long a description of state machines waits for them to catch up.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);
@@ -81,11 +81,11 @@ async fn find(api: &Api, name: &str) -> Result<Arc<MachineHandle>, Problem> {
     // It may have been added on another node just now.
     api.consensus.catch_up().await?;
     api.consensus.machine(&parsed).ok_or_else(|| {
-        let detail = format!(
-            "there is no state machine `{name}`: PUT /machines/{name}?module=SHA256 adds it"
-        );
+        let reason = format!("there is no state machine `{name}`");
+        let detail = format!("{reason}: PUT /machines/{name}?module=SHA256 adds it");
         let status = StatusCode::NOT_FOUND;
         Problem::new(status, "no_such_machine", "No such state machine", detail)
+            .remedy(Some(Remedy::new(reason, Action::AddMachine)))
     })
 }
 

@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::Api;
 use super::machines::{Id, PATIENCE, Target};
 use super::parameters::Parameters;
-use crate::request::Problem;
+use crate::request::{Problem, Remedy};
 use rkv_raft::{
     ActiveModule, ClusterStatus, DryRun, LogError, MapStatus, ModuleCallError, ModuleInfo, Previous,
 };
@@ -80,6 +80,14 @@ pub(super) struct Overview {
     previous: Option<PreviousView>,
     engine_fingerprint: ModuleId,
     nodes: Vec<NodeView>,
+}
+
+#[derive(Serialize)]
+pub(super) struct DryRunView {
+    #[serde(flatten)]
+    result: DryRun,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remedy: Option<Remedy>,
 }
 
 impl From<&ActiveModule> for ActiveView {
@@ -250,7 +258,7 @@ pub(super) async fn dry_run(
     Target(machine): Target,
     Id(id): Id,
     parameters: Parameters,
-) -> Result<Json<DryRun>, Problem> {
+) -> Result<Json<DryRunView>, Problem> {
     let commands = parameters.number("commands")?;
     let commands = commands.map_or(Ok(REPLAYED_COMMANDS), u32::try_from).ok();
     let commands = commands.filter(|commands| *commands <= MAX_REPLAYED_COMMANDS);
@@ -261,7 +269,14 @@ pub(super) async fn dry_run(
     })?;
     machine.wait_loaded().await?;
     let module = find_uploaded(&api, &id).await?;
-    Ok(Json(api.admin.dry_run(&machine, module, commands).await?))
+    let result = api.admin.dry_run(&machine, module, commands).await?;
+    // No parameter helps a module that cannot read its own snapshot.
+    let reason = result
+        .reason
+        .as_deref()
+        .filter(|_| !result.cannot_read_itself);
+    let remedy = reason.map(Remedy::of_dry_run);
+    Ok(Json(DryRunView { result, remedy }))
 }
 
 pub(super) async fn drop_previous(Target(machine): Target) -> Result<(), Problem> {

@@ -14,6 +14,7 @@ use super::modules::MAX_REPLAYED_COMMANDS;
 use super::route::Route;
 use super::routes::routes;
 use super::users::RIGHTS;
+use crate::request::Action;
 
 pub(super) async fn describe(api: Api) -> impl IntoResponse {
     let document = || Bytes::from(document().to_string());
@@ -181,6 +182,10 @@ fn answers(route: &Route) -> Value {
             "application/x-ndjson": {},
             "text/event-stream": {},
         }),
+        "/fsm/modules/{id}/dry-run" => json!({ "application/json": { "schema": {
+            "type": "object",
+            "properties": { "accepted": { "type": "boolean" }, "remedy": remedy() },
+        } } }),
         "/fsm/events" => json!({ "text/event-stream": {} }),
         "/txn" | "/leases" | "/history" | "/history/changes" | "/whoami" | "/servers"
         | "/stats" | "/fsm/log"
@@ -212,7 +217,21 @@ pub(super) fn problem() -> Value {
                 "type": "object",
                 "properties": { "code": { "type": "integer" }, "message": text },
             },
+            "remedy": remedy(),
             "request_id": text,
+        },
+    })
+}
+
+fn remedy() -> Value {
+    // Examples, not an enum: generated clients must accept the actions of later versions.
+    let action = json!({ "type": "string", "examples": Action::ALL });
+    json!({
+        "type": "object",
+        "required": ["reason", "actions"],
+        "properties": {
+            "reason": { "type": "string" },
+            "actions": { "type": "array", "minItems": 1, "items": action },
         },
     })
 }

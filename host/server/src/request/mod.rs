@@ -8,6 +8,7 @@ mod listeners;
 mod method;
 mod origin;
 mod problem;
+mod remedy;
 pub(crate) mod tls;
 
 pub(crate) use body::BodyReader;
@@ -15,3 +16,4 @@ pub(crate) use listeners::{Listeners, TooManyListeners};
 pub(crate) use method::wrong_method;
 pub(crate) use origin::{Relayed, RequestId, client_command};
 pub(crate) use problem::Problem;
+pub(crate) use remedy::{Action, Remedy};

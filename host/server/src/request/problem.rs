@@ -7,6 +7,8 @@ use serde::Serialize;
 
 use rkv_types::{Failure, NodeInfo};
 
+use super::Remedy;
+
 /// Seconds after which a refused request is worth repeating.
 const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
 
@@ -51,6 +53,8 @@ struct Document {
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<Failure>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    remedy: Option<Remedy>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     request_id: Option<String>,
 }
 
@@ -73,6 +77,7 @@ impl Problem {
             limit: None,
             revision: None,
             failure: None,
+            remedy: None,
             request_id: None,
         }))
     }
@@ -170,6 +175,17 @@ impl Problem {
     pub(crate) fn failure(mut self, failure: Failure) -> Self {
         self.0.failure = Some(failure);
         self
+    }
+
+    pub(crate) fn remedy(mut self, remedy: Option<Remedy>) -> Self {
+        self.0.remedy = remedy;
+        self
+    }
+
+    /// Adds the remedy that the detail describes, if any. Only for details that the host wrote.
+    pub(crate) fn remedy_from_detail(self) -> Self {
+        let remedy = Remedy::of_message(self.detail());
+        self.remedy(remedy)
     }
 
     /// Writes the document into the response to a request for `uri`. If it names a leader, the response

@@ -4,6 +4,7 @@ import { send } from "../../lib/api.js";
 import * as calls from "../../lib/calls.js";
 import { chooseFile, fill, h, patch, view } from "../../lib/dom.js";
 import { counted, digits, size } from "../../lib/formats.js";
+import { adviceFor } from "../../lib/remedies.js";
 import { forRight } from "../../lib/rights.js";
 import { follow, go } from "../../lib/route.js";
 import { visible, wait } from "../../lib/time.js";
@@ -75,8 +76,12 @@ const result = (text) =>
   /^\\x\w\w/.test(text) ? ["accepted, with a binary answer ", h("code", "hint", text)] : h("code", "", text);
 
 /** @param {DryRun} tried @returns {Child} */
-function findings({ accepted, reason, state_bytes: bytes, elapsed_ms: ms, state_changed: changed, replay, tables }) {
-  if (!accepted) return notice("bad", h("strong", "", "It does not take over the state: "), reason);
+function findings(tried) {
+  const { accepted, reason, remedy, state_bytes: bytes, elapsed_ms: ms, state_changed: changed, replay, tables } = tried;
+  if (!accepted) {
+    const advice = adviceFor(remedy).map((it) => h("p", "", it));
+    return notice("bad", h("p", "", h("strong", "", "It does not take over the state: "), reason), advice);
+  }
   const warnings = [
     changed &&
       "It writes another state than it has read, under the same schema. If a type has changed, raise the schema and convert the state.",

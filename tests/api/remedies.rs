@@ -1,0 +1,125 @@
+//! Errors that a parameter can fix carry a `remedy`, so that clients need not parse `detail`.
+
+use reqwest::Method;
+use rkv_tests::{Answer, Client, Cluster, guest};
+use serde_json::{Value, json};
+
+/// Checks the actions of an error, and that its reason is free of advice. Returns the reason.
+#[track_caller]
+fn expect_remedy(answer: &Answer, status: u16, actions: &[&str]) -> String {
+    let problem = answer.problem(status);
+    let remedy = &answer.json::<Value>()["remedy"];
+    assert_eq!(remedy["actions"], json!(actions), "{answer}");
+    let reason = remedy["reason"].as_str().expect("a reason");
+    assert!(problem.detail.len() > reason.len(), "{answer}");
+    for advice in ["=", "_mb", "/machines/"] {
+        assert!(!reason.contains(advice), "{answer}");
+    }
+    reason.to_owned()
+}
+
+/// Uploads a guest and returns the module's id.
+async fn upload(client: &Client, package: &str) -> String {
+    let answer = client
+        .post_until_final("/fsm/modules", guest(package))
+        .await;
+    let module: Value = answer.expect(201).json();
+    module["module"].as_str().expect("an id").to_owned()
+}
+
+async fn active_module(client: &Client) -> String {
+    let overview: Value = client.get("/fsm").await.expect(200).json();
+    let module = overview["active"]["module"].as_str();
+    module.expect("an active module").to_owned()
+}
+
+#[tokio::test]
+async fn a_refused_activation_has_the_same_remedy_on_the_leader_and_a_follower() {
+    let mut cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let ledger = upload(&cluster.client(leader), "rkv-example-ledger").await;
+    let activate = format!("/fsm/activate?module={ledger}");
+    for id in cluster.ids() {
+        let answer = cluster.client(id).post_until_final(&activate, "").await;
+        let reason = expect_remedy(&answer, 422, &["reset_state"]);
+        let advice =
+            "state=reset starts it with an empty state, and keeps the present one for a rollback";
+        assert_eq!(answer.problem(422).detail, format!("{reason}. {advice}"));
+    }
+}
+
+#[tokio::test]
+async fn a_refused_dry_run_and_a_refused_rollback_name_the_state_that_works() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    let dry_run = async |module: &str| -> Value {
+        let path = format!("/fsm/modules/{module}/dry-run");
+        client.post_until_final(&path, "").await.expect(200).json()
+    };
+    let accepted = dry_run(&active_module(&client).await).await;
+    assert_eq!(accepted["accepted"], true, "{accepted}");
+    assert_eq!(accepted.get("remedy"), None);
+
+    let ledger = upload(&client, "rkv-example-ledger").await;
+    let refused = dry_run(&ledger).await;
+    let remedy = json!({ "reason": refused["reason"], "actions": ["reset_state"] });
+    assert_eq!(refused["remedy"], remedy);
+
+    let reset = format!("/fsm/activate?module={ledger}&state=reset");
+    client.post_until_final(&reset, "").await.expect(200);
+    let answer = client.post_until_final("/fsm/rollback", "").await;
+    expect_remedy(&answer, 422, &["restore_rollback_state"]);
+    let restore = "/fsm/rollback?state=previous";
+    client.post_until_final(restore, "").await.expect(200);
+}
+
+#[tokio::test]
+async fn adding_a_machine_names_the_parameter_or_route_that_helps() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    let answer = client.get("/machines/jobs").await;
+    let reason = expect_remedy(&answer, 404, &["add_machine"]);
+    assert_eq!(reason, "there is no state machine `jobs`");
+
+    let faulty = upload(&client, "rkv-faulty").await;
+    let add = async |module: &str, limit: &str| {
+        let path = format!("/machines/jobs?module={module}{limit}");
+        client.send(Method::PUT, &path, "").await
+    };
+    expect_remedy(&add(&faulty, "&quota_mb=1").await, 409, &["omit_quota"]);
+    expect_remedy(&add(&faulty, "&fuel=1").await, 422, &["raise_fuel"]);
+    add(&faulty, "").await.expect(201);
+    let store = active_module(&client).await;
+    expect_remedy(&add(&store, "").await, 409, &["activate"]);
+}
+
+#[tokio::test]
+async fn a_full_store_can_be_emptied_or_given_a_higher_quota() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    let store = active_module(&client).await;
+    let activate = format!("/fsm/activate?module={store}&quota_mb=1");
+    client.post(&activate, "").await.expect(200);
+    let actions = ["delete_data", "raise_quota"];
+
+    let over_quota = client.post("/keys/large", vec![b'x'; 1_200_000]).await;
+    expect_remedy(&over_quota, 507, &actions);
+    for key in 0..10 {
+        let path = format!("/keys/{key}");
+        client.post(&path, vec![b'x'; 95_000]).await.expect(200);
+    }
+    let nearly_full = client.post("/keys/small", "x").await;
+    expect_remedy(&nearly_full, 507, &actions);
+}
+
+#[tokio::test]
+async fn other_errors_have_no_remedy_and_the_field_is_documented() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    let conflict: Value = client.post("/fsm/rollback", "").await.expect(409).json();
+    assert_eq!(conflict.get("remedy"), None);
+
+    let document: Value = client.get("/openapi.json").await.expect(200).json();
+    let remedy = &document["components"]["schemas"]["Problem"]["properties"]["remedy"];
+    assert_eq!(remedy["required"], json!(["reason", "actions"]));
+}
