@@ -182,12 +182,12 @@ export const pairs = (machine, prefix, after) =>
     machine,
     toPlain(prefix),
   );
-export const modules = () => call("GET", ["fsm", "modules"], {}, ["fsm", "ls"]);
+export const modules = () => call("GET", ["fsm", "modules"], {}, ["module", "ls"]);
 /** @param {File} file */
 export const upload = (file) =>
-  patient({ ...call("POST", ["fsm", "modules"], {}, ["fsm", "upload"], `./${file.name}`), body: file });
+  patient({ ...call("POST", ["fsm", "modules"], {}, ["module", "upload"], `./${file.name}`), body: file });
 /** @param {string} module */
-export const removeModule = (module) => call("DELETE", ["fsm", "modules", module]);
+export const removeModule = (module) => call("DELETE", ["fsm", "modules", module], {}, ["module", "rm"], module);
 /** @param {string} machine @param {string} module */
 export const dryRun = (machine, module) =>
   patient({
@@ -195,7 +195,7 @@ export const dryRun = (machine, module) =>
       "POST",
       ["machines", machine, "modules", module, "dry-run"],
       {},
-      ["fsm", "dry-run", "--machine", machine],
+      ["machine", "dry-run"], machine,
       module,
     ),
     isRead: true,
@@ -220,7 +220,7 @@ export function activate(machine, module, expect, { start, force }) {
       "POST",
       ["machines", machine, "activate"],
       query,
-      ["fsm", "activate", "--yes", "--machine", machine, ...flags],
+      ["machine", "activate", "--yes", ...flags], machine,
       module,
     ),
   );
@@ -231,14 +231,7 @@ export function rollBack(machine, expect, { state, force }) {
   const flags = [...flagIf("--previous", state === "previous"), ...flagIf("--force", force)];
   const query = { expect, state, force: force ? true : undefined };
   return patient(
-    call("POST", ["machines", machine, "rollback"], query, [
-      "fsm",
-      "rollback",
-      "--yes",
-      "--machine",
-      machine,
-      ...flags,
-    ]),
+    call("POST", ["machines", machine, "rollback"], query, ["machine", "rollback", "--yes", ...flags], machine),
   );
 }
 
@@ -257,15 +250,23 @@ export const addMachine = (machine, module, memory) =>
 /** @param {string} machine */
 export const removeMachine = (machine) =>
   call("DELETE", ["machines", machine], {}, ["machine", "rm", "--yes"], machine);
+/**
+ * The words of `rkv machine VERB --raw`, or none if the body is not plain text.
+ * @param {string} verb @param {Bytes} body
+ */
+function raw(verb, body) {
+  const text = toPlain(body);
+  return text === null ? undefined : ["machine", verb, `--raw=${text}`];
+}
 /** @param {string} machine @param {Bytes} body @returns {Call} */
 export const command = (machine, body) => ({
-  ...call("POST", ["machines", machine, "apply"], {}, ["fsm", "call", "--machine", machine], toPlain(body)),
+  ...call("POST", ["machines", machine, "apply"], {}, raw("call", body), machine),
   body,
   once: randomId(),
 });
 /** @param {string} machine @param {Bytes} body @returns {Call} */
 export const query = (machine, body) => ({
-  ...call("POST", ["machines", machine, "query"], {}, ["fsm", "query", "--machine", machine], toPlain(body)),
+  ...call("POST", ["machines", machine, "query"], {}, raw("query", body), machine),
   body,
   isRead: true,
 });
@@ -296,17 +297,10 @@ export const rows = (machine, table, prefix, after = "") =>
   );
 /** @param {string} machine @param {string} [after] */
 export const events = (machine, after) =>
-  call("GET", ["machines", machine, "events"], { after }, ["fsm", "events", "--machine", machine]);
+  call("GET", ["machines", machine, "events"], { after }, ["machine", "events"], machine);
 /** @param {string} machine @param {number} node @param {number} [after] */
 export const log = (machine, node, after) =>
-  call("GET", ["machines", machine, "log"], { node, after }, [
-    "fsm",
-    "log",
-    "--machine",
-    machine,
-    "--node",
-    String(node),
-  ]);
+  call("GET", ["machines", machine, "log"], { node, after }, ["machine", "logs", "--node", String(node)], machine);
 
 // Access
 
