@@ -1,4 +1,4 @@
-//! Lists the files in `web`, so that none can be forgotten.
+//! Generates the list of all files in `web`, which the crate embeds.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};

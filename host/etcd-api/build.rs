@@ -8,7 +8,7 @@ use prost::Message;
 
 const FILES: [&str; 3] = ["etcd.proto", "lock.proto", "election.proto"];
 
-/// Messages that the store takes as they are.
+/// Messages that are not generated, because `rkv_kv_api` defines them for the store.
 const STORE_MESSAGES: [&str; 20] = [
     "mvccpb.KeyValue",
     "mvccpb.Event",

@@ -75,7 +75,7 @@ async fn the_wait_of_a_preference_may_be_quoted() {
         let headers = [("if-none-match", &tag[..]), ("prefer", prefer)];
         let waits = leader.send_with(Method::GET, &path, &headers, "");
         let writes = async {
-            // An answer without waiting would be a 304.
+            // Write late: a read that did not wait would get a 304.
             tokio::time::sleep(Duration::from_millis(200)).await;
             leader.put(&key, "2").await;
         };
@@ -84,7 +84,7 @@ async fn the_wait_of_a_preference_may_be_quoted() {
     }
 }
 
-/// A cache may keep what is not marked, and the next reader would get an old value.
+/// Without `Cache-Control`, a cache could store a response and serve the old value to the next reader.
 #[tokio::test]
 async fn answers_are_not_kept_by_caches_and_proxies() {
     let steady = SteadyCluster::start().await;
@@ -101,7 +101,7 @@ async fn answers_are_not_kept_by_caches_and_proxies() {
     }
 }
 
-/// The head of an answer that does not end.
+/// Reads the head of a streaming response.
 async fn head_of(node: SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(node).await.expect("connects");
     let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n");

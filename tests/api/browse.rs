@@ -22,7 +22,7 @@ fn names(page: &Value) -> Vec<String> {
     names
 }
 
-/// The same of all pages.
+/// The folders and keys of all pages.
 async fn all_names(node: &Client, path: &str) -> Vec<String> {
     let (mut all, mut after) = (Vec::new(), String::new());
     loop {
@@ -98,7 +98,7 @@ async fn keys_and_prefixes_may_be_any_bytes() {
         get(&node, "/keys?prefix=%FF/&after=%FF/a").await,
         json!([{ "key_base64": "/y//" }])
     );
-    // A folder that nothing can follow.
+    // The last possible folder: no key sorts after it.
     assert_eq!(
         get(&node, "/keys?delimiter=%FF&after=%FF").await["folders"],
         json!([])

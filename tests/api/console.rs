@@ -1,4 +1,4 @@
-//! What a node does for the console. `tests/console` has the page itself.
+//! The routes that support the console. `tests/console` tests the page itself.
 
 use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
@@ -89,7 +89,7 @@ async fn one_node_tells_the_checks_requests_and_log_of_another() {
         "{before}"
     );
     other.get("/readyz").await;
-    // More than one answer of a peer has. Only the node that is asked runs a query.
+    // Log more messages than fit into one response from a peer. A query runs only on the node that receives it.
     for _ in 0..120 {
         other
             .post("/machines/faulty/query", "panic")

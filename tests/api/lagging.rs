@@ -12,7 +12,7 @@ use crate::users::{As, log_in};
 const PASSWORD: &str = "Basic YWxpY2U6YWxpY2Ugc2VjcmV0";
 const NEW_PASSWORD: &str = "Basic YWxpY2U6bmV3";
 
-/// One request for each way in which rights are checked.
+/// One request for each code path that checks rights.
 const REQUESTS: [(Method, &str, &str); 6] = [
     (Method::PUT, "/keys/a", "1"),
     (Method::GET, "/keys?prefix=a", ""),
@@ -50,7 +50,7 @@ fn with<'a>(node: &'a Client, header: &str) -> As<'a> {
     As { node, header }
 }
 
-/// Sends all requests at once: one that waits for the node would do so for the later ones, too.
+/// Sends all requests concurrently. Sent in sequence, the first would make the node catch up for the others.
 async fn statuses(user: &As<'_>) -> Vec<u16> {
     let send = async |(method, path, body)| user.send(method, path, body).await.status;
     join_all(REQUESTS.map(send)).await
@@ -97,7 +97,7 @@ async fn a_token_that_was_removed_or_replaced_is_refused() {
     let heir = second.send(Method::POST, "/tokens?user=alice&name=heir", "");
     let (statuses, heir) = tokio::join!(statuses(&second), heir);
     assert_eq!((statuses, heir.status), (vec![401; 6], 401));
-    // No command that was refused has counted.
+    // None of the refused commands was applied.
     let count = root.send(Method::POST, "/machines/counter/query", "get");
     assert_eq!(count.await.expect(200).text(), "2");
 }

@@ -1,4 +1,4 @@
-//! Whatever a client has created can be deleted and can expire, and its space comes back.
+//! Any amount of data that a client can create can also be deleted or expire, and its space is reclaimed.
 
 use std::collections::BTreeSet;
 
@@ -49,7 +49,8 @@ async fn until_emptied(client: &Client) {
     .await;
 }
 
-/// The events of these keys exceed what one call may return. That paused the clock, and no lease expired any more.
+/// The events for these keys exceed what one call may return. That must not pause the clock, or no lease would expire
+/// again.
 #[tokio::test]
 async fn a_large_lease_expires_and_so_do_later_ones() {
     let cluster = Cluster::start(1).await;

@@ -1,4 +1,4 @@
-//! The answer to each request, on a leader and on a follower.
+//! The response to each kind of request, on a leader and on a follower.
 
 mod batches;
 mod bodies;

@@ -56,7 +56,7 @@ async fn a_watch_refuses_parameters_of_a_single_read() {
     }
 }
 
-/// A misspelt `expect` once activated a module without the check.
+/// If a misspelt `expect` were ignored, the module would be activated without the check.
 #[tokio::test]
 async fn the_error_for_a_misspelt_parameter_lists_the_valid_ones() {
     let steady = SteadyCluster::start().await;

@@ -51,7 +51,7 @@ async fn stale_and_linearizable_reads_have_the_same_answer() {
     let steady = SteadyCluster::start().await;
     let leader = steady.leader();
     leader.put("same-answer", "twelve bytes").await;
-    // Repeated, because a node answers differently once it knows that the module is fast.
+    // Repeat the read, because a node uses another code path once it has measured the module as fast.
     for _ in 0..100 {
         assert!(leader.stale_value("same-answer").await.is_some());
     }

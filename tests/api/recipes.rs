@@ -1,4 +1,4 @@
-//! The scripts in `docs/recipes` run as they stand, also several at once.
+//! The scripts in `docs/recipes` run unmodified, also several at once.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -23,9 +23,9 @@ fn script(recipe: &str) -> String {
     script.to_owned()
 }
 
-/// Ends a script, and what it has started and not waited for.
+/// Kills a script and the background processes that it started.
 fn end_group(script: &Child) {
-    // Fails if none of them is left.
+    // Fails if all of them have already exited.
     let _ = kill_process_group(Pid::from_child(script), Signal::KILL);
 }
 
@@ -94,12 +94,12 @@ async fn one_process_leads_after_the_other() {
     assert!(tokens.is_sorted(), "{lines:#?}");
 }
 
-/// A leader that is suspended for longer than its lease must not go on when it continues.
+/// A leader that is suspended for longer than its lease must stop leading when it resumes.
 #[tokio::test]
 async fn a_leader_that_was_suspended_stops() {
     let steady = SteadyCluster::start().await;
     let node = steady.leader();
-    // A key of its own, because another test runs the same script.
+    // Use a separate key, because another test runs the same script.
     let script = script("leader-election.md")
         .replace("/keys/leader", "/keys/suspended")
         .replace(r#""key":"leader""#, r#""key":"suspended""#)
@@ -124,7 +124,7 @@ async fn a_leader_that_was_suspended_stops() {
     leader.resume();
     let log = leader.exit(TIMEOUT).await.log;
     let after: Vec<&str> = log.lines().skip(before).collect();
-    // It may have been suspended between a write and the line about that.
+    // The script may have been suspended between a write and the line that reports it.
     assert!(
         matches!(after[..], [last] | [_, last] if last.ends_with("leads no longer")),
         "{log}"

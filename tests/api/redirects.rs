@@ -1,4 +1,4 @@
-//! A follower redirects writes to the leader, with the complete path and query. It passes administration on.
+//! A follower redirects writes to the leader, with the complete path and query. It forwards administrative requests.
 
 use reqwest::Method;
 use rkv_tests::SteadyCluster;
@@ -37,7 +37,7 @@ async fn a_follower_redirects_writes_to_the_leader() {
     );
 }
 
-/// Clients that follow a redirect drop their credentials.
+/// These are forwarded instead of redirected, because clients drop their credentials on a redirect.
 #[tokio::test]
 async fn administration_has_the_same_answer_on_every_node() {
     let steady = SteadyCluster::start().await;
@@ -68,7 +68,7 @@ async fn administration_has_the_same_answer_on_every_node() {
     }
 }
 
-/// The body travels on while it arrives.
+/// The follower streams the body to the leader.
 #[tokio::test]
 async fn a_follower_takes_a_module() {
     let steady = SteadyCluster::start().await;

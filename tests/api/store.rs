@@ -44,7 +44,7 @@ async fn a_write_with_a_precondition_takes_effect_only_if_that_holds() {
             let headers = [("if-match", tag)];
             client.send_with(Method::DELETE, &path, &headers, "").await
         };
-        // A follower redirects DELETE to the leader, as it always did.
+        // A follower redirects DELETE, so only test it on the leader.
         if number == 0 {
             delete(&first[..]).await.problem(412);
             delete(&second[..]).await.expect(200);

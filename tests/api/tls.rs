@@ -1,4 +1,4 @@
-//! TLS for clients, with certificates of one's own.
+//! TLS for clients, with certificates supplied by the operator.
 
 use std::path::Path;
 use std::process::Command;
@@ -101,7 +101,7 @@ async fn a_cluster_changes_over_to_tls_without_an_outage() {
     })
     .await;
 
-    // Another node joins those that insist on TLS.
+    // A new node can join members that require TLS.
     let id = cluster.prepare();
     require_tls(&mut cluster, id);
     let spec = cluster.node_mut(id).spec_mut();
@@ -158,14 +158,14 @@ async fn a_new_certificate_is_used_without_a_restart() {
         "the certificate of the new CA is used",
         TIMEOUT,
         async || {
-            // Without a connection from before.
+            // A new client, so that no earlier connection is reused.
             let asked = client(&cluster, &second).single_round().get("a").await;
             asked.map(drop).map_err(|error| error.to_string())
         },
     );
     let writes = async {
         loop {
-            // Each on a connection of its own.
+            // A new connection for each write.
             let client = client(&cluster, &first).with_ca(&trusted);
             let client = client.expect("two CAs").single_round();
             client.put("a", "1").await.expect("a write meanwhile");

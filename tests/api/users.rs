@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::routes;
 
-/// What everybody may ask.
+/// The routes that need no credentials.
 const OPEN: [&str; 13] = [
     "/",
     "/console",
@@ -111,7 +111,7 @@ async fn a_stranger_learns_nothing_and_changes_nothing() {
             node.send(method.clone(), &path, "").await,
             nobody.send(method.clone(), &path, "").await,
         ] {
-            // A request can lack something else, too.
+            // The request may also be malformed, which gives 400.
             assert!([400, 401].contains(&answer.status), "{what}: {answer:?}");
         }
         // Any user may ask for these.
@@ -130,7 +130,7 @@ async fn a_stranger_learns_nothing_and_changes_nothing() {
             continue;
         }
         let answer = alice.send(method, &path, "").await;
-        // A lease without keys belongs to nobody.
+        // A lease without keys requires no rights.
         if path.starts_with("/leases/") {
             assert_eq!(answer.status, 404, "{what}: {answer:?}");
             continue;
@@ -152,7 +152,7 @@ async fn a_node_that_has_missed_the_switch_lets_nobody_in() {
     cluster.node(behind).pause();
     let enable = node.send(Method::PUT, "/auth?enabled=true", "");
     enable.await.expect(200);
-    // They wait in the kernel, and are served while the node catches up.
+    // The requests queue in the kernel, and are served while the node catches up.
     let client = cluster.client(behind);
     let requests = (0..40).map(async |number| {
         let (method, path) = match number % 4 {
@@ -245,7 +245,7 @@ async fn a_user_reads_and_writes_what_its_roles_permit() {
     let cluster = secured().await;
     let (node, other) = (cluster.client(1), cluster.client(3));
     let (root, alice) = (log_in(&node, "root").await, log_in(&node, "alice").await);
-    // A token is good for all nodes.
+    // A token is valid on all nodes.
     let elsewhere = As {
         node: &other,
         header: alice.header.clone(),
@@ -263,7 +263,7 @@ async fn a_user_reads_and_writes_what_its_roles_permit() {
     let inner = inner.to_string();
     let txn = elsewhere.send(Method::POST, "/txn", &inner);
     txn.await.expect(403);
-    // A new password ends all tokens, also if it is the same.
+    // Setting a password revokes all tokens, even if the password is the same.
     let set = root.send(Method::PUT, "/users/alice", "alice secret");
     set.await.expect(200);
     write().await.expect(401);
@@ -344,7 +344,7 @@ async fn a_watch_ends_with_the_right_to_read() {
     }
 }
 
-/// The allocator kept the 19 MiB of a hash for each thread that had computed one.
+/// The allocator must not keep a hash's 19 MiB for each thread that has computed one.
 #[tokio::test]
 async fn logins_leave_no_memory_behind() {
     let cluster = secured().await;

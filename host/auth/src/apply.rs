@@ -1,4 +1,4 @@
-//! What each change does to the replicated state.
+//! Applies a [`Kind`] of change to the replicated users, roles and tokens.
 
 use crate::change::{
     Claim, Founding, Kind, NewToken, NewUser, RoleOfUser, RolePermission, TokenOf,
@@ -6,14 +6,14 @@ use crate::change::{
 use crate::error::AuthError;
 use crate::state::{Auth, Permission, ROOT, Role, User};
 
-/// Adds to a sorted list.
+/// Inserts `item` into a sorted list, unless the list already contains it.
 fn insert<T: Ord>(list: &mut Vec<T>, item: T) {
     if let Err(place) = list.binary_search(&item) {
         list.insert(place, item);
     }
 }
 
-/// Takes from a sorted list.
+/// Removes `item` from a sorted list. Fails if it is missing.
 fn remove<T: Ord>(list: &mut Vec<T>, item: &T) -> Result<(), AuthError> {
     let place = list.binary_search(item);
     list.remove(place.map_err(|_| AuthError::PermissionNotGranted)?);
@@ -21,7 +21,7 @@ fn remove<T: Ord>(list: &mut Vec<T>, item: &T) -> Result<(), AuthError> {
 }
 
 impl Role {
-    /// Takes away single commands of a state machine, or without `only` all rights for it.
+    /// Revokes the right to call the functions in `only`. If `only` is empty, revokes all rights for the machine.
     fn forbid_calls(&mut self, machine: &str, only: &[String]) -> Result<(), AuthError> {
         let (prefix, mut next) = (format!("{machine}/"), self.clone());
         if only.is_empty() {
@@ -40,14 +40,14 @@ impl Role {
 }
 
 impl Auth {
-    /// Applies a change. After an error, nothing has changed.
+    /// Applies a change. On error, the state is unchanged.
     pub fn apply(&mut self, kind: Kind) -> Result<(), AuthError> {
         let is_counted = self.apply_kind(kind)?;
         self.changes += u64::from(is_counted);
         Ok(())
     }
 
-    /// Returns whether the change counts: see [`Auth::revision`].
+    /// Returns whether the change increments [`Auth::revision`].
     fn apply_kind(&mut self, kind: Kind) -> Result<bool, AuthError> {
         match kind {
             Kind::Enable(is_permanent) => {
@@ -77,7 +77,7 @@ impl Auth {
                 self.end_tokens(&name);
             }
             Kind::GrantRole(RoleOfUser { user, role }) => {
-                // The role root needs no `AddRole`.
+                // The role root is built in, so it is not in `roles`.
                 let is_known = role == ROOT || self.roles.contains_key(&role);
                 let roles = &mut self.user(&user)?.roles;
                 if !is_known {
@@ -180,7 +180,7 @@ impl Auth {
             Kind::Rotate(rotation) => {
                 let authorities = self.authorities.as_mut().ok_or(AuthError::NoAuthorities)?;
                 if authorities.rotate(rotation)? {
-                    // They have the fingerprint of the old one.
+                    // Open invitations contain the fingerprint of the old authority.
                     self.invitations.clear();
                 }
                 return Ok(false);
@@ -274,7 +274,8 @@ impl Auth {
         Ok(())
     }
 
-    /// Returns whether a user was added. A second founding does nothing: nodes know each other by the first.
+    /// Returns whether the user root was added. Does nothing if the cluster already has authorities, because the nodes
+    /// authenticate each other with them.
     fn found(&mut self, founding: Founding) -> bool {
         if self.authorities.is_some() {
             return false;

@@ -1,4 +1,4 @@
-//! By what the nodes of a cluster know each other, and clients know the nodes.
+//! The certificate authorities that authenticate nodes and clients, and their rotation.
 
 use std::fmt;
 
@@ -6,27 +6,28 @@ use prost::Message;
 
 use crate::error::AuthError;
 
-/// The certificate authorities of a cluster. Every member has their keys, and makes its own certificates with them.
+/// The certificate authorities of a cluster. Every member has their private keys and issues its own certificates.
 #[derive(Clone, PartialEq, Eq, Hash, Message)]
 pub struct Authorities {
-    /// Signs the certificates by which nodes know each other.
+    /// Signs the certificates with which nodes authenticate each other.
     #[prost(message, required, tag = "1")]
     pub nodes: Authority,
-    /// Signs those by which clients know nodes, and nodes know clients.
+    /// Signs the certificates with which nodes and clients authenticate each other.
     #[prost(message, required, tag = "2")]
     pub clients: Authority,
-    /// Whether nodes accept each other only by certificate. Before that, some of them may have none yet.
+    /// Whether peer connections require a certificate. False while some nodes may not have one yet.
     #[prost(bool, tag = "3")]
     pub are_required: bool,
-    /// Trusted beside those that sign, during a rotation: first the next ones, then the former ones without their keys.
+    /// Authorities that are trusted during a rotation but do not sign: the new ones before the switch, and the old ones
+    /// (without their keys) after it.
     #[prost(message, optional, tag = "4")]
     pub others: Option<AuthorityPair>,
-    /// The steps of all rotations so far.
+    /// The total number of rotation steps so far. A rotation has three.
     #[prost(uint64, tag = "5")]
     pub steps: u64,
 }
 
-/// An authority for each purpose.
+/// One authority for nodes and one for clients.
 #[derive(Clone, PartialEq, Eq, Hash, Message)]
 pub struct AuthorityPair {
     /// See [`Authorities::nodes`].
@@ -37,21 +38,21 @@ pub struct AuthorityPair {
     pub clients: Authority,
 }
 
-/// How far the rotation of the authorities is. Each step leads to the next stage, and the third to the first again.
+/// The stage of the rotation of the authorities. The third step returns to `Steady`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// There is none.
+    /// No rotation is in progress.
     Steady,
     /// New authorities are trusted, and the old ones sign.
     Prepared,
-    /// The new ones sign, and the old ones are still trusted.
+    /// The new authorities sign, and the old ones are still trusted.
     Switched,
 }
 
 /// A step of a rotation.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Rotation {
-    /// [`Authorities::steps`] before it. So a repetition does nothing.
+    /// The value of [`Authorities::steps`] before this step. Makes a repeated step a no-op.
     #[prost(uint64, tag = "1")]
     pub after: u64,
     /// The new authorities, for the first step.
@@ -60,7 +61,7 @@ pub struct Rotation {
 }
 
 impl Authorities {
-    /// How far their rotation is.
+    /// The current stage of the rotation.
     pub fn stage(&self) -> Stage {
         match self.steps % 3 {
             0 => Stage::Steady,
@@ -69,24 +70,24 @@ impl Authorities {
         }
     }
 
-    /// Whether the cluster had `other` before these.
+    /// Whether these authorities are a later version than `other`.
     pub fn is_newer_than(&self, other: &Self) -> bool {
         (self.steps, self.are_required) > (other.steps, other.are_required)
     }
 
-    /// The certificates that clients trust and are known by, in PEM format. That which signs is the first.
+    /// The trusted root certificates for client connections, in PEM format. The signing authority comes first.
     pub fn client_roots(&self) -> String {
         let other = self.others.as_ref().map(|it| &it.clients.certificate[..]);
         self.clients.certificate.clone() + other.unwrap_or_default()
     }
 
-    /// The same for nodes.
+    /// The trusted root certificates for peer connections, in PEM format. The signing authority comes first.
     pub fn node_roots(&self) -> String {
         let other = self.others.as_ref().map(|it| &it.nodes.certificate[..]);
         self.nodes.certificate.clone() + other.unwrap_or_default()
     }
 
-    /// Takes a step. Returns whether another authority signs now.
+    /// Applies a rotation step. Returns whether the signing authorities changed.
     pub(crate) fn rotate(&mut self, rotation: Rotation) -> Result<bool, AuthError> {
         if rotation.after != self.steps {
             return match rotation.after < self.steps {
@@ -111,7 +112,7 @@ impl Authorities {
     }
 }
 
-/// What a node that was invited gets.
+/// The response to a node that joins with an invitation.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct JoinAnswer {
     /// The id of the cluster.
@@ -134,7 +135,7 @@ pub struct Authority {
     pub key: String,
 }
 
-// Without the key.
+// Omits the private key.
 impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Authority")

@@ -1,4 +1,4 @@
-//! Changes of the replicated state, as the log has them.
+//! Changes to users, roles and tokens, in the form stored in the log.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::state::{Permission, Right, Token};
 #[derive(Clone, PartialEq, Eq, Message)]
 #[prost(skip_debug)]
 pub struct Change {
-    /// `None` for one that only a newer build knows.
+    /// `None` if only a newer build knows this kind of change.
     #[prost(
         oneof = "Kind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23"
@@ -19,93 +19,93 @@ pub struct Change {
     pub kind: Option<Kind>,
 }
 
-/// The kinds of changes. A new one needs a new log version.
+/// The kinds of changes. Adding a variant requires a new log version.
 #[derive(Clone, PartialEq, Eq, Oneof)]
 #[prost(skip_debug)]
 pub enum Kind {
-    /// Turns authentication on. `true`: for good.
+    /// Turns authentication on, permanently if the value is `true`.
     #[prost(bool, tag = "1")]
     Enable(bool),
-    /// Turns authentication off, and ends all tokens.
+    /// Turns authentication off, and revokes all tokens.
     #[prost(bool, tag = "2")]
     Disable(bool),
     /// Adds a user.
     #[prost(message, tag = "3")]
     AddUser(NewUser),
-    /// Deletes a user and ends its tokens.
+    /// Deletes a user and revokes its tokens.
     #[prost(string, tag = "4")]
     DeleteUser(String),
-    /// Sets or removes a password, and ends the user's tokens.
+    /// Sets or removes a password, and revokes the user's tokens.
     #[prost(message, tag = "5")]
     SetPassword(NewUser),
     /// Gives a role to a user.
     #[prost(message, tag = "6")]
     GrantRole(RoleOfUser),
-    /// Takes a role from a user.
+    /// Revokes a role from a user.
     #[prost(message, tag = "7")]
     RevokeRole(RoleOfUser),
     /// Adds a role.
     #[prost(string, tag = "8")]
     AddRole(String),
-    /// Deletes a role, also from its users.
+    /// Deletes a role, and revokes it from all users.
     #[prost(string, tag = "9")]
     DeleteRole(String),
     /// Lets a role access a range of keys.
     #[prost(message, tag = "10")]
     Grant(RolePermission),
-    /// Takes exactly this range from a role.
+    /// Revokes a role's permission for exactly this range.
     #[prost(message, tag = "11")]
     Revoke(RolePermission),
     /// Gives a right to a role.
     #[prost(message, tag = "12")]
     Allow(RoleRight),
-    /// Takes a right from a role.
+    /// Revokes a right from a role.
     #[prost(message, tag = "13")]
     Forbid(RoleRight),
     /// Adds a token.
     #[prost(message, tag = "14")]
     AddToken(NewToken),
-    /// Ends a token.
+    /// Revokes a token.
     #[prost(message, tag = "15")]
     EndToken(TokenOf),
-    /// Gives the cluster its certificate authorities, unless it has some.
+    /// Sets the cluster's certificate authorities, unless it already has them.
     #[prost(message, tag = "16")]
     Found(Founding),
-    /// Lets nodes accept each other only by certificate from here on.
+    /// Requires a certificate on all peer connections from now on.
     #[prost(bool, tag = "17")]
     RequireCertificates(bool),
-    /// Lets one node join that has the secret.
+    /// Adds an invitation, with whose secret one node can join.
     #[prost(message, tag = "18")]
     Invite(Invitation),
-    /// Ends an invitation, by the sha256 of its secret.
+    /// Removes an invitation, identified by the sha256 of its secret.
     #[prost(string, tag = "19")]
     EndInvitation(String),
-    /// Ties an invitation to the node that has used it.
+    /// Binds an invitation to the node that used it.
     #[prost(message, tag = "20")]
     ClaimInvitation(Claim),
-    /// Takes the rotation of the authorities a step further.
+    /// Advances the rotation of the authorities by one step.
     #[prost(message, tag = "21")]
     Rotate(Rotation),
-    /// Ends all certificates that the cluster has issued for a user.
+    /// Revokes all certificates that the cluster has issued for a user.
     #[prost(message, tag = "22")]
     RevokeCertificates(Generation),
-    /// Lets tokens from logins last longer.
+    /// Extends the lifetime of login tokens.
     #[prost(message, tag = "23")]
     Prolong(Prolongation),
 }
 
 impl Kind {
-    /// Whether this is about one of several state machines.
+    /// Whether this change grants or revokes a right for one named machine.
     pub fn is_about_machines(&self) -> bool {
         matches!(self, Self::Allow(right) | Self::Forbid(right) if right.machine.is_some())
     }
 
-    /// Whether this is about single commands of a state machine.
+    /// Whether this change grants or revokes a right for individual functions of a service.
     pub fn is_about_commands(&self) -> bool {
         matches!(self, Self::Allow(right) | Self::Forbid(right) if !right.only.is_empty())
     }
 
-    /// Whether this is about the end or the renewal of certificates, invitations or logins.
+    /// Whether this change revokes or renews certificates, invitations or logins.
     pub fn is_about_lifetimes(&self) -> bool {
         match self {
             Self::AddUser(user) => user.generation != 0,
@@ -117,7 +117,7 @@ impl Kind {
         }
     }
 
-    /// Whether this is about the certificates of nodes, and not about users.
+    /// Whether this change concerns node certificates rather than users.
     pub fn is_about_nodes(&self) -> bool {
         matches!(
             self,
@@ -139,13 +139,13 @@ pub struct NewUser {
     /// See [`User::password`](crate::User::password).
     #[prost(string, optional, tag = "2")]
     pub password: Option<String>,
-    /// See [`User::generation`](crate::User::generation). A new password leaves it as it is.
+    /// See [`User::generation`](crate::User::generation). Ignored when only the password changes.
     #[prost(fixed64, tag = "3")]
     pub generation: u64,
 }
 
 impl NewUser {
-    /// One without a generation.
+    /// A user with generation 0.
     pub fn new(name: String, password: Option<String>) -> Self {
         Self {
             name,
@@ -166,24 +166,24 @@ pub struct Generation {
     pub generation: u64,
 }
 
-/// Logins that were used.
+/// Extends the lifetime of login tokens that were used recently.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Prolongation {
     /// The sha256 of their tokens, in hexadecimal.
     #[prost(string, repeated, tag = "1")]
     pub digests: Vec<String>,
-    /// When they end at the earliest, in ms since 1970.
+    /// The new expiry time, in ms since 1970. A token that expires later is unchanged.
     #[prost(uint64, tag = "2")]
     pub expires_ms: u64,
 }
 
-/// An invitation gets another key, which only the node that has used it can show.
+/// Stores an invitation under a new key, which only the node that used the invitation can derive.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Claim {
-    /// The sha256 of its secret, in hexadecimal.
+    /// The sha256 of the invitation's secret, in hexadecimal.
     #[prost(string, tag = "1")]
     pub digest: String,
-    /// Its key from here on.
+    /// The invitation's new key.
     #[prost(string, tag = "2")]
     pub claimed: String,
 }
@@ -219,10 +219,10 @@ pub struct RoleRight {
     /// The right.
     #[prost(enumeration = "Right", tag = "2")]
     pub right: i32,
-    /// With [`Right::Call`]: only for this state machine beside the main one.
+    /// Limits [`Right::Call`] to this machine, which is never `main`.
     #[prost(string, optional, tag = "3")]
     pub machine: Option<String>,
-    /// With `machine`: only for these of its commands and queries. Empty for the whole machine.
+    /// Limits the right to these commands and queries of `machine`. Empty for the whole machine.
     #[prost(string, repeated, tag = "4")]
     pub only: Vec<String>,
 }
@@ -236,29 +236,29 @@ pub struct NewToken {
     /// The token.
     #[prost(message, optional, tag = "2")]
     pub token: Option<Token>,
-    /// The time of the login in ms since 1970. Tokens that ended before it are removed.
+    /// The current time, in ms since 1970. Tokens that expired before it are removed.
     #[prost(uint64, tag = "3")]
     pub now_ms: u64,
 }
 
-/// A token by its user and name.
+/// Identifies a token by its user and name.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct TokenOf {
     /// The user.
     #[prost(string, tag = "1")]
     pub user: String,
-    /// The name. Empty for all from logins.
+    /// The token's name. Empty selects all login tokens of the user.
     #[prost(string, tag = "2")]
     pub name: String,
 }
 
-/// How a cluster gets its certificate authorities.
+/// The initial certificate authorities of a cluster.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Founding {
     /// The authorities.
     #[prost(message, required, tag = "1")]
     pub authorities: Authorities,
-    /// The hash of the password of root. With it, requests need rights from here on, for good.
+    /// The hash of root's password. If present, authentication is turned on permanently.
     #[prost(string, optional, tag = "2")]
     pub root_password: Option<String>,
 }
@@ -269,10 +269,10 @@ pub struct Invitation {
     /// The sha256 of the secret, in hexadecimal.
     #[prost(string, tag = "1")]
     pub digest: String,
-    /// When it ends, in ms since 1970.
+    /// When the invitation expires, in ms since 1970.
     #[prost(uint64, tag = "2")]
     pub expires_ms: u64,
-    /// The time now. Invitations that ended before it are removed.
+    /// The current time, in ms since 1970. Invitations that expired before it are removed.
     #[prost(uint64, tag = "3")]
     pub now_ms: u64,
 }
@@ -283,7 +283,7 @@ impl From<Kind> for Change {
     }
 }
 
-// Without hashes and names.
+// Omits hashes and names.
 impl fmt::Debug for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a change of users, roles or tokens")

@@ -58,12 +58,12 @@ impl AuthError {
         Self::UnknownInvitation,
     ];
 
-    /// The number of this error.
+    /// The numeric code of this error.
     pub fn code(self) -> u32 {
         self as u32
     }
 
-    /// The error with a number.
+    /// The error with this numeric code.
     pub fn from_code(code: u32) -> Option<Self> {
         Self::ALL.into_iter().find(|error| error.code() == code)
     }

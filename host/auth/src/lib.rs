@@ -1,7 +1,7 @@
-//! Users, roles and tokens, and who may do what. Plain rules: no network, no clock, no passwords.
+//! Users, roles, tokens and their rights. Pure logic: no network, no clock, no password hashing.
 //!
-//! [`Auth`] is replicated state of the cluster, which a [`Change`] in the log moves. Both are protobuf messages, so the
-//! rules for those apply: the number and type of a field never change.
+//! [`Auth`] is part of the cluster's replicated state, and is modified by a [`Change`] in the log. Both are protobuf
+//! messages, so the number and type of a field must never change.
 
 mod apply;
 mod authorities;

@@ -1,18 +1,18 @@
-//! Ranges of keys, written as etcd does: without an end a range is one key, and the end `\0` stands for no end.
+//! Key ranges in etcd's notation: an empty end means a single key, and the end `\0` means no upper bound.
 
-/// What a request does with keys.
+/// How a request accesses keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// It learns something about them.
+    /// The response reveals something about the keys.
     Read,
-    /// It changes them.
+    /// The request modifies the keys.
     Write,
 }
 
-/// A range of keys, and what a request does with it.
+/// A key range, and the access that a request needs to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Need {
-    /// What the request does.
+    /// The access needed.
     pub access: Access,
     /// The first key.
     pub key: Vec<u8>,
@@ -20,7 +20,7 @@ pub struct Need {
     pub range_end: Vec<u8>,
 }
 
-/// The keys from `start` on that are below `end`, or all of them.
+/// The keys from `start` (inclusive) to `end` (exclusive). `None` means no upper bound.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Range {
     start: Vec<u8>,
@@ -43,7 +43,7 @@ impl Range {
         }
     }
 
-    /// The parts of this range that `ranges` have, in order and apart from each other, as etcd writes them.
+    /// The intersection of this range with `ranges`, as sorted, disjoint ranges in etcd's notation.
     pub(crate) fn parts_in(&self, mut ranges: Vec<Self>) -> Vec<(Vec<u8>, Vec<u8>)> {
         ranges.sort_unstable();
         let mut parts = Vec::new();
@@ -66,7 +66,7 @@ impl Range {
         parts
     }
 
-    /// Whether the union of `ranges` has all keys of this one.
+    /// Whether the union of `ranges` contains this whole range.
     pub(crate) fn is_covered_by(&self, mut ranges: Vec<Self>) -> bool {
         ranges.sort_unstable();
         // All keys before this one are covered.
@@ -131,7 +131,7 @@ mod tests {
         assert!(!covers(&["a"], "b..a"));
     }
 
-    /// The same question, asked for every key.
+    /// Compares the result with a check of each individual key.
     #[test]
     fn a_range_is_covered_exactly_if_each_of_its_keys_is() {
         let mut random = fastrand::Rng::with_seed(7);
@@ -150,14 +150,14 @@ mod tests {
         let is_in = |key: &Vec<u8>, range: &Range| {
             range.start <= *key && range.end.as_ref().is_none_or(|end| key < end)
         };
-        // Beyond all keys above.
+        // Greater than all keys in `keys`.
         let beyond = vec![9];
         for _ in 0..20_000 {
             let (wanted, ranges) = (draw(), vec![draw(), draw(), draw()]);
             let mut keys = keys.iter().chain([&beyond]);
             let each = keys
                 .all(|key| !is_in(key, &wanted) || ranges.iter().any(|range| is_in(key, range)));
-            // A range may also have a gap between two of these keys.
+            // The ranges may leave a gap between two sample keys, which the per-key check cannot see.
             let covered = wanted.is_covered_by(ranges.clone());
             assert!(!covered || each, "{wanted:?} in {ranges:?}");
             let has_gap = ranges.iter().chain([&wanted]).any(|range| {
@@ -168,7 +168,7 @@ mod tests {
         }
     }
 
-    /// Whether a range begins where another one ends.
+    /// Whether `end` is the start of one of `ranges`, or the end of `wanted`.
     fn keys_contain(end: &Vec<u8>, ranges: &[Range], wanted: &Range) -> bool {
         ranges.iter().any(|range| range.start == *end) || wanted.end.as_ref() == Some(end)
     }

@@ -11,17 +11,18 @@ use crate::range::{Access, Need, Range};
 /// The user that always exists while authentication is on, and the role that may do everything.
 pub const ROOT: &str = "root";
 
-/// The generation in a certificate that a member has made for itself. It has the keys, so nothing revokes that.
+/// The generation in a certificate that a member issues to itself. It cannot be revoked, because the member has the
+/// authority's key anyway.
 pub const MEMBER: u64 = u64::MAX;
 
 /// Users, roles and tokens of a cluster.
 #[derive(Clone, PartialEq, Eq, Hash, Message)]
 #[prost(skip_debug)]
 pub struct Auth {
-    /// Whether requests need rights.
+    /// Whether authentication is on.
     #[prost(bool, tag = "1")]
     pub enabled: bool,
-    /// Changes of users and roles so far.
+    /// The number of changes to users and roles so far.
     #[prost(uint64, tag = "2")]
     pub changes: u64,
     /// The users by name.
@@ -39,7 +40,7 @@ pub struct Auth {
     /// The certificate authorities, if the cluster uses TLS between its nodes.
     #[prost(message, optional, tag = "7")]
     pub authorities: Option<Authorities>,
-    /// When the invitations of nodes end, in ms since 1970, by the sha256 of their secrets.
+    /// The expiry time of each node invitation, in ms since 1970, keyed by the sha256 of its secret.
     #[prost(btree_map = "string, uint64", tag = "8")]
     pub invitations: BTreeMap<String, u64>,
 }
@@ -54,8 +55,8 @@ pub struct User {
     /// The names of the user's roles, sorted.
     #[prost(string, repeated, tag = "2")]
     pub roles: Vec<String>,
-    /// A number that the user's certificates must have. It is random, so that neither an earlier user of this name nor
-    /// a cluster that was set back to a backup has had it. 0 for a user from before log version 7.
+    /// A number that the user's certificates must contain; changing it revokes them. It is random, so it does not
+    /// repeat after the user is recreated or a backup is restored. 0 for users created before log version 7.
     #[prost(fixed64, tag = "3")]
     pub generation: u64,
 }
@@ -66,13 +67,13 @@ pub struct Role {
     /// Ranges of keys, sorted. No two have the same bounds.
     #[prost(message, repeated, tag = "1")]
     pub permissions: Vec<Permission>,
-    /// What else the role may do, sorted: see [`Right`].
+    /// The role's rights other than key permissions, sorted. See [`Right`].
     #[prost(enumeration = "Right", repeated, tag = "2")]
     pub rights: Vec<i32>,
-    /// The state machines beside the main one that it may call, sorted. With [`Right::Call`], all.
+    /// The machines other than `main` that the role may call, sorted. [`Right::Call`] allows all of them.
     #[prost(string, repeated, tag = "3")]
     pub machines: Vec<String>,
-    /// Single commands and queries that it may call, each as `machine/name`, sorted.
+    /// Individual commands and queries that the role may call, each as `machine/name`, sorted.
     #[prost(string, repeated, tag = "4")]
     pub commands: Vec<String>,
 }
@@ -86,33 +87,33 @@ pub struct Permission {
     /// The first key.
     #[prost(bytes = "vec", tag = "2")]
     pub key: Vec<u8>,
-    /// The end of the range, as etcd writes it.
+    /// The end of the range, in etcd's notation.
     #[prost(bytes = "vec", tag = "3")]
     pub range_end: Vec<u8>,
 }
 
-/// What a role may do beside reading and writing keys.
+/// A right other than reading and writing keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum Right {
-    /// Call a state machine that is not the key-value store. It learns who calls, and decides by itself.
+    /// Call any machine except the store. The module receives the caller's name and can apply its own rules.
     Call = 0,
     /// Add and remove nodes, and choose the leader.
     Members = 1,
-    /// Upload and activate modules. A module sees all keys, so this is as much as the role root.
+    /// Upload and activate modules. A module can read all keys, so this right is as powerful as the role root.
     Modules = 2,
 }
 
-/// A token, which stands for its user.
+/// A bearer token that authenticates as its user.
 #[derive(Clone, PartialEq, Eq, Hash, Message)]
 pub struct Token {
     /// The user.
     #[prost(string, tag = "1")]
     pub user: String,
-    /// What it was made for. Empty for one from a login.
+    /// A label for the token's purpose. Empty for login tokens.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// When it ends, in ms since 1970. 0 for never.
+    /// When the token expires, in ms since 1970. 0 for never.
     #[prost(uint64, tag = "3")]
     pub expires_ms: u64,
 }
@@ -127,19 +128,20 @@ impl Permission {
 }
 
 impl Token {
-    /// Whether it has not ended at `now_ms`.
+    /// Whether the token has not yet expired at `now_ms`.
     pub fn is_valid(&self, now_ms: u64) -> bool {
         self.expires_ms == 0 || now_ms < self.expires_ms
     }
 }
 
 impl Auth {
-    /// The revision that etcd reports. A request that was checked at an earlier one has to be checked again.
+    /// The auth revision, as etcd reports it. A request that was authorized at an earlier revision must be checked
+    /// again.
     pub fn revision(&self) -> u64 {
         1 + self.changes
     }
 
-    /// The revision at which a request is checked now, 0 if nobody needs rights.
+    /// The revision to record in a request that is authorized now. 0 if authentication is off.
     pub fn checked_revision(&self) -> u64 {
         if self.enabled { self.revision() } else { 0 }
     }
@@ -150,12 +152,12 @@ impl Auth {
         token.is_valid(now_ms).then_some(&token.user)
     }
 
-    /// The hash of a user's password. It has a salt of its own, so it also changes if the same password is set again.
+    /// The hash of a user's password. The hash is salted, so it also changes when the same password is set again.
     pub fn password_of(&self, user: &str) -> Option<&str> {
         self.users.get(user)?.password.as_deref()
     }
 
-    /// Whether a certificate that this cluster has issued is revoked, or is that of an earlier user of this name.
+    /// Whether a certificate issued by this cluster was revoked, or belongs to a deleted user of the same name.
     pub fn has_revoked(&self, user: &str, generation: u64) -> bool {
         let user = self.users.get(user);
         user.is_some_and(|user| ![user.generation, MEMBER].contains(&generation))
@@ -179,14 +181,14 @@ impl Auth {
         self.is_root(user) || roles.any(|role| role.rights.contains(&right.into()))
     }
 
-    /// Whether a user may call a state machine beside the main one.
+    /// Whether a user may call all functions of a machine other than `main`.
     pub fn may_call(&self, user: &str, machine: &str) -> bool {
         let mut roles = self.roles_of(user);
         self.has_right(user, Right::Call)
             || roles.any(|role| role.machines.iter().any(|name| name == machine))
     }
 
-    /// The commands and queries of a state machine that the roles of a user name one by one.
+    /// The commands and queries of a machine that were granted individually to the user's roles.
     pub fn commands_of<'a>(
         &'a self,
         user: &str,
@@ -202,7 +204,7 @@ impl Auth {
             || Range::of(&need.key, &need.range_end).is_covered_by(self.granted(user, need.access))
     }
 
-    /// The parts of a range that the permissions of a user cover, in order: the first key and the end of each.
+    /// The parts of a range that the user's permissions cover, as sorted pairs of first key and end.
     pub fn covered_parts(&self, user: &str, need: &Need) -> Vec<(Vec<u8>, Vec<u8>)> {
         match self.is_root(user) {
             true => vec![(need.key.clone(), need.range_end.clone())],
@@ -221,7 +223,7 @@ impl Auth {
     }
 }
 
-// By hand, so that no log has a hash.
+// Written by hand to keep password and token hashes out of logs.
 impl fmt::Debug for Auth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Auth")

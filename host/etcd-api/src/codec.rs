@@ -4,9 +4,9 @@ use prost::Message;
 use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
-/// The first size of the buffers that each call allocates, one for the request and one for the response. They grow
-/// with larger messages. tonic's 8 KiB are far more than most messages of etcd need. From 1 KiB on, the buffers that
-/// replace them in a stream begin with the same size.
+/// The initial size of the request and response buffers that each call allocates. They grow as needed. tonic's default
+/// of 8 KiB is far more than most etcd messages need. At 1 KiB or more, a stream's replacement buffers start with the
+/// same size.
 const BUFFER_BYTES: usize = 1 << 10;
 
 /// Messages that are ready are sent together up to this size. This is tonic's value.

@@ -1,6 +1,6 @@
 //! etcd's API: its gRPC services, generated from the `.proto` files in this package.
 //!
-//! The messages that the store itself takes are those of `rkv_kv_api`.
+//! Messages that are passed to the store unchanged come from `rkv_kv_api`.
 
 #![allow(
     missing_docs,

@@ -4,12 +4,12 @@ use prometheus::IntCounter;
 
 use super::{Page, counter};
 
-/// Recorder of consensus. Clones share it.
+/// Consensus metrics. Clones share the values.
 #[derive(Debug, Clone)]
 pub struct ConsensusMetrics {
     /// Changes of the leader, the first leader included.
     pub leader_changes: IntCounter,
-    /// Proposals of this node that were not acknowledged, without redirects.
+    /// Proposals of this node that were not acknowledged, excluding redirects to the leader.
     pub failed_proposals: IntCounter,
 }
 

@@ -6,7 +6,7 @@ use prometheus::{Histogram, IntCounter};
 
 use super::{Page, counter, disk_buckets, doubling, histogram};
 
-/// Recorder of the state machine. Clones share it.
+/// Metrics of one machine. Clones share the values.
 #[derive(Debug, Clone)]
 pub struct FsmMetrics {
     apply: Histogram,

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{Page, SOUND, gauge};
 
-/// The status of a request whose client disconnected before its answer began, as nginx has it.
+/// The status recorded when the client disconnects before the response starts, as in nginx.
 const CLIENT_CLOSED: u16 = 499;
 
-/// Seconds until an answer begins.
+/// Histogram buckets for the time until a response starts, in seconds.
 const BUCKETS: [f64; 15] = [
     0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0,
     10.0,
@@ -22,15 +22,15 @@ const BUCKETS: [f64; 15] = [
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Traffic {
-    /// All that were answered.
+    /// The number of answered requests.
     pub count: u64,
-    /// Those with the status 429, or one from 500 on.
+    /// The number of responses with status 429 or 5xx.
     pub errors: u64,
-    /// For each bound in microseconds, the requests whose answer began within it.
+    /// Cumulative histogram: pairs of a bound in microseconds and the number of responses that started within it.
     pub within_us: Vec<(u64, u64)>,
 }
 
-/// Recorder of HTTP. Clones share it.
+/// HTTP metrics. Clones share the values.
 #[derive(Debug, Clone)]
 pub struct HttpMetrics {
     requests: IntCounterVec,
@@ -63,8 +63,8 @@ impl Default for HttpMetrics {
 }
 
 impl HttpMetrics {
-    /// Counts a request as in flight until it is answered or dropped. The labels have to come from small
-    /// sets: each combination is kept for as long as the process lives.
+    /// Counts a request as in flight until it is answered or dropped. The labels must come from small sets, because
+    /// each combination is kept until the process exits.
     pub fn begin<'a>(&'a self, route: &'a str, method: &'a str) -> RequestTimer<'a> {
         self.in_flight.inc();
         RequestTimer {
@@ -82,7 +82,7 @@ impl HttpMetrics {
         OpenConnection(self.connections.clone())
     }
 
-    /// The sum of the routes that `counts` accepts.
+    /// Sums the traffic of the routes for which `counts` returns true.
     pub fn traffic(&self, counts: impl Fn(&str) -> bool) -> Traffic {
         fn label<'a>(metric: &'a Metric, name: &str) -> &'a str {
             let label = metric.get_label().iter().find(|label| label.name() == name);
@@ -122,7 +122,7 @@ impl HttpMetrics {
     pub fn write(&self, page: &mut Page) {
         let mut requests = self.requests.collect();
         for metric in requests.iter_mut().flat_map(|family| family.mut_metric()) {
-            // The library sorts labels by name; the order of a URL reads better.
+            // The library sorts labels by name. Reversed, they are route, method, code.
             metric.mut_label().reverse();
         }
         page.extend(requests);
@@ -143,7 +143,7 @@ pub struct RequestTimer<'a> {
 }
 
 impl RequestTimer<'_> {
-    /// Records the status of the answer, which begins now. Returns the time that it took.
+    /// Records the status of the response. Returns the time since the request began.
     pub fn answer(mut self, status: u16) -> Duration {
         self.status = status;
         self.started.elapsed()

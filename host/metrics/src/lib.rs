@@ -26,7 +26,7 @@ fn disk_buckets() -> Vec<f64> {
     doubling(64e-6, 17)
 }
 
-/// `count` numbers from `first` on, each twice the one before it.
+/// `count` numbers that start at `first` and double each time.
 fn doubling(first: f64, count: usize) -> Vec<f64> {
     std::iter::successors(Some(first), |bound| Some(bound * 2.0))
         .take(count)

@@ -4,14 +4,14 @@ use prometheus::{Histogram, IntCounter};
 
 use super::{Page, counter, disk_buckets, doubling, histogram};
 
-/// Recorder of the log writer. Clones share it.
+/// Metrics of the log writer. Clones share the values.
 #[derive(Debug, Clone)]
 pub struct LogMetrics {
-    /// Seconds of each commit.
+    /// The duration of each commit, in seconds.
     pub commit: Histogram,
-    /// Seconds of the fsync in it.
+    /// The duration of each commit's fsync, in seconds.
     pub fsync: Histogram,
-    /// Entries of each commit that has any.
+    /// The number of entries in each non-empty commit.
     pub batch: Histogram,
     /// Entries appended.
     pub entries: IntCounter,

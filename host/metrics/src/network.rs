@@ -49,7 +49,7 @@ impl NetworkMetrics {
         RoundTrip(round_trip.clone())
     }
 
-    /// Adds the round trips to `peers` to `page`, without those to removed members.
+    /// Adds the round-trip times of `peers` to `page`. Removed members are left out.
     pub fn write_round_trips(&self, peers: &[u64], page: &mut Page) {
         let round_trips = self.round_trips.lock();
         let current = round_trips.iter().filter(|(peer, _)| peers.contains(peer));

@@ -9,20 +9,20 @@ use serde::{Deserialize, Serialize};
 
 use super::Page;
 
-/// What a process has of its machine, in bytes. 0 for what the system does not tell.
+/// A process's use of memory and disk, in bytes. A value is 0 if the system does not report it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Resources {
-    /// Its resident memory.
+    /// The resident memory.
     pub resident_bytes: u64,
-    /// The size of the file system with its data.
+    /// The size of the file system that holds the data directory.
     pub disk_bytes: u64,
-    /// What it can still write there.
+    /// The space available to the process on that file system.
     pub disk_free_bytes: u64,
 }
 
 impl Resources {
-    /// Those of this process, which keeps its data in `folder`.
+    /// Measures this process, whose data directory is `folder`.
     pub fn of(folder: &Path) -> Self {
         let stat = read("/proc/self/stat").as_deref().and_then(Stat::parse);
         let disk = rustix::fs::statvfs(folder).ok();
@@ -62,7 +62,7 @@ pub fn write_process(page: &mut Page) {
         }
     }
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
-        // Reading the folder takes one itself.
+        // Do not count the descriptor that is used to read the directory.
         let open = open.count().saturating_sub(1);
         page.gauge("process_open_fds", "Open files and sockets.", open as f64);
     }
@@ -80,7 +80,7 @@ fn seconds(ticks: u64) -> f64 {
     ticks as f64 / clock_ticks_per_second() as f64
 }
 
-/// The line of `/proc/stat` with the second, since 1970, at which the system started.
+/// Parses the boot time from `/proc/stat`, in seconds since 1970.
 fn boot_time(stat: &str) -> Option<u64> {
     let line = stat.lines().find_map(|line| line.strip_prefix("btime "))?;
     line.trim().parse().ok()

@@ -1,4 +1,4 @@
-//! Makes certificate authorities and the certificates that they sign, and reads what a certificate says.
+//! Creates certificate authorities, issues certificates and parses them.
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -13,35 +13,36 @@ use time::{Duration, OffsetDateTime};
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
-/// The clocks of two machines may differ by this much.
+/// The tolerated clock skew between two hosts.
 const CLOCK_ERROR: Duration = Duration::days(1);
 
-/// How long certificates last that clients see. Some refuse those of servers that last longer than 825 days.
+/// The lifetime of certificates on client connections. Some clients reject server certificates that are valid for more
+/// than 825 days.
 const LIFE: Duration = Duration::days(365);
 
-/// Seconds of a day.
+/// Seconds per day.
 pub const DAY: i64 = 86_400;
 
-/// What is left of a certificate when the node that keeps it renews it, in seconds.
+/// A certificate is renewed when its remaining lifetime falls below this, in seconds.
 const RENEWED_WITH: i64 = 120 * DAY;
 
-/// Begins the organizational unit that has the generation of a user.
+/// The prefix of the organizational unit that holds a user's generation.
 const GENERATION: &str = "generation ";
 
 /// What a certificate is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// A node shows it to its clients.
+    /// A node presents it to clients.
     Server,
-    /// A user of this generation shows it to nodes.
+    /// A user with this generation presents it to nodes.
     User(u64),
-    /// A node shows it to other nodes, which it calls and which call it.
+    /// A node presents it to its peers, both as TLS client and as TLS server.
     Node,
 }
 
 impl Purpose {
-    /// Whether its key stays in the memory of a member, which has the authority's key anyway. An end would protect nothing
-    /// then, and let a wrong clock shut the node out.
+    /// Whether the certificate never expires. Its key stays in the memory of a member that has the authority's key
+    /// anyway, so expiry would add no protection, and a wrong clock could lock the node out.
     fn is_timeless(self) -> bool {
         matches!(self, Self::Node | Self::User(MEMBER))
     }
@@ -71,15 +72,15 @@ impl Issued {
     }
 }
 
-/// Makes the first authorities of a cluster, or those that follow the `present` ones.
+/// Creates the first authorities of a cluster, or the successors of the `present` ones.
 ///
 /// # Errors
-/// If the system has no random numbers.
+/// If the system cannot provide random numbers.
 pub fn found_pair(
     cluster: ClusterId,
     present: Option<&Authorities>,
 ) -> Result<AuthorityPair, rcgen::Error> {
-    // Programs look an issuer up by its name.
+    // Each generation needs a distinct name, because TLS libraries look up an issuer by name.
     let number = present.map_or_else(String::new, |it| format!(" {}", it.steps / 3 + 2));
     Ok(AuthorityPair {
         nodes: found(&format!("rkv nodes {cluster}{number}"))?,
@@ -87,8 +88,8 @@ pub fn found_pair(
     })
 }
 
-/// Makes a certificate authority with this name. It has no end, so the clock of its founder does not matter: a rotation
-/// ends it.
+/// Creates a certificate authority. It never expires, so the creating node's clock does not matter. Rotation revokes
+/// it.
 pub(crate) fn found(name: &str) -> Result<Authority, rcgen::Error> {
     let key = KeyPair::generate()?;
     let mut params = params(name, &[], true)?;
@@ -100,10 +101,10 @@ pub(crate) fn found(name: &str) -> Result<Authority, rcgen::Error> {
     })
 }
 
-/// Makes a certificate for `subject`, which is reached by `names`: those of hosts, and addresses.
+/// Issues a certificate for `subject`. `names` are its host names and IP addresses.
 ///
 /// # Errors
-/// If the authority cannot be read, or a name is none.
+/// If the authority cannot be parsed, or a name is invalid.
 pub fn issue(
     authority: &Authority,
     purpose: Purpose,
@@ -113,10 +114,10 @@ pub fn issue(
     sign(authority, purpose, (subject, names), KeyPair::generate()?)
 }
 
-/// Makes another certificate for a user's key, which is in PEM format.
+/// Issues a new certificate for a user's existing key, which is in PEM format.
 ///
 /// # Errors
-/// If the authority or the key cannot be read.
+/// If the authority or the key cannot be parsed.
 pub fn renew(
     authority: &Authority,
     (user, generation): (&str, u64),
@@ -168,7 +169,7 @@ fn params(
     params.distinguished_name.push(DnType::CommonName, subject);
     let (first, now) = (OffsetDateTime::UNIX_EPOCH, OffsetDateTime::now_utc());
     (params.not_before, params.not_after) = match is_timeless {
-        // RFC 5280, section 4.1.2.5.
+        // The date that means "no expiry" (RFC 5280, section 4.1.2.5).
         true => (first, rcgen::date_time_ymd(9999, 12, 31)),
         false => (first.max(now - CLOCK_ERROR), now + LIFE),
     };
@@ -180,11 +181,11 @@ pub fn now() -> i64 {
     OffsetDateTime::now_utc().unix_timestamp()
 }
 
-/// The first certificate in a PEM file, without the rest, if it has this [`fingerprint`].
+/// Returns only the first certificate in a PEM file, if it has this [`fingerprint`].
 pub fn with_fingerprint(pem: &str, wanted: &str) -> Option<String> {
     let first = pem.split_inclusive("-----END CERTIFICATE-----").next();
     let found = first.filter(|one| fingerprint(one).as_deref() == Some(wanted))?;
-    // A parser that reads more than the first must find no more.
+    // Make sure that no second certificate is hidden in the text, since only the first was verified.
     let is_one = CertificateDer::pem_slice_iter(found.as_bytes()).count() == 1;
     is_one.then(|| format!("{}\n", found.trim()))
 }
@@ -196,27 +197,27 @@ pub fn fingerprint(pem: &str) -> Option<String> {
     Some(digest.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-/// What a certificate says.
+/// The fields of a certificate that rkv uses.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Contents {
     /// The common name, empty if there is none.
     pub common_name: String,
-    /// The names of hosts.
+    /// The host names.
     pub hosts: Vec<String>,
-    /// When it begins, in seconds since 1970.
+    /// The start of the validity period, in seconds since 1970.
     pub begins: i64,
-    /// When it ends, in seconds since 1970.
+    /// The expiry time, in seconds since 1970.
     pub ends: i64,
-    /// That of its user, if a cluster has issued it. 0 if it has none.
+    /// The user's generation, in a certificate issued by a cluster. 0 if absent.
     pub generation: u64,
-    /// The whole name of its subject, in DER format.
+    /// The subject's distinguished name, in DER format.
     pub subject: Vec<u8>,
-    /// The same of its issuer.
+    /// The issuer's distinguished name, in DER format.
     pub issuer: Vec<u8>,
 }
 
 impl Contents {
-    /// Reads a certificate, which somebody else has verified if it matters. `None` if it is damaged.
+    /// Parses a certificate without verifying it. `None` if it is malformed.
     pub fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let (_, certificate) = parse_x509_certificate(certificate).ok()?;
         let common_name = certificate.subject().iter_common_name().next();
@@ -242,13 +243,14 @@ impl Contents {
         })
     }
 
-    /// The certificates in a PEM file that can be read.
+    /// Parses the certificates in a PEM file, and skips malformed ones.
     pub fn all_of(pem: &str) -> impl Iterator<Item = Self> {
         let all = CertificateDer::pem_slice_iter(pem.as_bytes());
         all.filter_map(|certificate| Self::of(&certificate.ok()?))
     }
 
-    /// Whether it ends soon, or was issued by a clock that was ahead. `now` is in seconds since 1970.
+    /// Whether the certificate expires soon, or is not valid yet because the issuer's clock was ahead. `now` is in
+    /// seconds since 1970.
     pub fn needs_renewal(&self, now: i64) -> bool {
         now < self.begins || self.ends - now < RENEWED_WITH
     }

@@ -1,4 +1,4 @@
-//! What the HTTP server and the server for peers share: connection limits, TLS and background tasks.
+//! Networking shared by the HTTP server and the peer server: connection limits, TLS and background tasks.
 
 pub mod authority;
 pub mod limiter;

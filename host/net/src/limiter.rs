@@ -10,14 +10,14 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-/// How long an evicted connection may take to close. It stays open if its first request has just arrived, and
-/// then another one is evicted.
+/// How long to wait for an evicted connection to close before evicting another one. An evicted connection stays open if
+/// its first request has just arrived.
 const EVICTION_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Admits connections up to a limit.
 ///
-/// A connection is *pending* until its first request or its handshake is complete. At a limit the oldest
-/// pending connection is closed in favour of the new one, so that silent and slow clients keep nobody out.
+/// A connection is *pending* until its first request or its handshake is complete. At a limit, the oldest pending
+/// connection is evicted, so that idle or slow clients cannot lock others out.
 #[derive(Debug)]
 pub struct ConnectionLimiter {
     slots: Arc<Semaphore>,
@@ -60,7 +60,7 @@ impl ConnectionLimiter {
         })
     }
 
-    /// Waits for a slot. `None`: the address has its share of connections, and all of them are in use.
+    /// Waits for a slot. Returns `None` if the address is at its limit and has no pending connection to evict.
     pub async fn admit(self: &Arc<Self>, source: IpAddr) -> Option<Slot> {
         let source = network_of(source);
         {
@@ -124,7 +124,7 @@ impl Connections {
 }
 
 impl Slot {
-    /// Notes that the first request or the handshake is complete: the connection is no longer evicted.
+    /// Marks the first request or the handshake as complete, so the connection can no longer be evicted.
     pub fn establish(&self) {
         if self.is_pending.swap(false, Ordering::Relaxed) {
             self.limiter.connections.lock().pending.remove(&self.id);
@@ -159,7 +159,7 @@ impl Drop for Slot {
     }
 }
 
-/// The address that counts as the source: one machine often has a whole IPv6 network of 64 bits.
+/// Groups IPv6 addresses by their /64 network, because one host often controls all of it.
 fn network_of(source: IpAddr) -> IpAddr {
     match source.to_canonical() {
         IpAddr::V4(address) => address.into(),

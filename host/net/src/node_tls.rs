@@ -1,7 +1,7 @@
-//! TLS between the nodes of a cluster, by certificates of its own authority.
+//! TLS between the nodes of a cluster, with certificates from the cluster's own authority.
 //!
-//! A node is known by a name in its certificate, which is no host: so a new address, or one behind NAT, needs no new
-//! certificate.
+//! A certificate names the node and its cluster instead of a host, so it stays valid after an address change or behind
+//! NAT.
 
 use std::io;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::authority::{Contents, Purpose, issue};
 use crate::stream::{NetStream, Secured, Verifier};
 use crate::tls::{provider, starts_handshake};
 
-/// The present certificate of this node for other nodes, if the cluster has an authority.
+/// This node's current TLS configuration for peer connections, if the cluster has an authority.
 #[derive(Debug, Default)]
 pub struct NodeTls {
     present: RwLock<Option<Arc<Present>>>,
@@ -35,23 +35,23 @@ struct Present {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     is_required: bool,
-    /// The authority that signs.
+    /// The name of the signing authority.
     issuer: Vec<u8>,
 }
 
-/// What the other end of a connection has proved.
+/// How the peer of a connection has authenticated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Proof {
     /// The names in its certificate.
     Names(Vec<String>),
-    /// Nothing, and it need not.
+    /// It presented no certificate, and none is required.
     Unneeded,
-    /// Nothing, though it has to.
+    /// It presented no certificate, although one is required.
     Missing,
 }
 
 impl Proof {
-    /// Whether the other end may be this node.
+    /// Whether the peer may claim to be `node` of `cluster`.
     pub fn allows(&self, node: NodeId, cluster: ClusterId) -> bool {
         match self {
             Self::Names(names) => names.contains(&name_of(node, cluster)),
@@ -68,17 +68,17 @@ fn name_of(node: NodeId, cluster: ClusterId) -> String {
 
 const DOMAIN: &str = ".rkv.internal";
 
-/// The node and the cluster in such a name.
+/// The inverse of [`name_of`].
 fn parts_of(name: &str) -> Option<(NodeId, ClusterId)> {
     let (node, cluster) = name.strip_suffix(DOMAIN)?.split_once('.')?;
     Some((node.parse().ok()?, cluster.parse().ok()?))
 }
 
 impl NodeTls {
-    /// Uses a new certificate from here on, and breaks the connections that these authorities do not trust.
+    /// Issues a new certificate for this node, and closes the connections that `authorities` do not trust.
     ///
     /// # Errors
-    /// If the authority cannot be read.
+    /// If the authority cannot be parsed.
     pub fn renew(
         &self,
         authorities: &Authorities,
@@ -109,7 +109,7 @@ impl NodeTls {
                 builder.with_single_cert(chain.clone(), key.clone_key())
             });
         let mut server = server.map_err(io::Error::other)?;
-        // A session that is resumed would not show a certificate again.
+        // Disable resumption: a resumed session would skip the certificate check.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         let client = ClientConfig::builder_with_provider(provider())
@@ -147,7 +147,8 @@ impl NodeTls {
             .is_some_and(|present| present.is_required)
     }
 
-    /// Whether the end of a rotation will break this connection: a certificate in it is not of the present authority.
+    /// Whether finishing the rotation will close this connection, because one of its two certificates is not from the
+    /// signing authority.
     pub fn is_outdated(&self, stream: &NetStream) -> bool {
         let (Either::Left(secured), Some(present)) = (stream, &*self.present.read()) else {
             return false;
@@ -156,10 +157,10 @@ impl NodeTls {
         secured.own_issuer != present.issuer || peer != Some(&present.issuer)
     }
 
-    /// Completes a handshake with the node that was called.
+    /// Performs the client side of the handshake with `node`.
     ///
     /// # Errors
-    /// If that is another one, or it has no certificate.
+    /// If the peer is a different node, or either side has no certificate.
     pub async fn connect(
         &self,
         stream: TcpStream,
@@ -178,11 +179,13 @@ impl NodeTls {
         Ok(Either::Left(Box::new(secured)))
     }
 
-    /// Completes the handshake of a node that calls, if it begins one. Also returns what that node has proved. `asked_for`
-    /// learns first which node of which cluster the caller wants, without a proof.
+    /// Performs the server side of the handshake, if the peer starts one, and returns how the peer authenticated.
+    ///
+    /// `asked_for` is first called with the node and cluster that the peer wants to reach. That claim is
+    /// unauthenticated.
     ///
     /// # Errors
-    /// If it has no certificate of this cluster, or breaks off.
+    /// If the peer has no certificate of this cluster, or aborts the handshake.
     pub async fn accept(
         &self,
         stream: TcpStream,
@@ -239,7 +242,7 @@ mod tests {
         tls
     }
 
-    /// Both ends of a connection that is to lead to node 2.
+    /// Connects `from` to `to`, which is expected to be node 2. Returns both ends.
     async fn meet(
         from: &NodeTls,
         to: &NodeTls,
@@ -277,7 +280,7 @@ mod tests {
         let one = node(&authority, 1, true);
         let three = node(&authority, 3, true);
         assert!(meet(&one, &three).await.0.is_err());
-        // As the one that signs the certificates of clients.
+        // A different authority, such as the one for clients.
         let foreign = found("nodes").unwrap();
         let (dialled, accepted) = meet(&node(&foreign, 1, true), &node(&authority, 2, true)).await;
         assert!(dialled.is_err() && accepted.is_err());
@@ -292,7 +295,7 @@ mod tests {
         let (mut dialled, (mut accepted, _)) = (dialled.unwrap(), accepted.unwrap());
         assert!(!one.is_outdated(&dialled));
 
-        // One step apart, they still know each other.
+        // Nodes that are one rotation step apart still trust each other.
         one.renew(&authorities(&new, Some(&old)), (1, CLUSTER))
             .unwrap();
         two.renew(&authorities(&old, Some(&new)), (2, CLUSTER))

@@ -1,4 +1,4 @@
-//! Connections. One with TLS breaks when the certificate of its other end is no longer trusted.
+//! Connections with or without TLS. A TLS connection fails as soon as the peer's certificate is no longer trusted.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::authority::Contents;
 /// A connection, with or without TLS.
 pub type NetStream = Either<Box<Secured>, TcpStream>;
 
-/// The socket below a connection.
+/// The connection's underlying socket.
 pub fn socket(stream: &NetStream) -> &TcpStream {
     match stream {
         Either::Left(secured) => secured.stream.get_ref().0,
@@ -26,7 +26,7 @@ pub fn socket(stream: &NetStream) -> &TcpStream {
     }
 }
 
-/// Decides which certificates are trusted at present. `None` trusts none.
+/// Decides which certificates are currently trusted. `None` trusts none.
 pub(crate) type Verifier = Option<Arc<dyn ClientCertVerifier>>;
 
 /// A connection with TLS.
@@ -34,7 +34,7 @@ pub struct Secured {
     stream: TlsStream<TcpStream>,
     /// The certificate of the other end.
     pub(crate) peer: Option<Contents>,
-    /// The issuer of this end's certificate, between nodes.
+    /// The issuer of this node's certificate. Only set on peer connections.
     pub(crate) own_issuer: Vec<u8>,
     trust: Trust,
 }
@@ -46,7 +46,8 @@ enum Trust {
 }
 
 impl Secured {
-    /// `verifiers` must have been subscribed to before the settings of the handshake were taken.
+    /// Subscribe to `verifiers` before reading the TLS configuration for the handshake, or a change in between is
+    /// missed.
     pub(crate) fn new(stream: TlsStream<TcpStream>, verifiers: watch::Receiver<Verifier>) -> Self {
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let peer = chain.first().map(|it| Contents::of(it).unwrap_or_default());
@@ -106,7 +107,7 @@ impl AsyncRead for Secured {
     }
 }
 
-// Only a reader waits for the end of the trust: a writer in another task would take its waker.
+// Only reads poll for the loss of trust. If writes did too, a writer in another task would replace the reader's waker.
 impl AsyncWrite for Secured {
     fn poll_write(
         mut self: Pin<&mut Self>,

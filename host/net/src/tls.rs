@@ -1,4 +1,5 @@
-//! TLS for clients, with a certificate from files that are read again when they change, or by the cluster's authority.
+//! TLS for client connections. The certificate is either loaded from files, which are reloaded when they change, or
+//! issued by the cluster's authority.
 
 mod files;
 mod settings;
@@ -28,17 +29,16 @@ use settings::{config, verifier};
 use users::Users;
 pub use users::{Shown, Trouble};
 
-/// How often the files are read. Notifications would miss files on a network and exchanged symbolic links.
+/// How often the files are polled. File notifications would miss network file systems and swapped symbolic links.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// A certificate that ends within this time, in seconds, should be replaced.
+/// Warn about a certificate that expires within this time, in seconds.
 const SOON: i64 = 14 * DAY;
 
-/// The least time between two lines of the log about handshakes that failed.
+/// The minimum time between two log lines about failed handshakes.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a connection with TLS begins with: a record of the handshake. Neither a request nor a message of another node
-/// does.
+/// The first byte of a TLS connection: the record type "handshake". No HTTP request or peer message starts with it.
 const HANDSHAKE: u8 = 22;
 
 /// Whether the first byte of a connection begins a handshake.
@@ -47,7 +47,7 @@ pub(crate) async fn starts_handshake(stream: &TcpStream) -> io::Result<bool> {
     Ok(stream.peek(&mut first).await? > 0 && first[0] == HANDSHAKE)
 }
 
-/// The cryptography of all connections.
+/// The crypto provider for all connections.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     #[allow(
         deprecated,
@@ -67,12 +67,12 @@ pub enum TlsError {
         /// The cause.
         source: io::Error,
     },
-    /// A file has something else in it.
+    /// A file does not contain the expected PEM item.
     #[error("{} has no {what} in PEM format: {source}", .path.display())]
     Pem {
         /// The file.
         path: PathBuf,
-        /// What should be there.
+        /// The expected kind of item.
         what: &'static str,
         /// The cause.
         source: pem::Error,
@@ -83,7 +83,7 @@ pub enum TlsError {
          NEW` writes it without one", .0.display()
     )]
     Encrypted(PathBuf),
-    /// The certificate has a fault, or its key is another one.
+    /// The certificate is invalid, or does not match the key.
     #[error(
         "cannot use the certificate {} with the key {}: {source}. docs/tls.md shows how to make one that every client \
          accepts", .certificate.display(), .key.display()
@@ -109,31 +109,31 @@ pub enum TlsError {
     Issue(#[from] rcgen::Error),
 }
 
-/// The certificate of a node for its clients.
+/// The certificate that a node presents to its clients.
 #[derive(Debug)]
 pub struct Certificate {
     settings: ClientTls,
-    /// Where clients reach this node: for a certificate by the cluster's authority.
+    /// The host names and addresses to put into a certificate issued by the cluster's authority.
     names: Vec<String>,
     authorities: Mutex<Option<Authorities>>,
     /// `None` until there is an authority or a file.
     present: watch::Sender<Option<Arc<Present>>>,
-    /// Changed after `present`.
+    /// Always updated after `present`.
     verifiers: watch::Sender<Verifier>,
-    /// A hash of what the present configuration was made from. Locked while that is replaced.
+    /// A hash of the inputs of the current configuration. The lock is held while the configuration is replaced.
     seen: Mutex<u64>,
     users: Users,
-    /// When a failed handshake was logged.
+    /// When a failed handshake was last logged.
     last_line: Mutex<Option<Instant>>,
 }
 
 #[derive(Debug)]
 struct Present {
     config: Arc<ServerConfig>,
-    /// The same, but a client need not show a certificate.
+    /// Like `config`, but the client certificate is optional.
     lenient: Arc<ServerConfig>,
     contents: Contents,
-    /// The names of the cluster's own authorities. That which signs is the first.
+    /// The names of the cluster's own authorities. The signing authority comes first.
     own_issuers: Vec<Vec<u8>>,
     authorities: Option<Authorities>,
 }
@@ -143,15 +143,15 @@ struct Present {
 pub struct Accepted {
     /// The connection.
     pub stream: NetStream,
-    /// The client's certificate, if it has shown one.
+    /// The client's certificate, if it presented one.
     pub user: Option<Shown>,
 }
 
 impl Certificate {
-    /// Reads the files. Without any, waits for [authorities](Self::use_authorities).
+    /// Loads the certificate files. If none are configured, handshakes wait for [authorities](Self::use_authorities).
     ///
     /// # Errors
-    /// If they have no certificate with its key.
+    /// If the files do not contain a certificate with a matching key.
     pub fn open(settings: ClientTls, names: Vec<String>) -> Result<Self, TlsError> {
         let certificate = Self {
             settings,
@@ -167,23 +167,24 @@ impl Certificate {
         Ok(certificate)
     }
 
-    /// Lets the cluster's authority sign the certificate, if there are no files, and those of clients.
+    /// Trusts client certificates from the cluster's authorities. If no files are configured, they also issue this
+    /// node's certificate.
     pub fn use_authorities(&self, authorities: Authorities) {
         *self.authorities.lock() = Some(authorities);
         self.refresh_or_log();
     }
 
-    /// What clients have to do.
+    /// Whether clients must use TLS, and whether they must present a certificate.
     pub fn clients(&self) -> TlsClients {
         self.settings.clients
     }
 
-    /// When the present certificate ends, in seconds since 1970.
+    /// When the current certificate expires, in seconds since 1970.
     pub fn ends(&self) -> Option<i64> {
         Some(self.present.borrow().as_ref()?.contents.ends)
     }
 
-    /// What is wrong with the present certificate.
+    /// A warning if the current certificate has expired or expires soon.
     pub fn warning(&self) -> Option<String> {
         match self.ends()? - now() {
             ..0 => Some("certificate: the one for clients has expired: replace it".to_owned()),
@@ -195,7 +196,7 @@ impl Certificate {
         }
     }
 
-    /// The users whose last certificate here will soon be refused.
+    /// The users whose most recently seen certificate will soon be rejected.
     pub fn troubled_users(&self) -> Vec<(Arc<str>, Trouble)> {
         let Some(present) = self.present.borrow().clone() else {
             return Vec::new();
@@ -207,7 +208,7 @@ impl Certificate {
         self.users.troubled(&present.own_issuers, stage, now())
     }
 
-    /// Whether these authorities are in effect. They are not while a file cannot be read.
+    /// Whether these authorities are in effect. A certificate file that cannot be read prevents that.
     pub fn uses(&self, authorities: &Authorities) -> bool {
         let present = self.present.borrow();
         present
@@ -215,11 +216,11 @@ impl Certificate {
             .is_some_and(|it| it.authorities.as_ref() == Some(authorities))
     }
 
-    /// Completes the handshake of a client, if it begins one. Logs why that fails: most clients do not tell their users.
-    /// With `is_lenient`, it needs no certificate, whatever the settings say.
+    /// Performs the handshake, if the client starts one. Failures are logged, because most clients hide the cause from
+    /// their users. With `is_lenient`, a client certificate is optional regardless of the settings.
     ///
     /// # Errors
-    /// If the client does not accept the certificate or has a wrong one, or breaks off.
+    /// If either side rejects the other's certificate, or the client aborts the handshake.
     pub async fn accept(&self, stream: TcpStream, is_lenient: bool) -> io::Result<Accepted> {
         if !starts_handshake(&stream).await? {
             let stream = NetStream::Right(stream);
@@ -240,7 +241,7 @@ impl Certificate {
         };
         let accepted = TlsAcceptor::from(Arc::clone(config)).accept(stream).await;
         if let Err(error) = &accepted
-            // Load balancers only look whether somebody listens.
+            // Health checks of load balancers connect and close immediately.
             && error.kind() != io::ErrorKind::UnexpectedEof
             && self.may_log()
         {
@@ -257,7 +258,7 @@ impl Certificate {
         })
     }
 
-    /// Whether the last line about a client is long ago: anybody can cause them.
+    /// Rate-limits log lines about failed handshakes, which any client can cause.
     fn may_log(&self) -> bool {
         let now = Instant::now();
         let mut last = self.last_line.lock();
@@ -268,18 +269,19 @@ impl Certificate {
         is_due
     }
 
-    /// Takes new certificates from the files, and renews one by the cluster's authority in time. Connections whose
-    /// certificates are no longer trusted break.
+    /// Periodically reloads the files, and renews a certificate from the cluster's authority before it expires.
+    /// Connections whose certificates are no longer trusted are closed.
     pub async fn follow(self: Arc<Self>) {
         loop {
             tokio::time::sleep(INTERVAL).await;
             let own = Arc::clone(&self);
-            // A disk on a network can take long. What fails is logged there.
+            // A network file system can block for a long time. `refresh_or_log` logs its own errors.
             let _ = tokio::task::spawn_blocking(move || own.refresh_or_log()).await;
         }
     }
 
-    /// Keeps the last certificate while the files do not fit together: they are not replaced at once.
+    /// Keeps the last certificate on error: the certificate and key files are not replaced atomically, so they may
+    /// briefly mismatch.
     fn refresh_or_log(&self) {
         match self.refresh() {
             Ok(true) => tracing::info!("uses a new certificate for clients"),
@@ -288,7 +290,7 @@ impl Certificate {
         }
     }
 
-    /// Returns whether something has changed. An error is returned once.
+    /// Reloads the configuration, and returns whether it changed. An error is reported only once for the same inputs.
     fn refresh(&self) -> Result<bool, TlsError> {
         let mut seen = self.seen.lock();
         let texts = Texts::read(&self.settings);
@@ -332,7 +334,7 @@ impl Certificate {
         Ok(true)
     }
 
-    /// Goes by the wall clock, as clients do.
+    /// Uses the wall clock, because clients check expiry against theirs.
     fn needs_renewal(&self) -> bool {
         let present = self.present.borrow();
         self.settings.files.is_none()

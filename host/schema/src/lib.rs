@@ -1,5 +1,6 @@
-//! What the host derives from a state machine with the protocol `rkv:tables@1`, without running its code. `docs/tables.md`
-//! has the format. All of it was written by a module, so nothing here trusts it.
+//! Reads the schema, catalog and rows of a service (protocol `rkv:tables@1`) without running its module.
+//!
+//! The module wrote all of this data, so it is treated as untrusted input.
 
 mod openapi;
 mod rows;
@@ -22,7 +23,7 @@ pub const CATALOG_KEY: &[u8] = b"\x14\x02catalog\0";
 /// The tuple `(0, "timers")`.
 pub const TIMERS_KEY: &[u8] = b"\x14\x02timers\0";
 
-/// The module has not kept to the protocol.
+/// The module violated the protocol.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the module lists {PROTOCOL}, but {0}")]
 pub struct Broken(String);

@@ -1,11 +1,11 @@
-//! The OpenAPI document of a state machine. It has version 3.0.3: some generators fail on the nullable types of 3.1.
+//! The OpenAPI document of a service. It uses version 3.0.3, because some generators fail on the nullable types of 3.1.
 
 use serde_json::{Map, Value, json};
 
 use crate::schema::Function;
 use crate::{Kind, Schema};
 
-/// No type of Rust has a dot in its name.
+/// The dot prevents a collision with the module's Rust type names.
 const PROBLEM: &str = "rkv.Problem";
 
 impl Schema {
@@ -48,7 +48,7 @@ fn operation(kind: Kind, name: &str, function: &Function) -> Value {
         }),
     };
     let mut done = json!({ "description": "Done" });
-    // Generators know no type for null alone.
+    // Client generators have no type for a result that is always null, so omit the body.
     if function.result.get("enum") != Some(&json!([null])) {
         done["content"] = json!({ "application/json": { "schema": function.result } });
     }

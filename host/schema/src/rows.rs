@@ -10,7 +10,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use crate::schema::Table;
 use crate::{Broken, Catalog, Schema, parse};
 
-/// A client's text is no beginning of a key of the table.
+/// The client's text is not a valid prefix of the table's key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}: the key of this table is [{key}], as a JSON array")]
 pub struct BadKey {
@@ -29,15 +29,15 @@ pub struct Listing<'a> {
 #[derive(Serialize)]
 struct Page {
     items: Vec<BTreeMap<String, Box<RawValue>>>,
-    /// The key of the last row if there are more. As text, since not all JSON parsers keep large numbers.
+    /// The key of the last row, if more rows follow. It is a string, because some JSON parsers round large numbers.
     next: Option<String>,
 }
 
 impl<'a> Listing<'a> {
-    /// `None` if the schema has no such table.
+    /// Returns `None` if the schema has no such table.
     ///
     /// # Errors
-    /// If the catalog lacks it.
+    /// If the table is missing from the catalog.
     pub fn of(schema: &'a Schema, catalog: &Catalog, name: &str) -> Option<Result<Self, Broken>> {
         let table = schema.tables.get(name)?;
         Some(match catalog.tables.get(name).map(|place| place.id) {
@@ -56,10 +56,10 @@ impl<'a> Listing<'a> {
         schema["type"].as_str().unwrap_or("string")
     }
 
-    /// The key in the map for the first parts of a row's key: a JSON array, or one part as plain text.
+    /// Encodes a prefix of a row's key as a map key. `text` is a JSON array of key fields, or one field as plain text.
     ///
     /// # Errors
-    /// If they are too many, or of other types.
+    /// If there are too many fields, or a field has the wrong type.
     pub fn key(&self, text: Option<&str>) -> Result<Vec<u8>, BadKey> {
         let fields = &self.table.key;
         let bad = |reason: String| {
@@ -95,17 +95,18 @@ impl<'a> Listing<'a> {
         Ok(key)
     }
 
-    /// The answer for the pairs whose keys begin with the bytes of `prefix`.
+    /// Builds the response from the pairs whose keys start with `prefix`.
     ///
     /// # Errors
-    /// If a row is no JSON object.
+    /// If a row is not a JSON object.
     pub fn page(
         &self,
         prefix: &[u8],
         pairs: &[(Vec<u8>, Vec<u8>)],
         more: bool,
     ) -> Result<impl Serialize + use<>, Broken> {
-        // A longer string with a zero byte goes on with 0xff, and comes last.
+        // A zero byte in a string is escaped as 00 ff. So 0xff after the prefix belongs to a longer string, which does
+        // not match. Such keys sort last.
         let own = pairs
             .iter()
             .take_while(|(key, _)| key.get(prefix.len()) != Some(&0xff));
@@ -123,7 +124,8 @@ impl<'a> Listing<'a> {
         Ok(Page { items, next })
     }
 
-    /// A stored row with the defaults of the fields that it lacks. One of the version before stays as it is.
+    /// Parses a stored row and fills in the defaults of missing fields. A row of an older table version is returned as
+    /// stored.
     fn row(&self, stored: &[u8]) -> Result<BTreeMap<String, Box<RawValue>>, Broken> {
         let mut row: BTreeMap<String, Box<RawValue>> = parse("a row", stored)?;
         let version = row.remove("$v");

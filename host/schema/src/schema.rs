@@ -1,4 +1,4 @@
-//! The schema of a state machine.
+//! The schema of a service.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use crate::{Broken, parse};
 
 const MAX_SCHEMA_BYTES: usize = 1 << 20;
 
-/// What a reference to one of the `types` begins with.
+/// The prefix of a `$ref` to one of the schema's `types`.
 const TYPES: &str = "#/components/schemas/";
 
-/// A chain of references is cut off after this many, since it may be a circle.
+/// The maximum length of a chain of references, which may be cyclic.
 const MAX_REFERENCES: usize = 16;
 
 /// Whether a function writes.
@@ -26,7 +26,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Its word in paths.
+    /// The URL path segment for functions of this kind.
     pub fn plural(self) -> &'static str {
         match self {
             Self::Command => "commands",
@@ -44,9 +44,9 @@ pub struct Schema {
     queries: BTreeMap<String, Function>,
     events: Map<String, Value>,
     pub(crate) types: Map<String, Value>,
-    /// What the last activation has done, for people.
+    /// Human-readable descriptions of the changes that the last activation made.
     pub(crate) changes: Vec<String>,
-    /// What it may have broken for clients.
+    /// Changes of the last activation that may break clients.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -102,14 +102,14 @@ impl Schema {
                 "its schema has the name {name:.100?}, {rule}"
             )));
         }
-        // A right names one of them.
+        // Rights identify a function by its name alone, so names must be unique.
         if let Some(name) = (schema.commands.keys()).find(|it| schema.queries.contains_key(*it)) {
             return Err(Broken(format!("`{name}` is a command and a query")));
         }
         Ok(schema)
     }
 
-    /// A generator of clients would fetch what another reference names.
+    /// Rejects references to anything but the schema's own types, because a client generator would fetch them.
     fn check_references(&self, value: &Value) -> Result<(), Broken> {
         if let Some(target) = value["$ref"]
             .as_str()
@@ -130,7 +130,7 @@ impl Schema {
             .get(schema["$ref"].as_str()?.strip_prefix(TYPES)?)
     }
 
-    /// The schema that one stands for, if it is a reference.
+    /// Follows references to the schema that they point to.
     pub(crate) fn resolve<'a>(&'a self, schema: &'a Value) -> &'a Value {
         let next = |it: &&'a Value| self.referred(it).or_else(|| it["allOf"].get(0));
         let chain = std::iter::successors(Some(schema), next);
@@ -144,7 +144,7 @@ impl Schema {
         }
     }
 
-    /// Whether it has this command or query.
+    /// Whether the service has this command or query.
     pub fn has(&self, kind: Kind, name: &str) -> bool {
         self.functions(kind).contains_key(name)
     }
@@ -166,10 +166,10 @@ pub fn is_name(text: &str) -> bool {
     (1..=200).contains(&text.len()) && text.bytes().all(is_part)
 }
 
-/// The command or query for a function of a schema: `{"name":ARGUMENTS}`. No arguments are `{}`.
+/// Encodes a function call for the module as `{"name":ARGUMENTS}`. Empty arguments mean `{}`.
 ///
 /// # Errors
-/// Unless the arguments are exactly one JSON object. With anything else they could name another function.
+/// Unless `arguments` is exactly one JSON object. Anything else could inject a call to another function.
 pub fn message(name: &str, arguments: &[u8]) -> Result<Vec<u8>, String> {
     let arguments = match arguments.trim_ascii() {
         [] => b"{}",

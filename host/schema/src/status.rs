@@ -1,4 +1,4 @@
-//! What goes on beside commands: jobs, and timers that were set aside.
+//! The background work of a service: jobs, and rows that a timer has set aside.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{Broken, Schema, parse};
 
-/// Where the tables are, and the jobs.
+/// The id of each table in the map, and the background jobs.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Catalog {
@@ -21,7 +21,7 @@ pub(crate) struct Place {
     pub(crate) id: u32,
 }
 
-/// Without its position, which is the key of a row.
+/// A background job. Its position is omitted, because that is the key of a row and may be confidential.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct Job {
@@ -48,7 +48,7 @@ impl Catalog {
     }
 }
 
-/// A row on which a timer has trapped.
+/// A row that was set aside because a timer trapped on it.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Aside {
@@ -68,10 +68,11 @@ fn rows_aside(json: Option<&[u8]>) -> Result<Vec<Aside>, Broken> {
     Ok(aside)
 }
 
-/// The list in the value of [`TIMERS_KEY`](crate::TIMERS_KEY). The keys of the rows are null unless it `has_keys`.
+/// Lists the set-aside rows in the value of [`TIMERS_KEY`](crate::TIMERS_KEY). Their keys are null unless `has_keys` is
+/// true.
 ///
 /// # Errors
-/// If it is malformed.
+/// If the value is malformed.
 pub fn set_aside(json: Option<&[u8]>, has_keys: bool) -> Result<impl Serialize + use<>, Broken> {
     let mut aside = rows_aside(json)?;
     for row in aside.iter_mut().filter(|_| !has_keys) {
@@ -80,8 +81,8 @@ pub fn set_aside(json: Option<&[u8]>, has_keys: bool) -> Result<impl Serialize +
     Ok(aside)
 }
 
-/// What waits for a fixed module, by the values of [`CATALOG_KEY`](crate::CATALOG_KEY) and [`TIMERS_KEY`](crate::TIMERS_KEY).
-/// Anybody can read warnings, so they have nothing that the module has written.
+/// Warnings about timers and jobs that need a fixed module, from the values of [`CATALOG_KEY`](crate::CATALOG_KEY) and
+/// [`TIMERS_KEY`](crate::TIMERS_KEY). Anyone can read warnings, so they never quote the module's data.
 pub fn warnings(catalog: Option<&[u8]>, timers: Option<&[u8]>) -> Vec<String> {
     let (Ok(catalog), Ok(aside)) = (Catalog::parse(catalog), rows_aside(timers)) else {
         return vec!["tables: the catalog or the list of timers is malformed".to_owned()];
@@ -109,12 +110,12 @@ pub fn warnings(catalog: Option<&[u8]>, timers: Option<&[u8]>) -> Vec<String> {
 pub struct Outlook {
     changes: Vec<String>,
     warnings: Vec<String>,
-    /// Those that go on after it.
+    /// The jobs that continue after the activation.
     jobs: Vec<Job>,
 }
 
 impl Outlook {
-    /// That of the activation that has written these.
+    /// Builds the outlook from the schema and catalog that the activation wrote.
     pub fn new(schema: Schema, catalog: Catalog) -> Self {
         Self {
             changes: schema.changes,

@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// As a module in another language would write it.
+/// A schema as a module in another language would write it.
 fn handwritten() -> Value {
     json!({
         "tables": { "stock": { "key": ["shelf", "item"], "row": { "$ref": "#/components/schemas/Stock" } } },

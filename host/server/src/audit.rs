@@ -1,7 +1,7 @@
 //! The audit log: changes, logins and refused requests, each with its user.
 //!
-//! Requests are logged by the node that received them, with what the layers below have noted of them. Values, passwords
-//! and tokens are never noted.
+//! The node that received a request logs it, with the details that handlers added through [`note`]. Values, passwords
+//! and tokens are never logged.
 
 use std::cell::RefCell;
 use std::fs::OpenOptions;
@@ -25,23 +25,23 @@ use serde::Serialize;
 
 use crate::request::Relayed;
 
-/// Lines that wait for the disk. More are lost, and counted.
+/// The maximum number of lines queued for the disk. Further lines are dropped and counted.
 const MAX_WAITING: usize = 65_536;
 
-/// Ranges of keys in a line. A transaction can have more.
+/// The maximum number of key ranges logged for one request. A transaction can have more.
 const MAX_RANGES: usize = 100;
 
 tokio::task_local! {
-    /// Of the request that this task carries out.
+    /// The notes for the request that the current task handles.
     static NOTES: RefCell<Notes>;
 }
 
-/// What is known of a request.
+/// The details of a request that go into its audit line.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Notes {
     #[serde(skip_serializing_if = "String::is_empty")]
     user: String,
-    /// How the user has identified itself.
+    /// How the user authenticated.
     #[serde(skip_serializing_if = "str::is_empty")]
     by: &'static str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -52,7 +52,7 @@ pub(crate) struct Notes {
     must_be_logged: bool,
 }
 
-/// Keys that a request was about.
+/// A key range that a request accessed.
 #[derive(Debug, Serialize)]
 struct Range {
     access: &'static str,
@@ -84,19 +84,19 @@ impl Notes {
         self.by = by;
     }
 
-    /// Notes a login, whatever comes of it.
+    /// Notes a login attempt, which is logged whether or not it succeeds.
     pub(crate) fn login(&mut self, user: &str) {
         self.user = user.to_owned();
         self.by = "password";
         self.must_be_logged = true;
     }
 
-    /// The request changes something, needs more than rights for keys, or was refused.
+    /// Marks the request for logging, because it is a write, is privileged, or was refused.
     pub(crate) fn log(&mut self) {
         self.must_be_logged = true;
     }
 
-    /// The request changes these keys, or was refused for them.
+    /// Marks the request for logging, with the keys that it changes or was denied.
     pub(crate) fn keys<'a>(&mut self, keys: impl IntoIterator<Item = &'a Need>) {
         self.must_be_logged = true;
         self.keys = keys.into_iter().take(MAX_RANGES).map(Range::from).collect();
@@ -108,7 +108,8 @@ impl Notes {
     }
 }
 
-/// Notes something of the request that this task carries out, if there is an audit log. Returns whether there is.
+/// Updates the notes of the current task's request. Returns false, and does nothing, if the task has no audited
+/// request.
 pub(crate) fn note(write: impl FnOnce(&mut Notes)) -> bool {
     NOTES
         .try_with(|notes| write(&mut notes.borrow_mut()))
@@ -135,7 +136,7 @@ struct Line<'a> {
 /// The file of the audit log.
 #[derive(Debug)]
 pub struct Audit {
-    /// `None` while it is dropped.
+    /// `None` only during `drop`.
     lines: Option<SyncSender<String>>,
     writer: Option<JoinHandle<()>>,
     troubles: Arc<Troubles>,
@@ -149,10 +150,10 @@ struct Troubles {
 }
 
 impl Audit {
-    /// Writes to the end of this file, and creates it if it is missing: also later, if it was renamed.
+    /// Appends to the file at `path`. Creates the file if it is missing, also after a log rotation renames it.
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// If the file cannot be written.
     pub fn open(path: PathBuf) -> io::Result<Self> {
         append(&path, "")?;
         let (lines, waiting) = sync_channel(MAX_WAITING);
@@ -166,7 +167,7 @@ impl Audit {
         })
     }
 
-    /// Lines that could not be written.
+    /// The number of lines that could not be written.
     pub(crate) fn lost(&self) -> u64 {
         self.troubles.lost.load(Ordering::Relaxed)
     }
@@ -178,7 +179,8 @@ impl Audit {
         Some(format!("audit: lines cannot be written: {reason}"))
     }
 
-    /// Logs that the right to watch was refused or has ended. Such calls have no answer of their own.
+    /// Logs that a watch was denied or lost its right. A watch in a stream has no HTTP response that [`record`] could
+    /// log.
     pub(crate) fn refused_watch(&self, user: Option<&str>, needs: &[Need]) {
         let mut notes = Notes::default();
         notes.caller(user, "");
@@ -208,7 +210,7 @@ impl Audit {
 
 impl Drop for Audit {
     fn drop(&mut self) {
-        // Ends the thread once it has written everything.
+        // Closing the channel makes the thread exit after it has written the remaining lines.
         self.lines = None;
         if let Some(writer) = self.writer.take() {
             let _ = writer.join();
@@ -227,7 +229,7 @@ impl Troubles {
     }
 }
 
-/// Appends to a file that only this user can read. It is opened each time, in case another program has renamed it.
+/// Appends to a file that only its owner can read. The file is reopened each time, to support log rotation.
 fn append(path: &Path, text: &str) -> io::Result<()> {
     let mut options = OpenOptions::new();
     let mut file = options.append(true).create(true).mode(0o600).open(path)?;
@@ -248,7 +250,7 @@ fn write_all(path: &Path, waiting: &Receiver<String>, troubles: &Troubles) {
     }
 }
 
-/// Logs a request after it was answered, if it has changed something, needs more than rights for keys, or was refused.
+/// Middleware that logs a request after it is answered, if it is a write, is privileged, or was refused.
 pub(crate) async fn record(
     State(audit): State<Arc<Audit>>,
     request: Request,
@@ -256,7 +258,7 @@ pub(crate) async fn record(
 ) -> Response {
     let extensions = request.extensions();
     if extensions.get::<Relayed>().is_some() {
-        // The other node does.
+        // The forwarding node logs the request.
         return next.run(request).await;
     }
     let from = extensions.get::<SocketAddr>().copied();
@@ -283,7 +285,7 @@ pub(crate) async fn record(
     response
 }
 
-/// The method and the path. With the query, unless it can have a value.
+/// The method, path and query. The query is omitted on key routes, where it can contain a value.
 fn describe(request: &Request) -> String {
     let uri = request.uri();
     let query = uri.query().filter(|_| !uri.path().starts_with("/key"));

@@ -1,8 +1,8 @@
-//! Lets in gRPC clients that do not send a host as `:authority`.
+//! Accepts gRPC clients that send something other than a host as `:authority`.
 //!
-//! etcd's client for Go sends `http://127.0.0.1:2379` in version 3.4 (`etcdctl endpoint status --cluster`), and
-//! `#initially=[127.0.0.1:2379]` in 3.5.0, which Kubernetes 1.22 uses. etcd ignores the value. The `h2` crate
-//! resets these requests, and has no setting for it.
+//! etcd's Go client sends `http://127.0.0.1:2379` in version 3.4 (`etcdctl endpoint status --cluster`), and
+//! `#initially=[127.0.0.1:2379]` in 3.5.0, which Kubernetes 1.22 uses. etcd ignores the value. The `h2` crate resets
+//! these requests, and has no setting to allow them.
 
 use std::io;
 use std::pin::Pin;
@@ -13,10 +13,10 @@ use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::io::poll_read_buf;
 
-/// What an HTTP/2 connection begins with.
+/// The client's HTTP/2 connection preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// How much is read at a time until it is clear that the rest can be passed on.
+/// The read size while the connection is still being inspected.
 const READ_BYTES: usize = 2 << 10;
 
 const FRAME_HEAD_BYTES: usize = 9;
@@ -24,12 +24,12 @@ const FRAME_HEAD_BYTES: usize = 9;
 /// The largest frame that the server accepts: the default of HTTP/2.
 const MAX_FRAME_BYTES: usize = 16 << 10;
 
-/// The type of the frame that begins a request, and the flags that put other fields before its headers.
+/// The frame type that starts a request, and the flags that put other fields before the header block.
 const HEADERS: u8 = 1;
 const PADDED: u8 = 0x08;
 const PRIORITY: u8 = 0x20;
 
-/// `:authority` and `set-cookie`, each with a value that follows and is remembered (RFC 7541, 6.2.1).
+/// The HPACK codes for `:authority` and `set-cookie` as literals with incremental indexing (RFC 7541, 6.2.1).
 const AUTHORITY: u8 = 0x40 | 1;
 const SET_COOKIE: u8 = 0x40 | 55;
 
@@ -43,10 +43,10 @@ const CODES: [(u32, u32, &[u8]); 5] = [
     (13, 0x1ff8, b"\0$@[]~"),
 ];
 
-/// A connection of a client, in which every `:authority` is a host.
+/// A client connection that hides invalid `:authority` headers from the server.
 ///
-/// Another one becomes a `set-cookie` header, which nothing reads. That name is as long, so both sides still
-/// drop the same headers from the table of those that they remember.
+/// An `:authority` that is not a host is renamed to `set-cookie`, which the server ignores. Both names have the same
+/// length, so client and server still evict the same entries from their HPACK dynamic tables.
 #[derive(Debug)]
 pub(crate) struct Connection<S> {
     stream: S,
@@ -59,12 +59,12 @@ enum State {
     /// The version of HTTP is unknown.
     Start,
     Frames {
-        /// Bytes before the next frame.
+        /// The offset of the next frame in the buffer.
         next: usize,
-        /// Whether the client has sent something else than a host.
+        /// Whether the client has sent an `:authority` that is not a host.
         is_odd: bool,
     },
-    /// All that follows is passed on as it is.
+    /// The rest of the connection is passed through unchanged.
     Passing,
 }
 
@@ -86,7 +86,7 @@ impl<S> Connection<S> {
         }
     }
 
-    /// Looks for requests in what was read. After the first one with a host, no more.
+    /// Inspects the requests in the buffer. Inspection stops if the first request has a valid host.
     fn check(&mut self) {
         if self.state == State::Start {
             let known = self.buffer.len().min(PREFACE.len());
@@ -179,7 +179,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
     }
 }
 
-/// Renames the `:authority` in the payload of a frame with headers if it is no host. Returns whether it was.
+/// Renames the `:authority` in the payload of a HEADERS frame if it is not a host. Returns whether it was renamed.
 fn rename_odd_authority(payload: &mut [u8], flags: u8) -> bool {
     let mut start = 0;
     if flags & PADDED != 0 {
@@ -196,7 +196,7 @@ fn rename_odd_authority(payload: &mut [u8], flags: u8) -> bool {
     position.is_some()
 }
 
-/// The position of an `:authority` that is written out and no host.
+/// The position of a literal `:authority` whose value is not a host.
 fn find_odd_authority(headers: &[u8]) -> Option<usize> {
     let mut rest = headers;
     loop {
@@ -227,7 +227,7 @@ fn find_odd_authority(headers: &[u8]) -> Option<usize> {
     }
 }
 
-/// Reads a number that begins in the last bits of a byte (RFC 7541, 5.1).
+/// Reads an HPACK integer that starts in the low `prefix_bits` of a byte (RFC 7541, 5.1).
 fn read_number(bytes: &mut &[u8], prefix_bits: u32) -> Option<usize> {
     let largest = (1 << prefix_bits) - 1;
     let mut number = usize::from(*bytes.split_off_first()?) & largest;
@@ -244,14 +244,14 @@ fn read_number(bytes: &mut &[u8], prefix_bits: u32) -> Option<usize> {
     None
 }
 
-/// Reads the bytes of a text, and whether they are Huffman codes.
+/// Reads an HPACK string. Returns its bytes, and whether they are Huffman-coded.
 fn read_text<'a>(bytes: &mut &'a [u8]) -> Option<(&'a [u8], bool)> {
     let is_huffman = *bytes.first()? >= 0x80;
     let length = read_number(bytes, 7)?;
     Some((bytes.split_off(..length)?, is_huffman))
 }
 
-/// Decodes Huffman codes. `None`: there are others than in [`CODES`].
+/// Decodes a Huffman-coded string. Returns `None` if it has a code that is not in [`CODES`].
 fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut text = Vec::new();
     let (mut code, mut bits) = (0, 0);
@@ -269,7 +269,7 @@ fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
             (code, bits) = (0, 0);
         }
     }
-    // The last byte is filled up with ones.
+    // The last byte is padded with ones.
     (bits < 8 && code == (1 << bits) - 1).then_some(text)
 }
 
@@ -294,7 +294,7 @@ mod tests {
         frame(HEADERS, &[&[0x83, name, length], authority].concat())
     }
 
-    /// What a server reads if the client sends this in pieces.
+    /// Returns what the server reads when the client sends `sent` in chunks of `piece` bytes.
     async fn pass(sent: &[u8], piece: usize) -> Vec<u8> {
         let (mut client, server) = duplex(piece);
         let mut server = Connection::new(server);

@@ -1,4 +1,4 @@
-//! Accepts HTTP connections, bounds them, and finishes requests in flight at the end.
+//! Accepts and limits HTTP connections, and drains requests in flight at shutdown.
 
 use std::io;
 use std::net::SocketAddr;
@@ -31,21 +31,22 @@ use rkv_net::stream::{NetStream, socket};
 use rkv_net::tls::Certificate;
 use rkv_raft::Consensus;
 
-/// Bytes of a request's head: an encoded key of 4 KiB and a value in the query fit.
+/// The maximum size of a request's head. It fits a percent-encoded key of 4 KiB and a value in the query.
 const MAX_HEAD_BYTES: u32 = 64 << 10;
 
-/// Calls at once on a connection of HTTP/2. etcd has no limit, and some clients use one connection for all their
-/// watches and locks. What each call may hold is limited elsewhere.
+/// The maximum number of concurrent streams on an HTTP/2 connection. etcd has no limit, and some clients use one
+/// connection for all their watches and locks. The resources of each call are limited elsewhere.
 const MAX_STREAMS: u32 = 65_536;
 
-/// Bytes that a client may send ahead on a connection of HTTP/2. h2 closes the connection if small messages that nobody has
-/// read yet take half of that, and counts each as 256 bytes: so 8,000 calls can begin at once.
+/// The HTTP/2 flow-control window of a connection. h2 counts each small unread message as 256 bytes, and closes the
+/// connection when they fill half the window. This size lets 8,000 calls start at once.
 const CONNECTION_WINDOW: u32 = 4 << 20;
 
-/// Calls that a client may give up before this side has looked at them: all that time out together.
+/// The maximum number of streams that a client may reset before the server accepts them. Many calls can time out
+/// together.
 const MAX_PENDING_RESETS: usize = 4_096;
 
-/// The pause after a failed accept, which is mostly due to a lack of file descriptors.
+/// The pause after a failed accept, which usually means that file descriptors ran out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves HTTP/1.1 and HTTP/2 on one address.
@@ -55,7 +56,7 @@ pub struct Server {
     access: Arc<Access>,
     /// `None` to serve without TLS.
     certificate: Option<Arc<Certificate>>,
-    /// Whether requests need the address of their client.
+    /// Whether the audit log is on, which needs each request's client address.
     is_audited: bool,
     metrics: HttpMetrics,
     max_connections: usize,
@@ -98,14 +99,14 @@ impl Server {
         self.stop.clone()
     }
 
-    /// Ends streams of events, and refuses new ones, when cancelled. The end of the server cancels it too:
-    /// these streams never end by themselves.
+    /// Cancelling this token ends watches and event streams, and refuses new ones. Stopping the server cancels it too,
+    /// because these streams never end by themselves.
     pub fn stop_streams(&self) -> CancellationToken {
         self.stop_streams.clone()
     }
 
-    /// Accepts and serves until stopped; then finishes the requests in flight, within `drain`. `relayed` has the
-    /// connections on which other nodes pass requests on.
+    /// Serves connections until stopped, then waits up to `drain` for requests in flight. `relayed` delivers the
+    /// connections on which other nodes forward requests.
     pub async fn serve(
         self,
         listener: TcpListener,
@@ -188,7 +189,7 @@ impl Server {
 
     fn set_options(&self, stream: &TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
-        // Closes the connection of a client that does not read its answers, which are kept in memory.
+        // Closes the connection of a client that stops reading, since its responses stay in memory.
         SockRef::from(stream).set_tcp_user_timeout(Some(self.body_timeout))
     }
 
@@ -255,8 +256,8 @@ impl Server {
     }
 }
 
-/// Completes if there is no request in time. hyper's own timeout begins only after the first bytes, which
-/// tell the version of HTTP.
+/// Completes if the first request does not arrive in time. hyper's own timeout only starts after the first bytes, which
+/// determine the HTTP version.
 async fn first_request_timeout(slot: Arc<Slot>, timeout: Duration) {
     tokio::time::sleep(timeout).await;
     if !slot.is_pending() {

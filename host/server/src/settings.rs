@@ -17,12 +17,12 @@ pub struct Settings {
     pub console: Option<Files>,
     /// Limits for requests.
     pub limits: RequestLimits,
-    /// The names by which browsers may call this node.
+    /// Additional host names that browsers may use for this node.
     pub hosts: Vec<String>,
-    /// Connections at once. An idle one costs about 10 KiB.
+    /// The maximum number of open connections. An idle one costs about 10 KiB.
     pub max_connections: usize,
     /// `None` to serve without TLS.
     pub certificate: Option<Arc<Certificate>>,
-    /// Where changes are logged, with their users.
+    /// The audit log, if it is on.
     pub audit: Option<Arc<Audit>>,
 }

@@ -1,5 +1,5 @@
-//! When answers that never end by themselves do end: a client that waits for changes has to hear that this node cannot
-//! know them any more.
+//! Ends watches and event streams when this node can no longer learn about changes, so that their clients reconnect
+//! instead of waiting forever.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +12,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admin;
 
-/// How often this node looks at its own state.
+/// How often this node checks its own health.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a stream goes on without a leader if its client asked to hear of that. etcd ends it at the third look in
-/// a row, and looks once per election timeout of one second. An election on slow disks should not end it.
+/// How long a stream survives without a leader if its client requires one. etcd ends it after three checks, one per
+/// election timeout of one second. This is longer, so that an election on slow disks does not end it.
 pub(crate) const BRIEF: Duration = Duration::from_secs(5);
 
-/// How long other streams go on without a leader. A browser resumes them by itself, maybe on another node.
+/// How long other streams survive without a leader. Browsers then reconnect automatically, possibly to another node.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
 
 /// Why a stream ended.
@@ -29,20 +29,20 @@ pub(crate) enum End {
     Stopping,
     /// There has been no leader for too long.
     NoLeader,
-    /// This node has no state that it may show: why.
+    /// This node cannot serve the machine's state, for the given reason.
     Unfit(String),
 }
 
-/// What the last look has shown.
+/// The result of the latest health check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Look {
-    /// Why the main state machine has nothing to show.
+    /// Why this node cannot serve the machine `main`, if it cannot.
     unfit: Option<String>,
-    /// Looks in a row without a leader.
+    /// The number of consecutive checks that found no leader.
     leaderless: u32,
 }
 
-/// Ends streams. Clones share the looks.
+/// Decides when streams end. Clones share the health checks.
 #[derive(Debug, Clone)]
 pub(crate) struct Streams {
     looks: watch::Receiver<Look>,
@@ -50,7 +50,7 @@ pub(crate) struct Streams {
 }
 
 impl Streams {
-    /// Looks at the state of this node for as long as it runs.
+    /// Starts the task that checks this node's health periodically.
     pub(crate) fn start(
         consensus: &Consensus,
         admin: Arc<admin::Service>,
@@ -81,7 +81,7 @@ impl Streams {
         self.stop.is_cancelled()
     }
 
-    /// `items`, until this node stops.
+    /// Yields `items` until this node stops.
     pub(crate) fn until_stopped<T: Send + 'static>(
         &self,
         items: impl Stream<Item = T> + Send + 'static,
@@ -95,8 +95,8 @@ impl Streams {
         until(items, end, last)
     }
 
-    /// Ends a stream when this node cannot know the next item: the node stops, its state is quarantined, or it has had no
-    /// leader for `patience`. `last` gets the reason, and can return a final item for the client.
+    /// Yields `items` until this node stops, becomes unhealthy, or has had no leader for `leader_timeout`. `last`
+    /// receives the reason, and can return a final item for the client.
     pub(crate) fn until_blind<T: Send + 'static>(
         &self,
         items: impl Stream<Item = T> + Send + 'static,
@@ -106,7 +106,7 @@ impl Streams {
         until(items, self.clone().blind(patience), last)
     }
 
-    /// Waits until this node cannot know what happens in a state machine, whatever becomes of the others.
+    /// Waits until this node can no longer follow one machine. The health of other machines does not matter.
     pub(crate) async fn blind_to(self, fsm: FsmHandle, admin: Arc<admin::Service>) -> End {
         if fsm.name().is_main() {
             return self.blind(LONG).await;
@@ -125,7 +125,7 @@ impl Streams {
         End::Stopping
     }
 
-    /// Waits until this node cannot know what happens in the main state machine.
+    /// Waits until this node can no longer follow the machine `main`.
     pub(crate) async fn blind(mut self, patience: Duration) -> End {
         let is_over =
             |look: &Look| look.unfit.is_some() || LOOK_INTERVAL * look.leaderless >= patience;
@@ -140,7 +140,7 @@ impl Streams {
     }
 }
 
-/// `items` until `end`, and then what `last` makes of its reason.
+/// Yields `items` until `end` completes, then the item that `last` makes from the reason.
 pub(crate) fn until<T: Send + 'static>(
     items: impl Stream<Item = T> + Send + 'static,
     end: impl Future<Output = End> + Send + 'static,

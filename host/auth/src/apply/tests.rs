@@ -107,7 +107,7 @@ fn a_user_has_the_union_of_its_roles() {
     };
     assert!(may(&auth, Access::Read, "r9"));
     assert!(!may(&auth, Access::Write, "r9"));
-    // The same range again has the new kind only.
+    // Granting the same range again replaces the kind of access.
     auth.apply(grant("low", permission(1, "r1", "r5"))).unwrap();
     assert!(!may(&auth, Access::Read, "r9") && may(&auth, Access::Write, "r5"));
     auth.apply(Kind::DeleteRole("low".to_owned())).unwrap();

@@ -12,12 +12,12 @@ use x509_parser::parse_x509_crl;
 
 use super::TlsError;
 
-/// A text without byte-order marks. Files that were joined with `cat` also have them in the middle.
+/// Decodes text and removes all byte-order marks. Files that were joined with `cat` also have them in the middle.
 pub fn without_marks(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).replace('\u{feff}', "")
 }
 
-/// What the files have in them. Without `Debug`: one is a secret.
+/// The contents of the files. Does not implement `Debug`, because it includes the private key.
 #[derive(Hash)]
 pub(super) struct Texts {
     /// The certificate and its key.
@@ -27,10 +27,10 @@ pub(super) struct Texts {
 
 pub(super) type Pair = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
-/// Which certificates of clients are accepted.
+/// The roots and revocation lists for verifying client certificates.
 pub(super) struct Trusted {
     pub(super) roots: Arc<RootCertStore>,
-    /// The newest first: of each authority, only the first list counts.
+    /// Newest first, because only the first list of each authority is used.
     pub(super) revoked: Vec<CertificateRevocationListDer<'static>>,
 }
 
@@ -52,7 +52,7 @@ impl Texts {
         })
     }
 
-    /// The certificate of the node, if it is in files.
+    /// Parses the node's certificate chain and key, if files are configured.
     pub(super) fn pair(&self, settings: &ClientTls) -> Result<Option<Pair>, TlsError> {
         let (Some((certificate, key)), Some(files)) = (&self.certificate, &settings.files) else {
             return Ok(None);
@@ -77,7 +77,7 @@ impl Texts {
         )))
     }
 
-    /// The authorities in the file, and the cluster's `own`, which are in PEM format.
+    /// Combines the authorities in the client CA file with the cluster's `own`, which are in PEM format.
     pub(super) fn trusted(&self, settings: &ClientTls, own: &str) -> Result<Trusted, TlsError> {
         let unusable = |reason: String| TlsError::Authorities {
             path: settings.client_ca.clone().unwrap_or_default(),
@@ -101,7 +101,7 @@ impl Texts {
             let age = (read.crl_number().cloned(), read.last_update().timestamp());
             lists.push((age, list));
         }
-        // Stable, so of two equal ones the later in the file comes first.
+        // The sort is stable, so after the reversal below, the later of two equal lists comes first.
         lists.sort_by(|(left, _), (right, _)| left.cmp(right));
         Ok(Trusted {
             roots: Arc::new(roots),

@@ -1,4 +1,4 @@
-//! The settings of rustls for clients.
+//! The rustls configuration for client connections.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use super::files::{Pair, Trusted};
 use super::provider;
 use crate::stream::Verifier;
 
-/// The versions of HTTP that a client may choose. Clients of gRPC insist on the first.
+/// The HTTP versions offered by ALPN. gRPC clients require `h2`.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// `None` if no authority signs certificates of clients.
+/// Returns `None` if no authority is trusted for client certificates.
 pub(super) fn verifier(
     trusted: &Trusted,
     needs_certificate: bool,
@@ -24,7 +24,7 @@ pub(super) fn verifier(
         WebPkiClientVerifier::builder_with_provider(Arc::clone(&trusted.roots), provider())
             .with_crls(trusted.revoked.clone())
             .only_check_end_entity_revocation()
-            // Not every authority has a list.
+            // Not every authority has a revocation list.
             .allow_unknown_revocation_status();
     let verifier = match needs_certificate {
         true => verifier,
@@ -48,7 +48,7 @@ pub(super) fn config(
     let mut config = builder.with_single_cert(chain, key)?;
     config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
     if knows_clients {
-        // A session that is resumed would not show a certificate again.
+        // Disable resumption: a resumed session would skip the certificate check.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
     }

@@ -1,4 +1,5 @@
-//! The certificates of users. The cluster keeps no list of those that it has issued, so a node watches those that it sees.
+//! Tracks user certificates to warn before they stop working. The cluster keeps no list of issued certificates, so each
+//! node remembers the ones that it sees.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,28 +9,28 @@ use rkv_auth::{MEMBER, Stage};
 
 use crate::authority::{Contents, DAY};
 
-/// How long before its end a user's certificate is warned of, in seconds.
+/// How long before a user's certificate expires the warning starts, in seconds.
 const WARNED_FOR: i64 = 30 * DAY;
 
-/// The certificate that a client has shown.
+/// The certificate that a client presented.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shown {
     /// Its common name.
     pub user: Arc<str>,
-    /// The generation of its user. `None` if another authority than the cluster's own has signed it.
+    /// The user's generation. `None` if the issuer is not one of the cluster's own authorities.
     pub generation: Option<u64>,
 }
 
-/// Why a certificate will soon be refused.
+/// Why a certificate will soon be rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trouble {
     /// It expires.
     Expires,
-    /// The end of the rotation ends its authority.
+    /// Finishing the rotation will revoke its authority.
     OldAuthority,
 }
 
-/// The last certificate of each user that the cluster has issued.
+/// The most recently seen certificate of each user. Only includes certificates issued by the cluster.
 #[derive(Debug, Default)]
 pub(super) struct Users(Mutex<BTreeMap<Arc<str>, Contents>>);
 
@@ -44,7 +45,7 @@ impl Users {
         Shown { user, generation }
     }
 
-    /// `own` begins with the authority that signs.
+    /// The users whose certificates will soon be rejected. The first name in `own` is the signing authority.
     pub(super) fn troubled(
         &self,
         own: &[Vec<u8>],

@@ -13,27 +13,28 @@ pub(crate) enum Caller {
     /// The request has no credentials.
     #[default]
     Nobody,
-    /// The request has credentials that are not valid, or no longer.
+    /// The request has credentials that are invalid or have expired.
     Unknown,
     /// A user.
     User(Arc<str>, Proof),
 }
 
-/// By what a caller is its user. Each check of rights looks at it again: the node may have been behind when it identified
-/// the caller.
+/// How a caller authenticated. Every check of rights validates this again, because the node may have been behind when
+/// it identified the caller.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Proof {
-    /// A certificate of another authority than the cluster's, or the word of another node.
+    /// A certificate from an external authority, or a request forwarded by a node that has identified the user.
     Vouched,
     /// A certificate that the cluster has issued for this generation of the user.
     Certificate(u64),
-    /// The password with this hash, or a login with it. So a stream outlasts the five minutes of a login.
+    /// The password with this hash, or a login token obtained with it. Tracking the password instead of the token lets
+    /// a stream outlive the login's five minutes.
     Password(Arc<str>),
     /// The named token with this digest.
     Token(Arc<str>),
 }
 
-// Without hashes.
+// Omits the hashes.
 impl fmt::Debug for Proof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -45,7 +46,7 @@ impl fmt::Debug for Proof {
     }
 }
 
-/// Why a request is not carried out. With the texts of etcd.
+/// Why a request was not authorized. The messages are etcd's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refused {
     #[error("user name is empty")]
@@ -56,13 +57,13 @@ pub(crate) enum Refused {
     Denied,
     #[error("the certificate was revoked")]
     Revoked,
-    /// By the rights that this node knows, which may be outdated.
+    /// This node's rights deny the request, but they may be outdated and the node cannot catch up.
     #[error("this node cannot learn the present rights")]
     Behind,
 }
 
 impl Caller {
-    /// The user of a token, if that is valid at `now_ms`.
+    /// The user of a token, if the token is valid at `now_ms`.
     pub(super) fn of_token(auth: &Auth, digest: &str, now_ms: u64) -> Option<Self> {
         let user = auth.user_of(digest, now_ms)?;
         let proof = match auth.tokens.get(digest)?.name.is_empty() {
@@ -72,7 +73,7 @@ impl Caller {
         Some(Self::User(user.into(), proof))
     }
 
-    /// The user in a certificate. It need not exist.
+    /// The user named in a certificate. The user may not exist.
     pub(super) fn of_certificate(shown: &Shown) -> Self {
         let proof = shown.generation.map_or(Proof::Vouched, Proof::Certificate);
         Self::User(Arc::clone(&shown.user), proof)
@@ -86,7 +87,7 @@ impl Caller {
         }
     }
 
-    /// The name of the user. Fails if its credentials have ended in `auth`.
+    /// The name of the user. Fails if the credentials are no longer valid under `auth`.
     pub(crate) fn user(&self, auth: &Auth) -> Result<&str, Refused> {
         let (name, proof) = match self {
             Self::Nobody => return Err(Refused::Nobody),
@@ -104,7 +105,7 @@ impl Caller {
         holds.then_some(name).ok_or(Refused::Unknown)
     }
 
-    /// A command of this caller, whose rights were checked at `auth_revision`.
+    /// Records the caller in a command, with the auth revision at which its rights were checked.
     pub(crate) fn sign(&self, mut command: ClientCommand, auth_revision: u64) -> ClientCommand {
         command.auth_revision = auth_revision;
         if let Self::User(name, proof) = self {

@@ -4,17 +4,17 @@ use axum::http::HeaderMap;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
-/// Where clients put a token: those of etcd's gRPC and of its gateway, and all others.
+/// The headers that can carry a token: for etcd's gRPC clients, for its gateway, and for all other clients.
 const TOKENS: [&str; 3] = ["token", "grpc-metadata-token", "authorization"];
 
-/// Removes the credentials of a request that was identified.
+/// Removes the credentials from a request whose caller has been identified.
 pub(crate) fn remove_from(headers: &mut HeaderMap) {
     for name in TOKENS {
         headers.remove(name);
     }
 }
 
-/// What a request has to show.
+/// The credentials in a request's headers.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Credentials {
     Token(String),
@@ -22,7 +22,7 @@ pub(super) enum Credentials {
 }
 
 impl Credentials {
-    /// The credentials of a request, if it has any. Those that cannot be read are a token that nobody has.
+    /// Parses the credentials, if there are any. Malformed credentials become an empty token, which matches no user.
     pub(super) fn of(headers: &HeaderMap) -> Option<Self> {
         let value = TOKENS.iter().find_map(|name| headers.get(*name))?;
         let value = value.to_str().unwrap_or_default().trim();
@@ -46,7 +46,7 @@ fn password(encoded: &str) -> Option<Credentials> {
     })
 }
 
-// Without secrets.
+// Omits the secrets.
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

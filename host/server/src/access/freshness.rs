@@ -1,4 +1,5 @@
-//! When a check of rights counts. This node may be behind, and rights may change while a command is on its way.
+//! Guards checks of rights against stale state: this node may be behind the log, and rights may change while a command
+//! is in flight.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,24 +10,24 @@ use rkv_raft::{ClientCommand, Commands, Consensus, ProposeError};
 
 use super::Refused;
 
-/// How long a node tries to learn the newest changes of users. After that it decides by those that it knows: a cluster
-/// without a leader must remain open to repair.
+/// How long a node tries to catch up with changes to users. After that it uses the rights that it knows, so that a
+/// cluster without a leader can still be repaired.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
-/// Users, roles and tokens with all changes that were acknowledged, if this node can learn those in time.
+/// Users, roles and tokens including all acknowledged changes, or the local state if catching up times out.
 pub(crate) async fn current(consensus: &Consensus) -> Arc<Auth> {
     catch_up(consensus).await;
     consensus.auth()
 }
 
-/// Returns whether it has succeeded.
+/// Returns whether this node caught up in time.
 async fn catch_up(consensus: &Consensus) -> bool {
-    // Boxed, or every request would have room for this future.
+    // Boxed to keep the future of the common path small.
     let caught_up = Box::pin(tokio::time::timeout(CATCH_UP, consensus.catch_up())).await;
     matches!(caught_up, Ok(Ok(())))
 }
 
-/// Runs a check. A refusal counts only after this node has caught up: the user, token or right may be new.
+/// Runs a check. If it fails, catches up and runs it again, because the user, token or right may be new.
 pub(crate) async fn confirmed<T>(
     consensus: &Consensus,
     check: impl Fn(Arc<Auth>) -> Result<T, Refused>,
@@ -37,8 +38,8 @@ pub(crate) async fn confirmed<T>(
     }
 }
 
-/// Runs a check after this node has tried to catch up. If it could not, it denies nobody a right: another node may know
-/// better. Unknown credentials stay unknown, so that clients go on with their passwords.
+/// Tries to catch up, then runs a check. If catching up fails, a denial becomes [`Refused::Behind`], so that the client
+/// tries another node. [`Refused::Unknown`] is kept, so that clients log in again with their passwords.
 pub(super) async fn afresh<T>(
     consensus: &Consensus,
     check: impl Fn(Arc<Auth>) -> Result<T, Refused>,
@@ -50,8 +51,8 @@ pub(super) async fn afresh<T>(
     })
 }
 
-/// Proposes the command that `checked` makes, with the revision of rights at which it was checked. The log refuses it if
-/// they have changed since, and then it is checked and proposed again.
+/// Proposes the command that `checked` returns, which carries the auth revision at which it was authorized. If rights
+/// changed since then, the log rejects the command, and it is checked and proposed again.
 pub(crate) async fn propose_checked<E, F>(
     consensus: &Consensus,
     commands: &Commands,

@@ -1,4 +1,4 @@
-//! Invitations: each lets one node join a cluster with certificates of its own.
+//! Invitations. Each lets one node join a cluster that has its own certificate authorities.
 
 use rkv_auth::{AuthError, Claim, Invitation, Kind};
 use rkv_net::authority::fingerprint;
@@ -10,7 +10,7 @@ use super::{Access, AccessError, digest, new_secret};
 /// How long an invitation of a node is valid, in ms.
 const INVITATION_MS: u64 = 30 * 60 * 1_000;
 
-/// The node that uses an invitation. Older ones do not tell.
+/// The node that uses an invitation. Older nodes do not identify themselves.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Joiner {
     pub(crate) id: NodeId,
@@ -18,7 +18,7 @@ pub(crate) struct Joiner {
 }
 
 impl Access {
-    /// Invites a node. Returns a secret, and when it ends.
+    /// Creates an invitation. Returns its secret and its expiry time in ms since 1970.
     pub(crate) async fn invite(&self, client: ClientCommand) -> Result<(String, u64), AccessError> {
         let (secret, invitation) = new_invitation()?;
         let expires_ms = invitation.expires_ms;
@@ -26,7 +26,7 @@ impl Access {
         Ok((secret, expires_ms))
     }
 
-    /// Whether a node may come that has no certificate yet.
+    /// Whether an invitation is open, so that a node without a certificate may connect.
     pub(crate) fn expects_node(&self) -> bool {
         let auth = self.auth();
         auth.invitations
@@ -34,8 +34,8 @@ impl Access {
             .any(|expires_ms| *expires_ms > clock::now_ms())
     }
 
-    /// Uses an invitation up, unless the node could not join anyway. The same node may use it again until it is a member,
-    /// as the answer can get lost.
+    /// Consumes an invitation, unless the node could not join anyway. The same node may reuse it until the node is a
+    /// member, because the response can get lost.
     pub(crate) async fn use_invitation(
         &self,
         secret: &str,
@@ -43,9 +43,9 @@ impl Access {
         client: ClientCommand,
     ) -> Result<(), AccessError> {
         let digest = digest(secret);
-        // No digest has a space, so no secret stands for this.
+        // A digest never contains a space, so no secret can hash to this key.
         let claimed = joiner.map(|it| format!("{digest} {} {}", it.id, it.instance));
-        // Another node may have made it a moment ago.
+        // Catch up first: another node may have just created the invitation.
         let auth = self.current().await;
         let is_valid = |key: &String| auth.invitations.get(key) > Some(&clock::now_ms());
         if !claimed.iter().chain([&digest]).any(is_valid) {
@@ -68,7 +68,7 @@ impl Access {
     }
 }
 
-/// Invites a node into a cluster with certificates of its own. Returns the text for `rkvd --join`, unless that fails.
+/// Creates an invitation and returns the argument for `rkvd --join`. `None` on failure.
 pub async fn invite(consensus: &Consensus) -> Option<String> {
     let (secret, new) = new_invitation().ok()?;
     let invite = Kind::Invite(new);
@@ -76,7 +76,7 @@ pub async fn invite(consensus: &Consensus) -> Option<String> {
     invitation(consensus, &secret)
 }
 
-/// A secret for one node, and what the state knows of it.
+/// A new secret, and the invitation that stores its digest.
 fn new_invitation() -> Result<(String, Invitation), ProposeError> {
     let secret = new_secret::<32>()?;
     let now_ms = clock::now_ms();
@@ -88,7 +88,7 @@ fn new_invitation() -> Result<(String, Invitation), ProposeError> {
     Ok((secret, invitation))
 }
 
-/// The text for `rkvd --join`, with the secret of an invitation.
+/// Formats the argument for `rkvd --join` from an invitation's secret.
 pub(crate) fn invitation(consensus: &Consensus, secret: &str) -> Option<String> {
     let auth = consensus.auth();
     let fingerprint = fingerprint(&auth.authorities.as_ref()?.clients.certificate)?;

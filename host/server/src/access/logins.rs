@@ -1,4 +1,4 @@
-//! Tokens from logins last for as long as they are used, as in etcd. All nodes learn that through the log.
+//! Extends login tokens while they are in use, as etcd does. Extensions go through the log, so that all nodes see them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,21 +14,21 @@ use tokio::sync::Notify;
 /// How long a token from a login is valid after its last use, in ms.
 pub(crate) const LOGIN_MS: u64 = 5 * 60 * 1_000;
 
-/// It gets this much more, in ms, so that it needs a log entry only this often.
+/// Extra lifetime in ms, so that a token in constant use needs a log entry only this often.
 const SPARE_MS: u64 = 20_000;
 
-/// The least time between two entries of one node.
+/// The minimum time between two log entries that one node proposes for extensions.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Tokens in one entry. The others follow in the next.
+/// The maximum number of tokens in one entry. The rest follow in the next entry.
 const MAX_DIGESTS: usize = 10_000;
 
-/// When a login ends that is made or used now.
+/// The expiry time of a login token that is created or used now.
 pub(super) fn expiry(now_ms: u64) -> u64 {
     now_ms + LOGIN_MS + SPARE_MS
 }
 
-/// The logins that were used here, and are to be prolonged.
+/// The login tokens that were used on this node and are due for an extension.
 #[derive(Debug, Default)]
 pub(super) struct Logins {
     used: Mutex<BTreeSet<String>>,
@@ -43,7 +43,7 @@ impl Logins {
         logins
     }
 
-    /// A request has shown the token with this digest.
+    /// Records that a request used the token with this digest.
     pub(super) fn note_use(&self, auth: &Auth, digest: &str, now_ms: u64) {
         let token = auth.tokens.get(digest);
         if token.is_some_and(|it| it.name.is_empty() && it.expires_ms < now_ms + LOGIN_MS) {

@@ -44,7 +44,7 @@ pub(crate) enum AccessError {
     WrongPassword,
     #[error(transparent)]
     Auth(#[from] AuthError),
-    /// [`AuthError::Invalid`], whose text is etcd's and names no cause.
+    /// [`AuthError::Invalid`] with its cause, which etcd's message lacks.
     #[error("{}: {}", AuthError::Invalid, .0)]
     Invalid(&'static str),
     #[error(
@@ -55,10 +55,11 @@ pub(crate) enum AccessError {
     Propose(ProposeError),
 }
 
-/// How far the clock of a node may be ahead, in ms: its tokens last that much too long. Certificates allow the same.
+/// How far this node's clock may be ahead of the majority, in ms. Its tokens then expire that much too late.
+/// Certificates tolerate the same skew.
 const CLOCK_ERROR_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// The only reason for which a change of this kind is invalid.
+/// The reason why a change of this kind can be invalid. Each kind has only one.
 fn why_invalid(kind: &Kind) -> &'static str {
     match kind {
         Kind::Disable(_) => "a cluster that was founded with --secure keeps authentication on",
@@ -111,20 +112,22 @@ impl Access {
         !self.auth().users.is_empty()
     }
 
-    /// Fails unless the caller may send a request. What this node knows is enough for a yes only if the request is
-    /// harmless, or if its service checks it again.
+    /// Fails unless the caller has the right that a route requires.
+    ///
+    /// Catches up with the log before allowing a privileged request. Other requests are allowed from local state,
+    /// because they are harmless or their service checks them again.
     pub(crate) async fn admit(&self, caller: &Caller, needs: Needs) -> Result<(), Refused> {
         let auth = self.auth();
         let allowed = caller.expect(&auth, needs);
         let is_in_doubt = match allowed {
-            // Without a leader or users, it would only delay the repair of an open cluster.
+            // Without users and without a leader, trying to catch up would only delay the cluster's repair.
             Ok(()) => {
                 needs.is_privileged()
                     && (self.has_users() || self.consensus.node.view().leader().is_some())
             }
             Err(Refused::Denied | Refused::Revoked | Refused::Behind) => true,
             Err(Refused::Nobody) => !auth.is_permanent,
-            // `identify` has caught up.
+            // `identify` has already caught up.
             Err(Refused::Unknown) => false,
         };
         match is_in_doubt {
@@ -133,12 +136,12 @@ impl Access {
         }
     }
 
-    /// Who sends a request with these headers, by a client with this certificate. Without authentication, nobody asks.
+    /// Identifies the caller from the headers or the client certificate. Returns `Nobody` while authentication is off.
     pub(crate) async fn identify(&self, headers: &HeaderMap, certified: Option<&Shown>) -> Caller {
         let credentials = Credentials::of(headers);
         let mut auth = self.auth();
         if !auth.enabled && credentials.is_some() {
-            // The client may know of a switch that this node has not applied yet.
+            // Authentication may have been turned on by an entry that this node has not applied yet.
             auth = self.current().await;
         }
         if !auth.enabled {
@@ -178,7 +181,7 @@ impl Access {
             Some(Credentials::Password { user, password }) => {
                 let mut proof = self.check_password(auth, &user, &password).await;
                 if proof.is_none() {
-                    // Another node may have set it a moment ago.
+                    // The password may have just been changed through another node.
                     let current = self.current().await;
                     if current.password_of(&user) != auth.password_of(&user) {
                         proof = self.check_password(&current, &user, &password).await;
@@ -199,7 +202,7 @@ impl Access {
             .map(|hash| Proof::Password(hash.into()))
     }
 
-    /// A new token for a user with this password.
+    /// Verifies the password, and returns a new login token.
     pub(crate) async fn log_in(
         &self,
         user: String,
@@ -222,7 +225,8 @@ impl Access {
         self.add_token(&auth, token, client).await
     }
 
-    /// Makes a token, which only the caller gets to know. `checked` is the state by which the caller may have it.
+    /// Creates a token and returns its secret; only the digest is stored. `checked` is the state under which the caller
+    /// was authorized.
     pub(crate) async fn add_token(
         &self,
         checked: &Auth,
@@ -241,7 +245,7 @@ impl Access {
         let new = Kind::AddToken(NewToken {
             digest: digest.clone(),
             token: Some(token),
-            // Tokens that have expired by this time are deleted for good, so one clock is not enough.
+            // Tokens that expired before this time are deleted permanently, so do not trust this node's clock alone.
             now_ms: agreed_ms.unwrap_or(0).min(now_ms),
         });
         self.change(new, client).await?;
@@ -250,7 +254,7 @@ impl Access {
             let reason = "this node has not applied the new token yet, or it has ended already";
             return Err(ProposeError::Unknown(reason.to_owned()).into());
         }
-        // A new password that came first in the log has not ended this token, so nobody may learn it.
+        // A password change that preceded this token in the log did not revoke it, so withhold the secret.
         let credentials = |auth: &Auth| {
             auth.users
                 .get(&user)
@@ -262,7 +266,7 @@ impl Access {
         Ok(secret)
     }
 
-    /// Adds a user. No certificate of an earlier one of that name is valid for it.
+    /// Adds a user. Certificates of a deleted user with the same name are not valid for the new one.
     pub(crate) async fn add_user(
         &self,
         name: String,
@@ -276,7 +280,7 @@ impl Access {
         self.change(Kind::AddUser(user), client).await
     }
 
-    /// Ends all certificates that the cluster has issued for a user.
+    /// Revokes all certificates that the cluster has issued for a user.
     pub(crate) async fn revoke_certificates(
         &self,
         user: String,
@@ -294,7 +298,7 @@ impl Access {
         self.consensus.node.log_version() >= versions::HAS_LIFETIMES
     }
 
-    /// The hash of a new password. An empty one is refused: it would let everybody in.
+    /// Hashes a new password. An empty password is rejected.
     pub(crate) async fn hash(&self, password: String) -> Result<String, AccessError> {
         match password.is_empty() {
             true => Err(AccessError::WrongPassword),
@@ -302,7 +306,7 @@ impl Access {
         }
     }
 
-    /// Changes users, roles or tokens, and waits until this node knows it.
+    /// Changes users, roles or tokens, and waits until this node has applied the change.
     pub(crate) async fn change(
         &self,
         kind: Kind,
@@ -322,7 +326,7 @@ impl Access {
             AccessError::Auth(AuthError::Invalid) => AccessError::Invalid(why),
             error => error,
         })?;
-        // Otherwise the next request to this node could be checked by the old rights.
+        // Otherwise the next request to this node could be checked against the old rights.
         let _ = self.consensus.catch_up().await;
         Ok(())
     }
@@ -338,7 +342,7 @@ pub async fn new_password() -> Result<(String, String), ProposeError> {
     Ok((password, hash))
 }
 
-/// A warning, if anybody in the network may do everything.
+/// A warning if authentication is off and the node's HTTP address is not a loopback address.
 pub fn open_warning(consensus: &Consensus) -> Option<String> {
     let addr = &consensus.node.local.http_addr;
     let is_open = !consensus.auth().enabled && !is_loopback(addr);
@@ -350,7 +354,7 @@ pub fn open_warning(consensus: &Consensus) -> Option<String> {
     })
 }
 
-/// No secret: without the key of the authority, nobody can put it into a certificate.
+/// A generation need not be secret: putting it into a certificate requires the authority's key.
 fn new_generation() -> u64 {
     fastrand::u64(1..MEMBER)
 }
@@ -364,7 +368,7 @@ fn new_secret<const BYTES: usize>() -> Result<String, ProposeError> {
     Ok(hex(&secret))
 }
 
-/// The sha256 of a token, by which the state knows it.
+/// The sha256 of a token. The replicated state stores only this digest.
 fn digest(token: &str) -> String {
     hex(&Sha256::digest(token))
 }

@@ -7,14 +7,14 @@ use rkv_raft::ProposeError;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinError, spawn_blocking};
 
-/// Hashes at once. Each takes 19 MiB, and some 30 ms of a processor.
+/// The maximum number of concurrent hashes. Each takes 19 MiB and about 30 ms of CPU time.
 const MAX_HASHES: usize = 2;
 
-/// The hash that the password of an unknown user is compared with, so that the answer takes as long.
+/// A dummy hash to verify against for an unknown user, so that timing does not reveal which users exist.
 const NOBODY: &str = "$argon2id$v=19$m=19456,t=2,p=1$c29tZSBzYWx0IHRoYXQ$3rRiL7T1L8kCw+4NkQkL1kK1eCqJpt8Vv3cI3o9LkxE";
 
-/// glibc maps an allocation above 32 MiB by itself, and unmaps it when it is freed. It keeps smaller ones in the arena of
-/// each thread that has made one. The pages that a hash does not touch take no memory.
+/// glibc serves an allocation above 32 MiB with its own mmap, and unmaps it on free. A smaller one would stay in the
+/// arena of each thread that hashed. Untouched pages cost no memory.
 const MAPPED_BLOCKS: usize = (33 << 20) / Block::SIZE;
 
 /// Argon2 with memory that returns to the system after each hash.
@@ -70,7 +70,7 @@ impl Passwords {
         Self(Arc::new(Semaphore::new(MAX_HASHES)))
     }
 
-    /// The permit belongs to the work, which goes on if the request is given up.
+    /// Runs `work` on a blocking thread. The permit moves into the work, which continues if the request is cancelled.
     async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -83,7 +83,7 @@ impl Passwords {
         work.await
     }
 
-    /// Whether a password has this hash. Without a hash it never is correct.
+    /// Whether the password matches the hash. Always false without a hash.
     pub(super) async fn is_correct(&self, password: String, hash: Option<String>) -> bool {
         let checked = self.run(move || {
             let has_hash = hash.is_some();
@@ -98,7 +98,7 @@ impl Passwords {
         checked.await.unwrap_or(false)
     }
 
-    /// The hash of a password, with a salt of its own.
+    /// Hashes a password with a random salt.
     pub(super) async fn hash(&self, password: String) -> Result<String, ProposeError> {
         let hash = self.run(move || {
             let hash: Result<PasswordHash, _> = Hasher.hash_password(password.as_bytes());

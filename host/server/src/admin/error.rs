@@ -6,7 +6,7 @@ pub(crate) enum Error {
     /// The cluster removed this node.
     #[error("{0}")]
     Removed(String),
-    /// Nothing was done.
+    /// A concurrency limit was reached. The call had no effect.
     #[error("{what}")]
     Overloaded { what: &'static str, limit: usize },
     #[error(transparent)]

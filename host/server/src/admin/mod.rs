@@ -1,4 +1,4 @@
-//! Administration of a node and its cluster, whatever protocol the calls came by.
+//! Administration of a node and its cluster, independent of the client's protocol.
 
 mod error;
 mod report;
@@ -17,17 +17,17 @@ use rkv_types::{ModuleId, NodeId};
 pub(crate) use error::Error;
 pub(crate) use report::Report;
 
-/// Backups at once, until the client has read the last byte. Each is a file of the size of the state.
+/// The maximum number of concurrent backups. Each is a file as large as the state, kept until the client has read it.
 const MAX_BACKUPS: usize = 1;
 
-/// Dry runs at once. Each holds a copy of the state, in a second instance.
+/// The maximum number of concurrent dry runs. Each keeps a copy of the state in a second instance.
 const MAX_DRY_RUNS: usize = 1;
 
-/// Requests at once that ask every node for its status. Each takes a connection to each peer, and peers
-/// admit so many from this node: heartbeats need some of them.
+/// The maximum number of concurrent requests for the status of all nodes. Each uses a connection to every peer. Peers
+/// limit the connections from this node, and heartbeats need some of them.
 const MAX_CLUSTER_REQUESTS: usize = 32;
 
-/// What administration needs beside [`Consensus`]: limits, and work that goes on without its client.
+/// Wraps [`Consensus`] with concurrency limits, and keeps operations running when their client disconnects.
 #[derive(Debug)]
 pub(crate) struct Service {
     consensus: Arc<Consensus>,
@@ -46,7 +46,7 @@ impl Service {
         }
     }
 
-    /// Runs `work` to its end even if the client disconnects.
+    /// Runs `work` to completion even if the client disconnects.
     pub(crate) async fn finish<T, E>(
         &self,
         name: &'static str,
@@ -68,14 +68,14 @@ impl Service {
         self.finish("transfer-leadership", work).await
     }
 
-    /// Raises the log version to the newest that this build knows, and returns that.
+    /// Raises the log version to the newest that this build supports, and returns that version.
     pub(crate) async fn finish_upgrade(&self) -> Result<u32, Error> {
         let node = Arc::clone(&self.consensus.node);
         let work = async move { node.finish_upgrade().await };
         self.finish("finish-upgrade", work).await
     }
 
-    /// Takes the rotation of the certificate authorities to a stage.
+    /// Advances the rotation of the certificate authorities to `stage`.
     pub(crate) async fn rotate_to(&self, stage: Stage) -> Result<(), Error> {
         self.catch_up().await?;
         let node = Arc::clone(&self.consensus.node);
@@ -83,7 +83,7 @@ impl Service {
             .await
     }
 
-    /// Runs a module on a copy of a machine's state, also with up to `commands` of its newest commands.
+    /// Tries a module on a copy of a machine's state, and replays up to `commands` recent commands.
     pub(crate) async fn dry_run(
         &self,
         machine: &MachineHandle,
@@ -99,7 +99,7 @@ impl Service {
         self.finish("dry-run", work).await
     }
 
-    /// Writes a backup to a file, which is to be dropped together with the permit.
+    /// Writes a backup to a file. Keep the permit until the file is dropped.
     pub(crate) async fn backup(
         &self,
         is_stale: bool,
@@ -111,7 +111,7 @@ impl Service {
     }
 }
 
-/// The only permit of `semaphore`.
+/// Takes the single permit of `semaphore`, or fails with the message `what`.
 fn permit(semaphore: &Arc<Semaphore>, what: &'static str) -> Result<OwnedSemaphorePermit, Error> {
     let permit = Arc::clone(semaphore).try_acquire_owned();
     permit.map_err(|_| Error::Overloaded { what, limit: 1 })

@@ -9,7 +9,8 @@ use rkv_raft::{Consensus, ServerReport, Serving};
 use crate::access::open_warning;
 use crate::audit::Audit;
 
-/// Routes that watch the node. Counted, they would show an idle cluster as busy, and a failed probe as an error.
+/// Monitoring routes, which are excluded from the traffic stats. They would make an idle cluster look busy, and count a
+/// failed probe as an error.
 const OBSERVING: [&str; 9] = [
     "/console", "/health", "/livez", "/readyz", "/metrics", "/servers", "/state", "/stats",
     "/whoami",
@@ -17,7 +18,7 @@ const OBSERVING: [&str; 9] = [
 
 #[derive(Debug, Clone)]
 pub(crate) struct Report {
-    /// Weak, since that owns this.
+    /// Weak, because `Consensus` owns this report.
     pub(crate) consensus: Weak<Consensus>,
     pub(crate) metrics: HttpMetrics,
     pub(crate) certificate: Option<Arc<Certificate>>,
@@ -25,7 +26,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// What is wrong with the server, although it serves requests.
+    /// Problems of the server that do not stop it from serving requests.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let open = self.consensus.upgrade().and_then(|it| open_warning(&it));
         let certificate = self.certificate.as_deref().and_then(Certificate::warning);

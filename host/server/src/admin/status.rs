@@ -20,7 +20,7 @@ pub(crate) struct Node {
     removed: Option<String>,
 }
 
-/// What every answer of etcd's API tells of the node.
+/// The ids and term in the header of every etcd response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) cluster: u64,
@@ -90,7 +90,7 @@ impl Service {
         self.consensus.status.servers().await
     }
 
-    /// Fails on a node that was removed: what it knows of its cluster is outdated.
+    /// Fails on a node that was removed, because its view of the cluster is outdated.
     pub(crate) fn expect_member(&self) -> Result<(), Error> {
         let removal = self.consensus.node.removal();
         removal.map_or(Ok(()), |reason| Err(Error::Removed(reason)))
@@ -100,7 +100,7 @@ impl Service {
         self.consensus.node.view().role()
     }
 
-    /// Fails if this node cannot serve, whatever the rest of the cluster does.
+    /// Fails if this node is removed or stopped, or its machine `main` is quarantined. Does not depend on other nodes.
     pub(crate) fn health(&self) -> Result<(), Error> {
         self.health_of(&self.consensus.main.fsm)
     }
@@ -117,7 +117,7 @@ impl Service {
         }
     }
 
-    /// What is wrong with this node and its state machines, although it serves requests.
+    /// Problems of this node and its machines that do not stop it from serving requests.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = self.consensus.status.warnings();
         for machine in self.consensus.machines() {
@@ -140,7 +140,7 @@ impl Service {
         self.check(Check::Leader).is_ok() && self.check(Check::Quorum).is_ok()
     }
 
-    /// Whether the module has no memory left for commands that need more.
+    /// Whether writes that grow the store are refused, because the store or a disk is full.
     pub(crate) fn is_full(&self) -> bool {
         self.consensus.main.fsm.view().is_full() || self.consensus.node.disk_shortage().is_some()
     }

@@ -24,13 +24,13 @@ impl Etcd {
         Ok(self.present().await)
     }
 
-    /// Users and roles, unless this node was removed and will never learn the present ones.
+    /// The current users and roles. Fails on a removed node, whose copy is no longer updated.
     async fn users(&self) -> Result<Arc<rkv_auth::Auth>, Status> {
         self.shared.admin.expect_member().map_err(admin_status)?;
         Ok(self.shared.access.current().await)
     }
 
-    /// The hash of the password of a request, unless its user is to have none.
+    /// Hashes the request's password. Returns `None` for a user without a password.
     async fn hash(
         &self,
         (password, hashed): (&str, &str),
@@ -225,7 +225,7 @@ impl Auth for Etcd {
         }
         let perm = match auth.roles.get(&role) {
             Some(role) => role.permissions.clone(),
-            // It exists without having been added.
+            // The role root is built in.
             None if role == ROOT => Vec::new(),
             None => return Err(not_found(AuthError::UnknownRole)),
         };

@@ -1,4 +1,5 @@
-//! Members. rkv's nodes join and are promoted by themselves, so changes of the membership are left to REST.
+//! etcd's Cluster service. It only lists members: nodes join and are promoted automatically, and other membership
+//! changes use REST.
 
 use rkv_etcd_api::server::cluster_server::Cluster;
 use rkv_etcd_api::server::{

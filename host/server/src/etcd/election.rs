@@ -1,4 +1,4 @@
-//! Elections: the owner of the oldest key in line leads, and its value is known to all.
+//! etcd's Election service. The candidate with the oldest key is the leader, and anyone can read its value.
 
 use futures::stream::{self, BoxStream};
 use rkv_etcd_api::election::election_server::Election;
@@ -20,7 +20,7 @@ fn no_leader_key() -> Status {
 }
 
 impl Etcd {
-    /// Does something with the key of a leader, if it still leads. Returns whether it does, and the revision.
+    /// Runs `action` if the leader's key still exists. Returns whether it ran, and the store's revision.
     async fn as_leader(
         &self,
         leader: &LeaderKey,
@@ -59,7 +59,7 @@ impl Election for Etcd {
         let revision = if place.value == value {
             revision
         } else {
-            // The key is of an earlier campaign.
+            // The key exists from an earlier campaign, so update its value.
             let put = Operation::Put(PutRequest {
                 key: leader.key.clone(),
                 value,
@@ -155,12 +155,12 @@ struct Observer {
     door: Etcd,
     name: Vec<u8>,
     watch: kv::Watch,
-    /// The revision of the value that was reported last.
+    /// The modification revision of the last value reported.
     seen: i64,
 }
 
 impl Observer {
-    /// The next leader, or its next value.
+    /// Waits for a new leader, or a new value of the current leader.
     async fn next(&mut self) -> Result<LeaderResponse, Status> {
         loop {
             let (revision, kv) = self.door.head_of_line(&self.name).await?;

@@ -71,7 +71,7 @@ pub(super) fn access_status(error: AccessError) -> Status {
         AccessError::Refused(refused) => refused_access(refused),
         AccessError::WrongPassword => Status::invalid_argument(text),
         AccessError::WrongClock => Status::unavailable(text),
-        // Clients compare the text.
+        // Drop the cause: clients compare the message with etcd's.
         AccessError::Invalid(_) => access_status(AuthError::Invalid.into()),
         AccessError::Auth(
             AuthError::EmptyUser
@@ -126,11 +126,11 @@ fn read(error: ReadError) -> Status {
 fn write(error: ProposeError) -> Status {
     let text = error.to_string();
     match error {
-        // The write was not done. Clients repeat it on another node.
+        // The write had no effect. Clients retry it on another node.
         ProposeError::NotLeader { .. } | ProposeError::NoLeader | ProposeError::NoQuorum => {
             Status::unavailable(NO_LEADER)
         }
-        // The write may have been done.
+        // The write may have been applied.
         ProposeError::Unknown(_) => Status::unavailable(TIMED_OUT),
         ProposeError::Overloaded { .. } | ProposeError::TooManyKeys => {
             Status::resource_exhausted(TOO_MANY_REQUESTS)
@@ -141,7 +141,7 @@ fn write(error: ProposeError) -> Status {
             Status::unavailable(UNHEALTHY)
         }
         ProposeError::OtherProtocol(_) => Status::unimplemented(text),
-        // The rule of a module of the user's own.
+        // Refused by a custom module's own rules.
         ProposeError::Refused(_) | ProposeError::Rejected(_) => Status::failed_precondition(text),
         ProposeError::Trapped(_) => Status::internal(text),
         ProposeError::RightsChanged => {

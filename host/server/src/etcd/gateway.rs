@@ -29,10 +29,10 @@ use super::{ETCD_VERSION, Etcd, MAX_REQUEST_BYTES};
 use crate::request::content::{UNBUFFERED, without_mark};
 use routes::ROUTES;
 
-/// Bytes before a message of gRPC: whether it is compressed, and its length.
+/// The length of a gRPC message prefix: the compression flag and the message length.
 const PREFIX_BYTES: usize = 5;
 
-/// A method that a path calls.
+/// The gRPC method behind a gateway path.
 #[derive(Clone)]
 struct Call {
     door: Etcd,
@@ -61,7 +61,7 @@ pub(super) fn router(door: &Etcd, services: Router) -> Router {
     router
 }
 
-/// Clients choose the paths and features to use by it.
+/// Clients use the version to choose paths and features.
 async fn version() -> Json<Version> {
     Json(Version {
         etcdserver: ETCD_VERSION,
@@ -100,11 +100,11 @@ impl Call {
         })?;
         let requests = decode(&self.method, &body.bytes)?;
         let mut answer = self.start(Body::from(requests), parts.extensions).await?;
-        // Before the answer begins, so that a failure still has a status.
+        // Read the first message before responding, so that an early failure can still set the HTTP status.
         let first = answer.next().await?;
         if !self.method.is_server_streaming() {
             let message = first.ok_or_else(|| Status::internal("there was no answer"))?;
-            // The status comes after the message.
+            // The gRPC status follows the message, in the trailers.
             answer.next().await?;
             return Ok(respond(StatusCode::OK, Body::from(message)));
         }
@@ -113,7 +113,7 @@ impl Call {
         Ok(([UNBUFFERED], response).into_response())
     }
 
-    /// Calls the service. `body` has the messages of the client, as gRPC frames them.
+    /// Calls the service. `body` contains the client's messages with gRPC framing.
     async fn start(&self, body: Body, extensions: Extensions) -> Result<Messages, Status> {
         let path = format!(
             "/{}/{}",
@@ -143,7 +143,7 @@ impl Call {
     }
 }
 
-/// `first`, and then the rest of a streamed answer, a line each.
+/// Streams `first` and then the remaining messages of a response, one per line.
 fn lines(first: Option<Vec<u8>>, rest: Messages) -> impl Stream<Item = Bytes> + Send {
     let parts = (first.map(result_line), Some(rest));
     stream::unfold(parts, async |(ready, messages)| {
@@ -163,10 +163,10 @@ fn respond(status: StatusCode, body: Body) -> Response {
     (status, [content_type], body).into_response()
 }
 
-/// The messages of a body, as gRPC frames them: one, or any number if the method takes a stream.
+/// Converts a JSON body to framed gRPC messages: exactly one, or any number for a client-streaming method.
 ///
-/// Names are those of the protocol or in camel case; numbers may be strings. Unknown names are refused, as by etcd: to
-/// ignore one could turn a comparison into another.
+/// Field names may be the protobuf names or camel case, and numbers may be strings. Unknown fields are rejected, as in
+/// etcd: ignoring one could change the meaning of a comparison.
 fn decode(method: &MethodDescriptor, body: &[u8]) -> Result<Bytes, Status> {
     let invalid = |error: serde_json::Error| Status::invalid_argument(error.to_string());
     // An empty body stands for an empty message.
@@ -188,7 +188,7 @@ fn decode(method: &MethodDescriptor, body: &[u8]) -> Result<Bytes, Status> {
     }
 }
 
-/// Numbers of 64 bits are strings, and zero values are left out.
+/// Converts a message to JSON. 64-bit integers become strings, and zero values are omitted.
 fn encode(output: MessageDescriptor, message: Bytes) -> Result<Vec<u8>, Status> {
     let broken = |error: String| Status::internal(error);
     let message =
@@ -206,7 +206,7 @@ fn put_frame(frames: &mut BytesMut, message: &DynamicMessage) {
     frames.put_slice(&message.encode_to_vec());
 }
 
-/// Fails if a call has ended with an error. Both the head and the end of an answer can have it.
+/// Fails if the headers or trailers carry a gRPC error status.
 fn expect_ok(headers: &HeaderMap) -> Result<(), Status> {
     match Status::from_header_map(headers) {
         Some(status) if status.code() != Code::Ok => Err(status),
@@ -219,7 +219,7 @@ struct Messages {
     body: Body,
     received: BytesMut,
     output: MessageDescriptor,
-    /// Counts the memory of the answer.
+    /// Keeps the permit that accounts for the response's memory.
     _held: Extensions,
 }
 
@@ -241,7 +241,7 @@ impl Messages {
         }
     }
 
-    /// The first message that was received, if it is complete.
+    /// Removes the first message from the buffer, if it is complete.
     fn take(&mut self) -> Option<Bytes> {
         let mut prefix = self.received.get(1..PREFIX_BYTES)?;
         let length = prefix.get_u32() as usize;
@@ -263,11 +263,11 @@ fn line(value: &impl Serialize) -> Bytes {
 }
 
 fn json(value: &impl Serialize) -> Vec<u8> {
-    // Strings and numbers: this cannot fail.
+    // Serializing strings and numbers cannot fail.
     serde_json::to_vec(value).unwrap_or_default()
 }
 
-/// Clients compare the whole text, so the order of the fields counts.
+/// Clients compare the whole body, so the order of the fields matters.
 #[derive(Serialize)]
 struct UnaryError<'a> {
     error: &'a str,

@@ -31,7 +31,7 @@ impl Health for Etcd {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
-        // The empty name stands for the whole server. Its services are healthy together.
+        // The empty name means the whole server. All services have the same health.
         let service = request.into_inner().service;
         let services = &rkv_etcd_api::SERVICES;
         if !service.is_empty() && services.get_service_by_name(&service).is_none() {

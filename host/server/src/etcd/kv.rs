@@ -90,7 +90,7 @@ impl Kv for Etcd {
     }
 }
 
-/// The ranges that a transaction reads, if it does nothing else.
+/// The ranges that a transaction reads. `None` if the transaction can write.
 fn ranges(txn: &TxnRequest) -> Option<Vec<&RangeRequest>> {
     let mut ranges = Vec::new();
     for RequestOp { request } in txn.success.iter().chain(&txn.failure) {

@@ -15,10 +15,10 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{Etcd, status, wants_leader};
 
-/// The shortest TTL that etcd grants, in seconds. Clients are told if theirs was shorter.
+/// The shortest TTL that etcd grants, in seconds. A shorter TTL is raised, and the response has the granted value.
 const MIN_TTL: i64 = 2;
 
-/// Keepalives of one stream that are under way at the same time.
+/// The maximum number of concurrent keepalives on one stream.
 const MAX_CONCURRENT_RENEWALS: usize = 1_024;
 
 #[tonic::async_trait]

@@ -1,4 +1,5 @@
-//! Waiters for a lock or an election, by create revision. The first one owns it.
+//! The queue ("line") for a lock or an election. Each waiter has a key, and the key with the lowest create revision is
+//! the owner.
 
 use rkv_etcd_api::store::{
     Compare, CompareTarget, DeleteRangeRequest, EventType, KeyValue, Operand, Operation, Outcome,
@@ -15,7 +16,8 @@ use crate::machines::Consistency;
 /// The TTL of a lease that the server creates for a client without one, in seconds.
 const DEFAULT_TTL: i64 = 60;
 
-/// A key in line. Unless it is kept, it is deleted when dropped: its client has left.
+/// A waiter's key in the queue. Dropping it deletes the key, as the client has given up, unless [`Place::keep`] was
+/// called.
 pub(super) struct Place {
     door: Etcd,
     client: ClientCommand,
@@ -28,7 +30,7 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// Leaves the key to its lease.
+    /// Keeps the key after the drop. It is still deleted when its lease expires.
     pub(super) fn keep(mut self) -> Self {
         self.is_kept = true;
         self
@@ -46,18 +48,18 @@ impl Drop for Place {
             ..DeleteRangeRequest::default()
         });
         self.door.kv.spawn("leave-line", async move {
-            // If this fails, the key ends with its lease.
+            // If this fails, the key is deleted when its lease expires.
             let _ = door.kv.command(delete, client).await;
         });
     }
 }
 
-/// All keys in line for a name.
+/// The prefix of all keys in the queue for `name`.
 fn prefix(name: &[u8]) -> Vec<u8> {
     [name, b"/"].concat()
 }
 
-/// The comparison that holds if a key was created by this revision. 0: there is no such key.
+/// A comparison that holds if the key was created at `revision`. Revision 0 means that the key does not exist.
 pub(super) fn is_created_by(key: &[u8], revision: i64) -> Compare {
     Compare {
         target: CompareTarget::Create.into(),
@@ -74,7 +76,7 @@ pub(super) fn operation(operation: Operation) -> RequestOp {
 }
 
 impl Etcd {
-    /// Adds a key with the client's lease to the line for a name, or finds the one that is there.
+    /// Adds a key with the client's lease to the queue for `name`, or finds the key if it already exists.
     pub(super) async fn enter_line(
         &self,
         name: &[u8],
@@ -108,7 +110,7 @@ impl Etcd {
         };
         let entered = self.kv.txn(txn, client.clone()).await;
         if is_granted && matches!(entered, Err(Error::Access(_))) {
-            // If this fails, the lease ends by itself.
+            // If this fails, the lease expires anyway.
             let _ = self.kv.revoke(lease, client.clone()).await;
         }
         let (present, mut response) = entered.map_err(status)?;
@@ -131,7 +133,7 @@ impl Etcd {
         })
     }
 
-    /// Waits until no older key is in line. Returns the revision of the store.
+    /// Waits until no older key is in the queue. Returns the store's revision.
     pub(super) async fn wait_in_line(&self, name: &[u8], place: &Place) -> Result<i64, Status> {
         loop {
             let before = RangeRequest {
@@ -145,7 +147,7 @@ impl Etcd {
             };
             self.wait_deleted(before, revision).await?;
         }
-        // It may have ended with its lease in the meantime.
+        // The waiter's own key may have been deleted meanwhile, when its lease expired.
         let own = RangeRequest {
             key: place.key.clone(),
             ..RangeRequest::default()
@@ -156,7 +158,7 @@ impl Etcd {
         }
     }
 
-    /// The oldest key in line, and the revision of the store.
+    /// The store's revision, and the oldest key in the queue.
     pub(super) async fn head_of_line(
         &self,
         name: &[u8],
@@ -178,7 +180,7 @@ impl Etcd {
         loop {
             let interval = self.shared.limits.watch_progress_interval;
             let changes = match self.kv.next_changes(&mut watch, interval).await {
-                // The caller looks at the line again.
+                // The deletion may have been compacted away, so let the caller read the queue again.
                 Err(Error::RefusedRead(rkv_kv_api::Refusal::Compacted)) => return Ok(()),
                 changes => changes.map_err(status)?,
             };

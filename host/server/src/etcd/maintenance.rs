@@ -19,7 +19,7 @@ use crate::machines::Consistency;
 
 #[tonic::async_trait]
 impl Maintenance for Etcd {
-    /// An alarm of this node lasts as long as its cause. Nobody can raise or disarm one.
+    /// An alarm reflects this node's current condition. Clients cannot raise or disarm one.
     async fn alarm(
         &self,
         request: Request<AlarmRequest>,

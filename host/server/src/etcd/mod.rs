@@ -1,4 +1,4 @@
-//! etcd's API, version 3: gRPC, and JSON over HTTP/1.1 by [`gateway`]. Translates to the same services as REST.
+//! etcd's v3 API: gRPC, and JSON over HTTP/1.1 through [`gateway`]. Calls the same services as the REST API.
 
 mod auth;
 mod cluster;
@@ -52,16 +52,16 @@ use errors::{NO_LEADER, SERVER_STOPPED, admin_status, status};
 use rkv_raft::ClientCommand;
 use rkv_types::config::RequestLimits;
 
-/// The version of etcd whose API this is. Clients use or avoid features by it.
+/// The etcd version that rkv reports. Clients enable features based on it.
 const ETCD_VERSION: &str = "3.5.13";
 
-/// The most bytes of a request, as in etcd.
+/// The maximum size of a request, as in etcd.
 const MAX_REQUEST_BYTES: usize = 2 << 20;
 
-/// The most bytes of a message of a client in a stream: a watch of a range with two long keys.
+/// The maximum size of a client's message in a stream. It fits a watch on a range with two long keys.
 const MAX_STREAMED_BYTES: usize = 64 << 10;
 
-/// The services of etcd's API, for one caller. Clones share their parts.
+/// The services of etcd's API, as seen by one caller. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Etcd {
     kv: store::Service,
@@ -127,8 +127,8 @@ impl Etcd {
         self.add_reflection(unary.merge(streaming))
     }
 
-    /// Serves a gRPC service under its name. `make` makes it for the caller of a request, who must have the rights for the
-    /// method.
+    /// Adds a gRPC service to the router. For each request, checks the caller's right to the method, then builds the
+    /// service for that caller with `make`.
     fn add<S, F>(&self, router: Router, make: F) -> Router
     where
         S: Grpc,
@@ -157,9 +157,9 @@ impl Etcd {
         router.route_service(&format!("/{}/{{*method}}", S::NAME), service)
     }
 
-    /// The header of an answer that is not about keys, with the revision that the store has on this node.
+    /// The header for a response that is not about keys, with the store's revision on this node.
     async fn present(&self) -> Option<ResponseHeader> {
-        // Another module has none.
+        // The revision is 0 if the active module is not a key-value store.
         self.header(self.kv.revision().await.unwrap_or_default())
     }
 
@@ -173,7 +173,7 @@ impl Etcd {
         })
     }
 
-    /// How to carry out a request, from its metadata. Fails if the client wants a leader and there is none.
+    /// Builds the command options from a request's metadata. Fails if the client requires a leader and there is none.
     fn client<T>(&self, request: &tonic::Request<T>) -> Result<ClientCommand, Status> {
         let metadata = request.metadata();
         if wants_leader(metadata) && !self.shared.admin.has_leader() {
@@ -186,7 +186,7 @@ impl Etcd {
         })
     }
 
-    /// As etcd, waits for a leader as long as the client does.
+    /// Like etcd, a linearizable read waits for a leader until the client's deadline.
     fn consistency(&self, is_serializable: bool, client: &ClientCommand) -> Consistency {
         if is_serializable {
             return Consistency::Stale;
@@ -195,12 +195,13 @@ impl Etcd {
         Consistency::LinearizableWithin(client.timeout_within(limit))
     }
 
-    /// Fails if this node cannot know what happens in the cluster.
+    /// Fails if this node is removed, stopped or quarantined.
     fn expect_fit(&self) -> Result<(), Status> {
         self.shared.admin.health().map_err(admin_status)
     }
 
-    /// Waits for something, until this node cannot know whether it has happened.
+    /// Awaits `waited`, but fails if this node stops or becomes unhealthy. With `wants_leader`, also fails without a
+    /// leader.
     async fn while_fit<T>(
         &self,
         waited: impl Future<Output = Result<T, Status>>,
@@ -213,7 +214,7 @@ impl Etcd {
         }
     }
 
-    /// Ends a stream when this node cannot know what happens, and if the client wants that, when there is no leader.
+    /// Ends a stream if this node stops or becomes unhealthy. With `wants_leader`, also ends it without a leader.
     fn bounded<T: Send + 'static>(
         &self,
         stream: impl Stream<Item = Result<T, Status>> + Send + 'static,
@@ -255,7 +256,7 @@ impl<S> Grpc for S where
 {
 }
 
-/// Reads the whole body within the limits of the node, before a service does.
+/// Middleware that buffers the whole body, so that the node's limits on bodies also apply to gRPC.
 async fn read_body(State(door): State<Etcd>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
     let read = door

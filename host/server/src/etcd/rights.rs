@@ -1,10 +1,10 @@
-//! The rights that the methods of etcd's API need, beside those for keys.
+//! The right that each method of etcd's API requires, apart from key permissions.
 
 use rkv_auth::Right;
 
 use crate::access::Needs;
 
-/// What a method needs. One that is not here is for root.
+/// The right that a method requires. Methods that are not listed require root.
 pub(super) fn of_method(path: &str) -> Needs {
     match path.trim_start_matches('/').split_once('/') {
         Some((
@@ -12,12 +12,12 @@ pub(super) fn of_method(path: &str) -> Needs {
             _,
         )) => Needs::Keys,
         Some(("etcdserverpb.Auth", "Authenticate" | "AuthStatus")) => Needs::Nothing,
-        // As in etcd, the stream opens, and each watch is checked.
+        // As in etcd, anyone can open the stream, and each watch in it is checked.
         Some(("etcdserverpb.Watch", _)) => Needs::Nothing,
-        // The handlers decide whose user or role it is.
+        // The handlers check that the caller asks about its own user or role.
         Some(("etcdserverpb.Auth", "UserGet" | "RoleGet")) => Needs::User,
         Some(("etcdserverpb.Cluster", "MemberList")) => Needs::User,
-        // The handler wants root for anything but a look at the alarms.
+        // The handler requires root for every alarm action except `Get`.
         Some(("etcdserverpb.Maintenance", "Status" | "Alarm")) => Needs::User,
         Some(("etcdserverpb.Maintenance", "MoveLeader")) => Needs::Right(Right::Members),
         Some((service, _)) if service.starts_with("grpc.") => Needs::Nothing,

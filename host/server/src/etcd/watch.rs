@@ -1,4 +1,4 @@
-//! Streams of watches. A stream has any number of them, which begin and end on request.
+//! etcd's Watch service. One stream carries any number of watches, which the client creates and cancels.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -15,10 +15,10 @@ use super::{Etcd, status, wants_leader};
 use crate::access::Refused;
 use crate::kv::{Error, Progress};
 
-/// The id in responses that are about no watch, or about all.
+/// The watch id in responses that do not belong to a single watch.
 const NO_WATCH: i64 = -1;
 
-/// How often a stream checks whether its watches have caught up, while the client waits to hear that.
+/// How often a stream checks whether its watches have caught up, while a progress request is pending.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(20);
 
 #[tonic::async_trait]
@@ -55,7 +55,8 @@ async fn revision(door: &Etcd) -> Result<i64, Status> {
     door.kv.revision().await.map_err(status)
 }
 
-/// Why a watch is cancelled. etcd writes a refusal as Go prints a status, and its clients compare that.
+/// The reason for cancelling a watch. A denial is formatted like a Go gRPC status, because etcd's clients compare the
+/// text.
 fn cancel_reason(error: Error) -> String {
     let is_refusal = matches!(error, Error::Access(_));
     let status = status(error);
@@ -72,13 +73,13 @@ fn cancel_reason(error: Error) -> String {
 /// A stream with its watches.
 struct Session {
     door: Etcd,
-    /// `None` once the client has sent all.
+    /// `None` after the client has closed its side of the stream.
     requests: Option<Streaming<WatchRequest>>,
     watches: HashMap<i64, (AbortHandle, Progress)>,
     feeds: SelectAll<Abortable<Feed>>,
     next_id: i64,
     ready: VecDeque<WatchResponse>,
-    /// Whether the client waits to hear that all watches have caught up.
+    /// Whether a progress request is pending.
     owes_progress: bool,
 }
 
@@ -120,7 +121,7 @@ impl Session {
                 responses = self.feeds.next(), if !self.feeds.is_empty() => match responses {
                     Some(Ok(responses)) => self.ready.extend(responses),
                     Some(Err(status)) => return Some(Err(status)),
-                    // The last one has ended.
+                    // The last watch has ended.
                     None => {}
                 },
                 () = tokio::time::sleep(PROGRESS_PAUSE),
@@ -169,8 +170,8 @@ impl Session {
         Ok(())
     }
 
-    /// Begins a watch and returns its id, or why there is none. The outer error ends the stream, so that the client tries
-    /// another node.
+    /// Starts a watch. Returns its id, or the reason for refusing it. The outer error ends the stream, so that the
+    /// client tries another node.
     async fn begin(
         &mut self,
         request: &WatchCreateRequest,
@@ -186,7 +187,7 @@ impl Session {
                 "mvcc: duplicate watch ID provided on the WatchStream".to_owned()
             ));
         }
-        // An empty key stands for the first possible one.
+        // An empty key means the smallest possible key.
         let key = match &request.key[..] {
             [] => vec![0],
             key => key.to_vec(),
@@ -221,7 +222,7 @@ impl Session {
         self.next_id - 1
     }
 
-    /// The answer to a request for progress, once all changes up to its revision were sent on every watch.
+    /// The response to a progress request, once every watch has sent all changes up to a common revision.
     fn progress(&self) -> Option<WatchResponse> {
         let watches = self.watches.values().map(|(_, progress)| progress);
         let revision = self.door.kv.watched_revision(watches)?;

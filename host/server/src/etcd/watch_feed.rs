@@ -13,7 +13,7 @@ use super::{Etcd, status};
 use crate::kv::{Error, Revision, Watch};
 use crate::machines::Consistency;
 
-/// The most bytes of events in a response, if the client takes them in fragments.
+/// The maximum size of the events in one response, if the client accepts fragments.
 const FRAGMENT_BYTES: usize = 3 << 19;
 
 /// Turns the changes of a range into responses.
@@ -90,7 +90,8 @@ impl WatchFeed {
         }
     }
 
-    /// Tells the client up to which revision it has all changes. Nothing, if it waits for a later revision.
+    /// A progress notification, with the revision up to which all changes were sent. Empty if the watch starts at a
+    /// later revision.
     fn progress(&self) -> Vec<WatchResponse> {
         let progress = self.watch.progress();
         let watches = self.wants_progress.then_some(&progress);
@@ -99,7 +100,8 @@ impl WatchFeed {
         response.into_iter().collect()
     }
 
-    /// All changes in one response, or in fragments if the client wants that. Empty if it wants none of them.
+    /// Puts all changes into one response, or into fragments if the client accepts them. Empty if the filters exclude
+    /// every change.
     fn responses(&self, revisions: Vec<Revision>) -> Vec<WatchResponse> {
         let last = revisions.last().map_or(0, |last| last.revision);
         let events = revisions.into_iter().flat_map(|revision| revision.events);
@@ -147,7 +149,7 @@ impl WatchFeed {
         })
     }
 
-    /// Ends the watch in the way that makes clients read the keys again.
+    /// Cancels the watch as compacted, which makes clients read the keys again.
     async fn compacted(&self, refusal: Refusal) -> Result<Vec<WatchResponse>, Status> {
         let store = self.door.kv.status(Consistency::Stale).await;
         let (revision, store) = store.map_err(status)?;

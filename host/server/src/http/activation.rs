@@ -1,4 +1,4 @@
-//! `/fsm/activate`, `/fsm/rollback` and the same of other state machines: replacing the module.
+//! `/machines/{machine}/activate` and `/rollback`, which replace a machine's module.
 
 use axum::Json;
 

@@ -16,13 +16,13 @@ use crate::machines::Consistency;
 use crate::request::Problem;
 use rkv_raft::BackupFile;
 
-/// Bytes of the file that are in memory at a time.
+/// The size of the chunks in which the file is read and sent.
 const PIECE_BYTES: u64 = 256 << 10;
 
 pub(super) async fn backup(api: Api, parameters: Parameters) -> Result<Response, Problem> {
     let is_stale = parameters.consistency()? == Consistency::Stale;
     let (backup, permit) = api.admin.backup(is_stale).await?;
-    // What was taken away before the request began is known since the wait for earlier writes.
+    // The backup caught up with the log, which may have revealed a revocation from before the request.
     api.caller().expect(&api.access.auth(), Needs::Root)?;
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
@@ -36,14 +36,14 @@ pub(super) async fn backup(api: Api, parameters: Parameters) -> Result<Response,
     Ok((headers, body).into_response())
 }
 
-/// The cluster and the last log index: later backups of a cluster sort behind earlier ones.
+/// Names the file after the cluster and the last log index, so that a cluster's backups sort by age.
 fn file_name(backup: &BackupFile) -> String {
     let cluster = backup.cluster().to_string();
     let index = backup.index().unwrap_or(0);
     format!("rkv-{cluster}-{index:012}.rkv")
 }
 
-/// The file's bytes. The permit is held until the last of them is sent, or the client disconnects.
+/// Streams the file. The permit is kept until the last chunk is sent or the client disconnects.
 fn pieces(
     backup: BackupFile,
     permit: OwnedSemaphorePermit,

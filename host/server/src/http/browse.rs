@@ -12,17 +12,17 @@ use crate::kv::{Needle, Range, Within};
 use crate::machines::Consistency;
 use crate::request::Problem;
 
-/// Where a search can look, as it is written.
+/// The values of the parameter `in`, which says where a search looks.
 pub(super) const WITHIN: [(&str, Within); 3] = [
     ("keys", Within::Keys),
     ("values", Within::Values),
     ("both", Within::Both),
 ];
 
-/// What a request asks of a range, if not its keys.
+/// The kinds of request for a range, other than a plain list of keys.
 #[derive(Debug)]
 pub(super) enum Form {
-    /// With this delimiter.
+    /// List one folder, using this delimiter.
     Folder(Vec<u8>),
     Search(Needle),
     Count,

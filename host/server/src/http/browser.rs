@@ -1,9 +1,8 @@
-//! Refuses requests that a browser sends on behalf of another site's page.
+//! Refuses requests that a browser sends on behalf of another site (CSRF and DNS rebinding).
 //!
-//! Any page that a developer opens can send requests to `127.0.0.1`. Without CORS headers, which this server
-//! never sends, the page cannot read the answers, but its writes would take effect. After DNS rebinding, when
-//! the page's own name resolves to this node, it could read the answers too. Clients that are not browsers
-//! send none of the headers that are checked here.
+//! Any page that a developer opens can send requests to `127.0.0.1`. This server never sends CORS headers, so the page
+//! cannot read the responses, but its writes would take effect. With DNS rebinding, the page's own name resolves to
+//! this node, and the page could read the responses too. Other clients send none of the headers that are checked here.
 
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri, header};
@@ -16,14 +15,14 @@ const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const SEC_FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 const SEC_FETCH_DEST: HeaderName = HeaderName::from_static("sec-fetch-dest");
 
-/// Top-level domains that do not exist in the public DNS, so that no web site can have a name there:
-/// RFC 6761, RFC 6762 (and `cluster.local` of Kubernetes), and ICANN's for private use.
+/// Top-level domains that do not exist in the public DNS, so no web site can use them: from RFC 6761, from RFC 6762
+/// (also Kubernetes' `cluster.local`), and the one that ICANN reserves for private use.
 const PRIVATE_DOMAINS: [&str; 3] = ["localhost", "local", "internal"];
 
-/// Tells this node's own pages from those of other sites.
+/// Distinguishes this node's own pages from those of other sites.
 #[derive(Debug, Default)]
 pub(super) struct BrowserGuard {
-    /// Names by which browsers may reach this node, beside addresses and private names.
+    /// Host names that browsers may use for this node, in addition to IP addresses and private names.
     hosts: Vec<String>,
 }
 
@@ -60,7 +59,7 @@ impl BrowserGuard {
         Err(forbidden("foreign_page", title, detail, reads))
     }
 
-    /// Whether a name cannot be that of another web site.
+    /// Whether `host` is safe from DNS rebinding: an IP address, a private name or a configured name.
     fn knows(&self, host: &str) -> bool {
         let host = host.strip_suffix('.').unwrap_or(host);
         // Browsers write every IPv4 address with four numbers, and IPv6 in brackets.
@@ -99,7 +98,7 @@ pub(super) fn is_browser(headers: &HeaderMap) -> bool {
         || is_plain_browser(headers)
 }
 
-/// Keeps a browser from running an answer as a script or a page: a value is whatever some client has written.
+/// Stops a browser from running a response as a script or page, because any client may have written the value.
 pub(super) fn disarm(answer: &mut HeaderMap) {
     answer.insert(
         header::X_CONTENT_TYPE_OPTIONS,
@@ -109,9 +108,9 @@ pub(super) fn disarm(answer: &mut HeaderMap) {
     policy.or_insert(HeaderValue::from_static("sandbox"));
 }
 
-/// Whether this is a browser that sends no `Sec-Fetch-Site`, as all do on plain HTTP to a name. They always send
-/// `Accept-Language`, which a page can change but not remove. So does `fetch` of Node.js, which sends
-/// `Sec-Fetch-Mode` without `Sec-Fetch-Site`, and that no browser does.
+/// Detects a browser that sends no `Sec-Fetch-Site`, which is the case for plain HTTP to a host other than loopback.
+/// Browsers always send `Accept-Language`, and a page cannot remove it. Node.js's `fetch` sends it too, but is
+/// recognized by sending `Sec-Fetch-Mode` without `Sec-Fetch-Site`.
 fn is_plain_browser(headers: &HeaderMap) -> bool {
     headers.contains_key(header::ACCEPT_LANGUAGE) && !headers.contains_key(SEC_FETCH_MODE)
 }
@@ -122,8 +121,8 @@ fn host(uri: &Uri, headers: &HeaderMap) -> Option<Authority> {
     uri.authority().cloned().or_else(named)
 }
 
-/// Whether `Origin` is the host that the request was sent to. A proxy in between may add TLS, so the schemes
-/// need not be equal; it has to pass `Host` on. Pages without an origin of their own send `null`.
+/// Whether `Origin` matches the host that the request was sent to. The scheme is ignored, because a proxy may terminate
+/// TLS; the proxy must preserve `Host`. Pages with an opaque origin send `null`, which never matches.
 fn is_same(origin: &HeaderValue, host: Option<&Authority>) -> bool {
     let origin = origin
         .to_str()
@@ -138,8 +137,8 @@ fn is_same(origin: &HeaderValue, host: Option<&Authority>) -> bool {
     origin.eq_ignore_ascii_case(host)
 }
 
-/// Whether a request from `site` may be served. Another site may link here, and the user may type a URL or
-/// reload a page: a navigation of the whole tab may read, and never write.
+/// Whether to serve a request with this `Sec-Fetch-Site`. A top-level navigation (a link from another site, a typed
+/// URL, a reload) may read, but never write.
 fn may_send(site: &HeaderValue, headers: &HeaderMap, reads: bool) -> bool {
     let is = |name, value: &str| headers.get(name).is_some_and(|found| found == value);
     let navigates = is(SEC_FETCH_MODE, "navigate");
@@ -155,7 +154,7 @@ fn may_send(site: &HeaderValue, headers: &HeaderMap, reads: bool) -> bool {
 mod tests {
     use super::*;
 
-    /// Whether a request with these headers, one a line, is served.
+    /// Whether a request with these headers, separated by "; ", is served.
     fn passes(method: Method, head: &str) -> bool {
         let mut request = Request::builder().method(method).uri("/keys/a");
         for line in head.split("; ") {
@@ -222,8 +221,8 @@ mod tests {
         }
     }
 
-    /// On plain HTTP to a name that is not loopback's, browsers send neither `Sec-Fetch-Site` nor, with a read
-    /// of the same origin, `Origin`.
+    /// Over plain HTTP to a host other than loopback, browsers send no `Sec-Fetch-Site`, and no `Origin` on same-origin
+    /// reads.
     #[test]
     fn a_rebound_name_is_refused_and_private_ones_are_not() {
         let asked = |host| {

@@ -21,7 +21,7 @@ pub(super) fn authorities(api: &Api) -> Result<Authorities, Problem> {
     Ok(authorities.ok_or(AccessError::from(AuthError::NoAuthorities))?)
 }
 
-/// Fails unless nobody else can read the answer.
+/// Fails unless the request used TLS, because the response contains a secret.
 pub(super) fn expect_tls(tls: Option<Extension<Tls>>) -> Result<(), Problem> {
     if tls.is_some_and(|Extension(tls)| tls.is_used()) {
         return Ok(());
@@ -42,20 +42,20 @@ pub(super) async fn authority(api: Api) -> Result<Response, Problem> {
     Ok((content_type, roots).into_response())
 }
 
-/// How far the rotation of the authorities is.
+/// The status of the rotation of the authorities.
 #[derive(Serialize)]
 pub(super) struct Rotation {
     stage: &'static str,
-    /// The sha256 of the certificate that signs for clients.
+    /// The sha256 of the certificate of the authority that currently signs for clients.
     fingerprint: Option<String>,
-    /// What clients have to trust, in PEM format.
+    /// The root certificates that clients must trust, in PEM format.
     certificates: String,
     /// The members that have not reached the stage, or do not answer.
     behind: Vec<NodeId>,
 }
 
 pub(super) async fn status(api: Api) -> Result<Json<Rotation>, Problem> {
-    // An old stage would pass for the end of the rotation.
+    // Catch up first: a stale `steady` would look like a finished rotation.
     api.admin.catch_up().await?;
     let authorities = authorities(&api)?;
     Ok(Json(Rotation {
@@ -121,7 +121,7 @@ pub(super) async fn revoke(
     Path(name): Path<String>,
     Forwarded(command): Forwarded,
 ) -> Result<(), Problem> {
-    // Without them it would end nothing, and the caller would think that it had.
+    // Fail if the cluster has no authorities. Nothing would be revoked, yet the caller would see success.
     authorities(&api)?;
     Ok(api.access.revoke_certificates(name, command).await?)
 }

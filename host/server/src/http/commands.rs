@@ -1,4 +1,4 @@
-//! `/fsm/apply`, `/fsm/query` and the same of other state machines: commands and queries in the module's own encoding.
+//! `/machines/{machine}/apply` and `/query`: commands and queries in the module's own encoding.
 
 use axum::body::Body;
 use bytes::Bytes;

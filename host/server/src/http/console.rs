@@ -1,4 +1,4 @@
-//! `/` and `/console/`: the files of the web console. They hold no data, so they need no user.
+//! `/` and `/console/`: the files of the web console. They contain no data, so they are public.
 
 use axum::extract::Path;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -8,7 +8,8 @@ use super::Api;
 use super::routes::nothing_at;
 use crate::request::Problem;
 
-/// The page runs only its own files, calls only its own node, and cannot turn text into markup.
+/// The Content-Security-Policy: the page loads only its own files, calls only its own node, and cannot turn text into
+/// markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
@@ -21,12 +22,12 @@ const WELCOME: &str = "This is a node of rkv, a replicated store.\n\n\
                        /readyz?verbose   its health\n\
                        /openapi.json     the whole API\n";
 
-/// Leads a browser to the console, and tells other clients where to go on.
+/// Redirects a browser to the console, and lists a few routes for other clients.
 pub(super) async fn welcome(api: Api, headers: HeaderMap) -> Response {
     let accepts = headers
         .get(header::ACCEPT)
         .map_or(&b""[..], HeaderValue::as_bytes);
-    // Java's HttpURLConnection also accepts text/html first.
+    // `Accept` alone is not enough: Java's HttpURLConnection also lists text/html first.
     let is_page = accepts.starts_with(b"text/html") && super::browser::is_browser(&headers);
     match (api.console, is_page) {
         (None, _) => WELCOME.into_response(),

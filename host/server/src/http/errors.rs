@@ -1,6 +1,6 @@
-//! The table from the errors of the services to problem documents.
+//! Maps the errors of the services to problem documents.
 //!
-//! Every match names every variant: a new error does not compile until it has a status.
+//! The matches have no wildcards, so a new error variant does not compile until it has a status.
 
 use axum::http::StatusCode;
 
@@ -92,7 +92,7 @@ impl From<admin::Error> for Problem {
 }
 
 impl Problem {
-    /// A refusal that says what the caller lacks, if it is a denial.
+    /// Converts a refusal. For a denial, appends the right that the caller `needs`.
     pub(super) fn refused(refused: Refused, needs: Option<String>) -> Self {
         match needs.filter(|_| refused == Refused::Denied) {
             Some(needs) => Self::from(refused).advise(&format!("it needs {needs}")),

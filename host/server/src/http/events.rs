@@ -1,4 +1,4 @@
-//! `/fsm/events`, and the same of other state machines: the events that commands emit, as server-sent events.
+//! `/machines/{machine}/events`: the events that commands emit, as server-sent events.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use crate::request::content::UNBUFFERED;
 use crate::streams::{End, until};
 use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange, MachineHandle, ReadError};
 
-/// The longest silence of a stream. Proxies close connections that are silent for a minute.
+/// The maximum idle time of a stream. Proxies close connections that are idle for a minute.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// The last event that a reconnecting client has seen.
+/// The header with the id of the last event that a reconnecting client saw.
 pub(super) const LAST_EVENT_ID: &str = "last-event-id";
 
 pub(super) async fn listen(
@@ -60,7 +60,7 @@ pub(super) fn expect_fit(api: &Api, machine: &MachineHandle) -> Result<(), Probl
     Ok(api.admin.health_of(&machine.fsm)?)
 }
 
-/// Sends events until this node cannot know the next one.
+/// Streams events until this node stops, becomes unhealthy, or has had no leader for too long.
 pub(super) fn serve(
     api: &Api,
     machine: &MachineHandle,
@@ -79,7 +79,7 @@ pub(super) fn serve(
     ([UNBUFFERED], Sse::new(events)).into_response()
 }
 
-/// The last event of a stream: why it ends. Not called `error`, which browsers use for broken connections.
+/// The final event of a stream, with the reason. It is not named `error`, which browsers use for broken connections.
 pub(super) fn failed(detail: &str) -> sse::Event {
     let event = sse::Event::default().event("failed");
     event.data(serde_json::json!({ "detail": detail }).to_string())
@@ -87,7 +87,7 @@ pub(super) fn failed(detail: &str) -> sse::Event {
 
 /// The keys whose events the client wants.
 pub(super) fn key_range(parameters: &Parameters) -> Result<KeyRange, Problem> {
-    // The name that `key` had at first.
+    // `topic` is a former name of `key`.
     let key = match (parameters.bytes("key"), parameters.bytes("topic")) {
         (Some(_), Some(_)) => return Err(Problem::bad_request("topic is an old name of key")),
         (key, topic) => key.or(topic),
@@ -99,8 +99,8 @@ pub(super) fn key_range(parameters: &Parameters) -> Result<KeyRange, Problem> {
     }
 }
 
-/// The id after which the client wants events. The header takes precedence: a browser that reconnects sends
-/// both, and the parameter is as old as the URL.
+/// The id after which the client wants events. The header takes precedence: a reconnecting browser sends both, and the
+/// parameter still has the value from its first request.
 pub(super) fn starting_point(
     parameters: &Parameters,
     headers: &HeaderMap,
@@ -144,7 +144,7 @@ impl Feed {
 
     async fn next(&mut self) -> Option<Result<sse::Event, axum::Error>> {
         if self.sent.is_none() {
-            // At once, so that a client that disconnects before the first event can resume from here.
+            // Send the position immediately, so that a client that disconnects before the first event can resume.
             return Some(Ok(self.bookmark()));
         }
         if self.ready.is_empty() {
@@ -162,8 +162,8 @@ impl Feed {
         Some(message(&event))
     }
 
-    /// Sends the position of the stream as an id without data, which is no event to a client but is
-    /// remembered by it. Otherwise a client of a quiet key would resume from an id that was dropped.
+    /// Sends the stream's position as an id without data. Clients remember the id but raise no event. Without this, a
+    /// client that watches a quiet key would resume from an id that the node has already discarded.
     fn bookmark(&mut self) -> sse::Event {
         let cursor = self.reader.cursor();
         if self.sent == Some(cursor) {

@@ -27,8 +27,8 @@ use crate::request::Problem;
 use rkv_raft::Check;
 use rkv_types::NodeInfo;
 
-/// Parses a request target as all handlers together do. Then uses the same bytes as a key, which has to come
-/// through encoding and routing unchanged.
+/// Runs the parsers of all handlers on a request target. Then uses the same bytes as a key, which must survive encoding
+/// and routing unchanged.
 pub fn target(data: &[u8]) {
     if let Ok(uri) = Uri::try_from(data) {
         parse_query(&Parameters::new(uri.query()));
@@ -72,7 +72,7 @@ fn parse_query(parameters: &Parameters) {
     }
 }
 
-/// The routes with a parameter in their path, which answer with that parameter.
+/// The routes that have a path parameter. Each responds with the parsed parameter.
 fn routes() -> Router {
     async fn node(Path(id): Path<String>) -> Result<String, Problem> {
         node_id(&id).map(|id| id.to_string())
@@ -119,7 +119,7 @@ fn runtime() -> &'static Runtime {
     })
 }
 
-/// A target of each route.
+/// One seed input for each route.
 pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     let module = "0123456789abcdef".repeat(4);
     [

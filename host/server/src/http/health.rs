@@ -1,6 +1,6 @@
 //! `/livez` and `/readyz`: whether to restart a node, and whether to send it requests.
 //!
-//! Answers are lines of text, as those of etcd and Kubernetes are, and not problem documents.
+//! Responses are plain text, as in etcd and Kubernetes, instead of problem documents.
 
 use std::fmt::Write as _;
 
@@ -43,7 +43,7 @@ pub(super) struct Probe {
     checks: &'static [Check],
     excluded: Vec<Check>,
     verbose: bool,
-    /// What is wrong without keeping the node from serving.
+    /// Problems that do not stop the node from serving.
     warnings: Vec<String>,
 }
 
@@ -85,7 +85,7 @@ impl Probe {
         })
     }
 
-    /// Names all failed checks, and the others if the client asks for them.
+    /// Lists the failed checks, and with `verbose` the passed ones too.
     fn answer(&self, probe: &str, check: impl Fn(Check) -> Result<(), String>) -> Response {
         let mut lines = String::new();
         let mut failed = false;

@@ -13,7 +13,7 @@ use super::parameters::Parameters;
 use crate::machines::Consistency;
 use crate::request::Problem;
 
-/// Changes of a key in an answer: without a limit of the client's, and at most.
+/// The default and the maximum number of a key's changes in one response.
 const CHANGES: u32 = 100;
 const MAX_CHANGES: u32 = 10_000;
 

@@ -1,8 +1,8 @@
-//! How nodes join a cluster with certificates of its own.
+//! How a node joins a cluster that has its own certificate authorities.
 //!
-//! The invitation of a node has an address, the fingerprint of the authority that signs the certificates for clients, and a
-//! secret. The node gets the authority's certificate without TLS, compares it with the fingerprint, and only then sends the
-//! secret, by TLS. It receives the keys of both authorities, as every member has them, and makes its own certificates.
+//! An invitation contains an address, the fingerprint of the client authority, and a secret. The node fetches the
+//! authority's certificate without TLS and verifies the fingerprint. Only then does it send the secret, over TLS. It
+//! receives the keys of both authorities, like every member, and issues its own certificates.
 
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
@@ -19,15 +19,15 @@ use crate::access::{AccessError, Joiner, invitation};
 use crate::request::Problem;
 use crate::request::tls::Tls;
 
-/// The longest secret in bytes. Those of invitations have 64.
+/// The maximum length of a secret, in bytes. Real secrets have 64.
 const MAX_SECRET_BYTES: usize = 1 << 10;
 
-/// An invitation, for the one who starts the node.
+/// An invitation, as returned to the operator.
 #[derive(Debug, Serialize)]
 pub(super) struct Invited {
     /// For `rkvd --join`.
     join: String,
-    /// When it ends, in ms since 1970.
+    /// When the invitation expires, in ms since 1970.
     expires_ms: u64,
 }
 
@@ -41,7 +41,8 @@ pub(super) async fn invite(
     Ok(Json(Invited { join, expires_ms }))
 }
 
-/// The node that asks, from `Rkv-Node: ID/INSTANCE`. It is no parameter, which older members would refuse.
+/// The joining node, from the header `Rkv-Node: ID/INSTANCE`. It is a header because older members reject unknown query
+/// parameters.
 fn joiner(headers: &HeaderMap) -> Result<Option<Joiner>, Problem> {
     let read = |text: &str| {
         let (id, instance) = text.split_once('/')?;

@@ -8,7 +8,7 @@ use serde::{Serialize, Serializer};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Values {
     None,
-    /// At most so many bytes.
+    /// At most this many bytes.
     Preview(usize),
     Whole,
 }
@@ -20,13 +20,13 @@ pub(super) struct Item<'a> {
     pub(super) key: Key<'a>,
     #[serde(flatten)]
     pub(super) value: Option<Value<'a>>,
-    /// The bytes of the whole value, beside a preview.
+    /// The size of the whole value in bytes. Only sent with a preview.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) size: Option<usize>,
     pub(super) revision: i64,
     pub(super) create_revision: i64,
     pub(super) version: i64,
-    /// As text: the numbers of JavaScript have 53 bits.
+    /// Serialized as a string, because JavaScript numbers have only 53 bits.
     #[serde(skip_serializing_if = "is_none", serialize_with = "as_text")]
     pub(super) lease: i64,
 }
@@ -73,7 +73,7 @@ impl<'a> From<&'a [u8]> for Value<'a> {
     }
 }
 
-/// The first bytes of a value. Text stays text: it is not cut within a character.
+/// The first bytes of a value. UTF-8 text is cut at a character boundary, so that it stays valid.
 pub(super) fn preview(value: &[u8], bytes: usize) -> &[u8] {
     let cut = &value[..bytes.min(value.len())];
     match str::from_utf8(cut) {
@@ -130,7 +130,7 @@ impl<'a> Change<'a> {
 
 /// One line of JSON.
 pub(super) fn line(value: &impl Serialize) -> String {
-    // Strings, numbers and lists: this cannot fail.
+    // Serializing strings, numbers and lists cannot fail.
     serde_json::to_string(value).unwrap_or_default() + "\n"
 }
 

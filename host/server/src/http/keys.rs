@@ -48,7 +48,7 @@ pub(super) async fn read(
 ) -> Result<Response, Problem> {
     if parameters.flag("watch")? {
         let start = watch::starting_point(&parameters, &headers)?;
-        // Boxed, or every read would have room for this future.
+        // Boxed to keep the future of the common path small.
         return Box::pin(watch::stream(
             api,
             key.as_bytes(),
@@ -67,7 +67,7 @@ pub(super) async fn read(
         (Some(known), Some(wait)) => {
             let changed = api.kv.get_changed(key.as_bytes(), known, wait);
             let blind = api.streams.clone().blind(LONG);
-            // Boxed, or every read would have room for these futures.
+            // Boxed to keep the future of the common path small.
             let (changed, blind) = (Box::pin(changed), Box::pin(blind));
             tokio::select! {
                 found = changed => found?,
@@ -125,7 +125,7 @@ pub(super) async fn write(
     Ok(())
 }
 
-/// Sets a key to the body, if the precondition holds, and answers the new revision.
+/// Sets a key to the body if the precondition holds, and returns the new revision.
 pub(super) async fn put(
     api: Api,
     Key(key): Key,
@@ -162,7 +162,7 @@ pub(super) async fn delete(
     Ok(())
 }
 
-/// Adds to the number that a key has, and answers the sum.
+/// Adds to the key's numeric value, and returns the sum.
 pub(super) async fn add(
     api: Api,
     Key(key): Key,
@@ -202,7 +202,7 @@ fn revision_of(tag: &HeaderValue) -> Option<i64> {
     tag.strip_prefix('"')?.strip_suffix('"')?.parse().ok()
 }
 
-/// What a client knows. What is no tag of this API matches nothing.
+/// Parses `If-None-Match`. A tag that this API did not issue matches nothing.
 fn known(tag: &HeaderValue) -> Option<Known> {
     match tag.as_bytes() {
         b"*" => Some(Known::Exists),
@@ -241,7 +241,7 @@ fn precondition(headers: &HeaderMap) -> Result<Precondition, Problem> {
 fn wait(parameters: &Parameters, headers: &HeaderMap) -> Result<Option<Duration>, Problem> {
     let wait = match parameters.duration("wait")? {
         Some(wait) => Some(wait),
-        // What a preference asks for and is not understood is ignored (RFC 7240).
+        // A malformed preference is ignored (RFC 7240).
         None => preference(headers, "wait")
             .and_then(|seconds| seconds.parse().ok())
             .map(Duration::from_secs),

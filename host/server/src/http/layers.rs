@@ -1,4 +1,4 @@
-//! What all requests have in common, whatever their route.
+//! The middleware that every request passes through.
 
 use std::sync::Arc;
 
@@ -22,10 +22,10 @@ use rkv_raft::RaftNode;
 
 pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
-/// How a caller can say who it is.
+/// The authentication schemes offered in `WWW-Authenticate`.
 const SCHEMES: HeaderValue =
     HeaderValue::from_static("Basic realm=\"rkv\", charset=\"UTF-8\", Bearer");
-/// The same for the script of a page, which says so with this header: `Basic` would open a dialog of the browser.
+/// The scheme offered to browser scripts, which send `X-Requested-With`. `Basic` would open the browser's login dialog.
 const SCHEME_OF_SCRIPTS: HeaderValue = HeaderValue::from_static("Bearer");
 const REQUESTED_WITH: HeaderName = HeaderName::from_static("x-requested-with");
 
@@ -35,7 +35,7 @@ const MAX_ID_BYTES: usize = 64;
 /// The route label of requests that match none.
 const UNMATCHED: &str = "unmatched";
 
-/// The client's own id if it is fit for a header and a log line, else a random one.
+/// The client's own id if it is safe to put into a header and a log line, otherwise a random one.
 fn request_id(headers: &HeaderMap) -> RequestId {
     let given = headers.get(REQUEST_ID).and_then(|id| id.to_str().ok());
     let is_fit = |id: &&str| {
@@ -48,7 +48,7 @@ fn request_id(headers: &HeaderMap) -> RequestId {
     }
 }
 
-/// What [`pass`] needs.
+/// The state of the middleware [`pass`].
 #[derive(Debug, Default)]
 pub(super) struct Gate {
     pub(super) metrics: HttpMetrics,
@@ -56,12 +56,12 @@ pub(super) struct Gate {
     pub(super) table: RouteTable,
     /// Finds the leader. `None` in tests.
     pub(super) node: Option<Arc<RaftNode>>,
-    /// Knows the callers. `None` in tests.
+    /// Identifies callers. `None` in tests.
     pub(super) access: Option<Arc<Access>>,
 }
 
-/// Passes a request to its handler, unless a page of another site sent it or the route does not take its
-/// parameters. Gives it an id, measures and logs it, and completes problem documents.
+/// Checks TLS, the caller's right, the browser's origin and the parameters, then runs the handler here or on the
+/// leader. Also assigns the request id, records metrics, and writes the body of problem documents.
 pub(super) async fn pass(
     State(gate): State<Arc<Gate>>,
     mut request: Request,
@@ -86,7 +86,7 @@ pub(super) async fn pass(
         audit::note(Notes::log);
     }
     let checked = match is_relayed {
-        // The other node did, by its own names.
+        // The forwarding node has checked this against its own host names.
         true => Ok(()),
         false => gate.browsers.check(&request),
     };
@@ -94,7 +94,7 @@ pub(super) async fn pass(
     let checked = checked.and_then(|()| route.map_or(Ok(()), |route| route.check(&request)));
     let is_private = tls.map_or(Ok(()), |tls| tls.check(path));
     let checked = match gate.access.as_ref().filter(|access| access.has_users()) {
-        // Boxed, or every request would have room for this future.
+        // Boxed to keep the future of the common path small.
         Some(access) if is_private.is_ok() => Box::pin(identify(access, &mut request, route))
             .await
             .and(checked),
@@ -111,12 +111,12 @@ pub(super) async fn pass(
     let is_by_leader = route.is_some_and(|route| route.is_by_leader);
     let mut response = match checked {
         Ok(()) => match gate.node.as_ref().filter(|_| is_by_leader) {
-            // Boxed as below.
+            // Boxed to keep the future of the common path small.
             Some(node) => Box::pin(leader::carry_out(node, &id.text, request, next)).await,
             None => next.run(request).await,
         },
         Err(problem) => {
-            // Boxed, or every request would have room for this future.
+            // Boxed to keep the future of the common path small.
             Box::pin(body::discard(request)).await;
             problem.into_response()
         }
@@ -141,7 +141,7 @@ pub(super) async fn pass(
         browser::disarm(headers);
     }
     if !is_grpc(headers) {
-        // A cache must ask before it uses an answer again: what was true is not true for ever.
+        // Caches must revalidate every response, because any value can change.
         headers.entry(header::CACHE_CONTROL).or_insert(NO_CACHE);
     }
     let status = response.status().as_u16();
@@ -155,14 +155,14 @@ pub(super) async fn pass(
         "answered"
     );
     if let Ok(mut id) = HeaderValue::try_from(id.text) {
-        // Keeps it out of HTTP/2's table of recent headers, where a search would compare it with all older ids.
+        // Keeps the id out of HTTP/2's dynamic header table, where each lookup would compare it with all earlier ids.
         id.set_sensitive(true);
         response.headers_mut().insert(REQUEST_ID, id);
     }
     response
 }
 
-/// Notes who sends a request. Fails unless that user may use the route.
+/// Identifies the caller and stores it in the request. Fails unless the caller has the route's right.
 async fn identify(
     access: &Access,
     request: &mut Request,
@@ -175,7 +175,7 @@ async fn identify(
             access.identify(request.headers(), certified).await
         }
     };
-    // etcd's API has a table and errors of its own.
+    // etcd's methods are not in the route table. `etcd` checks their rights and formats the errors itself.
     let allowed = match route {
         Some(route) => (access.admit(&caller, route.needs).await)
             .map_err(|refused| Problem::refused(refused, privilege(route.needs))),

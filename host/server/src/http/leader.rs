@@ -1,4 +1,4 @@
-//! Requests that only the leader can carry out. Another node passes them on to it, whole.
+//! Forwards requests that only the leader can handle. A follower proxies the whole HTTP request.
 
 use std::time::Duration;
 
@@ -18,10 +18,10 @@ use super::layers::REQUEST_ID;
 use crate::access::{self, Caller, Proof};
 use crate::request::{Problem, Relayed};
 
-/// How long a former leader has to answer: it may have handed over because of the request.
+/// How long to wait for a response after the leader has changed. The request itself may have caused the change.
 const LAST_ANSWER: Duration = Duration::from_secs(5);
 
-/// What concerns one connection only (RFC 9110, section 7.6.1), and a question that was answered already.
+/// Hop-by-hop headers (RFC 9110, section 7.6.1), and `Expect`, which this node has already answered.
 const OF_CONNECTION: [HeaderName; 6] = [
     header::CONNECTION,
     header::EXPECT,
@@ -31,10 +31,11 @@ const OF_CONNECTION: [HeaderName; 6] = [
     HeaderName::from_static("keep-alive"),
 ];
 
-/// Who sent a request that a node passes on. A node that gets one from a client removes it.
+/// The header that names the user of a forwarded request. It is removed from requests of clients.
 const CALLER: HeaderName = HeaderName::from_static("rkv-caller");
 
-/// The caller of a request that another node has passed on: that node has identified it. `None` for a request of a client.
+/// The caller of a forwarded request, as identified by the forwarding node. `None` if a client sent the request
+/// directly.
 pub(super) fn voucher(request: &mut Request) -> Option<Caller> {
     let name = request.headers_mut().remove(CALLER);
     request.extensions().get::<Relayed>()?;
@@ -44,17 +45,17 @@ pub(super) fn voucher(request: &mut Request) -> Option<Caller> {
     }))
 }
 
-/// Lets the leader carry out a request, whichever node got it.
+/// Runs the request here if this node is the leader, and otherwise forwards it to the leader.
 pub(super) async fn carry_out(node: &RaftNode, id: &str, request: Request, next: Next) -> Response {
     let (mut parts, mut body) = request.into_parts();
     if parts.extensions.get::<Relayed>().is_some() {
-        // Passed on once more, it could go round for ever.
+        // Never forward twice, which could loop.
         return next.run(Request::from_parts(parts, body)).await;
     }
     if let Ok(id) = HeaderValue::try_from(id) {
         parts.headers.insert(REQUEST_ID, id);
     }
-    // The leader need not know with what the caller has identified itself.
+    // This node vouches for the caller, so the leader does not need the credentials.
     access::remove_from(&mut parts.headers);
     parts.headers.remove(CALLER);
     if let Some(Caller::User(name, _)) = parts.extensions.get()
@@ -66,11 +67,11 @@ pub(super) async fn carry_out(node: &RaftNode, id: &str, request: Request, next:
     let request = Request::from_parts(parts.clone(), std::mem::take(&mut body));
     let (leader, first) = once(node, request, &next).await;
     match leader {
-        // A leader that is to be removed hands over first, and has done nothing else.
+        // A leader that is asked to remove itself only transfers leadership and redirects. Retry on the new leader.
         Some(former) if first.status() == StatusCode::TEMPORARY_REDIRECT && !has_body => {
             let successor =
                 node.wait_for_leader(|leader| leader.is_some_and(|leader| leader != former));
-            // Without one, the next attempt says so.
+            // If no new leader appears, the next attempt reports that.
             let _ = tokio::time::timeout(LAST_ANSWER, successor).await;
             once(node, Request::from_parts(parts, body), &next).await.1
         }
@@ -78,7 +79,7 @@ pub(super) async fn carry_out(node: &RaftNode, id: &str, request: Request, next:
     }
 }
 
-/// Also returns which leader has answered, if one has.
+/// Makes one attempt. Also returns the id of the leader that responded, if any.
 async fn once(node: &RaftNode, request: Request, next: &Next) -> (Option<NodeId>, Response) {
     if let Some((leader, stream)) = node.connect_to_leader().await {
         return (Some(leader), pass_on(node, leader, stream, request).await);
@@ -98,7 +99,7 @@ async fn pass_on(
     let answer = async {
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         node.tasks.spawn("relayed-request", async {
-            // The request fails, too.
+            // A connection error is reported through the request.
             let _ = connection.await;
         });
         sender.send_request(request).await
@@ -122,7 +123,7 @@ async fn pass_on(
     Problem::from(ProposeError::Unknown(reason)).into_response()
 }
 
-/// Makes a request of HTTP/1.1 out of one of any version.
+/// Converts a request of any HTTP version to HTTP/1.1.
 fn prepare(request: &mut Request) {
     let uri = std::mem::take(request.uri_mut());
     let host = uri

@@ -1,4 +1,4 @@
-//! `/leases`: keys that are deleted when nobody renews their lease in time.
+//! `/leases`: a lease deletes its keys unless it is renewed in time.
 
 use axum::Json;
 use axum::extract::Path;
@@ -16,15 +16,15 @@ use crate::kv;
 use crate::machines::Consistency;
 use crate::request::Problem;
 
-/// Leases in a list with details, each of which is a call into the module: without a limit of the client's, and at most.
+/// The default and the maximum number of leases in a list with details. Each costs one call into the module.
 const DETAILS: usize = 100;
 const MAX_DETAILS: usize = 1_000;
 
-/// A lease. The id is text, because the numbers of JavaScript have 53 bits.
+/// A lease. The id is a string, because JavaScript numbers have only 53 bits.
 #[derive(Debug, Serialize)]
 pub(super) struct Lease {
     id: String,
-    /// Seconds until it ends.
+    /// Seconds until the lease expires.
     ttl: i64,
 }
 
@@ -47,7 +47,7 @@ pub(super) async fn grant(
     Ok(Json(Lease { id, ttl }))
 }
 
-/// Renews a lease. With a TTL, creates it if there is none.
+/// Renews a lease. If a TTL is given, creates the lease if it does not exist.
 pub(super) async fn keep_alive(
     api: Api,
     Path(id): Path<String>,
@@ -123,7 +123,7 @@ pub(super) async fn list(api: Api, parameters: Parameters) -> Result<Response, P
         parameters.flag("details")?,
     );
     let (_, mut ids) = api.kv.leases(Consistency::Linearizable).await?;
-    // The store lists them by their end, which each renewal changes. Pages need an order that stays.
+    // The store lists leases by expiry time, which each renewal changes. Paging needs a stable order.
     if has_details || after.is_some() || limit.is_some() {
         ids.sort_unstable();
     }
@@ -138,7 +138,7 @@ pub(super) async fn list(api: Api, parameters: Parameters) -> Result<Response, P
     for id in ids.by_ref() {
         let request = LeaseTimeToLiveRequest { id, keys: true };
         let (_, lease) = api.kv.lease(request, Consistency::Stale).await?;
-        // It may have ended meanwhile.
+        // Skip a lease that has expired since it was listed.
         items.extend((lease.ttl >= 0).then(|| Summary {
             id: id.to_string(),
             ttl: lease.ttl,

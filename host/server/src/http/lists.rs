@@ -1,4 +1,4 @@
-//! `GET /keys`: ranges of keys, of one revision and in bounded memory. Also leads to its other forms.
+//! `GET /keys`: lists a range of keys at one revision, in bounded memory. Also dispatches to watch, search and count.
 
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
@@ -42,7 +42,7 @@ pub(super) async fn list(
     if let Some(form) = browse::Form::of(&parameters)? {
         return browse::answer(&api, form, &range, values, parameters.consistency()?).await;
     }
-    // Before the answer begins, so that a failure still has a status.
+    // Read the first page before responding, so that a failure can still set the HTTP status.
     let first = api.kv.list(&range, parameters.consistency()?).await?;
     let accept = headers.get(header::ACCEPT);
     let wants_lines = accept.is_some_and(|accept| accept.as_bytes() == NDJSON.as_bytes());
@@ -53,7 +53,7 @@ pub(super) async fn list(
     })
 }
 
-/// The key or the prefix that a request is about, and whether it is a key.
+/// The key or prefix that a request selects, and whether it is a single key.
 fn subject(parameters: &Parameters) -> Result<(Vec<u8>, bool), Problem> {
     let Some(key) = parameters.bytes("key") else {
         return Ok((parameters.bytes("prefix").unwrap_or_default(), false));
@@ -80,7 +80,7 @@ pub(super) fn range(parameters: &Parameters) -> Result<Range, Problem> {
     })
 }
 
-/// All pages of a range, from the first on.
+/// Streams all pages of a range, starting with `first`.
 fn pages(api: Api, first: Page) -> impl Stream<Item = Result<Page, kv::Error>> {
     enum Next {
         Read(Page),
@@ -90,7 +90,7 @@ fn pages(api: Api, first: Page) -> impl Stream<Item = Result<Page, kv::Error>> {
         let page = match next {
             None => return Ok(None),
             Some(Next::Read(page)) => page,
-            // This node has the revision of the first page, and its state never goes back.
+            // A stale read is enough: this node has already applied the revision of the first page.
             Some(Next::Unread(range)) => api.kv.list(&range, Consistency::Stale).await?,
         };
         let next = page.next.clone().map(Next::Unread);
@@ -115,7 +115,7 @@ fn names(api: Api, first: Page) -> Response {
     (content_type, Body::from_stream(items.chain(closing))).into_response()
 }
 
-/// The names of a page as items of a JSON array, without its brackets. Those that are not UTF-8 are objects.
+/// The keys of a page as JSON array items, without the brackets. A key that is not UTF-8 becomes an object.
 fn json_items(page: &Page) -> String {
     let names = page.kvs.iter().map(|kv| match Key::from(&kv.key[..]) {
         Key::Text(text) => serde_json::Value::from(text),
@@ -125,7 +125,7 @@ fn json_items(page: &Page) -> String {
     array[1..array.len() - 1].to_owned()
 }
 
-/// Keys and values as one JSON object per line. The last line tells that nothing is missing.
+/// Keys and values as one JSON object per line. The last line marks the response as complete.
 fn lines(api: Api, first: Page, values: Values) -> Response {
     #[derive(Serialize)]
     struct End {

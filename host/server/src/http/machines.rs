@@ -1,4 +1,4 @@
-//! `/machines`: several state machines over one log. `main` is the one that `/fsm/...` means.
+//! `/machines`: lists, adds and removes machines. The routes under `/fsm` refer to the machine `main`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use super::modules::find_module;
 use super::parameters::Parameters;
 use crate::request::{Action, Problem, Remedy};
 
-/// How long a description of state machines waits for them to catch up.
+/// How long a status request waits for machines to catch up with the log.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);
 
-/// The state machine that the path of a request names, or else the main one.
+/// The machine named in the request's path, or `main` if the path names none.
 pub(super) struct Target(pub(super) Arc<MachineHandle>);
 
 impl FromRequestParts<Api> for Target {
@@ -34,7 +34,7 @@ impl FromRequestParts<Api> for Target {
     }
 }
 
-/// The part `{id}` of the path of a request, whatever else is in it.
+/// The path parameter `{id}`, on routes with or without other path parameters.
 pub(super) struct Id(pub(super) String);
 
 impl FromRequestParts<Api> for Id {
@@ -46,7 +46,7 @@ impl FromRequestParts<Api> for Id {
     }
 }
 
-/// The part `{name}` of the path of a request.
+/// The path parameter `{name}`.
 pub(super) struct Name(pub(super) String);
 
 impl FromRequestParts<Api> for Name {
@@ -78,7 +78,7 @@ async fn find(api: &Api, name: &str) -> Result<Arc<MachineHandle>, Problem> {
     if let Some(machine) = api.consensus.machine(&parsed) {
         return Ok(machine);
     }
-    // It may have been added on another node just now.
+    // The machine may have just been added through another node.
     api.consensus.catch_up().await?;
     api.consensus.machine(&parsed).ok_or_else(|| {
         let reason = format!("there is no state machine `{name}`");
@@ -89,11 +89,11 @@ async fn find(api: &Api, name: &str) -> Result<Arc<MachineHandle>, Problem> {
     })
 }
 
-/// A state machine in the list of all.
+/// One element of `GET /machines`.
 #[derive(Serialize)]
 pub(super) struct Listed {
     machine: String,
-    /// The log index at which it was added, 0 for the main one.
+    /// The log index at which the machine was added. 0 for `main`.
     since: LogIndex,
     /// The active module. `None` until one is activated.
     module: Option<ModuleId>,
@@ -101,14 +101,14 @@ pub(super) struct Listed {
     version: Option<String>,
     memory_bytes: u64,
     memory_limit_bytes: u64,
-    /// Of a stored machine.
+    /// Only for a stored machine.
     #[serde(skip_serializing_if = "Option::is_none")]
     map: Option<MapStatus>,
-    /// Whether it restores its state on this node, so that the other fields may be out of date.
+    /// Whether the machine is still restoring its state on this node. If so, the other fields may be out of date.
     loading: bool,
-    /// What is wrong although it serves requests.
+    /// Problems that do not stop the machine from serving requests.
     warnings: Vec<String>,
-    /// Why this node cannot use its state, if that is so.
+    /// The reason, if the machine's state is quarantined on this node.
     quarantine: Option<String>,
 }
 
@@ -137,7 +137,7 @@ impl From<&MachineHandle> for Listed {
 pub(super) async fn list(api: Api) -> Result<Json<Vec<Listed>>, Problem> {
     api.consensus.catch_up().await?;
     let all = api.consensus.machines();
-    // So that the list has an activation that was just acknowledged. A slow machine must not hide the others.
+    // Wait so that the list includes a just-acknowledged activation, but not so long that one slow machine blocks it.
     let index = api.consensus.node.machines.dispatched().unwrap_or_default();
     let _ = tokio::time::timeout(PATIENCE, api.consensus.node.machines.wait_applied(index)).await;
     Ok(Json(
@@ -145,7 +145,7 @@ pub(super) async fn list(api: Api) -> Result<Json<Vec<Listed>>, Problem> {
     ))
 }
 
-/// Adds a machine and activates its module. Can be repeated.
+/// Adds a machine and activates its module. Idempotent.
 pub(super) async fn add(
     api: Api,
     Path(name): Path<String>,

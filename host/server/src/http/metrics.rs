@@ -11,10 +11,10 @@ use crate::access::open_warning;
 use crate::request::Problem;
 use rkv_metrics::{Page, write_process};
 
-/// Scrapes at once.
+/// The maximum number of concurrent scrapes.
 pub(super) const MAX_SCRAPES: usize = 1;
 
-/// How long a scrape waits for another one: two servers may scrape at the same moments.
+/// How long a scrape waits for another one to finish. Two Prometheus servers may scrape at the same time.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn scrape(api: Api) -> Result<Response, Problem> {
@@ -23,7 +23,7 @@ pub(super) async fn scrape(api: Api) -> Result<Response, Problem> {
     let permit = permit.ok().and_then(Result::ok).ok_or_else(|| {
         Problem::overloaded("other scrapes of this node are under way", MAX_SCRAPES)
     })?;
-    // Reads folders.
+    // Collecting the metrics reads directories, which blocks.
     let written = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         write(&api)

@@ -62,7 +62,7 @@ use rkv_net::tls::Certificate;
 use rkv_raft::Consensus;
 use rkv_types::config::RequestLimits;
 
-/// What a handler needs, for the caller of its request.
+/// The context of a handler: the node's services, bound to the caller of the request.
 #[derive(Debug, Clone)]
 pub(crate) struct Api {
     kv: kv::Service,
@@ -99,7 +99,7 @@ pub(crate) struct Shared {
     bodies: Arc<BodyReader>,
     listeners: Listeners,
     metrics: HttpMetrics,
-    /// A permit for each scrape at once.
+    /// Limits concurrent scrapes of `/metrics`.
     scrapes: Arc<Semaphore>,
     streams: Streams,
     consensus: Arc<Consensus>,
@@ -107,9 +107,9 @@ pub(crate) struct Shared {
     certificate: Option<Arc<Certificate>>,
     audit: Option<Arc<Audit>>,
     report: admin::Report,
-    /// `None` if it is turned off.
+    /// The console's files. `None` if the console is turned off.
     console: Option<Files>,
-    /// The description of the API, made at the first request for it.
+    /// The OpenAPI document, built on first use.
     description: OnceLock<Bytes>,
     schemas: tables::Schemas,
 }

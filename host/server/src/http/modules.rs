@@ -1,4 +1,4 @@
-//! `/fsm` and `/fsm/modules`: the state machine, and the modules that could take its place.
+//! `/fsm/modules`, and the routes that show a machine's modules and log or run a dry run.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,16 +23,16 @@ use rkv_types::{Description, Limits, LogIndex, MachineName, ModuleId, NodeId};
 
 const WASM: &str = "application/wasm";
 
-/// The number of digits with which a module can be named, if not by all 64.
+/// The allowed lengths of an abbreviated module id, in hex digits.
 const SHORT_IDS: Range<usize> = 6..64;
 
-/// Commands that a dry run replays unless the client wants another number.
+/// The default number of commands that a dry run replays.
 const REPLAYED_COMMANDS: u32 = 1_000;
 
-/// The most that it replays.
+/// The maximum number of commands that a dry run replays.
 pub(super) const MAX_REPLAYED_COMMANDS: u32 = 100_000;
 
-/// A state machine of the cluster, past or present.
+/// A module that is or was active in a machine.
 #[derive(Serialize)]
 struct ActiveView {
     module: ModuleId,
@@ -42,16 +42,17 @@ struct ActiveView {
     description: Description,
 }
 
-/// The state that a rollback with `state=previous` returns to.
+/// The rollback state, which a rollback with `state=previous` restores.
 #[derive(Serialize)]
 struct PreviousView {
     module: ModuleId,
     until: LogIndex,
     bytes: u64,
     commands_since: u64,
-    /// Whether it has writes that the present state lacks. The next activation drops it.
+    /// Whether the rollback state has writes that the current state lacks. The next activation discards it.
     last_copy: bool,
-    /// Whether the map has it, as the old values of changed keys. Then it ends by itself, after a day, at 256 MiB or at a million keys.
+    /// Whether the rollback state is kept in the map, as the old values of changed keys. It is then discarded after a
+    /// day, at 256 MiB, or at a million keys.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     expires: bool,
 }
@@ -62,14 +63,14 @@ struct NodeView {
     reachable: bool,
     ready: Vec<ModuleId>,
     compiling: Vec<ModuleId>,
-    /// The modules that it could not compile, with the reason.
+    /// The modules that the node could not compile, with the reason.
     failed: BTreeMap<ModuleId, String>,
     memory_bytes: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     map: Option<MapStatus>,
     traps: u64,
     quarantine: Option<String>,
-    /// What is wrong although the node serves requests.
+    /// Problems that do not stop the node from serving requests.
     warnings: Vec<String>,
 }
 
@@ -102,7 +103,7 @@ impl From<&ActiveModule> for ActiveView {
 }
 
 impl NodeView {
-    /// A node with its part of a state machine.
+    /// The status of `machine` on one node.
     fn new(node: &ClusterStatus, machine: &MachineName) -> Self {
         let stats = node.stats.as_ref();
         let fsm = stats.and_then(|stats| stats.machine(machine)).cloned();
@@ -124,7 +125,7 @@ impl NodeView {
 
 pub(super) async fn overview(api: Api, Target(machine): Target) -> Result<Json<Overview>, Problem> {
     machine.wait_loaded().await?;
-    // So that it has an activation that was just acknowledged. It must also answer without a leader.
+    // Catch up to include a just-acknowledged activation. Ignore failure: this route must work without a leader.
     let _ = tokio::time::timeout(PATIENCE, machine.reads.catch_up()).await;
     let nodes = api.admin.cluster().await?;
     let fsm = &machine.fsm;
@@ -216,7 +217,7 @@ async fn distribute(api: &Api, bytes: Bytes) -> Result<(StatusCode, Json<ModuleI
     Ok((status, Json(info)))
 }
 
-/// Wraps a core module, which is what cargo builds. Anything else is for the engine to judge.
+/// Converts a core module, which is what cargo builds, to a component. Other input is left for the engine to validate.
 async fn component_of(bytes: Bytes) -> Result<Bytes, ModuleCallError> {
     if !rkv_guest_build::is_core_module(&bytes) {
         return Ok(bytes);
@@ -230,7 +231,7 @@ async fn component_of(bytes: Bytes) -> Result<Bytes, ModuleCallError> {
     })
 }
 
-/// The module itself if the client accepts nothing else, or else what is known of it.
+/// Returns the module's bytes for `Accept: application/wasm`, and otherwise its description.
 pub(super) async fn inspect(
     api: Api,
     Path(id): Path<String>,
@@ -283,17 +284,17 @@ pub(super) async fn drop_previous(Target(machine): Target) -> Result<(), Problem
     Ok(machine.modules.drop_previous().await?)
 }
 
-/// As [`find_module`], for a node that may not have applied the upload yet.
+/// Like [`find_module`], but catches up with the log if this node does not know the module yet.
 async fn find_uploaded(api: &Api, text: &str) -> Result<ModuleId, Problem> {
     let is_known = |module| api.consensus.main.modules.find(module).is_ok();
     if !find_module(api, text).is_ok_and(is_known) {
-        // Without a leader, it answers with what it knows.
+        // Without a leader, fall back to the local state.
         let _ = api.consensus.catch_up().await;
     }
     find_module(api, text)
 }
 
-/// The module with this id, or the only one whose id begins like this.
+/// Resolves a full module id, or a prefix that matches exactly one module.
 pub(super) fn find_module(api: &Api, text: &str) -> Result<ModuleId, Problem> {
     let is_hex = text.bytes().all(|byte| byte.is_ascii_hexdigit());
     if !is_hex || !SHORT_IDS.contains(&text.len()) {

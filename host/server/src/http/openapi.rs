@@ -87,7 +87,7 @@ fn names(path: &str) -> impl Iterator<Item = &str> {
     parts.filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
 }
 
-/// The path of a route, or that by which the main state machine does the same.
+/// The route's path, with `/machines/{machine}/` replaced by `/fsm/`, so that both forms match the same patterns.
 fn main_path(route: &Route) -> Cow<'static, str> {
     match route.path.strip_prefix("/machines/{machine}/") {
         Some(rest) => format!("/fsm/{rest}").into(),
@@ -136,7 +136,7 @@ fn schema(route: &Route, name: &str) -> Value {
     }
 }
 
-/// The types of a request's body, if it has one.
+/// The media types of a request body, if the route takes one.
 fn body(route: &Route) -> Option<Value> {
     let bytes = || Some(json!({ "application/octet-stream": {} }));
     let is_write = [Method::POST, Method::PUT].contains(&route.method);
@@ -173,7 +173,7 @@ fn body(route: &Route) -> Option<Value> {
     }
 }
 
-/// The types of an answer's body.
+/// The media types of a successful response.
 fn answers(route: &Route) -> Value {
     let is_read = route.method == Method::GET;
     match &*main_path(route) {

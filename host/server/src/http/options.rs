@@ -1,4 +1,4 @@
-//! How a write is to be carried out, from the headers of its request.
+//! Extracts the options of a write from the request headers.
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -14,18 +14,18 @@ const PREFER: HeaderName = HeaderName::from_static("prefer");
 /// The longest idempotency key in bytes.
 const MAX_KEY_BYTES: usize = 255;
 
-/// The command of a request, still without its content. A follower sends it to the leader.
+/// The options of a command, without its payload yet. A follower forwards the command to the leader.
 pub(super) struct Forwarded(pub(super) ClientCommand);
 
-/// The same for a request that a follower redirects, unless the client asks for forwarding.
+/// Like [`Forwarded`], but a follower redirects the client unless it asks for forwarding.
 pub(super) struct Redirected {
     command: ClientCommand,
     must_lead: bool,
 }
 
 impl Redirected {
-    /// Fails on a follower that is to redirect the client. Called after the body was read, because a client may not expect
-    /// an answer before that.
+    /// Fails on a follower that should redirect the client. Call this after reading the body, because some clients
+    /// cannot handle an earlier response.
     pub(super) fn command(self, api: &Api) -> Result<ClientCommand, ProposeError> {
         if self.must_lead {
             api.consensus.node.expect_leader()?;
@@ -57,7 +57,7 @@ impl<S: Sync> FromRequestParts<S> for Forwarded {
     }
 }
 
-/// The key, with or without the quotes of a structured field.
+/// The `Idempotency-Key` header, which may be quoted as a structured field.
 fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let Some(value) = headers.get(IDEMPOTENCY_KEY) else {
         return Ok(None);

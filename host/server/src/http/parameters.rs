@@ -1,4 +1,4 @@
-//! Query parameters, as the handlers read them.
+//! Parses query parameters.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl Parameters {
         Self(query.unwrap_or_default().to_owned())
     }
 
-    /// All values of a parameter, as a form encodes them: `%xx`, and `+` for a space. Need not be UTF-8.
+    /// All values of a parameter, form-decoded (`%xx`, and `+` for a space). They need not be UTF-8.
     fn values(&self, name: &str) -> impl DoubleEndedIterator<Item = Vec<u8>> {
         let values = pairs(&self.0).filter(move |pair| pair.0 == name);
         values.map(|(_, value)| percent_decode_str(&value.replace('+', " ")).collect())
@@ -50,7 +50,7 @@ impl Parameters {
         self.values(name).map(|value| text(name, value)).collect()
     }
 
-    /// A whole number, also as JavaScript and shells have it.
+    /// A signed 64-bit integer.
     pub(super) fn number(&self, name: &str) -> Result<Option<i64>, Problem> {
         let Some(text) = self.text(name)? else {
             return Ok(None);
@@ -106,7 +106,7 @@ impl Parameters {
         }
     }
 
-    /// A number of entries.
+    /// The parameter `limit`, a positive number of entries.
     pub(super) fn limit(&self) -> Result<Option<u32>, Problem> {
         let Some(text) = self.text("limit")? else {
             return Ok(None);
@@ -119,7 +119,7 @@ impl Parameters {
         }
     }
 
-    /// What `values=` and `preview=` ask for.
+    /// How much of each value to return, according to `values=` and `preview=`.
     pub(super) fn values_or(&self, default: Values) -> Result<Values, Problem> {
         let wanted = self
             .bytes("values")
@@ -139,7 +139,7 @@ impl Parameters {
         }
     }
 
-    /// Fails if the request has one of these parameters beside `chosen`, with which they have no meaning.
+    /// Fails if the request has any of `names`, which cannot be combined with `chosen`.
     pub(super) fn exclude(&self, names: &[&str], chosen: &str) -> Result<(), Problem> {
         match names.iter().find(|name| self.bytes(name).is_some()) {
             Some(name) => Err(Problem::bad_request(format!(
@@ -178,7 +178,7 @@ pub(super) fn whole_seconds(duration: Duration) -> i64 {
     i64::try_from(rounded).unwrap_or(i64::MAX)
 }
 
-/// The names and values of a query, as they are encoded.
+/// The names and values in a query string, still percent-encoded.
 pub(super) fn pairs(query: &str) -> impl DoubleEndedIterator<Item = (&str, &str)> {
     let pairs = query.split('&').filter(|pair| !pair.is_empty());
     pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))

@@ -1,6 +1,6 @@
-//! What is known of a route beside its handler.
+//! The metadata of a route, and the checks based on it.
 //!
-//! Unknown parameters and preconditions are refused: to ignore `If-None-Match: *`, for example, would tell two clients
+//! Unknown parameters and preconditions are refused. Ignoring `If-None-Match: *`, for example, would tell two clients
 //! that each of them created the same key.
 
 use axum::extract::Request;
@@ -13,8 +13,7 @@ use crate::request::Problem;
 /// Names of query parameters.
 pub(super) type Names = &'static [&'static str];
 
-/// Preconditions that change the answer to a read. The others only save the transfer of a value that the
-/// client has, and may be ignored.
+/// Preconditions that change the result of a read. The others only avoid resending a cached value, and can be ignored.
 const OF_READS: [HeaderName; 2] = [header::IF_MATCH, header::IF_UNMODIFIED_SINCE];
 
 /// Preconditions of writes.
@@ -25,21 +24,22 @@ const OF_WRITES: [HeaderName; 4] = [
     header::IF_UNMODIFIED_SINCE,
 ];
 
-/// A method of a path.
+/// A method and a path.
 #[derive(Debug)]
 pub(super) struct Route {
     pub(super) method: Method,
     pub(super) path: &'static str,
-    /// One line for the description of the API.
+    /// The summary in the OpenAPI document.
     pub(super) summary: &'static str,
     pub(super) parameters: Names,
-    /// What its callers need, while authentication is on.
+    /// The right that a caller needs while authentication is on.
     pub(super) needs: Needs,
     /// Whether its handler checks `If-Match` and `If-None-Match`.
     pub(super) is_conditional: bool,
-    /// Whether only the leader can carry it out. Other nodes pass such requests on.
+    /// Whether only the leader can handle the route. Followers forward the request.
     pub(super) is_by_leader: bool,
-    /// Whether it answers with what this node knows of its cluster, even without a leader. A removed node refuses it.
+    /// Whether the route responds from this node's view of the cluster, even without a leader. A removed node refuses
+    /// it.
     pub(super) is_by_member: bool,
 }
 
@@ -69,13 +69,13 @@ impl Route {
         self
     }
 
-    /// Only the leader can carry it out.
+    /// Only the leader can handle the route.
     pub(super) fn by_leader(mut self) -> Self {
         self.is_by_leader = true;
         self
     }
 
-    /// A node that was removed refuses it.
+    /// A removed node refuses the route.
     pub(super) fn by_member(mut self) -> Self {
         self.is_by_member = true;
         self
@@ -122,7 +122,7 @@ impl RouteTable {
         self.0.push(route);
     }
 
-    /// The route of a request. `None` if there is none: the router refuses the request then.
+    /// Finds the route of a request. If there is none, the router responds with 404 or 405.
     pub(super) fn find(&self, path: &str, method: &Method) -> Option<&Route> {
         let method = match *method {
             Method::HEAD => &Method::GET,

@@ -1,4 +1,4 @@
-//! Every route, with the query parameters that it takes.
+//! Every REST route. To add one, add a line to [`routes()`] and to `tests/api/routes.txt`.
 
 use axum::Router;
 use axum::body::Body;
@@ -18,21 +18,21 @@ use crate::access::Needs;
 use crate::request::{Problem, body, wrong_method};
 use rkv_auth::Right;
 
-/// Routes whose last part may have slashes, as they are documented and for the router. Proxies decode `%2F`, or refuse
-/// it.
+/// Routes whose last parameter may contain slashes: the documented path, and the router's wildcard path. Clients cannot
+/// rely on `%2F`, because proxies decode or reject it.
 const SLASHED: [(&str, &str); 3] = [
     ("/console/{file}", "/console/{*file}"),
     ("/keys/{key}", "/keys/{*key}"),
     ("/key/{key}", "/key/{*key}"),
 ];
 
-/// A route of the router as it is documented, counted and checked.
+/// Converts a router path to the documented path, which the route table and the metrics use.
 pub(super) fn documented(path: &str) -> &str {
     let route = SLASHED.iter().find(|(_, slashed)| *slashed == path);
     route.map_or(path, |(documented, _)| documented)
 }
 
-/// The router and the table of its routes, which grow together.
+/// Builds the router and the route table together.
 #[derive(Default)]
 struct Routes {
     router: Router<Api>,
@@ -53,15 +53,15 @@ impl Routes {
 }
 
 const NOTHING: Needs = Needs::Nothing;
-/// The services of the store and of the module look into the request.
+/// Any user. `kv` or `machines` then checks the rights that depend on the content of the request.
 const KEYS: Needs = Needs::Keys;
 const USER: Needs = Needs::User;
 const MEMBERS: Needs = Needs::Right(Right::Members);
 const MODULES: Needs = Needs::Right(Right::Modules);
 const ROOT: Needs = Needs::Root;
 
-/// A line is a method, a path, the right that it needs, its query parameters, the handler with what is special about the route, and a summary.
-/// `GET` serves `HEAD` too.
+/// Each line is `METHOD "path" RIGHT, query parameters => handler, options: "summary";`. The options are methods of
+/// [`Route`], such as `by_leader`. `GET` also serves `HEAD`.
 macro_rules! routes {
     ($($method:ident $path:literal $needs:ident, $parameters:expr => $handler:path $(, $special:ident)*: $summary:literal;)+) => {
         Routes::default()$(.on(

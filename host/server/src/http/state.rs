@@ -14,7 +14,7 @@ use crate::request::Problem;
 
 pub(super) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// The pairs of a page unless the client wants another number, and the most that it gets.
+/// The default and the maximum number of pairs in a page.
 const DEFAULT_PAIRS: u32 = 100;
 const MAX_PAIRS: u32 = 10_000;
 
@@ -24,7 +24,7 @@ struct Pair<'a> {
     key: Key<'a>,
     #[serde(flatten)]
     value: Option<Value<'a>>,
-    /// The bytes of the whole value.
+    /// The size of the whole value in bytes.
     size: usize,
 }
 
@@ -39,7 +39,7 @@ pub(super) fn page_size(parameters: &Parameters) -> Result<usize, Problem> {
     Ok(parameters.limit()?.unwrap_or(DEFAULT_PAIRS).min(MAX_PAIRS) as usize)
 }
 
-/// Waits until this node's state is as new as the client wants.
+/// Waits until the machine is loaded and, for a linearizable read, has caught up with the log.
 pub(super) async fn catch_up(
     machine: &MachineHandle,
     parameters: &Parameters,
@@ -52,7 +52,7 @@ pub(super) async fn catch_up(
     Ok(())
 }
 
-/// Some pairs with a prefix, and whether there are more.
+/// Up to `most` pairs with a prefix, and whether more follow.
 pub(super) async fn pairs(
     machine: &MachineHandle,
     prefix: &[u8],

@@ -12,7 +12,7 @@ use super::parameters::Parameters;
 use crate::request::Problem;
 use rkv_raft::{Check, ClusterStatus, ServerStatus};
 
-/// Answers in etcd's form if the request has etcd's parameters, as probes of kubeadm have, or asks for JSON.
+/// Responds in etcd's format if the request asks for JSON or has etcd's parameters, as kubeadm's probes do.
 pub(super) async fn health(
     api: Api,
     parameters: Parameters,

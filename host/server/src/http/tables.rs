@@ -1,4 +1,4 @@
-//! The routes of a state machine with tables: one for each command and query, its schema, and its rows.
+//! The routes of a service: its commands, queries, schema and rows.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -105,7 +105,7 @@ async fn message(
     arguments: &[u8],
 ) -> Result<Bytes, Problem> {
     if !(schema_of(api, machine).await).is_ok_and(|it| it.has(kind, name)) {
-        // Its module may have been activated on another node just now.
+        // A new module may have just been activated through another node.
         let caught_up = machine.reads.catch_up().await;
         caught_up.map_err(|error| Problem::from(error).not_applied())?;
         let schema = schema_of(api, machine)
@@ -159,7 +159,7 @@ pub(super) async fn query(
     Ok((JSON, grant.query(query, consistency).await?).into_response())
 }
 
-/// The schema, for a caller that may use any of its functions.
+/// The schema, if the caller may use at least one of the service's functions.
 async fn described(
     api: &Api,
     machine: &Arc<MachineHandle>,

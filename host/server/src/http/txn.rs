@@ -1,4 +1,4 @@
-//! `/txn`: compares, and then does one list of operations or the other.
+//! `/txn`: evaluates comparisons, then runs either the `then` or the `else` operations.
 
 use std::time::Duration;
 
@@ -134,7 +134,7 @@ struct AddTo {
     by: i64,
 }
 
-/// The first key and the end of the range, as etcd has them: one key, or all with a prefix.
+/// Converts a key or a prefix to a range in etcd's notation.
 fn range(
     key: Option<String>,
     key_base64: Option<String>,
@@ -188,7 +188,7 @@ impl TryFrom<Txn> for TxnRequest {
 }
 
 impl Condition {
-    /// What the key has and what it is compared with. There must be one of them.
+    /// The field of the key to compare, and the operand. The comparison must name exactly one field.
     fn target(&self) -> Result<(CompareTarget, Operand), Problem> {
         let mut targets = Vec::new();
         let mut add = |target, operand: Option<Operand>| {
@@ -337,7 +337,7 @@ impl TryFrom<Put> for PutRequest {
 #[derive(Debug, Serialize)]
 struct TxnResult<'a> {
     succeeded: bool,
-    /// The revision of the store after it. Missing in nested transactions.
+    /// The store's revision after the transaction. Omitted in nested transactions.
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<i64>,
     /// One for each operation that was done.

@@ -1,4 +1,4 @@
-//! `/login`, `/auth`, `/users`, `/roles` and `/tokens`. Passwords are bodies: URLs end up in logs.
+//! `/login`, `/auth`, `/users`, `/roles` and `/tokens`. Passwords are sent in the body, because URLs end up in logs.
 
 use axum::Json;
 use axum::body::Body;
@@ -20,14 +20,14 @@ use crate::request::Problem;
 /// The longest password in bytes.
 const MAX_PASSWORD_BYTES: usize = 1 << 10;
 
-/// The rights of roles, as they are written.
+/// The names of the rights in the API.
 pub(super) const RIGHTS: [(&str, Right); 3] = [
     ("call", Right::Call),
     ("members", Right::Members),
     ("modules", Right::Modules),
 ];
 
-/// The kinds of access to keys, as they are written.
+/// The names of the kinds of key access in the API, indexed by `Permission::kind`.
 const ACCESS: [&str; 3] = ["read", "write", "readwrite"];
 
 #[derive(Deserialize)]
@@ -40,7 +40,7 @@ struct Login {
 #[derive(Serialize)]
 pub(super) struct NewToken {
     token: String,
-    /// Seconds. `None` for a token that does not end.
+    /// In seconds. `None` for a token that never expires.
     expires_in: Option<u64>,
 }
 
@@ -69,7 +69,7 @@ pub(super) async fn log_in(
 pub(super) struct Status {
     enabled: bool,
     revision: u64,
-    /// Whether it cannot be turned off.
+    /// Whether authentication can never be turned off.
     permanent: bool,
 }
 
@@ -112,13 +112,13 @@ pub(super) async fn list(api: Api) -> Json<Vec<User>> {
     Json(auth.users.iter().map(user).collect())
 }
 
-/// The hash of the password in a body. Without one, the user has none.
+/// Hashes the password in the body. An empty body means that the user has no password.
 async fn password(api: &Api, body: Body) -> Result<Option<String>, Problem> {
     let body = api.bodies.read(body, "the password", MAX_PASSWORD_BYTES);
     let body = body.await?;
     let text = String::from_utf8(body.bytes.to_vec());
     let text = text.map_err(|_| Problem::bad_request("a password is UTF-8"))?;
-    // As `echo` and editors end a line.
+    // Strip the newline that `echo` and editors append.
     match text.trim_end_matches(['\r', '\n']) {
         "" => Ok(None),
         text => Ok(Some(api.access.hash(text.to_owned()).await?)),
@@ -177,7 +177,7 @@ pub(super) struct Role {
     name: String,
     keys: Vec<Range>,
     rights: Vec<&'static str>,
-    /// The state machines that it may call without the right `call`.
+    /// The machines that the role may call without the right `call`.
     machines: Vec<String>,
     /// Single commands and queries, as `machine/name`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -188,7 +188,7 @@ pub(super) struct Role {
 struct Range {
     access: &'static str,
     key: String,
-    /// As etcd writes it: empty for one key.
+    /// In etcd's notation: empty for a single key.
     range_end: String,
 }
 
@@ -350,9 +350,9 @@ pub(super) async fn forbid(
 #[derive(Serialize)]
 pub(super) struct TokenView {
     user: String,
-    /// Empty for one from a login.
+    /// Empty for a login token.
     name: String,
-    /// Seconds. `None` for a token that does not end.
+    /// In seconds. `None` for a token that never expires.
     expires_in: Option<u64>,
 }
 
@@ -371,7 +371,7 @@ pub(super) async fn tokens(api: Api) -> Json<Vec<TokenView>> {
     Json(shown.map(view).collect())
 }
 
-/// The user and the name of a token that the caller may make and end.
+/// The user and name of a token, from the parameters. Fails unless the caller may manage that user's tokens.
 fn named(api: &Api, auth: &Auth, parameters: &Parameters) -> Result<(String, String), Problem> {
     match (parameters.text("user")?, parameters.text("name")?) {
         (Some(user), Some(name)) if !name.is_empty() => {

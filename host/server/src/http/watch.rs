@@ -18,7 +18,7 @@ use crate::kv::{self, Range, Revision, Watch};
 use crate::machines::Consistency;
 use crate::request::Problem;
 
-/// The longest silence of a stream. Proxies close connections that are silent for a minute.
+/// The maximum idle time of a stream. Proxies close connections that are idle for a minute.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// Parameters of the same routes that have no meaning for a watch.
@@ -33,8 +33,8 @@ const OF_SINGLE_READS: Names = &[
     "count",
 ];
 
-/// The revision up to which the client knows all changes: `Last-Event-ID`, which a browser sends when it
-/// reconnects, or `?after=`. `None`: it wants the present state first.
+/// The revision up to which the client has seen all changes, from `Last-Event-ID` (sent by a reconnecting browser) or
+/// `?after=`. `None` if the client wants the current state first.
 pub(super) fn starting_point(
     parameters: &Parameters,
     headers: &HeaderMap,
@@ -71,7 +71,7 @@ pub(super) async fn stream(
         is_broken: false,
         api,
     };
-    // Before the answer begins, so that a failure still has a status.
+    // Do the first read before responding, so that a failure can still set the HTTP status.
     match after {
         Some(revision) => {
             feed.watch.seek(revision.saturating_add(1));
@@ -89,15 +89,15 @@ struct Feed {
     api: Api,
     watch: Watch,
     values: Values,
-    /// The part of the state that was not read yet.
+    /// The part of the initial state that has not been read yet.
     state: Option<Range>,
     ready: VecDeque<Event>,
-    /// Whether the stream ends after what is ready.
+    /// Whether the stream ends after the events in `ready`.
     is_broken: bool,
 }
 
 impl Feed {
-    /// Reads the first page of the state, from which on the changes follow.
+    /// Reads the first page of the initial state. The watch continues from that page's revision.
     async fn begin_with_state(&mut self, key: &[u8], is_prefix: bool) -> Result<(), kv::Error> {
         let range = match is_prefix {
             true => Range {
@@ -139,7 +139,7 @@ impl Feed {
         Ok(())
     }
 
-    /// `None`: this node cannot continue. The client resumes on another one.
+    /// The next event. `None` if this node cannot continue; the client then resumes on another node.
     async fn next(&mut self) -> Option<Result<Event, axum::Error>> {
         if let Some(event) = self.ready.pop_front() {
             return Some(Ok(event));
@@ -155,7 +155,7 @@ impl Feed {
             self.is_broken = true;
             return Some(Ok(failed(&error.to_string())));
         }
-        // Without data, the id is not an event: the client remembers it to resume from there.
+        // An id without data raises no event, but the client remembers it and resumes from there.
         let bookmark = || Event::default().id((self.watch.next_revision() - 1).to_string());
         Some(Ok(self.ready.pop_front().unwrap_or_else(bookmark)))
     }
@@ -187,6 +187,6 @@ fn change(changes: &Revision, values: Values) -> Event {
 }
 
 fn with_json(event: Event, data: &impl Serialize) -> Event {
-    // Strings and numbers: this cannot fail.
+    // Serializing strings and numbers cannot fail.
     event.data(serde_json::to_string(data).unwrap_or_default())
 }

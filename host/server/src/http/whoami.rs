@@ -1,4 +1,4 @@
-//! `/whoami`: the caller and all its rights, so that a program need not try them out.
+//! `/whoami`: the caller and all its rights, so that a program need not probe for them.
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -15,11 +15,11 @@ use crate::request::Problem;
 struct Me<'a> {
     /// `None` while authentication is off.
     user: Option<&'a str>,
-    /// Whether it may do everything.
+    /// Whether the caller has the role root.
     root: bool,
     roles: &'a [String],
     rights: Vec<&'static str>,
-    /// The state machines that it may call without the right `call`.
+    /// The machines that the caller may call without the right `call`.
     machines: Vec<&'a str>,
     /// Single commands and queries, as `machine/name`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -27,7 +27,7 @@ struct Me<'a> {
     keys: Vec<Range<'a>>,
 }
 
-/// Keys that may be read or written, as etcd writes a range.
+/// A permission for a key range, in etcd's notation.
 #[derive(Serialize)]
 struct Range<'a> {
     access: &'static str,

@@ -1,6 +1,8 @@
-//! Folders, searches and counts, for people who look around. The first two leave out what the caller may not read.
+//! Folder listings, searches and counts, for interactive browsing. Listings and searches skip keys that the caller may
+//! not read.
 //!
-//! They read the present state piece by piece. To read one revision, each piece would go through all changes since.
+//! They read the current state in pieces, so a result is not a consistent snapshot. Reading at one revision would make
+//! each piece scan all later changes.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,17 +14,17 @@ use tokio::time::Instant;
 
 use super::{Consistency, Error, Range, Service, limited};
 
-/// How long a request reads before it answers with what it has.
+/// How long a request reads before it returns a partial page.
 const TIME: Duration = Duration::from_secs(1);
 
-/// Entries in an answer: without a limit of the client's, and at most.
+/// The default and the maximum number of entries in a response.
 const ENTRIES: u32 = 1_000;
 const MAX_ENTRIES: u32 = 10_000;
 
-/// The bytes of keys and values after which an answer takes no more.
+/// A page ends once its keys and values reach this size.
 const ANSWER_BYTES: usize = 1 << 20;
 
-/// The most that one call into the module reads.
+/// Limits for a single call into the module.
 const PIECE_KEYS: usize = 2_000;
 const PIECE_BYTES: u64 = 256 << 10;
 const COUNTED_KEYS: i64 = 20_000;
@@ -42,21 +44,21 @@ pub(crate) struct Needle {
     pub(crate) within: Within,
 }
 
-/// A page of what was found.
+/// A page of results.
 #[derive(Debug, Default)]
 pub(crate) struct Browsed {
-    /// Everything is of this revision or a later one.
+    /// Every result is from this revision or a later one.
     pub(crate) revision: i64,
     pub(crate) kvs: Vec<KeyValue>,
-    /// Each with its delimiter at the end.
+    /// Each folder name ends with the delimiter.
     pub(crate) folders: Vec<Vec<u8>>,
-    /// Keys that were looked at.
+    /// The number of keys examined.
     pub(crate) scanned: u64,
-    /// The `after` of the next request, unless the range has ended.
+    /// The `after` for the next request. `None` at the end of the range.
     pub(crate) cursor: Option<Vec<u8>>,
 }
 
-/// The readable keys of a range that are left.
+/// The readable ranges that have not been scanned yet.
 struct Rest(VecDeque<(Vec<u8>, Vec<u8>)>);
 
 impl Rest {
@@ -73,7 +75,7 @@ impl Rest {
         Some(limited(query::Kind::Range(request), PIECE_BYTES))
     }
 
-    /// Leaves out the keys before `first`. As the end of a range, `\0` is behind all keys.
+    /// Skips the keys before `first`. As in the end of a range, `\0` means "after all keys".
     fn seek(&mut self, first: Vec<u8>) {
         let is_passed = |end: &[u8]| first == [0] || (end != [0] && end <= &first[..]);
         while self.0.pop_front_if(|(_, end)| is_passed(end)).is_some() {}
@@ -82,7 +84,7 @@ impl Rest {
         }
     }
 
-    /// Moves behind a piece, which was read from the first part.
+    /// Advances past a piece that was read from the first remaining range.
     fn pass(&mut self, piece: &RangeResponse) {
         match piece.kvs.last().filter(|_| piece.more) {
             Some(last) => self.seek([&last.key[..], &[0]].concat()),
@@ -91,7 +93,7 @@ impl Rest {
     }
 }
 
-/// An answer that is being filled.
+/// A page under construction, with its remaining budget.
 struct Filling {
     browsed: Browsed,
     entries_left: usize,
@@ -114,13 +116,14 @@ impl Filling {
         self.browsed.kvs.push(kv);
     }
 
-    /// Whether to answer now. Never before a cursor can tell the client how to go on.
+    /// Whether to return the page now. A timeout only counts once there is a cursor, so that every request makes
+    /// progress.
     fn is_due(&self) -> bool {
         self.is_full() || (self.browsed.cursor.is_some() && Instant::now() >= self.deadline)
     }
 }
 
-/// The folder that a key is in, below a prefix.
+/// The folder directly below `prefix` that contains the key, if any.
 fn folder_of<'a>(key: &'a [u8], prefix: &[u8], delimiter: &[u8]) -> Option<&'a [u8]> {
     let at = memmem::find(key.strip_prefix(prefix)?, delimiter)?;
     Some(&key[..prefix.len() + at + delimiter.len()])
@@ -139,7 +142,7 @@ impl Service {
         range: &Range,
         consistency: Consistency,
     ) -> Result<(Rest, Filling), Error> {
-        // Waits for earlier writes and changes of rights. The state of this node never goes back.
+        // Waits for earlier writes and changes of rights, so the following reads can be stale.
         let (revision, _) = self.status(consistency).await?;
         let whole = Range {
             after: None,
@@ -166,7 +169,8 @@ impl Service {
         Ok((rest, filling))
     }
 
-    /// The keys right below a prefix, and the folders of all others. A folder costs one seek, however many keys it has.
+    /// Lists the keys directly below a prefix, and groups deeper keys into folders. A folder costs one seek, however
+    /// many keys it has.
     pub(crate) async fn folder(
         &self,
         range: &Range,
@@ -178,13 +182,13 @@ impl Service {
         if let Some(folder) = range.after.as_deref().and_then(folder_of) {
             rest.seek(prefix_end(&folder));
         }
-        // Doubles while keys follow each other, so that no more is read in vain than is listed.
+        // The piece size doubles until a folder is found, so at most as many keys are wasted as are listed.
         let mut keys = 1;
         while let Some(query) = rest.request(keys, range.keys_only) {
             let piece = piece_of(self.ask(query, Consistency::Stale).await?)?;
             rest.pass(&piece);
             keys = (keys * 2).min(PIECE_KEYS);
-            // A query may run on this thread, which has other requests to serve.
+            // The query may have run on this thread, so let other requests run.
             tokio::task::yield_now().await;
             for kv in piece.kvs {
                 let folder = folder_of(&kv.key);
@@ -213,7 +217,7 @@ impl Service {
         })
     }
 
-    /// The keys of a range that contain some bytes, or whose values do.
+    /// Finds the keys in a range whose name or value contains the needle.
     pub(crate) async fn search(
         &self,
         range: &Range,
@@ -256,7 +260,8 @@ impl Service {
         })
     }
 
-    /// A revision, and the number of keys in a range. Those that are written after that revision may count or not.
+    /// Returns a revision and the number of keys in a range. Keys written after that revision may or may not be
+    /// counted.
     pub(crate) async fn count(
         &self,
         range: &Range,

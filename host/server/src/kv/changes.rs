@@ -1,4 +1,4 @@
-//! Watching keys, and the history behind that.
+//! Watches, and the store's history of changes.
 
 use std::time::Duration;
 
@@ -14,15 +14,15 @@ use tokio::time::Instant;
 use super::live::{Progress, READ_BYTES, Received, Revision, Subscriber};
 use super::{Consistency, Error, Service, limited};
 
-/// Reads the changes of a range of keys as they are made. A watch that is behind reads the history, page by page.
+/// Reads the changes to a key range as they happen. A watch that is behind reads the history page by page.
 #[derive(Debug)]
 pub(crate) struct Watch {
     range: KeyRange,
     request: Changes,
-    /// Once the watch has caught up.
+    /// Set once the watch has caught up.
     subscriber: Option<Subscriber>,
     progress: Progress,
-    /// The revision of users and roles at which the caller had the right to read the range.
+    /// The auth revision at which the caller was last allowed to read the range.
     auth_revision: u64,
     _permit: OwnedSemaphorePermit,
 }
@@ -40,7 +40,7 @@ impl Watch {
         self.follow(None);
     }
 
-    /// Tells how far this watch is.
+    /// A handle through which other tasks can see whether this watch has caught up.
     pub(crate) fn progress(&self) -> Progress {
         self.progress.clone()
     }
@@ -52,8 +52,8 @@ impl Watch {
 }
 
 impl Service {
-    /// Begins to watch a range of keys, which is written as etcd does. The events may have what the keys were
-    /// before, and have it if `prev_kv` is set.
+    /// Starts watching a key range in etcd's notation. With `prev_kv`, events include the previous value. Without it,
+    /// they still may.
     pub(crate) async fn watch(
         &self,
         key: Vec<u8>,
@@ -89,7 +89,7 @@ impl Service {
         self.watch(first.to_vec(), prefix_end(prefix), false).await
     }
 
-    /// Waits for the next changes, whole revisions in order. Returns nothing after the timeout.
+    /// Waits for the next changes, as whole revisions in order. Returns an empty list after the timeout.
     pub(crate) async fn next_changes(
         &self,
         watch: &mut Watch,
@@ -116,10 +116,10 @@ impl Service {
                 } => {
                     watch.request.from_revision = next_revision;
                     if revisions.is_empty() && !is_late {
-                        // After the timeout, the next round moves on to the present revision.
+                        // After a timeout, one more iteration advances the watch to the current revision.
                         let _ = tokio::time::timeout_at(deadline, subscriber.woken()).await;
                     } else {
-                        // Checked now: a right may have ended before these changes.
+                        // The caller may have lost the right before these changes were made.
                         self.check_again(watch)?;
                         return Ok(revisions);
                     }
@@ -146,7 +146,7 @@ impl Service {
         self.live.common_revision(watches)
     }
 
-    /// Reads the next changes from the history. After the last one, the watch gets new changes with the others.
+    /// Reads the next changes from the history. Once there are none left, subscribes the watch to live changes.
     async fn read_history(&self, watch: &mut Watch) -> Result<Vec<Revision>, Error> {
         let request = limited(query::Kind::Changes(watch.request.clone()), READ_BYTES);
         let (revision, answer) = self.ask(request, Consistency::Stale).await?;
@@ -161,7 +161,7 @@ impl Service {
         Ok(changes.revisions.into_iter().map(Revision::from).collect())
     }
 
-    /// The revision of the store on this node. Anybody may know it.
+    /// The store's revision on this node. Requires no rights.
     pub(crate) async fn revision(&self) -> Result<i64, Error> {
         self.expect_kv().await?;
         let query = query::Kind::Status(StatusQuery {}).into();
@@ -180,7 +180,7 @@ impl Service {
         }
     }
 
-    /// Forgets the history before a revision. Returns the revision of the store.
+    /// Discards the history before a revision. Returns the store's revision.
     pub(crate) async fn compact(&self, revision: i64, client: ClientCommand) -> Result<i64, Error> {
         let request = CompactionRequest {
             revision,

@@ -24,19 +24,19 @@ pub(crate) enum Error {
     },
     #[error("the active module does not speak {PROTOCOL}: use /fsm/apply and /fsm/query")]
     NotKv,
-    /// The module has trapped on a delete, and does not know how to do it in parts.
+    /// A delete was too large for one call, and the active module cannot delete in parts.
     #[error(
         "the active store cannot delete so many keys at once: delete fewer, or run `rkv upgrade store`"
     )]
     Indivisible,
-    /// The module claims to speak the protocol.
+    /// The module declares the key-value protocol, but its response cannot be decoded.
     #[error("the active module lists {PROTOCOL} and answers in another encoding")]
     BrokenModule,
     #[error(transparent)]
     TooManyListeners(#[from] TooManyListeners),
     #[error("too many searches, counts and histories at once on this node: the limit is {limit}")]
     TooManyScans { limit: usize },
-    /// The caller has not the rights.
+    /// The caller is not authorized.
     #[error(transparent)]
     Access(#[from] Refused),
     #[error(transparent)]
@@ -65,7 +65,7 @@ impl From<ProposeError> for Error {
 }
 
 impl Error {
-    /// The error of a command of the store: its own refusals are known.
+    /// Converts the module's failure code in a command's error to a [`Refusal`], if the code is known.
     pub(super) fn of_command(error: Self) -> Self {
         match error {
             Self::Write(ProposeError::Refused(failure)) => match Refusal::from_code(failure.code) {
@@ -76,7 +76,7 @@ impl Error {
         }
     }
 
-    /// The error of a query of the store.
+    /// Like [`Self::of_command`], for a query.
     pub(super) fn of_query(error: Self) -> Self {
         match error {
             Self::Read(ReadError::Refused(failure)) => match Refusal::from_code(failure.code) {

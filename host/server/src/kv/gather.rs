@@ -1,4 +1,4 @@
-//! etcd's ranges. They are read in pieces, so that no call into the module takes long.
+//! etcd's range reads. A range is read in pieces, so that no single call into the module takes long.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -10,20 +10,20 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Consistency, Error, Service, limited};
 
-/// Keys that a call into the module visits: about a millisecond.
+/// The maximum number of keys that one call into the module visits, which takes about a millisecond.
 pub(super) const PIECE_KEYS: i64 = 10_000;
 
-/// The most bytes of keys and values in a piece, but for a piece of one key.
+/// The maximum size of the keys and values in a piece. A piece with a single key may be larger.
 const PIECE_BYTES: u64 = 1 << 20;
 
-/// Answers up to this size bypass the shared memory budget, so that large ones cannot keep small ones out.
+/// Responses up to this size bypass the shared memory budget, so that large responses cannot starve them.
 const UNCOUNTED_BYTES: usize = 64 << 10;
 
-/// The memory of an answer, until that is dropped.
+/// A response's share of the memory budget. Keep it until the response is sent.
 pub(crate) type Held = Option<Arc<OwnedSemaphorePermit>>;
 
 impl Service {
-    /// Reads a range. Also returns the revision of the store, and the memory that the response holds.
+    /// Reads a range. Also returns the store's revision and the response's share of the memory budget.
     pub(crate) async fn range(
         &self,
         request: RangeRequest,
@@ -35,7 +35,7 @@ impl Service {
         let (revision, mut found) = self.piece(piece, consistency).await?;
         while gathering.add(revision, found)? {
             self.hold(&mut held, gathering.bytes)?;
-            // This node has the revision now.
+            // A stale read is enough: this node has already applied the revision of the first piece.
             let piece = gathering.next.clone();
             found = self.piece(piece, Consistency::Stale).await?.1;
         }
@@ -43,7 +43,7 @@ impl Service {
         Ok((revision, gathering.finish(), held.map(Arc::new)))
     }
 
-    /// Raises the memory that an answer holds to `bytes`.
+    /// Grows a response's share of the memory budget to `bytes`.
     fn hold(&self, held: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> Result<(), Error> {
         let before = held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         if bytes <= UNCOUNTED_BYTES || bytes <= before {
@@ -72,7 +72,7 @@ impl Service {
             max_visited: PIECE_KEYS,
             ..RangeRequest::default()
         };
-        // Clients take 0, the checksum of nothing, for a missing one.
+        // Start at 1: clients treat 0, the checksum of empty input, as a missing checksum.
         let mut hasher = crc32fast::Hasher::new_with_initial(1);
         loop {
             let (present, found) = self.piece(request.clone(), Consistency::Stale).await?;
@@ -89,7 +89,7 @@ impl Service {
         }
     }
 
-    /// The first keys of a range.
+    /// Reads the first piece of a range.
     pub(super) async fn piece(
         &self,
         piece: RangeRequest,
@@ -103,9 +103,9 @@ impl Service {
     }
 }
 
-/// A response that is put together from pieces.
+/// A response that is assembled from pieces.
 struct Gathering {
-    /// The next piece.
+    /// The request for the next piece.
     next: RangeRequest,
     order: SortOrder,
     target: SortTarget,
@@ -142,7 +142,7 @@ impl Gathering {
         Ok(gathering)
     }
 
-    /// Whether the keys are wanted in another order than the store has them.
+    /// Whether the client wants an order other than ascending by key.
     fn is_sorted(&self) -> bool {
         self.target != SortTarget::Key || self.order == SortOrder::Descend
     }
@@ -170,14 +170,14 @@ impl Gathering {
         }
         if !self.is_sorted() && self.limit < usize::MAX {
             let left = self.limit - self.response.kvs.len();
-            // One more than the limit tells whether there is more. After that, only the count is missing.
+            // Reading one key beyond the limit shows whether there are more. After that, only count the rest.
             self.next.limit = left.max(1) as i64;
             self.next.count_only |= self.response.more;
         }
         Ok(true)
     }
 
-    /// Keeps what is within the limit.
+    /// Sorts the results and truncates them to the limit.
     fn cut(&mut self) {
         self.sort();
         self.response.kvs.truncate(self.limit);
@@ -190,7 +190,7 @@ impl Gathering {
             return;
         }
         let (order, target) = (self.order, self.target);
-        // Stable, so equal ones stay in the order of their keys.
+        // The sort is stable, so ties stay in key order.
         self.response.kvs.sort_by(|left, right| match order {
             SortOrder::Descend => compare(target, right, left),
             SortOrder::None | SortOrder::Ascend => compare(target, left, right),
@@ -226,7 +226,7 @@ fn compare(target: SortTarget, left: &KeyValue, right: &KeyValue) -> Ordering {
 mod tests {
     use super::*;
 
-    /// Reads `keys`, which have a value each, in pieces of two keys as the store would.
+    /// Reads the pairs in `keys` as the store would, in pieces of two.
     fn gather(keys: &[(&str, &str)], request: RangeRequest) -> RangeResponse {
         let mut gathering = Gathering::new(request).ok().unwrap();
         loop {

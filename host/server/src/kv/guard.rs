@@ -1,4 +1,4 @@
-//! Checks the rights of callers, while authentication is on.
+//! Applies the checks of key permissions to commands, queries and watches, while authentication is on.
 
 use std::sync::Arc;
 
@@ -17,19 +17,20 @@ impl Service {
         self.consensus.auth()
     }
 
-    /// Whether requests need rights.
+    /// Whether authentication is on.
     pub(super) fn is_guarded(&self) -> bool {
         self.auth().enabled
     }
 
-    /// Sends a command if its caller has the rights, on every node at its log index.
+    /// Sends a command if the caller has the rights. Every node rejects the entry if rights change before its log
+    /// index.
     pub(super) async fn write_by_right(
         &self,
         command: ClientCommand,
         rights: &Rights,
     ) -> Result<bytes::Bytes, Error> {
-        // What this node knows is enough for a yes: the entry is refused if rights have changed since. The keys of a lease
-        // have no such guard.
+        // A check against local state is enough, because the entry is rejected if rights have changed since. That does
+        // not cover changes to a lease's keys, so those need a linearizable check.
         let consistency = match rights.leases.is_empty() {
             true => Consistency::Stale,
             false => Consistency::Linearizable,
@@ -41,14 +42,14 @@ impl Service {
         access::propose_checked(&self.consensus, &self.consensus.main.commands, checked).await
     }
 
-    /// Fails unless the caller has the rights. Returns the revision at which it has them.
+    /// Fails unless the caller has the rights. Returns the auth revision that was checked.
     pub(super) async fn authorize(
         &self,
         rights: &Rights,
         consistency: Consistency,
     ) -> Result<u64, Error> {
         if consistency != Consistency::Stale {
-            // A right that was taken away before the request began is gone on every node.
+            // Catch up, so that a right revoked before the request began is refused on every node.
             self.consensus.main.reads.catch_up().await?;
         }
         let check = |auth| self.expect_keys(auth, rights);
@@ -92,7 +93,7 @@ impl Service {
         Ok(self.caller.expect_keys(auth, &keys.collect::<Vec<_>>())?)
     }
 
-    /// Fails unless the caller may read a range of keys. Returns the revision at which it may.
+    /// Fails unless the caller may read a key range. Returns the auth revision that was checked.
     pub(super) async fn expect_readable(
         &self,
         key: &[u8],
@@ -130,7 +131,8 @@ impl Service {
         })
     }
 
-    /// Fails if the caller may no longer read a range that it could at the revision `since`. Returns the present one.
+    /// Checks again that the caller may read a range that was allowed at the auth revision `since`. Returns the current
+    /// auth revision.
     pub(super) fn expect_still_readable(
         &self,
         key: &[u8],
@@ -138,7 +140,7 @@ impl Service {
         since: u64,
     ) -> Result<u64, Refused> {
         let auth = self.auth();
-        // The end of a token has no revision.
+        // Revoking a token does not change the revision, so also check the credentials.
         if !auth.enabled || (since == auth.revision() && self.caller.user(&auth).is_ok()) {
             return Ok(auth.checked_revision());
         }
@@ -146,14 +148,14 @@ impl Service {
         let checked = self
             .expect_keys(auth, &rights)
             .map_err(|refused| match refused {
-                // A watch ends with one reason, whether its right, its token or its user is gone.
+                // A watch ends with the same reason whether its right, its token or its user was removed.
                 Refused::Unknown | Refused::Revoked => Refused::Denied,
                 refused => refused,
             });
         self.audited(&rights, checked)
     }
 
-    /// Logs the refusal of a watch.
+    /// Writes a denied watch to the audit log.
     fn audited(
         &self,
         rights: &Rights,

@@ -15,21 +15,21 @@ use tokio::time::Instant;
 use super::sizes::check_key;
 use super::{Consistency, Error, Page, Range, Service};
 
-/// What must hold for a key, so that it is written.
+/// A condition that a key must meet for a write to take effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Precondition {
-    /// Nothing.
+    /// No condition.
     None,
-    /// It exists.
+    /// The key exists.
     Exists,
-    /// It does not exist.
+    /// The key does not exist.
     Missing,
-    /// It has this revision.
+    /// The key has this revision.
     Revision(i64),
 }
 
 impl Precondition {
-    /// The comparison that checks it, if there is anything to check.
+    /// The transaction comparison that checks this condition, if any.
     fn comparison(self, key: &[u8]) -> Option<Compare> {
         let (target, result, operand) = match self {
             Self::None => return None,
@@ -56,7 +56,7 @@ impl Precondition {
     }
 }
 
-/// What a read of a key has found.
+/// The result of reading a key.
 #[derive(Debug)]
 pub(crate) enum Found {
     Value(KeyValue),
@@ -65,12 +65,12 @@ pub(crate) enum Found {
     Unchanged(i64),
 }
 
-/// What a client knows of a key.
+/// The state of a key that the client already has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Known {
-    /// That it has this revision, which is 0 for a missing key.
+    /// The key has this revision. 0 means that the key is missing.
     Revision(i64),
-    /// That it exists.
+    /// The key exists.
     Exists,
 }
 
@@ -96,7 +96,7 @@ impl Found {
 }
 
 impl Service {
-    /// The value of a key, unless the client knows it.
+    /// Reads a key. Omits the value if it matches `known`.
     pub(crate) async fn get(
         &self,
         key: &[u8],
@@ -115,7 +115,7 @@ impl Service {
     ) -> Result<Found, Error> {
         let _permit = self.listeners.admit()?;
         let deadline = Instant::now() + wait;
-        // Before the first read, so that no later change is missed.
+        // Subscribe before the first read, so that no change is missed.
         let changes = self
             .consensus
             .main
@@ -132,7 +132,7 @@ impl Service {
             if waited.is_err() {
                 return Ok(Found::of(kv, Some(known)));
             }
-            // The state of this node never goes back.
+            // A stale read is enough from now on: it is at least as new as the first read.
             consistency = Consistency::Stale;
         }
     }
@@ -212,7 +212,7 @@ impl Service {
         Err(Error::PreconditionFailed { present })
     }
 
-    /// Adds to the number that a key has, and returns the sum and the key's revision.
+    /// Adds to the key's numeric value. Returns the sum and the key's revision.
     pub(crate) async fn add(
         &self,
         key: Vec<u8>,
@@ -280,7 +280,7 @@ impl Service {
         }
     }
 
-    /// The first keys of a range, and the range of those that follow.
+    /// Reads the first page of a range. The page includes the range that remains.
     pub(crate) async fn list(
         &self,
         range: &Range,

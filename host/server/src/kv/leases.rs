@@ -18,28 +18,28 @@ use super::rights::Rights;
 use super::{Consistency, Error, Service};
 use crate::access;
 
-/// Keepalives that may wait on this node. More are refused.
+/// The maximum number of keepalives queued on this node. Further ones are refused.
 const MAX_WAITING: usize = 16_384;
 
-/// Keepalives in one command.
+/// The maximum number of keepalives in one command.
 const MAX_BATCH: usize = 4_096;
 
-/// The pause before a renewal without an answer is sent again.
+/// How long to wait for a response before sending a renewal again.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A renewed lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Renewed {
-    /// Seconds. 0: there is no such lease.
+    /// In seconds. 0 if the lease does not exist.
     pub(crate) ttl: i64,
     /// The revision of the store.
     pub(crate) revision: i64,
 }
 
-/// A keepalive that waits.
+/// A queued keepalive: the lease id and the channel for the result.
 type Waiting = (i64, oneshot::Sender<Result<Renewed, ProposeError>>);
 
-/// Collects keepalives while the last batch is on its way.
+/// Batches the keepalives that arrive while the previous batch is in flight.
 #[derive(Debug)]
 pub(super) struct KeepAlives(mpsc::Sender<Waiting>);
 
@@ -74,14 +74,14 @@ async fn serve(consensus: Arc<Consensus>, mut waiting: mpsc::Receiver<Waiting>) 
                 }),
                 Err(error) => Err(error.clone()),
             };
-            // The client may have gone.
+            // The client may have disconnected.
             let _ = client.send(renewed);
         }
     }
 }
 
-/// Tries again each second while there is no answer, beside the earlier attempts: the leader may hang, and another one
-/// may have taken its place. A renewal may be repeated.
+/// Starts another attempt each second until one succeeds or all have failed. Earlier attempts keep running. This gets
+/// past a hung leader that has been replaced, and is safe because renewals are idempotent.
 async fn with_attempts<T, F>(renew: impl Fn() -> F) -> Result<T, ProposeError>
 where
     F: Future<Output = Result<T, ProposeError>>,
@@ -94,7 +94,7 @@ where
                 // An earlier or a later attempt may still succeed.
                 Err(error @ ProposeError::Unknown(_)) if !attempts.is_empty() => unknown = Some(error),
                 Err(_) if !attempts.is_empty() => {}
-                // What another attempt may have done stays unknown.
+                // If another attempt may have been applied, the overall outcome is unknown.
                 Err(error) => return Err(unknown.unwrap_or(error)),
                 renewed => return renewed,
             },
@@ -110,7 +110,7 @@ async fn renew_once(consensus: &Consensus, ids: Vec<i64>) -> Result<(i64, Vec<i6
     let command = Command::from(command::Kind::KeepAlive(KeepAlive { ids }));
     let checked = || async {
         Ok::<_, ProposeError>(ClientCommand {
-            // Each client was checked before it got into the batch.
+            // Each client was authorized before its keepalive joined the batch.
             auth_revision: consensus.auth().checked_revision(),
             bytes: command.encode_to_vec().into(),
             protocol: Some(PROTOCOL.to_owned()),
@@ -156,7 +156,7 @@ impl Service {
         Ok(self.keep_alives.renew(id).await?)
     }
 
-    /// Ends a lease, and deletes its keys. Returns the revision of the store.
+    /// Revokes a lease and deletes its keys. Returns the store's revision.
     pub(crate) async fn revoke(&self, id: i64, client: ClientCommand) -> Result<i64, Error> {
         let revoke = command::Kind::Revoke(LeaseRevokeRequest { id });
         Ok(self.command(revoke, client).await?.revision)

@@ -1,4 +1,4 @@
-//! New changes, for all watches that have read the older ones. The history is read once for all of them.
+//! Distributes new changes to all watches that have caught up, so that the history is read only once for all of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,16 +13,16 @@ use tokio::sync::Notify;
 
 use super::limited;
 
-/// The most bytes of changes that are read at once, but for a single revision.
+/// The maximum size of the changes in one read. A single revision may be larger.
 pub(super) const READ_BYTES: u64 = 256 << 10;
 
-/// Bytes of changes that wait for one watch. With more, it reads them from the history itself.
+/// The maximum size of the changes queued for one watch. Beyond that, the watch falls back to reading the history.
 const MAX_WAITING_BYTES: usize = 64 << 10;
 
-/// What an event takes beside its keys and values, in bytes.
+/// The estimated memory of an event apart from its keys and values, in bytes.
 const EVENT_BYTES: usize = 256;
 
-/// The pause after a failed read: the reason may go on.
+/// The pause after a failed read, whose cause may persist.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// All changes that a revision made in a range of keys.
@@ -51,12 +51,12 @@ struct Shared {
     inboxes: Mutex<RangeMap<Arc<Inbox>>>,
     /// Every change before this revision is in the inboxes.
     next_revision: AtomicI64,
-    /// The number of watches that want to know what the keys were before. Changes with `inboxes` locked.
+    /// The number of watches that want previous values. Only modified while `inboxes` is locked.
     wanting_previous: AtomicUsize,
     joined: Notify,
 }
 
-/// Changes that wait for a watch.
+/// The changes queued for one watch.
 #[derive(Debug)]
 struct Inbox {
     /// The watch wants no change before this revision.
@@ -69,7 +69,7 @@ struct Inbox {
 struct Waiting {
     revisions: Vec<Revision>,
     bytes: usize,
-    /// The first revision that is missing here, and all after it.
+    /// If set, this revision and all later ones are not queued, and must be read from the history.
     missing_from: Option<i64>,
 }
 
@@ -93,7 +93,7 @@ impl Inbox {
         self.woken.notify_one();
     }
 
-    /// Tells the watch to read the changes from a revision on by itself.
+    /// Tells the watch to read the history itself, starting at `revision`.
     fn end(&self, revision: i64) {
         let mut waiting = self.waiting.lock();
         if waiting.missing_from.is_none() {
@@ -105,7 +105,7 @@ impl Inbox {
 }
 
 impl Waiting {
-    /// Drops everything that waits, because the changes from a revision on will be missing.
+    /// Discards the queue, because changes from `revision` on will be missing from it.
     fn drop_from(&mut self, revision: i64) {
         let first = self.revisions.first();
         self.missing_from = Some(first.map_or(revision, |first| first.revision));
@@ -121,26 +121,26 @@ fn size(event: &Event) -> usize {
 /// What a watch finds in its inbox.
 #[derive(Debug, PartialEq)]
 pub(super) enum Received {
-    /// All changes of the range before `next_revision` that it does not have yet.
+    /// All changes to the range before `next_revision` that the watch has not received yet.
     Changes {
         revisions: Vec<Revision>,
         next_revision: i64,
     },
-    /// It has to read the changes from this revision on from the history.
+    /// The watch must read the history, starting at this revision.
     Behind(i64),
 }
 
-/// Tells whether a watch has returned every change, to others than its reader.
+/// Lets tasks other than a watch's reader see whether the watch has returned every change.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Progress(Arc<Mutex<Option<Arc<Inbox>>>>);
 
 impl Progress {
-    /// Follows another inbox. `None` while the watch reads the history.
+    /// Switches to the inbox of `subscriber`. `None` while the watch reads the history.
     pub(super) fn follow(&self, subscriber: Option<&Subscriber>) {
         *self.0.lock() = subscriber.map(|subscriber| Arc::clone(&subscriber.inbox));
     }
 
-    /// Whether no change before `next_revision`, which is in all inboxes, waits for the watch.
+    /// Whether the watch has taken all changes before `next_revision`. They must all have been distributed already.
     fn is_caught_up(&self, next_revision: i64) -> bool {
         let inbox = self.0.lock();
         inbox.as_ref().is_some_and(|inbox| {
@@ -152,7 +152,7 @@ impl Progress {
     }
 }
 
-/// A watch that gets new changes. Leaves when dropped.
+/// A watch's subscription to new changes. Unsubscribes when dropped.
 #[derive(Debug)]
 pub(super) struct Subscriber {
     shared: Arc<Shared>,
@@ -164,7 +164,7 @@ pub(super) struct Subscriber {
 
 impl Subscriber {
     pub(super) fn receive(&self) -> Received {
-        // Before the inbox, which has every change before this revision.
+        // Load this before reading the inbox, so that the inbox has every change before this revision.
         let next_revision = self.shared.next_revision.load(Ordering::Acquire);
         let mut waiting = self.inbox.waiting.lock();
         if let Some(revision) = waiting.missing_from {
@@ -205,8 +205,8 @@ impl LiveChanges {
         live
     }
 
-    /// Gives a watch the requested changes of a range, if it has read all before `known_until`.
-    /// `None` if it lacks some that the others have: it has to read the history again.
+    /// Subscribes a watch that has read all changes before `known_until`. Returns `None` if later changes were already
+    /// distributed; the watch must then read the history again.
     pub(super) fn join(
         &self,
         range: &KeyRange,
@@ -241,7 +241,7 @@ impl LiveChanges {
         &self,
         mut watches: impl Iterator<Item = &'a Progress>,
     ) -> Option<i64> {
-        // Before the inboxes, which have every change before this revision.
+        // Load this before reading the inboxes, so that they have every change before this revision.
         let next_revision = self.0.next_revision.load(Ordering::Acquire);
         let caught_up = watches.all(|watch| watch.is_caught_up(next_revision));
         caught_up.then_some(next_revision - 1)
@@ -250,14 +250,14 @@ impl LiveChanges {
     async fn serve(self, reads: Reads, events: Events) {
         loop {
             self.0.joined.notified().await;
-            // Before the first read, so that no change is missed.
+            // Subscribe before the first read, so that no change is missed.
             let changes = events.subscribe(KeyRange::prefix(""));
             while !self.0.inboxes.lock().is_empty() {
                 match self.read(&reads).await {
                     Some(true) => {}
                     Some(false) => tokio::select! {
                         () = changes.changed() => {}
-                        // The first watch after a moment without one begins at another revision.
+                        // A watch that joins after all others have left resets `next_revision`.
                         () = self.0.joined.notified() => {}
                     },
                     None => {
@@ -269,7 +269,7 @@ impl LiveChanges {
         }
     }
 
-    /// Reads new changes and hands them out. Returns whether there are more, or `None` if that failed.
+    /// Reads and distributes new changes. Returns whether more remain, or `None` if the read failed.
     async fn read(&self, reads: &Reads) -> Option<bool> {
         let request = Changes {
             key: vec![0],
@@ -291,7 +291,8 @@ impl LiveChanges {
         }
     }
 
-    /// Hands out the requested changes. Returns `false`, and does nothing, if others are needed now.
+    /// Distributes the changes that were read for `request`. Does nothing and returns `false` if the request is
+    /// outdated.
     fn hand_out(&self, request: &Changes, changes: ChangesAnswer) -> bool {
         let inboxes = self.0.inboxes.lock();
         let next_revision = &self.0.next_revision;
@@ -302,7 +303,7 @@ impl LiveChanges {
         }
         for change in changes.revisions {
             let revision = change.revision;
-            // By address: a revision comes as a whole to each inbox.
+            // Group the events by inbox address, so that each inbox receives a revision as a whole.
             let mut receivers: BTreeMap<*const Inbox, (&Inbox, Vec<Arc<Event>>)> = BTreeMap::new();
             for event in change.events.into_iter().map(Arc::new) {
                 let key = event.kv.as_ref().map_or(&[][..], |kv| &kv.key);
@@ -321,7 +322,7 @@ impl LiveChanges {
         true
     }
 
-    /// After a failed read every watch reads by itself, and so finds the reason.
+    /// After a failed read, makes every watch read the history itself, so that each sees the error.
     fn end_all(&self) {
         let mut inboxes = self.0.inboxes.lock();
         let next_revision = self.0.next_revision.load(Ordering::Acquire);
@@ -353,7 +354,7 @@ mod tests {
         }
     }
 
-    /// Hands out one revision, which is the next.
+    /// Distributes the next revision.
     fn change(live: &LiveChanges, revision: i64, keys: &[&str]) {
         let request = request(live.0.next_revision.load(Ordering::Acquire));
         let changes = ChangesAnswer {

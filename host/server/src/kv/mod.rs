@@ -65,7 +65,7 @@ pub(crate) struct Parts {
     consensus: Arc<Consensus>,
     limits: RequestLimits,
     listeners: Listeners,
-    /// A permit for each byte of large answers.
+    /// The memory budget for large responses: one permit per byte.
     answers: Arc<Semaphore>,
     keep_alives: KeepAlives,
     live: LiveChanges,
@@ -92,12 +92,12 @@ impl Service {
         };
         Self {
             parts: Arc::new(parts),
-            // While authentication is on, this one may do nothing.
+            // An anonymous caller has no rights while authentication is on.
             caller: Caller::Nobody,
         }
     }
 
-    /// The same for another caller.
+    /// Returns this service as seen by another caller.
     pub(crate) fn of(&self, caller: Caller) -> Self {
         Self {
             parts: Arc::clone(&self.parts),
@@ -117,7 +117,7 @@ impl Service {
     ) -> Result<Reply, Error> {
         match Divisible::of(&kind) {
             None => self.send(kind, client).await,
-            // Boxed, or every write would have room for this future.
+            // Boxed to keep the future of the common path small.
             Some(work) => Box::pin(self.send_divisible(kind, work, client)).await,
         }
     }
@@ -136,7 +136,7 @@ impl Service {
         };
         let reply = match rights {
             None => self.write(command).await,
-            // Boxed, or every write would have room for this future.
+            // Boxed to keep the future of the common path small.
             Some(rights) => Box::pin(self.write_by_right(command, &rights)).await,
         };
         let reply = reply.map_err(Error::of_command)?;
@@ -159,15 +159,15 @@ impl Service {
                 .as_ref()
                 .map(Rights::of_query)
                 .unwrap_or_default();
-            // Boxed, or every read would have room for this future.
+            // Boxed to keep the future of the common path small.
             let may = Box::pin(self.authorize(&rights, consistency));
             may.await?;
-            // The check has waited for every earlier write, and the state of this node never goes back.
+            // `authorize` has already caught up as far as `consistency` requires, so a stale read is enough.
             return self.ask_unguarded(query, Consistency::Stale).await;
         }
         let answer = self.ask_unguarded(query, consistency).await;
         if self.is_guarded() {
-            // Known only since the wait for earlier writes.
+            // Catching up for the read revealed that authentication was turned on.
             return Err(Refused::Nobody.into());
         }
         answer
@@ -190,7 +190,7 @@ impl Service {
         }
     }
 
-    /// Runs a task that ends by itself, also if its client leaves.
+    /// Spawns a task that continues if its client disconnects. The task must end by itself.
     pub(crate) fn spawn(
         &self,
         name: &'static str,
@@ -209,8 +209,8 @@ impl Service {
         if self.consensus.main.fsm.view().speaks(PROTOCOL) == Some(true) {
             return Ok(());
         }
-        // An activation may have been acknowledged that this node has not applied yet.
-        // Boxed, or every request would have room for this future.
+        // This node may not have applied an acknowledged activation yet.
+        // Boxed to keep the future of the common path small.
         Box::pin(self.consensus.main.reads.catch_up()).await?;
         match self.consensus.main.fsm.view().speaks(PROTOCOL) {
             Some(true) => Ok(()),

@@ -1,7 +1,7 @@
-//! Deletes a range or a lease in several revisions, after the store has found it too large for one.
+//! Deletes a range or a lease over several revisions, after the store has rejected it as too large for one.
 //!
-//! The client gets its answer when all keys are gone. A request that is repeated with its idempotency key goes on with
-//! the same work, and spares the keys that were written since the first attempt.
+//! The client gets its response when all keys are deleted. A retry with the same idempotency key continues the work,
+//! and keeps the keys that were written since the first attempt.
 
 use rkv_kv_api::command::Kind;
 use rkv_kv_api::etcd::{
@@ -14,10 +14,10 @@ use rkv_types::TrapKind;
 
 use super::{Consistency, Error, Service};
 
-/// The keys in a part. After a part that was too much for the module, a tenth of them.
+/// The number of keys in a part. It is divided by ten whenever a part is too large for the module.
 const PART_KEYS: u64 = 10_000;
 
-/// A command that does nothing but delete any number of keys.
+/// A command that only deletes keys, and can therefore be split into parts.
 #[derive(Debug)]
 pub(super) enum Divisible {
     Range {
@@ -32,7 +32,7 @@ impl Divisible {
         let (request, is_txn) = match kind {
             Kind::Revoke(request) => return Some(Self::Lease(request.id)),
             Kind::DeleteRange(request) => (request, false),
-            // The only way to delete a prefix over HTTP.
+            // Over REST, a transaction is the only way to delete a prefix.
             Kind::Txn(txn) if txn.compare.is_empty() => match &txn.success[..] {
                 [
                     RequestOp {
@@ -50,7 +50,7 @@ impl Divisible {
     }
 }
 
-/// Whether a command had no effect because it was too much for one call of the module.
+/// Whether a command had no effect because it was too large for one call into the module.
 fn is_too_much(error: &Error) -> bool {
     matches!(
         error,
@@ -64,14 +64,14 @@ fn is_too_much(error: &Error) -> bool {
     )
 }
 
-/// An error after the first part. The request has neither failed nor succeeded.
+/// Converts an error after the first part. Some keys may be deleted, so the outcome is unknown.
 fn unfinished(error: &Error) -> Error {
     let reason = format!("only some of the keys may be deleted, so repeat the request: {error}");
     ProposeError::Unknown(reason).into()
 }
 
 impl Service {
-    /// Sends a command, and if that is too much, its parts.
+    /// Sends a command, and sends it again in parts if it is too large.
     pub(super) async fn send_divisible(
         &self,
         kind: Kind,
@@ -82,7 +82,7 @@ impl Service {
             Err(error) if is_too_much(&error) => {}
             outcome => return outcome,
         }
-        // No key of a client has this character.
+        // Derive a new idempotency key. Clients' keys cannot contain this character.
         let first = ClientCommand {
             idempotency_key: client
                 .idempotency_key
@@ -119,7 +119,8 @@ impl Service {
             range_end: request.range_end,
             ..DeletePart::default()
         };
-        // Deletes nothing. Its reply is remembered, so that each attempt has the same revision.
+        // This first part deletes nothing. Its reply is cached under the idempotency key, so every retry gets the same
+        // revision.
         let begun = self.send(Kind::DeletePart(part.clone()), first).await?;
         (part.max_revision, part.max_keys) = (begun.revision, PART_KEYS);
         let mut deleted = 0;
@@ -148,7 +149,7 @@ impl Service {
         }
     }
 
-    /// The store deletes the keys by itself, a part before each command.
+    /// Marks the lease as revoked, then polls. The store deletes one part of the lease's keys before each command.
     async fn revoke_in_parts(
         &self,
         id: i64,
@@ -177,7 +178,7 @@ impl Service {
     }
 }
 
-/// The reply that the store would have given.
+/// The reply that the store would have given to the undivided command.
 fn reply_to_delete(revision: i64, deleted: i64, is_txn: bool) -> Reply {
     let response = DeleteRangeResponse {
         header: Some(ResponseHeader {

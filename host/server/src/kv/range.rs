@@ -3,31 +3,31 @@ use rkv_kv_api::prefix_end;
 
 use super::gather::PIECE_KEYS;
 
-/// Keys to list, in order.
+/// A selection of keys to list, in key order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Range {
     pub(crate) prefix: Vec<u8>,
-    /// Lists keys behind this one only.
+    /// Only list the keys after this one.
     pub(crate) after: Option<Vec<u8>>,
-    /// The most keys to list.
+    /// The maximum number of keys to list.
     pub(crate) limit: Option<u32>,
-    /// The revision to read. `None` for the present one.
+    /// The revision to read. `None` for the current one.
     pub(crate) revision: Option<i64>,
     /// Whether the values are left out.
     pub(crate) keys_only: bool,
-    /// Whether `prefix` is the only key.
+    /// Whether `prefix` selects only the key that equals it.
     pub(crate) is_key: bool,
 }
 
-/// Keys of one state.
+/// A page of keys, all from one revision.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Page {
     /// The revision that was read.
     pub(crate) revision: i64,
     pub(crate) kvs: Vec<KeyValue>,
-    /// Whether there are keys behind the last one.
+    /// Whether more keys follow the last one.
     pub(crate) has_more: bool,
-    /// The rest of the range, unless it is empty or over the limit.
+    /// The rest of the range. `None` if no keys remain or the limit is reached.
     pub(crate) next: Option<Range>,
 }
 
@@ -60,7 +60,7 @@ impl Range {
         }
     }
 
-    /// Reads the store's answer to [`Range::request`]. `revision` is that of the store.
+    /// Converts the store's response to [`Range::request`] into a page. `revision` is the store's current revision.
     pub(super) fn page(&self, revision: i64, response: RangeResponse) -> Page {
         let revision = self.revision.unwrap_or(revision);
         let listed = u32::try_from(response.kvs.len()).unwrap_or(u32::MAX);

@@ -1,4 +1,4 @@
-//! What a request does with keys, and so which rights its caller needs.
+//! Derives the rights that a command or query requires from the keys that it accesses.
 
 use rkv_auth::{Access, Auth, Need};
 use rkv_kv_api::etcd::{Compare, Operation, PutRequest, RangeRequest, RequestOp, TxnRequest};
@@ -6,13 +6,13 @@ use rkv_kv_api::{command, query};
 
 use crate::access::{Caller, Needs, Refused};
 
-/// What a command or a query needs.
+/// The rights that a command or a query requires.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Rights {
-    /// Whether only root may do it.
+    /// Whether the role root is required.
     pub(super) is_for_root: bool,
     pub(super) keys: Vec<Need>,
-    /// Leases, for whose keys the same access is needed.
+    /// Leases, each with the access that is required to all of its keys.
     pub(super) leases: Vec<(i64, Access)>,
 }
 
@@ -23,7 +23,7 @@ impl Rights {
             command::Kind::Put(put) => rights.put(put),
             command::Kind::PutAll(all) => all.puts.iter().for_each(|put| rights.put(put)),
             command::Kind::Add(add) => {
-                // The answer is the sum.
+                // The response reveals the sum, so this also needs read access.
                 rights.range(Access::Read, &add.key, &[]);
                 rights.range(Access::Write, &add.key, &[]);
             }
@@ -56,7 +56,8 @@ impl Rights {
                 rights.leases.push((lease.id, Access::Read));
             }
             query::Kind::TimeToLive(_) | query::Kind::Status(_) => {}
-            // Every user can end a lease without keys, if it knows the id.
+            // Listing requires read access to all keys, because any user who knows the id can revoke a lease that has
+            // no keys.
             query::Kind::Leases(_) => rights.range(Access::Read, &[0], &[0]),
         }
         rights
@@ -99,7 +100,7 @@ impl Rights {
         }
     }
 
-    /// Both branches, whichever is taken.
+    /// Requires the rights for both branches, regardless of which one runs.
     fn txn(&mut self, txn: &TxnRequest) {
         for Compare { key, range_end, .. } in &txn.compare {
             self.range(Access::Read, key, range_end);
@@ -182,7 +183,7 @@ mod tests {
         assert!(Rights::of_command(&compact).is_for_root);
     }
 
-    /// Letters from `a` on, each with all keys that begin with it.
+    /// The test's key space: this many letters from `a`, each standing for all keys that start with it.
     const LETTERS: u8 = 6;
 
     /// Which letters may be read, and which may be written.
@@ -216,7 +217,7 @@ mod tests {
         (first, end, vec![b'a' + first], vec![b'a' + end])
     }
 
-    /// A random operation. Notes which letters it needs.
+    /// Generates a random operation, and records the letters that it accesses in `needed`.
     fn draw(random: &mut fastrand::Rng, needed: &mut Letters, depth: u8) -> RequestOp {
         let (first, end, key, range_end) = draw_range(random);
         let prev_kv = random.bool();
@@ -277,7 +278,7 @@ mod tests {
         }
     }
 
-    /// What is allowed is exactly what the grants cover.
+    /// A request is allowed exactly if the granted permissions cover it.
     #[test]
     fn random_requests_need_what_they_touch() {
         let mut random = fastrand::Rng::with_seed(36);
@@ -323,7 +324,7 @@ mod tests {
             );
             allowed += u32::from(is_allowed);
         }
-        // Both answers are frequent.
+        // Make sure that both outcomes were tested often.
         assert!((500..4_500).contains(&allowed), "{allowed}");
     }
 }

@@ -9,13 +9,13 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{Consistency, Error, Service};
 
-/// Scans at once on a node.
+/// The maximum number of concurrent scans on a node.
 const MAX_SCANS: usize = 16;
 
-/// While keys are written, the pause after a piece is this many times what the piece took.
+/// While the store is being written, the pause after a piece is this multiple of the piece's duration.
 const PAUSE_FACTOR: u32 = 16;
 
-/// A piece that took long has mostly waited, so the pause has a limit.
+/// Caps the pause, because a slow piece has mostly been waiting rather than working.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 /// The scans of a node.
@@ -28,7 +28,7 @@ pub(super) struct Scans {
 #[derive(Debug)]
 struct Turn {
     begins: Instant,
-    /// That of the store at the last piece.
+    /// The store's revision at the last piece.
     revision: i64,
 }
 
@@ -51,13 +51,13 @@ impl Service {
         permit.map_err(|_| Error::TooManyScans { limit: MAX_SCANS })
     }
 
-    /// Reads a piece from this node's state, when it is the turn of this scan.
+    /// Waits for this scan's turn, then reads a piece from this node's state.
     pub(super) async fn ask_in_turn(&self, query: Query) -> Result<(i64, answer::Kind), Error> {
         let mut turn = self.scans.turn.lock().await;
         if turn.begins > Instant::now() {
             sleep_until(turn.begins).await;
         }
-        // A query may run on this thread, which has other requests to serve.
+        // The query may run on this thread, so let other requests run first.
         tokio::task::yield_now().await;
         let began = Instant::now();
         let (revision, answer) = self.ask(query, Consistency::Stale).await?;

@@ -1,4 +1,4 @@
-//! Limits of keys and values, for the commands of every protocol.
+//! Size limits for keys and values, shared by REST and etcd's API.
 
 use rkv_kv_api::command::Kind;
 use rkv_kv_api::etcd::{Operation, PutRequest, RequestOp, TxnRequest};
@@ -29,7 +29,7 @@ pub(super) fn check(kind: &Kind, limits: &RequestLimits) -> Result<(), Error> {
     }
 }
 
-/// Whether a command can need more memory.
+/// Whether a command can make the state larger.
 pub(super) fn can_grow(kind: &Kind) -> bool {
     match kind {
         Kind::Put(_) | Kind::PutAll(_) | Kind::Add(_) | Kind::Grant(_) => true,
@@ -80,7 +80,7 @@ pub(super) fn check_key(key: &[u8], limits: &RequestLimits) -> Result<(), Error>
     check_key_size(key, limits)
 }
 
-/// The store itself refuses writes without a key.
+/// Checks only the upper limit. The store itself refuses an empty key.
 fn check_key_size(key: &[u8], limits: &RequestLimits) -> Result<(), Error> {
     check_size("the key", key.len(), limits.max_key_bytes)
 }

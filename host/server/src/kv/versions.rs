@@ -7,20 +7,20 @@ use rkv_kv_api::{Changes, Refusal, answer, query};
 
 use super::{Consistency, Error, Found, Service, limited};
 
-/// The bytes of values that one call into the module reads, and after which an answer takes no more.
+/// Size limits for the values in one call into the module, and in one response.
 const PIECE_BYTES: u64 = 1 << 20;
 const ANSWER_BYTES: usize = 8 << 20;
 
 /// The newest changes of a key before a revision.
 #[derive(Debug, Default)]
 pub(crate) struct Versions {
-    /// That of the store.
+    /// The store's current revision.
     pub(crate) revision: i64,
-    /// No change from this revision on is unknown.
+    /// The history is complete from this revision on.
     pub(crate) oldest_revision: i64,
     /// Newest first.
     pub(crate) events: VecDeque<Event>,
-    /// Whether the history has older ones.
+    /// Whether the history has older changes.
     pub(crate) has_more: bool,
     bytes: usize,
 }
@@ -38,7 +38,7 @@ fn put(kv: KeyValue) -> Event {
 }
 
 impl Versions {
-    /// Adds a newer one, and drops the oldest ones that no longer fit.
+    /// Adds a newer change, and drops the oldest changes that no longer fit.
     fn add(&mut self, event: Event, limit: usize) {
         let size = |event: &Event| {
             event
@@ -56,7 +56,8 @@ impl Versions {
 }
 
 impl Service {
-    /// Up to `limit` changes of a key before the revision `before`. The oldest is what the key was when the history begins.
+    /// Up to `limit` changes of a key before the revision `before`. The oldest entry is the key's value at the start of
+    /// the history.
     pub(crate) async fn versions(
         &self,
         key: &[u8],
@@ -66,7 +67,8 @@ impl Service {
     ) -> Result<Versions, Error> {
         let _permit = self.begin_scan()?;
         let present = self.get(key, None, consistency).await?;
-        // Each write may drop the oldest revision, so under load that is gone before it is read.
+        // Each write can discard the oldest revision, so under load it is gone before it is read. Retry with a growing
+        // margin.
         let mut margin: i64 = 0;
         let mut versions = loop {
             let (_, status) = self.status(Consistency::Stale).await?;
@@ -88,7 +90,7 @@ impl Service {
         Ok(versions)
     }
 
-    /// The store reads its history only forwards.
+    /// Scans `revisions` and keeps the newest changes. The store can only read its history forwards.
     async fn versions_from(
         &self,
         key: &[u8],

@@ -12,14 +12,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::problem::Problem;
 
-/// The most bytes that are read and dropped of a body that is not wanted. A client that is still sending
-/// when the connection is closed may never see its answer.
+/// The maximum size of an unwanted body that is read and discarded. If the connection were closed while the client is
+/// still sending, the client might never see the response.
 const MAX_DISCARDED_BYTES: usize = 64 << 20;
 
-/// How long an answer waits for the rest of an unwanted body.
+/// How long a response waits for the rest of an unwanted body.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Bytes of all large bodies that are held at once: sixteen modules of the largest size. Over it: 429.
+/// The memory budget for all large bodies in flight: sixteen modules of the maximum size. Beyond it, requests get 429.
 pub(crate) const MAX_BODIES_BYTES: usize = 512 << 20;
 
 /// Bodies up to this size bypass the shared memory budget.
@@ -33,7 +33,7 @@ pub(crate) struct BodyReader {
     memory: Arc<Semaphore>,
 }
 
-/// A whole body. Counts as held until it is dropped.
+/// A complete body. Counts against the memory budget until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Received {
     pub(crate) bytes: Bytes,
@@ -71,11 +71,11 @@ impl BodyReader {
     }
 
     async fn collect(&self, mut body: Body, what: &str, limit: usize) -> Result<Received, Problem> {
-        // Grows with what arrives: announcing a large body reserves nothing.
+        // Grow as data arrives, so that a large `Content-Length` alone reserves no memory.
         let mut content = Vec::new();
         let mut memory = Ok(None);
         let mut received = 0;
-        // Reads on after an error, so that the client sees the answer.
+        // Keep reading after an error, so that the client sees the response.
         while let Some(frame) = body.frame().await {
             let broken = |error| Problem::bad_request(format!("the body broke off: {error}"));
             let Ok(data) = frame.map_err(broken)?.into_data() else {
@@ -103,7 +103,7 @@ impl BodyReader {
         })
     }
 
-    /// Adds `bytes` to the memory that a body holds.
+    /// Adds `bytes` to a body's share of the memory budget.
     fn reserve(
         &self,
         held: Option<OwnedSemaphorePermit>,
@@ -121,7 +121,7 @@ impl BodyReader {
 
 /// Reads the body of a refused request, so that its client sees the answer.
 pub(crate) async fn discard(request: Request) {
-    // The client sends the body only if it is asked to.
+    // With `Expect: 100-continue`, the client sends no body unless the server asks for it.
     if request.headers().contains_key(header::EXPECT) {
         return;
     }
@@ -138,7 +138,7 @@ pub(crate) async fn discard(request: Request) {
             }
         }
     };
-    // A client that is too slow is answered all the same.
+    // After the timeout, respond anyway.
     let _ = tokio::time::timeout(DISCARD_TIMEOUT, read).await;
 }
 

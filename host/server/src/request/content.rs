@@ -1,4 +1,4 @@
-//! What the body of a request or of an answer is, as its headers tell.
+//! Headers that describe or change the meaning of a request or response body.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 
@@ -10,14 +10,14 @@ pub(crate) const UNBUFFERED: (HeaderName, HeaderValue) = (
     HeaderValue::from_static("no"),
 );
 
-/// Ask for another method than that of the request.
+/// Headers that override the request's method.
 const OTHER_METHODS: [HeaderName; 3] = [
     HeaderName::from_static("x-http-method-override"),
     HeaderName::from_static("x-http-method"),
     HeaderName::from_static("x-method-override"),
 ];
 
-/// Refuses a request whose headers give it, or its body, another meaning than the one that it has here.
+/// Refuses headers that would change the meaning of the method or body, instead of silently ignoring them.
 pub(crate) fn check(method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
     if let Some(name) = OTHER_METHODS
         .iter()
@@ -57,7 +57,7 @@ fn unsupported(detail: &str) -> Problem {
     Problem::new(status, "unsupported_body", title, detail).not_applied()
 }
 
-/// A text without the byte-order mark that Windows tools put first.
+/// Strips the byte-order mark that some Windows tools prepend.
 pub(crate) fn without_mark(text: &[u8]) -> &[u8] {
     text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
 }

@@ -7,7 +7,7 @@ use rkv_raft::ClientCommand;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Relayed;
 
-/// The id by which a request is found in the logs of the nodes.
+/// The id that identifies a request in the logs of all nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RequestId {
     /// Printable ASCII.
@@ -15,7 +15,7 @@ pub(crate) struct RequestId {
     pub(crate) is_from_client: bool,
 }
 
-/// The command of a request of any protocol, with what the common layer knows of its client.
+/// An empty command that carries the request's id.
 pub(crate) fn client_command(extensions: &Extensions) -> ClientCommand {
     let id = extensions.get::<RequestId>();
     ClientCommand {

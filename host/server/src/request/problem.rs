@@ -9,7 +9,7 @@ use rkv_types::{Failure, NodeInfo};
 
 use super::Remedy;
 
-/// Seconds after which a refused request is worth repeating.
+/// The `Retry-After` of retryable errors, in seconds.
 const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
 
 /// What is known of a write that was not acknowledged.
@@ -18,13 +18,13 @@ const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
 enum WriteOutcome {
     /// It had no effect, and never will.
     NotApplied,
-    /// It may have been applied, or may be yet.
+    /// It may have been applied, or may be applied later.
     Unknown,
     /// It was applied.
     Applied,
 }
 
-/// An error as the client gets it. Travels as an extension of the response to [`Problem::write`].
+/// An error response. It is stored in the response's extensions until the middleware calls [`Problem::write`].
 #[derive(Debug, Clone)]
 pub(crate) struct Problem(Box<Document>);
 
@@ -133,7 +133,7 @@ impl Problem {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, code, title, detail).retryable()
     }
 
-    /// Adds to the detail what helps.
+    /// Appends advice to the detail.
     pub(crate) fn advise(mut self, advice: &str) -> Self {
         self.0.detail = format!("{}: {advice}", self.0.detail);
         self
@@ -150,13 +150,13 @@ impl Problem {
         self
     }
 
-    /// The write may have an effect.
+    /// The write may or may not be applied.
     pub(crate) fn outcome_unknown(mut self) -> Self {
         self.0.outcome = Some(WriteOutcome::Unknown);
         self
     }
 
-    /// The write had its effect.
+    /// The write was applied.
     pub(crate) fn applied(mut self) -> Self {
         self.0.outcome = Some(WriteOutcome::Applied);
         self
@@ -203,7 +203,7 @@ impl Problem {
         let content_type = HeaderValue::from_static("application/problem+json");
         headers.insert(header::CONTENT_TYPE, content_type);
         self.0.request_id = Some(request_id.to_owned());
-        // Strings and numbers: this cannot fail.
+        // Serializing strings and numbers cannot fail.
         *response.body_mut() = Body::from(serde_json::to_vec(&self.0).unwrap_or_default());
     }
 }

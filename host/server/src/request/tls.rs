@@ -10,19 +10,19 @@ use tokio::net::TcpStream;
 
 use super::problem::Problem;
 
-/// What anybody may ask without TLS: load balancers and supervisors often cannot use it, and a new client or node needs
-/// the CA certificate first.
+/// Routes that are served without TLS. Load balancers and supervisors often cannot use TLS, and a new client or node
+/// must fetch the CA certificate first.
 const OPEN: [&str; 4] = ["/livez", "/readyz", "/health", "/ca.crt"];
 
-/// How a request came to a node that has a certificate.
+/// Whether a request used TLS, on a node that has a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tls {
     Used,
-    /// Used without a certificate, though clients have to show one. It may be a node that was invited.
+    /// TLS without the required client certificate. The client may be an invited node.
     Uncertified,
-    /// Not used, and it need not be.
+    /// No TLS, which this node allows.
     Optional,
-    /// Not used, though clients have to.
+    /// No TLS, although this node requires it.
     Missing,
 }
 
@@ -49,12 +49,12 @@ impl Tls {
         matches!(self, Self::Used | Self::Uncertified)
     }
 
-    /// The beginning of the URLs of nodes, for this client.
+    /// The scheme for node URLs in responses to this client.
     pub(crate) fn scheme(self) -> &'static str {
         if self.is_used() { "https" } else { "http" }
     }
 
-    /// Lets a redirect lead to the same scheme.
+    /// Rewrites a redirect to `https` if the request used TLS.
     pub(crate) fn redirect(self, headers: &mut HeaderMap) {
         let location = headers.get(header::LOCATION);
         let location = location.and_then(|location| location.to_str().ok());
@@ -74,7 +74,8 @@ pub(crate) struct Connected {
     pub(crate) user: Option<Shown>,
 }
 
-/// Completes the handshake of a client if it begins one. It may lack a certificate if the cluster `expects_node`.
+/// Performs the TLS handshake if the client starts one. With `expects_node`, a client certificate is optional, so that
+/// an invited node can join.
 pub(crate) async fn accept(
     stream: TcpStream,
     certificate: &Certificate,

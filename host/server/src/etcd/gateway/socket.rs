@@ -1,4 +1,4 @@
-//! A call as a WebSocket, which carries one message of the client, or one line of the answer, in each of its messages.
+//! A gateway call over a WebSocket. Each WebSocket message carries one request message or one response line.
 
 use std::sync::Arc;
 
@@ -17,13 +17,13 @@ use super::super::MAX_REQUEST_BYTES;
 use super::{Call, StreamError, decode, line, lines};
 use crate::request::wrong_method;
 
-/// WebSockets at once. The limit of connections does not count them.
+/// The maximum number of open WebSockets. The connection limit does not count them.
 pub(super) const MAX_SOCKETS: usize = 1_024;
 
-/// Messages of a WebSocket's client that wait for the service.
+/// The number of client messages that can be queued for the service.
 const WAITING_MESSAGES: usize = 16;
 
-/// Begins a WebSocket. Any other `GET` is refused.
+/// Upgrades the request to a WebSocket. Any other `GET` is refused.
 pub(super) async fn open(State(call): State<Call>, request: Request) -> Response {
     let (mut parts, body) = request.into_parts();
     let Ok(upgrade) = WebSocketUpgrade::from_request_parts(&mut parts, &()).await else {
@@ -61,7 +61,7 @@ impl Call {
                     return;
                 }
             }
-            // The client may have gone.
+            // The client may have disconnected.
             let _ = sink.close().await;
         };
         tokio::select! {
@@ -70,7 +70,7 @@ impl Call {
         }
     }
 
-    /// Passes the client's messages on until it closes the socket.
+    /// Forwards the client's messages to the service until the client closes the socket.
     async fn read(
         &self,
         mut source: impl Stream<Item = Result<Frame, axum::Error>> + Unpin,
@@ -87,10 +87,10 @@ impl Call {
             let Some(service) = &requests else { continue };
             let request = decode(&self.method, &text);
             let is_last = request.is_err() || !self.method.is_client_streaming();
-            // If the call has ended, so does this socket.
+            // Sending fails if the call has ended, which also closes the socket.
             let _ = service.send(request).await;
             if is_last {
-                // A unary call begins at the end of its request.
+                // Close the request stream: a unary call only starts then.
                 requests = None;
             }
         }
