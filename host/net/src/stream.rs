@@ -87,9 +87,9 @@ impl Secured {
 async fn distrusted(chain: Vec<CertificateDer<'static>>, mut verifiers: watch::Receiver<Verifier>) {
     while verifiers.changed().await.is_ok() {
         let verifier = verifiers.borrow_and_update().clone();
-        let verdict =
+        let verified =
             verifier.map(|it| it.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()));
-        if !matches!(verdict, Some(Ok(_))) {
+        if !matches!(verified, Some(Ok(_))) {
             return;
         }
     }

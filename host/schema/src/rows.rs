@@ -40,7 +40,7 @@ impl<'a> Listing<'a> {
     /// If the table is missing from the catalog.
     pub fn of(schema: &'a Schema, catalog: &Catalog, name: &str) -> Option<Result<Self, Broken>> {
         let table = schema.tables.get(name)?;
-        Some(match catalog.tables.get(name).map(|place| place.id) {
+        Some(match catalog.tables.get(name).map(|entry| entry.id) {
             Some(id) => Ok(Self { schema, table, id }),
             None => Err(Broken(format!("its catalog lacks the table {name}"))),
         })

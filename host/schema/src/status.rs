@@ -12,12 +12,12 @@ use crate::{Broken, Schema, parse};
 #[serde(default)]
 pub struct Catalog {
     #[serde(skip_serializing)]
-    pub(crate) tables: BTreeMap<String, Place>,
+    pub(crate) tables: BTreeMap<String, TableEntry>,
     jobs: Vec<Job>,
 }
 
 #[derive(Debug, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct TableEntry {
     pub(crate) id: u32,
 }
 

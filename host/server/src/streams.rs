@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::admin;
 
 /// How often this node checks its own health.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a stream survives without a leader if its client requires one. etcd ends it after three checks, one per
 /// election timeout of one second. This is longer, so that an election on slow disks does not end it.
@@ -35,7 +35,7 @@ pub(crate) enum End {
 
 /// The result of the latest health check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Look {
+struct Health {
     /// Why this node cannot serve the machine `main`, if it cannot.
     unfit: Option<String>,
     /// The number of consecutive checks that found no leader.
@@ -45,7 +45,7 @@ struct Look {
 /// Decides when streams end. Clones share the health checks.
 #[derive(Debug, Clone)]
 pub(crate) struct Streams {
-    looks: watch::Receiver<Look>,
+    checks: watch::Receiver<Health>,
     stop: CancellationToken,
 }
 
@@ -56,14 +56,14 @@ impl Streams {
         admin: Arc<admin::Service>,
         stop: CancellationToken,
     ) -> Self {
-        let (sender, looks) = watch::channel(Look::default());
+        let (sender, checks) = watch::channel(Health::default());
         consensus.node.tasks.spawn("streams", async move {
             loop {
-                tokio::time::sleep(LOOK_INTERVAL).await;
+                tokio::time::sleep(CHECK_INTERVAL).await;
                 let unfit = admin.health().err().map(|error| error.to_string());
                 let has_leader = admin.has_leader();
                 sender.send_if_modified(|last| {
-                    let next = Look {
+                    let next = Health {
                         unfit,
                         leaderless: if has_leader { 0 } else { last.leaderless + 1 },
                     };
@@ -73,7 +73,7 @@ impl Streams {
                 });
             }
         });
-        Self { looks, stop }
+        Self { checks, stop }
     }
 
     /// Whether a new stream would end at once.
@@ -97,28 +97,35 @@ impl Streams {
 
     /// Yields `items` until this node stops, becomes unhealthy, or has had no leader for `leader_timeout`. `last`
     /// receives the reason, and can return a final item for the client.
-    pub(crate) fn until_blind<T: Send + 'static>(
+    pub(crate) fn until_unavailable<T: Send + 'static>(
         &self,
         items: impl Stream<Item = T> + Send + 'static,
-        patience: Duration,
+        leader_timeout: Duration,
         last: impl FnOnce(End) -> Option<T> + Send + 'static,
     ) -> BoxStream<'static, T> {
-        until(items, self.clone().blind(patience), last)
+        until(items, self.clone().unavailable(leader_timeout), last)
     }
 
     /// Waits until this node can no longer follow one machine. The health of other machines does not matter.
-    pub(crate) async fn blind_to(self, fsm: FsmHandle, admin: Arc<admin::Service>) -> End {
+    pub(crate) async fn machine_unavailable(
+        self,
+        fsm: FsmHandle,
+        admin: Arc<admin::Service>,
+    ) -> End {
         if fsm.name().is_main() {
-            return self.blind(LONG).await;
+            return self.unavailable(LONG).await;
         }
-        while timeout(LOOK_INTERVAL, self.stop.cancelled()).await.is_err() {
+        while timeout(CHECK_INTERVAL, self.stop.cancelled())
+            .await
+            .is_err()
+        {
             if let Err(error) = admin.health_of(&fsm) {
                 return End::Unfit(error.to_string());
             }
             if !fsm.is_alive() {
                 return End::Unfit("the state machine was removed".to_owned());
             }
-            if LOOK_INTERVAL * self.looks.borrow().leaderless >= LONG {
+            if CHECK_INTERVAL * self.checks.borrow().leaderless >= LONG {
                 return End::NoLeader;
             }
         }
@@ -126,13 +133,14 @@ impl Streams {
     }
 
     /// Waits until this node can no longer follow the machine `main`.
-    pub(crate) async fn blind(mut self, patience: Duration) -> End {
-        let is_over =
-            |look: &Look| look.unfit.is_some() || LOOK_INTERVAL * look.leaderless >= patience;
+    pub(crate) async fn unavailable(mut self, leader_timeout: Duration) -> End {
+        let is_over = |health: &Health| {
+            health.unfit.is_some() || CHECK_INTERVAL * health.leaderless >= leader_timeout
+        };
         tokio::select! {
             () = self.stop.cancelled() => End::Stopping,
-            look = self.looks.wait_for(is_over) => match look.as_deref() {
-                Ok(Look { unfit: Some(reason), .. }) => End::Unfit(reason.clone()),
+            health = self.checks.wait_for(is_over) => match health.as_deref() {
+                Ok(Health { unfit: Some(reason), .. }) => End::Unfit(reason.clone()),
                 Ok(_) => End::NoLeader,
                 Err(_) => End::Stopping,
             },
@@ -161,14 +169,14 @@ pub(crate) fn until<T: Send + 'static>(
 mod tests {
     use super::*;
 
-    fn streams() -> (watch::Sender<Look>, Streams) {
-        let (sender, looks) = watch::channel(Look::default());
+    fn streams() -> (watch::Sender<Health>, Streams) {
+        let (sender, checks) = watch::channel(Health::default());
         let stop = CancellationToken::new();
-        (sender, Streams { looks, stop })
+        (sender, Streams { checks, stop })
     }
 
-    fn ends(streams: &Streams, patience: Duration) -> BoxStream<'static, End> {
-        streams.until_blind(stream::pending(), patience, Some)
+    fn ends(streams: &Streams, leader_timeout: Duration) -> BoxStream<'static, End> {
+        streams.until_unavailable(stream::pending(), leader_timeout, Some)
     }
 
     #[tokio::test]
@@ -176,13 +184,13 @@ mod tests {
         let (sender, streams) = streams();
         let mut brief = ends(&streams, BRIEF);
         let mut long = ends(&streams, LONG);
-        let look = |leaderless| Look {
+        let health = |leaderless| Health {
             unfit: None,
             leaderless,
         };
-        sender.send_replace(look(9));
+        sender.send_replace(health(9));
         assert!(futures::poll!(brief.next()).is_pending());
-        sender.send_replace(look(10));
+        sender.send_replace(health(10));
         assert_eq!(brief.next().await, Some(End::NoLeader));
         assert_eq!(brief.next().await, None);
         assert!(futures::poll!(long.next()).is_pending());
@@ -193,7 +201,7 @@ mod tests {
         let (sender, streams) = streams();
         let mut stream = ends(&streams, LONG);
         let reason = "it was removed".to_owned();
-        sender.send_modify(|look| look.unfit = Some(reason.clone()));
+        sender.send_modify(|health| health.unfit = Some(reason.clone()));
         assert_eq!(stream.next().await, Some(End::Unfit(reason)));
         streams.stop.cancel();
         let mut stopped = streams.until_stopped(stream::pending(), Some);

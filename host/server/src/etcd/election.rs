@@ -46,17 +46,17 @@ impl Election for Etcd {
         let client = self.client(&request)?;
         let wants_leader = wants_leader(request.metadata());
         let CampaignRequest { name, lease, value } = request.into_inner();
-        let place = self.enter_line(&name, lease, value.clone(), client.clone());
-        let place = place.await?;
-        let waited = self.wait_in_line(&name, &place);
+        let waiter = self.enter_line(&name, lease, value.clone(), client.clone());
+        let waiter = waiter.await?;
+        let waited = self.wait_in_line(&name, &waiter);
         let revision = self.while_fit(waited, wants_leader).await?;
         let leader = LeaderKey {
             name,
-            key: place.key.clone(),
-            rev: place.revision,
-            lease: place.lease,
+            key: waiter.key.clone(),
+            rev: waiter.revision,
+            lease: waiter.lease,
         };
-        let revision = if place.value == value {
+        let revision = if waiter.value == value {
             revision
         } else {
             // The key exists from an earlier campaign, so update its value.
@@ -68,7 +68,7 @@ impl Election for Etcd {
             });
             self.as_leader(&leader, put, client).await?.1
         };
-        let _ = place.keep();
+        let _ = waiter.keep();
         Ok(Response::new(CampaignResponse {
             header: self.header(revision),
             leader: Some(leader),
@@ -122,7 +122,7 @@ impl Election for Etcd {
         let prefix = [&name[..], b"/"].concat();
         let watch = self.kv.watch(prefix.clone(), prefix_end(&prefix), false);
         let observer = Observer {
-            door: self.clone(),
+            etcd: self.clone(),
             name,
             watch: watch.await.map_err(status)?,
             seen: 0,
@@ -152,7 +152,7 @@ impl Election for Etcd {
 
 /// Follows an election.
 struct Observer {
-    door: Etcd,
+    etcd: Etcd,
     name: Vec<u8>,
     watch: kv::Watch,
     /// The modification revision of the last value reported.
@@ -163,17 +163,17 @@ impl Observer {
     /// Waits for a new leader, or a new value of the current leader.
     async fn next(&mut self) -> Result<LeaderResponse, Status> {
         loop {
-            let (revision, kv) = self.door.head_of_line(&self.name).await?;
+            let (revision, kv) = self.etcd.head_of_line(&self.name).await?;
             if let Some(kv) = kv.filter(|kv| kv.mod_revision != self.seen) {
                 self.seen = kv.mod_revision;
                 return Ok(LeaderResponse {
-                    header: self.door.header(revision),
+                    header: self.etcd.header(revision),
                     kv: Some(kv),
                 });
             }
             self.watch.seek(revision + 1);
-            let interval = self.door.shared.limits.watch_progress_interval;
-            let changes = self.door.kv.next_changes(&mut self.watch, interval);
+            let interval = self.etcd.shared.limits.watch_progress_interval;
+            let changes = self.etcd.kv.next_changes(&mut self.watch, interval);
             changes.await.map_err(status)?;
         }
     }

@@ -35,7 +35,7 @@ const PREFIX_BYTES: usize = 5;
 /// The gRPC method behind a gateway path.
 #[derive(Clone)]
 struct Call {
-    door: Etcd,
+    etcd: Etcd,
     /// The gRPC services.
     services: Router,
     method: MethodDescriptor,
@@ -43,14 +43,14 @@ struct Call {
 }
 
 /// The routes of the gateway, which calls `services`.
-pub(super) fn router(door: &Etcd, services: Router) -> Router {
+pub(super) fn router(etcd: &Etcd, services: Router) -> Router {
     let sockets = Arc::new(Semaphore::new(socket::MAX_SOCKETS));
     let mut router = Router::new().route("/version", get(version));
     for (path, service, method) in ROUTES {
         let service = SERVICES.get_service_by_name(service);
         let method = service.and_then(|service| service.methods().find(|it| it.name() == method));
         let call = Call {
-            door: door.clone(),
+            etcd: etcd.clone(),
             services: services.clone(),
             method: method.expect("the build has this method"),
             sockets: Arc::clone(&sockets),
@@ -93,7 +93,7 @@ async fn answer(State(call): State<Call>, request: Request) -> Response {
 impl Call {
     async fn run(self, request: Request) -> Result<Response, Status> {
         let (parts, body) = request.into_parts();
-        let bodies = &self.door.shared.bodies;
+        let bodies = &self.etcd.shared.bodies;
         let body = bodies.read(body, "the request", MAX_REQUEST_BYTES);
         let body = body.await.map_err(|problem| {
             Status::invalid_argument(format!("the body was not read: {}", problem.detail()))
@@ -138,7 +138,7 @@ impl Call {
             body,
             received: BytesMut::new(),
             output: self.method.output(),
-            _held: head.extensions,
+            _reserved: head.extensions,
         })
     }
 }
@@ -220,7 +220,7 @@ struct Messages {
     received: BytesMut,
     output: MessageDescriptor,
     /// Keeps the permit that accounts for the response's memory.
-    _held: Extensions,
+    _reserved: Extensions,
 }
 
 impl Messages {

@@ -47,13 +47,13 @@ impl Health for Etcd {
         &self,
         _: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let changes = stream::unfold((self.clone(), None), async |(door, before)| {
-            while before == Some(door.health()) {
+        let changes = stream::unfold((self.clone(), None), async |(etcd, before)| {
+            while before == Some(etcd.health()) {
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
-            let now = door.health();
+            let now = etcd.health();
             let status = now.into();
-            Some((Ok(HealthCheckResponse { status }), (door, Some(now))))
+            Some((Ok(HealthCheckResponse { status }), (etcd, Some(now))))
         });
         let last = |end| Some(Err(ended(end)));
         Ok(Response::new(

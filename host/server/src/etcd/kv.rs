@@ -22,10 +22,10 @@ impl Kv for Etcd {
         let request = request.into_inner();
         let consistency = self.consistency(request.serializable, &client);
         let range = self.kv.range(request, consistency).await;
-        let (revision, mut response, held) = range.map_err(status)?;
+        let (revision, mut response, reserved) = range.map_err(status)?;
         response.header = self.header(revision);
         let mut response = Response::new(response);
-        response.extensions_mut().insert(held);
+        response.extensions_mut().insert(reserved);
         Ok(response)
     }
 

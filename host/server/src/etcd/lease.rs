@@ -59,14 +59,14 @@ impl Lease for Etcd {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         self.client(&request)?;
         let wants_leader = wants_leader(request.metadata());
-        let door = self.clone();
+        let etcd = self.clone();
         let renew = move |request: Result<LeaseKeepAliveRequest, Status>| {
-            let door = door.clone();
+            let etcd = etcd.clone();
             async move {
                 let id = request?.id;
-                let renewed = door.kv.keep_alive(id).await.map_err(status)?;
+                let renewed = etcd.kv.keep_alive(id).await.map_err(status)?;
                 Ok(LeaseKeepAliveResponse {
-                    header: door.header(renewed.revision),
+                    header: etcd.header(renewed.revision),
                     id,
                     ttl: renewed.ttl,
                 })

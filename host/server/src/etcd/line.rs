@@ -16,10 +16,10 @@ use crate::machines::Consistency;
 /// The TTL of a lease that the server creates for a client without one, in seconds.
 const DEFAULT_TTL: i64 = 60;
 
-/// A waiter's key in the queue. Dropping it deletes the key, as the client has given up, unless [`Place::keep`] was
+/// A waiter's key in the queue. Dropping it deletes the key, as the client has given up, unless [`Waiter::keep`] was
 /// called.
-pub(super) struct Place {
-    door: Etcd,
+pub(super) struct Waiter {
+    etcd: Etcd,
     client: ClientCommand,
     pub(super) key: Vec<u8>,
     pub(super) lease: i64,
@@ -29,7 +29,7 @@ pub(super) struct Place {
     is_kept: bool,
 }
 
-impl Place {
+impl Waiter {
     /// Keeps the key after the drop. It is still deleted when its lease expires.
     pub(super) fn keep(mut self) -> Self {
         self.is_kept = true;
@@ -37,19 +37,19 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Waiter {
     fn drop(&mut self) {
         if self.is_kept {
             return;
         }
-        let (door, client) = (self.door.clone(), self.client.clone());
+        let (etcd, client) = (self.etcd.clone(), self.client.clone());
         let delete = command::Kind::DeleteRange(DeleteRangeRequest {
             key: std::mem::take(&mut self.key),
             ..DeleteRangeRequest::default()
         });
-        self.door.kv.spawn("leave-line", async move {
+        self.etcd.kv.spawn("leave-line", async move {
             // If this fails, the key is deleted when its lease expires.
-            let _ = door.kv.command(delete, client).await;
+            let _ = etcd.kv.command(delete, client).await;
         });
     }
 }
@@ -83,7 +83,7 @@ impl Etcd {
         lease: i64,
         value: Vec<u8>,
         client: ClientCommand,
-    ) -> Result<Place, Status> {
+    ) -> Result<Waiter, Status> {
         let is_granted = lease == 0;
         let lease = match lease {
             0 => {
@@ -122,8 +122,8 @@ impl Etcd {
             Some(kv) => (kv.create_revision, kv.value),
             None => (present, value),
         };
-        Ok(Place {
-            door: self.clone(),
+        Ok(Waiter {
+            etcd: self.clone(),
             client,
             key,
             lease,
@@ -134,10 +134,10 @@ impl Etcd {
     }
 
     /// Waits until no older key is in the queue. Returns the store's revision.
-    pub(super) async fn wait_in_line(&self, name: &[u8], place: &Place) -> Result<i64, Status> {
+    pub(super) async fn wait_in_line(&self, name: &[u8], waiter: &Waiter) -> Result<i64, Status> {
         loop {
             let before = RangeRequest {
-                max_create_revision: place.revision - 1,
+                max_create_revision: waiter.revision - 1,
                 sort_order: SortOrder::Descend.into(),
                 ..first_in_line(name)
             };
@@ -149,7 +149,7 @@ impl Etcd {
         }
         // The waiter's own key may have been deleted meanwhile, when its lease expired.
         let own = RangeRequest {
-            key: place.key.clone(),
+            key: waiter.key.clone(),
             ..RangeRequest::default()
         };
         match self.read(own).await? {

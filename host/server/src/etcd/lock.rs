@@ -14,12 +14,12 @@ impl Lock for Etcd {
         let client = self.client(&request)?;
         let wants_leader = wants_leader(request.metadata());
         let LockRequest { name, lease } = request.into_inner();
-        let place = self.enter_line(&name, lease, Vec::new(), client).await?;
-        let waited = self.wait_in_line(&name, &place);
+        let waiter = self.enter_line(&name, lease, Vec::new(), client).await?;
+        let waited = self.wait_in_line(&name, &waiter);
         let revision = self.while_fit(waited, wants_leader).await?;
         Ok(Response::new(LockResponse {
             header: self.header(revision),
-            key: place.keep().key.clone(),
+            key: waiter.keep().key.clone(),
         }))
     }
 

@@ -108,8 +108,8 @@ impl Etcd {
 
     fn grpc(&self) -> Router {
         let unary = Router::new();
-        let unary = self.add(unary, |door| {
-            KvServer::new(door).max_decoding_message_size(MAX_REQUEST_BYTES)
+        let unary = self.add(unary, |etcd| {
+            KvServer::new(etcd).max_decoding_message_size(MAX_REQUEST_BYTES)
         });
         let unary = self.add(unary, ClusterServer::new);
         let unary = self.add(unary, MaintenanceServer::new);
@@ -117,11 +117,11 @@ impl Etcd {
         let unary = self.add(unary, LockServer::new);
         let unary = self.add(unary, ElectionServer::new);
         let unary = unary.layer(from_fn_with_state(self.clone(), read_body));
-        let streaming = self.add(Router::new(), |door| {
-            WatchServer::new(door).max_decoding_message_size(MAX_STREAMED_BYTES)
+        let streaming = self.add(Router::new(), |etcd| {
+            WatchServer::new(etcd).max_decoding_message_size(MAX_STREAMED_BYTES)
         });
-        let streaming = self.add(streaming, |door| {
-            LeaseServer::new(door).max_decoding_message_size(MAX_STREAMED_BYTES)
+        let streaming = self.add(streaming, |etcd| {
+            LeaseServer::new(etcd).max_decoding_message_size(MAX_STREAMED_BYTES)
         });
         let streaming = self.add(streaming, HealthServer::new);
         self.add_reflection(unary.merge(streaming))
@@ -135,21 +135,21 @@ impl Etcd {
         S::Future: Send,
         F: Fn(Self) -> S + Clone + Send + Sync + 'static,
     {
-        let door = self.clone();
+        let etcd = self.clone();
         let service = tower::service_fn(move |request: Request| {
             let caller: Caller = request.extensions().get().cloned().unwrap_or_default();
             let needs = rights::of_method(request.uri().path());
             if needs.is_privileged() {
                 audit::note(Notes::log);
             }
-            let door = Self {
-                kv: door.kv.of(caller),
-                shared: Arc::clone(&door.shared),
+            let etcd = Self {
+                kv: etcd.kv.of(caller),
+                shared: Arc::clone(&etcd.shared),
             };
             let make = make.clone();
             async move {
-                match door.shared.access.admit(door.kv.caller(), needs).await {
-                    Ok(()) => make(door).oneshot(request).await,
+                match etcd.shared.access.admit(etcd.kv.caller(), needs).await {
+                    Ok(()) => make(etcd).oneshot(request).await,
                     Err(refused) => Ok(errors::refused_access(refused).into_http()),
                 }
             }
@@ -207,10 +207,10 @@ impl Etcd {
         waited: impl Future<Output = Result<T, Status>>,
         wants_leader: bool,
     ) -> Result<T, Status> {
-        let patience = if wants_leader { BRIEF } else { Duration::MAX };
+        let leader_timeout = if wants_leader { BRIEF } else { Duration::MAX };
         tokio::select! {
             waited = waited => waited,
-            end = self.shared.streams.clone().blind(patience) => Err(ended(end)),
+            end = self.shared.streams.clone().unavailable(leader_timeout) => Err(ended(end)),
         }
     }
 
@@ -221,9 +221,11 @@ impl Etcd {
         wants_leader: bool,
     ) -> BoxStream<'static, Result<T, Status>> {
         // As in etcd, other clients wait until there is a leader again.
-        let patience = if wants_leader { BRIEF } else { Duration::MAX };
+        let leader_timeout = if wants_leader { BRIEF } else { Duration::MAX };
         let last = |end| Some(Err(ended(end)));
-        self.shared.streams.until_blind(stream, patience, last)
+        self.shared
+            .streams
+            .until_unavailable(stream, leader_timeout, last)
     }
 }
 
@@ -257,9 +259,9 @@ impl<S> Grpc for S where
 }
 
 /// Middleware that buffers the whole body, so that the node's limits on bodies also apply to gRPC.
-async fn read_body(State(door): State<Etcd>, request: Request, next: Next) -> Response {
+async fn read_body(State(etcd): State<Etcd>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
-    let read = door
+    let read = etcd
         .shared
         .bodies
         .read(body, "the request", MAX_REQUEST_BYTES);

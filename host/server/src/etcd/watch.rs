@@ -33,7 +33,7 @@ impl Watch for Etcd {
         self.expect_fit()?;
         let wants_leader = wants_leader(request.metadata());
         let session = Session {
-            door: self.clone(),
+            etcd: self.clone(),
             requests: Some(request.into_inner()),
             watches: HashMap::new(),
             feeds: SelectAll::new(),
@@ -51,8 +51,8 @@ impl Watch for Etcd {
 type Feed = BoxStream<'static, Result<Vec<WatchResponse>, Status>>;
 
 /// The revision of the store on this node.
-async fn revision(door: &Etcd) -> Result<i64, Status> {
-    door.kv.revision().await.map_err(status)
+async fn revision(etcd: &Etcd) -> Result<i64, Status> {
+    etcd.kv.revision().await.map_err(status)
 }
 
 /// The reason for cancelling a watch. A denial is formatted like a Go gRPC status, because etcd's clients compare the
@@ -72,7 +72,7 @@ fn cancel_reason(error: Error) -> String {
 
 /// A stream with its watches.
 struct Session {
-    door: Etcd,
+    etcd: Etcd,
     /// `None` after the client has closed its side of the stream.
     requests: Option<Streaming<WatchRequest>>,
     watches: HashMap<i64, (AbortHandle, Progress)>,
@@ -136,7 +136,7 @@ impl Session {
             Some(RequestUnion::CancelRequest(request)) => {
                 if let Some((feed, _)) = self.watches.remove(&request.watch_id) {
                     feed.abort();
-                    let header = self.door.header(revision(&self.door).await?);
+                    let header = self.etcd.header(revision(&self.etcd).await?);
                     self.ready.push_back(WatchResponse {
                         header,
                         watch_id: request.watch_id,
@@ -152,9 +152,9 @@ impl Session {
     }
 
     async fn create(&mut self, request: WatchCreateRequest) -> Result<(), Status> {
-        let revision = revision(&self.door).await?;
+        let revision = revision(&self.etcd).await?;
         let mut response = WatchResponse {
-            header: self.door.header(revision),
+            header: self.etcd.header(revision),
             created: true,
             ..WatchResponse::default()
         };
@@ -192,7 +192,7 @@ impl Session {
             [] => vec![0],
             key => key.to_vec(),
         };
-        let watch = match self.door.kv.watch(key, end.to_vec(), request.prev_kv).await {
+        let watch = match self.etcd.kv.watch(key, end.to_vec(), request.prev_kv).await {
             Ok(watch) => watch,
             Err(error @ Error::Access(Refused::Behind)) => return Err(status(error)),
             Err(error) => return Ok(Err(cancel_reason(error))),
@@ -206,7 +206,7 @@ impl Session {
             start => start,
         };
         let progress = watch.progress();
-        let feed = WatchFeed::new(self.door.clone(), watch, id, start, request);
+        let feed = WatchFeed::new(self.etcd.clone(), watch, id, start, request);
         let feed = stream::unfold(feed, async |mut feed| Some((feed.next().await?, feed)));
         let (handle, registration) = AbortHandle::new_pair();
         self.feeds.push(Abortable::new(feed.boxed(), registration));
@@ -225,9 +225,9 @@ impl Session {
     /// The response to a progress request, once every watch has sent all changes up to a common revision.
     fn progress(&self) -> Option<WatchResponse> {
         let watches = self.watches.values().map(|(_, progress)| progress);
-        let revision = self.door.kv.watched_revision(watches)?;
+        let revision = self.etcd.kv.watched_revision(watches)?;
         Some(WatchResponse {
-            header: self.door.header(revision),
+            header: self.etcd.header(revision),
             watch_id: NO_WATCH,
             ..WatchResponse::default()
         })

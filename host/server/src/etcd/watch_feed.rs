@@ -18,7 +18,7 @@ const FRAGMENT_BYTES: usize = 3 << 19;
 
 /// Turns the changes of a range into responses.
 pub(super) struct WatchFeed {
-    door: Etcd,
+    etcd: Etcd,
     watch: Watch,
     id: i64,
     wants_puts: bool,
@@ -32,7 +32,7 @@ pub(super) struct WatchFeed {
 impl WatchFeed {
     /// The changes from revision `start` on.
     pub(super) fn new(
-        door: Etcd,
+        etcd: Etcd,
         mut watch: Watch,
         id: i64,
         start: i64,
@@ -41,7 +41,7 @@ impl WatchFeed {
         watch.seek(start);
         let excludes = |filter: FilterType| request.filters.contains(&filter.into());
         Self {
-            door,
+            etcd,
             watch,
             id,
             wants_puts: !excludes(FilterType::Noput),
@@ -57,7 +57,7 @@ impl WatchFeed {
     pub(super) async fn next(&mut self) -> Option<Result<Vec<WatchResponse>, Status>> {
         while !self.is_over {
             let interval = self.progress_interval();
-            let responses = match self.door.kv.next_changes(&mut self.watch, interval).await {
+            let responses = match self.etcd.kv.next_changes(&mut self.watch, interval).await {
                 Ok(revisions) if revisions.is_empty() => self.progress(),
                 Ok(revisions) => self.responses(revisions),
                 Err(Error::RefusedRead(
@@ -79,12 +79,12 @@ impl WatchFeed {
     }
 
     fn progress_interval(&self) -> Duration {
-        self.door.shared.limits.watch_progress_interval
+        self.etcd.shared.limits.watch_progress_interval
     }
 
     fn response(&self, revision: i64) -> WatchResponse {
         WatchResponse {
-            header: self.door.header(revision),
+            header: self.etcd.header(revision),
             watch_id: self.id,
             ..WatchResponse::default()
         }
@@ -95,7 +95,7 @@ impl WatchFeed {
     fn progress(&self) -> Vec<WatchResponse> {
         let progress = self.watch.progress();
         let watches = self.wants_progress.then_some(&progress);
-        let revision = self.door.kv.watched_revision(watches.into_iter());
+        let revision = self.etcd.kv.watched_revision(watches.into_iter());
         let response = revision.map(|revision| self.response(revision));
         response.into_iter().collect()
     }
@@ -151,14 +151,14 @@ impl WatchFeed {
 
     /// Cancels the watch as compacted, which makes clients read the keys again.
     async fn compacted(&self, refusal: Refusal) -> Result<Vec<WatchResponse>, Status> {
-        let store = self.door.kv.status(Consistency::Stale).await;
+        let store = self.etcd.kv.status(Consistency::Stale).await;
         let (revision, store) = store.map_err(status)?;
         let (compact_revision, reason) = match refusal {
             Refusal::Compacted => (store.compacted_revision, ""),
             _ => (revision + 1, refusal.text()),
         };
         Ok(vec![WatchResponse {
-            header: self.door.header(0),
+            header: self.etcd.header(0),
             watch_id: self.id,
             canceled: true,
             compact_revision,

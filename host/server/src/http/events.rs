@@ -74,7 +74,7 @@ pub(super) fn serve(
     let end = api
         .streams
         .clone()
-        .blind_to(machine.fsm.clone(), Arc::clone(&api.admin));
+        .machine_unavailable(machine.fsm.clone(), Arc::clone(&api.admin));
     let events = until(events, end, last);
     ([UNBUFFERED], Sse::new(events)).into_response()
 }

@@ -108,13 +108,13 @@ impl Probe {
         for warning in &self.warnings {
             let _ = writeln!(lines, "[!]{warning}");
         }
-        let (status, verdict) = if failed {
-            let verdict = format!("{probe} check failed");
-            (StatusCode::SERVICE_UNAVAILABLE, verdict)
+        let (status, summary) = if failed {
+            let summary = format!("{probe} check failed");
+            (StatusCode::SERVICE_UNAVAILABLE, summary)
         } else {
             (StatusCode::OK, "ok".to_owned())
         };
-        (status, format!("{lines}{verdict}\n")).into_response()
+        (status, format!("{lines}{summary}\n")).into_response()
     }
 }
 

@@ -66,12 +66,12 @@ pub(super) async fn read(
     let found = match (known, wait(&parameters, &headers)?) {
         (Some(known), Some(wait)) => {
             let changed = api.kv.get_changed(key.as_bytes(), known, wait);
-            let blind = api.streams.clone().blind(LONG);
+            let unavailable = api.streams.clone().unavailable(LONG);
             // Boxed to keep the future of the common path small.
-            let (changed, blind) = (Box::pin(changed), Box::pin(blind));
+            let (changed, unavailable) = (Box::pin(changed), Box::pin(unavailable));
             tokio::select! {
                 found = changed => found?,
-                _ = blind => {
+                _ = unavailable => {
                     expect_fit(&api, &api.consensus.main)?;
                     return Err(ReadError::NoLeader.into());
                 }

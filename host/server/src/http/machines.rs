@@ -18,7 +18,7 @@ use super::parameters::Parameters;
 use crate::request::{Action, Problem, Remedy};
 
 /// How long a status request waits for machines to catch up with the log.
-pub(super) const PATIENCE: Duration = Duration::from_millis(500);
+pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The machine named in the request's path, or `main` if the path names none.
 pub(super) struct Target(pub(super) Arc<MachineHandle>);
@@ -139,7 +139,11 @@ pub(super) async fn list(api: Api) -> Result<Json<Vec<Listed>>, Problem> {
     let all = api.consensus.machines();
     // Wait so that the list includes a just-acknowledged activation, but not so long that one slow machine blocks it.
     let index = api.consensus.node.machines.dispatched().unwrap_or_default();
-    let _ = tokio::time::timeout(PATIENCE, api.consensus.node.machines.wait_applied(index)).await;
+    let _ = tokio::time::timeout(
+        CATCH_UP_TIMEOUT,
+        api.consensus.node.machines.wait_applied(index),
+    )
+    .await;
     Ok(Json(
         all.iter().map(|machine| (&**machine).into()).collect(),
     ))

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::Api;
-use super::machines::{Id, PATIENCE, Target};
+use super::machines::{CATCH_UP_TIMEOUT, Id, Target};
 use super::parameters::Parameters;
 use crate::request::{Problem, Remedy};
 use rkv_raft::{
@@ -126,7 +126,7 @@ impl NodeView {
 pub(super) async fn overview(api: Api, Target(machine): Target) -> Result<Json<Overview>, Problem> {
     machine.wait_loaded().await?;
     // Catch up to include a just-acknowledged activation. Ignore failure: this route must work without a leader.
-    let _ = tokio::time::timeout(PATIENCE, machine.reads.catch_up()).await;
+    let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, machine.reads.catch_up()).await;
     let nodes = api.admin.cluster().await?;
     let fsm = &machine.fsm;
     let view = fsm.view();

@@ -20,7 +20,7 @@ const PIECE_BYTES: u64 = 1 << 20;
 const UNCOUNTED_BYTES: usize = 64 << 10;
 
 /// A response's share of the memory budget. Keep it until the response is sent.
-pub(crate) type Held = Option<Arc<OwnedSemaphorePermit>>;
+pub(crate) type Reservation = Option<Arc<OwnedSemaphorePermit>>;
 
 impl Service {
     /// Reads a range. Also returns the store's revision and the response's share of the memory budget.
@@ -28,24 +28,30 @@ impl Service {
         &self,
         request: RangeRequest,
         consistency: Consistency,
-    ) -> Result<(i64, RangeResponse, Held), Error> {
+    ) -> Result<(i64, RangeResponse, Reservation), Error> {
         let mut gathering = Gathering::new(request)?;
-        let mut held = None;
+        let mut reserved = None;
         let piece = gathering.next.clone();
         let (revision, mut found) = self.piece(piece, consistency).await?;
         while gathering.add(revision, found)? {
-            self.hold(&mut held, gathering.bytes)?;
+            self.reserve(&mut reserved, gathering.bytes)?;
             // A stale read is enough: this node has already applied the revision of the first piece.
             let piece = gathering.next.clone();
             found = self.piece(piece, Consistency::Stale).await?.1;
         }
-        self.hold(&mut held, gathering.bytes)?;
-        Ok((revision, gathering.finish(), held.map(Arc::new)))
+        self.reserve(&mut reserved, gathering.bytes)?;
+        Ok((revision, gathering.finish(), reserved.map(Arc::new)))
     }
 
     /// Grows a response's share of the memory budget to `bytes`.
-    fn hold(&self, held: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> Result<(), Error> {
-        let before = held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+    fn reserve(
+        &self,
+        reserved: &mut Option<OwnedSemaphorePermit>,
+        bytes: usize,
+    ) -> Result<(), Error> {
+        let before = reserved
+            .as_ref()
+            .map_or(0, OwnedSemaphorePermit::num_permits);
         if bytes <= UNCOUNTED_BYTES || bytes <= before {
             return Ok(());
         }
@@ -55,9 +61,9 @@ impl Service {
         let missing = u32::try_from(bytes - before).unwrap_or(u32::MAX);
         let more = Arc::clone(&self.answers).try_acquire_many_owned(missing);
         let more = more.map_err(|_| ReadError::Overloaded)?;
-        match held {
-            Some(held) => held.merge(more),
-            None => *held = Some(more),
+        match reserved {
+            Some(reserved) => reserved.merge(more),
+            None => *reserved = Some(more),
         }
         Ok(())
     }

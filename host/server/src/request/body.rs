@@ -86,7 +86,7 @@ impl BodyReader {
                 break;
             }
             if received > UNCOUNTED_BYTES && received <= limit {
-                memory = memory.and_then(|held| self.reserve(held, data.len()));
+                memory = memory.and_then(|reserved| self.reserve(reserved, data.len()));
             }
             if received > limit || memory.is_err() {
                 content = Vec::new();
@@ -106,14 +106,14 @@ impl BodyReader {
     /// Adds `bytes` to a body's share of the memory budget.
     fn reserve(
         &self,
-        held: Option<OwnedSemaphorePermit>,
+        reserved: Option<OwnedSemaphorePermit>,
         bytes: usize,
     ) -> Result<Option<OwnedSemaphorePermit>, Problem> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
         let more = Arc::clone(&self.memory).try_acquire_many_owned(permits);
         let mut more = more.map_err(|_| Problem::too_many_bodies(self.max_bytes))?;
-        if let Some(held) = held {
-            more.merge(held);
+        if let Some(reserved) = reserved {
+            more.merge(reserved);
         }
         Ok(Some(more))
     }
