@@ -191,13 +191,7 @@ export const removeModule = (module) => call("DELETE", ["fsm", "modules", module
 /** @param {string} machine @param {string} module */
 export const dryRun = (machine, module) =>
   patient({
-    ...call(
-      "POST",
-      ["machines", machine, "modules", module, "dry-run"],
-      {},
-      ["machine", "dry-run"], machine,
-      module,
-    ),
+    ...call("POST", ["machines", machine, "modules", module, "dry-run"], {}, ["machine", "dry-run"], machine, module),
     isRead: true,
   });
 
@@ -216,13 +210,7 @@ export function activate(machine, module, expect, { start, force }) {
     ...flagIf("--force", force),
   ];
   return patient(
-    call(
-      "POST",
-      ["machines", machine, "activate"],
-      query,
-      ["machine", "activate", "--yes", ...flags], machine,
-      module,
-    ),
+    call("POST", ["machines", machine, "activate"], query, ["machine", "activate", "--yes", ...flags], machine, module),
   );
 }
 

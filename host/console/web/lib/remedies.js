@@ -9,7 +9,10 @@ const ADVICE = new Map([
   ["delete_data", "Delete data. After deleting keys, run rkv compact."],
   ["finish_upgrade", "Run rkv upgrade finish. Reading and writing a state then gets more fuel and memory."],
   ["from_snapshot", "To keep every write, activate it with the last snapshot and the commands since."],
-  ["restore_rollback_state", "You can roll back to the state from before the last switch, which loses the writes since."],
+  [
+    "restore_rollback_state",
+    "You can roll back to the state from before the last switch, which loses the writes since.",
+  ],
   ["reset_state", "You can activate it with an empty state."],
   ["force", "To skip this check, run the rkv command with --force."],
   ["force_leader_snapshot", "To start all nodes from the leader's snapshot, run the rkv command with --force."],

@@ -1,8 +1,8 @@
 //! The `remedy` field of an error: what the client can do about it, as identifiers that each front end words itself.
 //!
 //! The consensus and machine layers give their advice as part of a message. Some of those messages are hashed into
-//! digests and cannot change, so [`ADVICE`] recognizes them here, in the same binary. `tests/api/remedies.rs` provokes
-//! the real errors.
+//! digests and cannot change, so [`ADVICE`] recognizes them here, in the same binary. When you reword such advice,
+//! update the table: `tests/api/remedies.rs` only provokes the common errors.
 
 use rkv_types::{Failure, TrapKind};
 use serde::Serialize;

@@ -77,7 +77,16 @@ const result = (text) =>
 
 /** @param {DryRun} tried @returns {Child} */
 function findings(tried) {
-  const { accepted, reason, remedy, state_bytes: bytes, elapsed_ms: ms, state_changed: changed, replay, tables } = tried;
+  const {
+    accepted,
+    reason,
+    remedy,
+    state_bytes: bytes,
+    elapsed_ms: ms,
+    state_changed: changed,
+    replay,
+    tables,
+  } = tried;
   if (!accepted) {
     const advice = adviceFor(remedy).map((it) => h("p", "", it));
     return notice("bad", h("p", "", h("strong", "", "It does not take over the state: "), reason), advice);
