@@ -1,4 +1,4 @@
-//! The answer to each request, on a leader and on a follower.
+//! The response to each kind of request, on a leader and on a follower.
 
 mod batches;
 mod bodies;
@@ -21,6 +21,7 @@ mod proxy;
 mod reads;
 mod recipes;
 mod redirects;
+mod remedies;
 mod routes;
 mod status;
 mod store;

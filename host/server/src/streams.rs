@@ -1,5 +1,5 @@
-//! When answers that never end by themselves do end: a client that waits for changes has to hear that this node cannot
-//! know them any more.
+//! Ends watches and event streams when this node can no longer learn about changes, so that their clients reconnect
+//! instead of waiting forever.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +12,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admin;
 
-/// How often this node looks at its own state.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// How often this node checks its own health.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a stream goes on without a leader if its client asked to hear of that. etcd ends it at the third look in
-/// a row, and looks once per election timeout of one second. An election on slow disks should not end it.
+/// How long a stream survives without a leader if its client requires one. etcd ends it after three checks, one per
+/// election timeout of one second. This is longer, so that an election on slow disks does not end it.
 pub(crate) const BRIEF: Duration = Duration::from_secs(5);
 
-/// How long other streams go on without a leader. A browser resumes them by itself, maybe on another node.
+/// How long other streams survive without a leader. Browsers then reconnect automatically, possibly to another node.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
 
 /// Why a stream ended.
@@ -29,41 +29,41 @@ pub(crate) enum End {
     Stopping,
     /// There has been no leader for too long.
     NoLeader,
-    /// This node has no state that it may show: why.
+    /// This node cannot serve the machine's state, for the given reason.
     Unfit(String),
 }
 
-/// What the last look has shown.
+/// The result of the latest health check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Look {
-    /// Why the main state machine has nothing to show.
+struct Health {
+    /// Why this node cannot serve the machine `main`, if it cannot.
     unfit: Option<String>,
-    /// Looks in a row without a leader.
+    /// The number of consecutive checks that found no leader.
     leaderless: u32,
 }
 
-/// Ends streams. Clones share the looks.
+/// Decides when streams end. Clones share the health checks.
 #[derive(Debug, Clone)]
 pub(crate) struct Streams {
-    looks: watch::Receiver<Look>,
+    checks: watch::Receiver<Health>,
     stop: CancellationToken,
 }
 
 impl Streams {
-    /// Looks at the state of this node for as long as it runs.
+    /// Starts the task that checks this node's health periodically.
     pub(crate) fn start(
         consensus: &Consensus,
         admin: Arc<admin::Service>,
         stop: CancellationToken,
     ) -> Self {
-        let (sender, looks) = watch::channel(Look::default());
+        let (sender, checks) = watch::channel(Health::default());
         consensus.node.tasks.spawn("streams", async move {
             loop {
-                tokio::time::sleep(LOOK_INTERVAL).await;
+                tokio::time::sleep(CHECK_INTERVAL).await;
                 let unfit = admin.health().err().map(|error| error.to_string());
                 let has_leader = admin.has_leader();
                 sender.send_if_modified(|last| {
-                    let next = Look {
+                    let next = Health {
                         unfit,
                         leaderless: if has_leader { 0 } else { last.leaderless + 1 },
                     };
@@ -73,7 +73,7 @@ impl Streams {
                 });
             }
         });
-        Self { looks, stop }
+        Self { checks, stop }
     }
 
     /// Whether a new stream would end at once.
@@ -81,7 +81,7 @@ impl Streams {
         self.stop.is_cancelled()
     }
 
-    /// `items`, until this node stops.
+    /// Yields `items` until this node stops.
     pub(crate) fn until_stopped<T: Send + 'static>(
         &self,
         items: impl Stream<Item = T> + Send + 'static,
@@ -95,44 +95,52 @@ impl Streams {
         until(items, end, last)
     }
 
-    /// Ends a stream when this node cannot know the next item: the node stops, its state is quarantined, or it has had no
-    /// leader for `patience`. `last` gets the reason, and can return a final item for the client.
-    pub(crate) fn until_blind<T: Send + 'static>(
+    /// Yields `items` until this node stops, becomes unhealthy, or has had no leader for `leader_timeout`. `last`
+    /// receives the reason, and can return a final item for the client.
+    pub(crate) fn until_unavailable<T: Send + 'static>(
         &self,
         items: impl Stream<Item = T> + Send + 'static,
-        patience: Duration,
+        leader_timeout: Duration,
         last: impl FnOnce(End) -> Option<T> + Send + 'static,
     ) -> BoxStream<'static, T> {
-        until(items, self.clone().blind(patience), last)
+        until(items, self.clone().unavailable(leader_timeout), last)
     }
 
-    /// Waits until this node cannot know what happens in a state machine, whatever becomes of the others.
-    pub(crate) async fn blind_to(self, fsm: FsmHandle, admin: Arc<admin::Service>) -> End {
+    /// Waits until this node can no longer follow one machine. The health of other machines does not matter.
+    pub(crate) async fn machine_unavailable(
+        self,
+        fsm: FsmHandle,
+        admin: Arc<admin::Service>,
+    ) -> End {
         if fsm.name().is_main() {
-            return self.blind(LONG).await;
+            return self.unavailable(LONG).await;
         }
-        while timeout(LOOK_INTERVAL, self.stop.cancelled()).await.is_err() {
+        while timeout(CHECK_INTERVAL, self.stop.cancelled())
+            .await
+            .is_err()
+        {
             if let Err(error) = admin.health_of(&fsm) {
                 return End::Unfit(error.to_string());
             }
             if !fsm.is_alive() {
                 return End::Unfit("the state machine was removed".to_owned());
             }
-            if LOOK_INTERVAL * self.looks.borrow().leaderless >= LONG {
+            if CHECK_INTERVAL * self.checks.borrow().leaderless >= LONG {
                 return End::NoLeader;
             }
         }
         End::Stopping
     }
 
-    /// Waits until this node cannot know what happens in the main state machine.
-    pub(crate) async fn blind(mut self, patience: Duration) -> End {
-        let is_over =
-            |look: &Look| look.unfit.is_some() || LOOK_INTERVAL * look.leaderless >= patience;
+    /// Waits until this node can no longer follow the machine `main`.
+    pub(crate) async fn unavailable(mut self, leader_timeout: Duration) -> End {
+        let is_over = |health: &Health| {
+            health.unfit.is_some() || CHECK_INTERVAL * health.leaderless >= leader_timeout
+        };
         tokio::select! {
             () = self.stop.cancelled() => End::Stopping,
-            look = self.looks.wait_for(is_over) => match look.as_deref() {
-                Ok(Look { unfit: Some(reason), .. }) => End::Unfit(reason.clone()),
+            health = self.checks.wait_for(is_over) => match health.as_deref() {
+                Ok(Health { unfit: Some(reason), .. }) => End::Unfit(reason.clone()),
                 Ok(_) => End::NoLeader,
                 Err(_) => End::Stopping,
             },
@@ -140,7 +148,7 @@ impl Streams {
     }
 }
 
-/// `items` until `end`, and then what `last` makes of its reason.
+/// Yields `items` until `end` completes, then the item that `last` makes from the reason.
 pub(crate) fn until<T: Send + 'static>(
     items: impl Stream<Item = T> + Send + 'static,
     end: impl Future<Output = End> + Send + 'static,
@@ -161,14 +169,14 @@ pub(crate) fn until<T: Send + 'static>(
 mod tests {
     use super::*;
 
-    fn streams() -> (watch::Sender<Look>, Streams) {
-        let (sender, looks) = watch::channel(Look::default());
+    fn streams() -> (watch::Sender<Health>, Streams) {
+        let (sender, checks) = watch::channel(Health::default());
         let stop = CancellationToken::new();
-        (sender, Streams { looks, stop })
+        (sender, Streams { checks, stop })
     }
 
-    fn ends(streams: &Streams, patience: Duration) -> BoxStream<'static, End> {
-        streams.until_blind(stream::pending(), patience, Some)
+    fn ends(streams: &Streams, leader_timeout: Duration) -> BoxStream<'static, End> {
+        streams.until_unavailable(stream::pending(), leader_timeout, Some)
     }
 
     #[tokio::test]
@@ -176,13 +184,13 @@ mod tests {
         let (sender, streams) = streams();
         let mut brief = ends(&streams, BRIEF);
         let mut long = ends(&streams, LONG);
-        let look = |leaderless| Look {
+        let health = |leaderless| Health {
             unfit: None,
             leaderless,
         };
-        sender.send_replace(look(9));
+        sender.send_replace(health(9));
         assert!(futures::poll!(brief.next()).is_pending());
-        sender.send_replace(look(10));
+        sender.send_replace(health(10));
         assert_eq!(brief.next().await, Some(End::NoLeader));
         assert_eq!(brief.next().await, None);
         assert!(futures::poll!(long.next()).is_pending());
@@ -193,7 +201,7 @@ mod tests {
         let (sender, streams) = streams();
         let mut stream = ends(&streams, LONG);
         let reason = "it was removed".to_owned();
-        sender.send_modify(|look| look.unfit = Some(reason.clone()));
+        sender.send_modify(|health| health.unfit = Some(reason.clone()));
         assert_eq!(stream.next().await, Some(End::Unfit(reason)));
         streams.stop.cancel();
         let mut stopped = streams.until_stopped(stream::pending(), Some);

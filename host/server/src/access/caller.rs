@@ -1,12 +1,11 @@
-//! The sender of a request, and the checks of its rights.
+//! The sender of a request, and whether its credentials are still valid.
 
 use std::fmt;
 use std::sync::Arc;
 
-use rkv_auth::{Auth, Right};
+use rkv_auth::Auth;
 use rkv_net::tls::Shown;
 use rkv_raft::ClientCommand;
-use rkv_types::MachineName;
 
 /// Who sends a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -14,27 +13,28 @@ pub(crate) enum Caller {
     /// The request has no credentials.
     #[default]
     Nobody,
-    /// The request has credentials that are not valid, or no longer.
+    /// The request has credentials that are invalid or have expired.
     Unknown,
     /// A user.
     User(Arc<str>, Proof),
 }
 
-/// By what a caller is its user. Each check of rights looks at it again: the node may have been behind when it identified
-/// the caller.
+/// How a caller authenticated. Every check of rights validates this again, because the node may have been behind when
+/// it identified the caller.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Proof {
-    /// A certificate of another authority than the cluster's, or the word of another node.
+    /// A certificate from an external authority, or a request forwarded by a node that has identified the user.
     Vouched,
     /// A certificate that the cluster has issued for this generation of the user.
     Certificate(u64),
-    /// The password with this hash, or a login with it. So a stream outlasts the five minutes of a login.
+    /// The password with this hash, or a login token obtained with it. Tracking the password instead of the token lets
+    /// a stream outlive the login's five minutes.
     Password(Arc<str>),
     /// The named token with this digest.
     Token(Arc<str>),
 }
 
-// Without hashes.
+// Omits the hashes.
 impl fmt::Debug for Proof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -46,7 +46,7 @@ impl fmt::Debug for Proof {
     }
 }
 
-/// Why a request is not carried out. With the texts of etcd.
+/// Why a request was not authorized. The messages are etcd's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refused {
     #[error("user name is empty")]
@@ -57,35 +57,13 @@ pub(crate) enum Refused {
     Denied,
     #[error("the certificate was revoked")]
     Revoked,
-    /// By the rights that this node knows, which may be outdated.
+    /// This node's rights deny the request, but they may be outdated and the node cannot catch up.
     #[error("this node cannot learn the present rights")]
     Behind,
 }
 
-/// What a request needs beside rights for keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Needs {
-    /// Nothing: everybody may know it.
-    Nothing,
-    /// A user. The service of the key-value store looks for further needs in the request.
-    Keys,
-    /// Any user.
-    User,
-    /// A right of a role.
-    Right(Right),
-    /// The role root.
-    Root,
-}
-
-impl Needs {
-    /// Whether rights for keys are not enough.
-    pub(crate) fn is_privileged(self) -> bool {
-        matches!(self, Self::Right(_) | Self::Root)
-    }
-}
-
 impl Caller {
-    /// The user of a token, if that is valid at `now_ms`.
+    /// The user of a token, if the token is valid at `now_ms`.
     pub(super) fn of_token(auth: &Auth, digest: &str, now_ms: u64) -> Option<Self> {
         let user = auth.user_of(digest, now_ms)?;
         let proof = match auth.tokens.get(digest)?.name.is_empty() {
@@ -95,13 +73,21 @@ impl Caller {
         Some(Self::User(user.into(), proof))
     }
 
-    /// The user in a certificate. It need not exist.
+    /// The user named in a certificate. The user may not exist.
     pub(super) fn of_certificate(shown: &Shown) -> Self {
         let proof = shown.generation.map_or(Proof::Vouched, Proof::Certificate);
         Self::User(Arc::clone(&shown.user), proof)
     }
 
-    /// The name of the user. Fails if its credentials have ended in `auth`.
+    /// The name of the user, even if its credentials are no longer valid.
+    pub(crate) fn name(&self) -> Option<&str> {
+        match self {
+            Self::User(name, _) => Some(name),
+            Self::Nobody | Self::Unknown => None,
+        }
+    }
+
+    /// The name of the user. Fails if the credentials are no longer valid under `auth`.
     pub(crate) fn user(&self, auth: &Auth) -> Result<&str, Refused> {
         let (name, proof) = match self {
             Self::Nobody => return Err(Refused::Nobody),
@@ -119,7 +105,7 @@ impl Caller {
         holds.then_some(name).ok_or(Refused::Unknown)
     }
 
-    /// A command of this caller, whose rights were checked at `auth_revision`.
+    /// Records the caller in a command, with the auth revision at which its rights were checked.
     pub(crate) fn sign(&self, mut command: ClientCommand, auth_revision: u64) -> ClientCommand {
         command.auth_revision = auth_revision;
         if let Self::User(name, proof) = self {
@@ -129,46 +115,5 @@ impl Caller {
             }
         }
         command
-    }
-
-    /// Fails unless the caller is this user, or root.
-    pub(crate) fn expect_self(&self, auth: &Auth, user: &str) -> Result<(), Refused> {
-        if !auth.enabled {
-            return Ok(());
-        }
-        let caller = self.user(auth)?;
-        let may = caller == user || auth.is_root(caller);
-        may.then_some(()).ok_or(Refused::Denied)
-    }
-
-    /// Fails unless the caller may call a state machine beside the main one, or has the right to one of its commands or
-    /// queries that `is_enough`.
-    pub(crate) fn expect_to_call(
-        &self,
-        auth: &Auth,
-        machine: &MachineName,
-        is_enough: impl Fn(&str) -> bool,
-    ) -> Result<(), Refused> {
-        if !auth.enabled {
-            return Ok(());
-        }
-        let (user, machine) = (self.user(auth)?, machine.as_str());
-        let may = auth.may_call(user, machine) || auth.commands_of(user, machine).any(is_enough);
-        may.then_some(()).ok_or(Refused::Denied)
-    }
-
-    /// Fails unless the caller may send a request.
-    pub(crate) fn expect(&self, auth: &Auth, needs: Needs) -> Result<(), Refused> {
-        if !auth.enabled || needs == Needs::Nothing {
-            return Ok(());
-        }
-        let user = self.user(auth)?;
-        let may = match needs {
-            Needs::Nothing => true,
-            Needs::Keys | Needs::User => auth.users.contains_key(user),
-            Needs::Right(right) => auth.has_right(user, right),
-            Needs::Root => auth.is_root(user),
-        };
-        may.then_some(()).ok_or(Refused::Denied)
     }
 }

@@ -31,7 +31,7 @@ impl Health for Etcd {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
-        // The empty name stands for the whole server. Its services are healthy together.
+        // The empty name means the whole server. All services have the same health.
         let service = request.into_inner().service;
         let services = &rkv_etcd_api::SERVICES;
         if !service.is_empty() && services.get_service_by_name(&service).is_none() {
@@ -47,13 +47,13 @@ impl Health for Etcd {
         &self,
         _: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let changes = stream::unfold((self.clone(), None), async |(door, before)| {
-            while before == Some(door.health()) {
+        let changes = stream::unfold((self.clone(), None), async |(etcd, before)| {
+            while before == Some(etcd.health()) {
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
-            let now = door.health();
+            let now = etcd.health();
             let status = now.into();
-            Some((Ok(HealthCheckResponse { status }), (door, Some(now))))
+            Some((Ok(HealthCheckResponse { status }), (etcd, Some(now))))
         });
         let last = |end| Some(Err(ended(end)));
         Ok(Response::new(

@@ -22,10 +22,10 @@ impl Kv for Etcd {
         let request = request.into_inner();
         let consistency = self.consistency(request.serializable, &client);
         let range = self.kv.range(request, consistency).await;
-        let (revision, mut response, held) = range.map_err(status)?;
+        let (revision, mut response, reserved) = range.map_err(status)?;
         response.header = self.header(revision);
         let mut response = Response::new(response);
-        response.extensions_mut().insert(held);
+        response.extensions_mut().insert(reserved);
         Ok(response)
     }
 
@@ -90,7 +90,7 @@ impl Kv for Etcd {
     }
 }
 
-/// The ranges that a transaction reads, if it does nothing else.
+/// The ranges that a transaction reads. `None` if the transaction can write.
 fn ranges(txn: &TxnRequest) -> Option<Vec<&RangeRequest>> {
     let mut ranges = Vec::new();
     for RequestOp { request } in txn.success.iter().chain(&txn.failure) {

@@ -15,10 +15,10 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{Etcd, status, wants_leader};
 
-/// The shortest TTL that etcd grants, in seconds. Clients are told if theirs was shorter.
+/// The shortest TTL that etcd grants, in seconds. A shorter TTL is raised, and the response has the granted value.
 const MIN_TTL: i64 = 2;
 
-/// Keepalives of one stream that are under way at the same time.
+/// The maximum number of concurrent keepalives on one stream.
 const MAX_CONCURRENT_RENEWALS: usize = 1_024;
 
 #[tonic::async_trait]
@@ -59,14 +59,14 @@ impl Lease for Etcd {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         self.client(&request)?;
         let wants_leader = wants_leader(request.metadata());
-        let door = self.clone();
+        let etcd = self.clone();
         let renew = move |request: Result<LeaseKeepAliveRequest, Status>| {
-            let door = door.clone();
+            let etcd = etcd.clone();
             async move {
                 let id = request?.id;
-                let renewed = door.kv.keep_alive(id).await.map_err(status)?;
+                let renewed = etcd.kv.keep_alive(id).await.map_err(status)?;
                 Ok(LeaseKeepAliveResponse {
-                    header: door.header(renewed.revision),
+                    header: etcd.header(renewed.revision),
                     id,
                     ttl: renewed.ttl,
                 })

@@ -1,4 +1,5 @@
-//! Waiters for a lock or an election, by create revision. The first one owns it.
+//! The queue ("line") for a lock or an election. Each waiter has a key, and the key with the lowest create revision is
+//! the owner.
 
 use rkv_etcd_api::store::{
     Compare, CompareTarget, DeleteRangeRequest, EventType, KeyValue, Operand, Operation, Outcome,
@@ -9,14 +10,16 @@ use rkv_raft::ClientCommand;
 use tonic::Status;
 
 use super::{Etcd, status};
-use crate::kv::{Consistency, Error};
+use crate::kv::Error;
+use crate::machines::Consistency;
 
 /// The TTL of a lease that the server creates for a client without one, in seconds.
 const DEFAULT_TTL: i64 = 60;
 
-/// A key in line. Unless it is kept, it is deleted when dropped: its client has left.
-pub(super) struct Place {
-    door: Etcd,
+/// A waiter's key in the queue. Dropping it deletes the key, as the client has given up, unless [`Waiter::keep`] was
+/// called.
+pub(super) struct Waiter {
+    etcd: Etcd,
     client: ClientCommand,
     pub(super) key: Vec<u8>,
     pub(super) lease: i64,
@@ -26,37 +29,37 @@ pub(super) struct Place {
     is_kept: bool,
 }
 
-impl Place {
-    /// Leaves the key to its lease.
+impl Waiter {
+    /// Keeps the key after the drop. It is still deleted when its lease expires.
     pub(super) fn keep(mut self) -> Self {
         self.is_kept = true;
         self
     }
 }
 
-impl Drop for Place {
+impl Drop for Waiter {
     fn drop(&mut self) {
         if self.is_kept {
             return;
         }
-        let (door, client) = (self.door.clone(), self.client.clone());
+        let (etcd, client) = (self.etcd.clone(), self.client.clone());
         let delete = command::Kind::DeleteRange(DeleteRangeRequest {
             key: std::mem::take(&mut self.key),
             ..DeleteRangeRequest::default()
         });
-        self.door.kv.spawn("leave-line", async move {
-            // If this fails, the key ends with its lease.
-            let _ = door.kv.command(delete, client).await;
+        self.etcd.kv.spawn("leave-line", async move {
+            // If this fails, the key is deleted when its lease expires.
+            let _ = etcd.kv.command(delete, client).await;
         });
     }
 }
 
-/// All keys in line for a name.
+/// The prefix of all keys in the queue for `name`.
 fn prefix(name: &[u8]) -> Vec<u8> {
     [name, b"/"].concat()
 }
 
-/// The comparison that holds if a key was created by this revision. 0: there is no such key.
+/// A comparison that holds if the key was created at `revision`. Revision 0 means that the key does not exist.
 pub(super) fn is_created_by(key: &[u8], revision: i64) -> Compare {
     Compare {
         target: CompareTarget::Create.into(),
@@ -73,14 +76,14 @@ pub(super) fn operation(operation: Operation) -> RequestOp {
 }
 
 impl Etcd {
-    /// Adds a key with the client's lease to the line for a name, or finds the one that is there.
+    /// Adds a key with the client's lease to the queue for `name`, or finds the key if it already exists.
     pub(super) async fn enter_line(
         &self,
         name: &[u8],
         lease: i64,
         value: Vec<u8>,
         client: ClientCommand,
-    ) -> Result<Place, Status> {
+    ) -> Result<Waiter, Status> {
         let is_granted = lease == 0;
         let lease = match lease {
             0 => {
@@ -107,7 +110,7 @@ impl Etcd {
         };
         let entered = self.kv.txn(txn, client.clone()).await;
         if is_granted && matches!(entered, Err(Error::Access(_))) {
-            // If this fails, the lease ends by itself.
+            // If this fails, the lease expires anyway.
             let _ = self.kv.revoke(lease, client.clone()).await;
         }
         let (present, mut response) = entered.map_err(status)?;
@@ -119,8 +122,8 @@ impl Etcd {
             Some(kv) => (kv.create_revision, kv.value),
             None => (present, value),
         };
-        Ok(Place {
-            door: self.clone(),
+        Ok(Waiter {
+            etcd: self.clone(),
             client,
             key,
             lease,
@@ -130,11 +133,11 @@ impl Etcd {
         })
     }
 
-    /// Waits until no older key is in line. Returns the revision of the store.
-    pub(super) async fn wait_in_line(&self, name: &[u8], place: &Place) -> Result<i64, Status> {
+    /// Waits until no older key is in the queue. Returns the store's revision.
+    pub(super) async fn wait_in_line(&self, name: &[u8], waiter: &Waiter) -> Result<i64, Status> {
         loop {
             let before = RangeRequest {
-                max_create_revision: place.revision - 1,
+                max_create_revision: waiter.revision - 1,
                 sort_order: SortOrder::Descend.into(),
                 ..first_in_line(name)
             };
@@ -144,9 +147,9 @@ impl Etcd {
             };
             self.wait_deleted(before, revision).await?;
         }
-        // It may have ended with its lease in the meantime.
+        // The waiter's own key may have been deleted meanwhile, when its lease expired.
         let own = RangeRequest {
-            key: place.key.clone(),
+            key: waiter.key.clone(),
             ..RangeRequest::default()
         };
         match self.read(own).await? {
@@ -155,7 +158,7 @@ impl Etcd {
         }
     }
 
-    /// The oldest key in line, and the revision of the store.
+    /// The store's revision, and the oldest key in the queue.
     pub(super) async fn head_of_line(
         &self,
         name: &[u8],
@@ -177,7 +180,7 @@ impl Etcd {
         loop {
             let interval = self.shared.limits.watch_progress_interval;
             let changes = match self.kv.next_changes(&mut watch, interval).await {
-                // The caller looks at the line again.
+                // The deletion may have been compacted away, so let the caller read the queue again.
                 Err(Error::RefusedRead(rkv_kv_api::Refusal::Compacted)) => return Ok(()),
                 changes => changes.map_err(status)?,
             };

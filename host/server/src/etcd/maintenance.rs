@@ -15,11 +15,11 @@ use tonic::{Request, Response, Status};
 use super::errors::{admin_status, refused_access};
 use super::{ETCD_VERSION, Etcd, status};
 use crate::access::Needs;
-use crate::kv::Consistency;
+use crate::machines::Consistency;
 
 #[tonic::async_trait]
 impl Maintenance for Etcd {
-    /// An alarm of this node lasts as long as its cause. Nobody can raise or disarm one.
+    /// An alarm reflects this node's current condition. Clients cannot raise or disarm one.
     async fn alarm(
         &self,
         request: Request<AlarmRequest>,

@@ -1,4 +1,4 @@
-//! etcd's API, version 3: gRPC, and JSON over HTTP/1.1 by [`gateway`]. Translates to the same services as REST.
+//! etcd's v3 API: gRPC, and JSON over HTTP/1.1 through [`gateway`]. Calls the same services as the REST API.
 
 mod auth;
 mod cluster;
@@ -43,23 +43,25 @@ use tower::ServiceExt;
 
 use crate::access::{Access, Caller};
 use crate::audit::{self, Notes};
-use crate::http::{BodyReader, client_command};
+use crate::machines::Consistency;
+use crate::request::{BodyReader, client_command};
+use crate::services::Services;
 use crate::streams::{BRIEF, End, Streams};
 use crate::{admin, kv as store};
 use errors::{NO_LEADER, SERVER_STOPPED, admin_status, status};
 use rkv_raft::ClientCommand;
 use rkv_types::config::RequestLimits;
 
-/// The version of etcd whose API this is. Clients use or avoid features by it.
+/// The etcd version that rkv reports. Clients enable features based on it.
 const ETCD_VERSION: &str = "3.5.13";
 
-/// The most bytes of a request, as in etcd.
+/// The maximum size of a request, as in etcd.
 const MAX_REQUEST_BYTES: usize = 2 << 20;
 
-/// The most bytes of a message of a client in a stream: a watch of a range with two long keys.
+/// The maximum size of a client's message in a stream. It fits a watch on a range with two long keys.
 const MAX_STREAMED_BYTES: usize = 64 << 10;
 
-/// The services of etcd's API, for one caller. Clones share their parts.
+/// The services of etcd's API, as seen by one caller. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Etcd {
     kv: store::Service,
@@ -76,14 +78,15 @@ struct Parts {
 }
 
 impl Etcd {
-    pub(crate) fn new(
-        kv: store::Service,
-        access: Arc<Access>,
-        admin: Arc<admin::Service>,
-        bodies: Arc<BodyReader>,
-        limits: RequestLimits,
-        streams: Streams,
-    ) -> Self {
+    pub(crate) fn new(services: Services, limits: RequestLimits) -> Self {
+        let Services {
+            kv,
+            access,
+            admin,
+            bodies,
+            streams,
+            ..
+        } = services;
         let shared = Parts {
             access,
             admin,
@@ -105,8 +108,8 @@ impl Etcd {
 
     fn grpc(&self) -> Router {
         let unary = Router::new();
-        let unary = self.add(unary, |door| {
-            KvServer::new(door).max_decoding_message_size(MAX_REQUEST_BYTES)
+        let unary = self.add(unary, |etcd| {
+            KvServer::new(etcd).max_decoding_message_size(MAX_REQUEST_BYTES)
         });
         let unary = self.add(unary, ClusterServer::new);
         let unary = self.add(unary, MaintenanceServer::new);
@@ -114,39 +117,39 @@ impl Etcd {
         let unary = self.add(unary, LockServer::new);
         let unary = self.add(unary, ElectionServer::new);
         let unary = unary.layer(from_fn_with_state(self.clone(), read_body));
-        let streaming = self.add(Router::new(), |door| {
-            WatchServer::new(door).max_decoding_message_size(MAX_STREAMED_BYTES)
+        let streaming = self.add(Router::new(), |etcd| {
+            WatchServer::new(etcd).max_decoding_message_size(MAX_STREAMED_BYTES)
         });
-        let streaming = self.add(streaming, |door| {
-            LeaseServer::new(door).max_decoding_message_size(MAX_STREAMED_BYTES)
+        let streaming = self.add(streaming, |etcd| {
+            LeaseServer::new(etcd).max_decoding_message_size(MAX_STREAMED_BYTES)
         });
         let streaming = self.add(streaming, HealthServer::new);
         self.add_reflection(unary.merge(streaming))
     }
 
-    /// Serves a gRPC service under its name. `make` makes it for the caller of a request, who must have the rights for the
-    /// method.
+    /// Adds a gRPC service to the router. For each request, checks the caller's right to the method, then builds the
+    /// service for that caller with `make`.
     fn add<S, F>(&self, router: Router, make: F) -> Router
     where
         S: Grpc,
         S::Future: Send,
         F: Fn(Self) -> S + Clone + Send + Sync + 'static,
     {
-        let door = self.clone();
+        let etcd = self.clone();
         let service = tower::service_fn(move |request: Request| {
             let caller: Caller = request.extensions().get().cloned().unwrap_or_default();
             let needs = rights::of_method(request.uri().path());
             if needs.is_privileged() {
                 audit::note(Notes::log);
             }
-            let door = Self {
-                kv: door.kv.of(caller),
-                shared: Arc::clone(&door.shared),
+            let etcd = Self {
+                kv: etcd.kv.of(caller),
+                shared: Arc::clone(&etcd.shared),
             };
             let make = make.clone();
             async move {
-                match door.shared.access.admit(door.kv.caller(), needs).await {
-                    Ok(()) => make(door).oneshot(request).await,
+                match etcd.shared.access.admit(etcd.kv.caller(), needs).await {
+                    Ok(()) => make(etcd).oneshot(request).await,
                     Err(refused) => Ok(errors::refused_access(refused).into_http()),
                 }
             }
@@ -154,9 +157,9 @@ impl Etcd {
         router.route_service(&format!("/{}/{{*method}}", S::NAME), service)
     }
 
-    /// The header of an answer that is not about keys, with the revision that the store has on this node.
+    /// The header for a response that is not about keys, with the store's revision on this node.
     async fn present(&self) -> Option<ResponseHeader> {
-        // Another module has none.
+        // The revision is 0 if the active module is not a key-value store.
         self.header(self.kv.revision().await.unwrap_or_default())
     }
 
@@ -170,7 +173,7 @@ impl Etcd {
         })
     }
 
-    /// How to carry out a request, from its metadata. Fails if the client wants a leader and there is none.
+    /// Builds the command options from a request's metadata. Fails if the client requires a leader and there is none.
     fn client<T>(&self, request: &tonic::Request<T>) -> Result<ClientCommand, Status> {
         let metadata = request.metadata();
         if wants_leader(metadata) && !self.shared.admin.has_leader() {
@@ -183,43 +186,46 @@ impl Etcd {
         })
     }
 
-    /// As etcd, waits for a leader as long as the client does.
-    fn consistency(&self, is_serializable: bool, client: &ClientCommand) -> store::Consistency {
+    /// Like etcd, a linearizable read waits for a leader until the client's deadline.
+    fn consistency(&self, is_serializable: bool, client: &ClientCommand) -> Consistency {
         if is_serializable {
-            return store::Consistency::Stale;
+            return Consistency::Stale;
         }
         let limit = self.shared.limits.request_timeout;
-        store::Consistency::LinearizableWithin(client.timeout_within(limit))
+        Consistency::LinearizableWithin(client.timeout_within(limit))
     }
 
-    /// Fails if this node cannot know what happens in the cluster.
+    /// Fails if this node is removed, stopped or quarantined.
     fn expect_fit(&self) -> Result<(), Status> {
         self.shared.admin.health().map_err(admin_status)
     }
 
-    /// Waits for something, until this node cannot know whether it has happened.
+    /// Awaits `waited`, but fails if this node stops or becomes unhealthy. With `wants_leader`, also fails without a
+    /// leader.
     async fn while_fit<T>(
         &self,
         waited: impl Future<Output = Result<T, Status>>,
         wants_leader: bool,
     ) -> Result<T, Status> {
-        let patience = if wants_leader { BRIEF } else { Duration::MAX };
+        let leader_timeout = if wants_leader { BRIEF } else { Duration::MAX };
         tokio::select! {
             waited = waited => waited,
-            end = self.shared.streams.clone().blind(patience) => Err(ended(end)),
+            end = self.shared.streams.clone().unavailable(leader_timeout) => Err(ended(end)),
         }
     }
 
-    /// Ends a stream when this node cannot know what happens, and if the client wants that, when there is no leader.
+    /// Ends a stream if this node stops or becomes unhealthy. With `wants_leader`, also ends it without a leader.
     fn bounded<T: Send + 'static>(
         &self,
         stream: impl Stream<Item = Result<T, Status>> + Send + 'static,
         wants_leader: bool,
     ) -> BoxStream<'static, Result<T, Status>> {
         // As in etcd, other clients wait until there is a leader again.
-        let patience = if wants_leader { BRIEF } else { Duration::MAX };
+        let leader_timeout = if wants_leader { BRIEF } else { Duration::MAX };
         let last = |end| Some(Err(ended(end)));
-        self.shared.streams.until_blind(stream, patience, last)
+        self.shared
+            .streams
+            .until_unavailable(stream, leader_timeout, last)
     }
 }
 
@@ -252,10 +258,10 @@ impl<S> Grpc for S where
 {
 }
 
-/// Reads the whole body within the limits of the node, before a service does.
-async fn read_body(State(door): State<Etcd>, request: Request, next: Next) -> Response {
+/// Middleware that buffers the whole body, so that the node's limits on bodies also apply to gRPC.
+async fn read_body(State(etcd): State<Etcd>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
-    let read = door
+    let read = etcd
         .shared
         .bodies
         .read(body, "the request", MAX_REQUEST_BYTES);

@@ -1,4 +1,4 @@
-//! `/fsm/activate`, `/fsm/rollback` and the same of other state machines: replacing the module.
+//! `/machines/{machine}/activate` and `/rollback`, which replace a machine's module.
 
 use axum::Json;
 
@@ -6,7 +6,7 @@ use super::Api;
 use super::machines::Target;
 use super::modules::find_module;
 use super::parameters::Parameters;
-use super::problem::Problem;
+use crate::request::Problem;
 use rkv_raft::{ActivateRequest, StartWith, Switched};
 use rkv_types::{Limits, ModuleId};
 

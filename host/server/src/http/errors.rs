@@ -1,12 +1,12 @@
-//! The table from the errors of the services to problem documents.
+//! Maps the errors of the services to problem documents.
 //!
-//! Every match names every variant: a new error does not compile until it has a status.
+//! The matches have no wildcards, so a new error variant does not compile until it has a status.
 
 use axum::http::StatusCode;
 
-use super::problem::Problem;
 use crate::access::{AccessError, Refused};
-use crate::{admin, kv};
+use crate::request::{Problem, Remedy};
+use crate::{admin, kv, machines};
 use rkv_auth::AuthError;
 use rkv_kv_api::Refusal;
 use rkv_raft::{BackupError, MembershipError, ModuleCallError, ProposeError, ReadError};
@@ -16,7 +16,7 @@ impl From<kv::Error> for Problem {
     fn from(error: kv::Error) -> Self {
         let detail = error.to_string();
         match error {
-            kv::Error::EmptyKey | kv::Error::EmptyCommand => Self::bad_request(detail),
+            kv::Error::EmptyKey => Self::bad_request(detail),
             kv::Error::TooLarge { what, limit } => Self::too_large(what, limit),
             kv::Error::NoSuchKey(_) => {
                 Self::new(StatusCode::NOT_FOUND, "no_such_key", "No such key", detail)
@@ -33,15 +33,27 @@ impl From<kv::Error> for Problem {
             kv::Error::Indivisible => trapped(detail).not_applied(),
             kv::Error::NotKv => not_kv(detail),
             kv::Error::BrokenModule => broken_module(detail),
-            kv::Error::TooManyListeners { limit } | kv::Error::TooManyScans { limit } => {
-                Self::overloaded(detail, limit)
-            }
-            kv::Error::EventsGone(_) => {
-                Self::new(StatusCode::GONE, "events_gone", "Events are gone", detail)
-            }
+            kv::Error::TooManyListeners(error) => Self::overloaded(detail, error.limit),
+            kv::Error::TooManyScans { limit } => Self::overloaded(detail, limit),
             kv::Error::Access(refused) => refused.into(),
             kv::Error::Read(error) => error.into(),
             kv::Error::Write(error) => error.into(),
+        }
+    }
+}
+
+impl From<machines::Error> for Problem {
+    fn from(error: machines::Error) -> Self {
+        let detail = error.to_string();
+        match error {
+            machines::Error::EmptyCommand => Self::bad_request(detail),
+            machines::Error::TooManyListeners(error) => Self::overloaded(detail, error.limit),
+            machines::Error::EventsGone(_) => {
+                Self::new(StatusCode::GONE, "events_gone", "Events are gone", detail)
+            }
+            machines::Error::Access(refused) => refused.into(),
+            machines::Error::Read(error) => error.into(),
+            machines::Error::Write(error) => error.into(),
         }
     }
 }
@@ -80,7 +92,7 @@ impl From<admin::Error> for Problem {
 }
 
 impl Problem {
-    /// A refusal that says what the caller lacks, if it is a denial.
+    /// Converts a refusal. For a denial, appends the right that the caller `needs`.
     pub(super) fn refused(refused: Refused, needs: Option<String>) -> Self {
         match needs.filter(|_| refused == Refused::Denied) {
             Some(needs) => Self::from(refused).advise(&format!("it needs {needs}")),
@@ -178,7 +190,7 @@ impl From<ProposeError> for Problem {
             }
             ProposeError::NoRoom(_) => {
                 let status = StatusCode::INSUFFICIENT_STORAGE;
-                Self::new(status, "full", "The state machine is full", detail)
+                Self::new(status, "full", "The state machine is full", detail).remedy_from_detail()
             }
             ProposeError::Unknown(_) => {
                 let status = StatusCode::GATEWAY_TIMEOUT;
@@ -260,7 +272,9 @@ impl From<MembershipError> for Problem {
             }
             MembershipError::CostsQuorum { .. } => {
                 let title = "The removal would cost the quorum";
-                Self::new(StatusCode::CONFLICT, "costs_quorum", title, detail).not_applied()
+                Self::new(StatusCode::CONFLICT, "costs_quorum", title, detail)
+                    .remedy_from_detail()
+                    .not_applied()
             }
             MembershipError::CatchingUp(_) => {
                 Self::unavailable("catching_up", "The node is catching up", detail)
@@ -286,8 +300,11 @@ impl From<ModuleCallError> for Problem {
                 let title = "Not every voter has the module ready";
                 Self::new(StatusCode::CONFLICT, "not_ready", title, detail).retryable()
             }
-            ModuleCallError::Conflict(_) => conflict(detail),
-            ModuleCallError::Refused { failure, .. } => refused(detail, failure),
+            ModuleCallError::Conflict(_) => conflict(detail).remedy_from_detail(),
+            ModuleCallError::Refused { failure, advice } => {
+                let remedy = Remedy::of_refusal(&detail, &failure, advice);
+                refused(detail, failure).remedy(remedy)
+            }
             ModuleCallError::Node(_) => Self::unavailable("stopped", "This node failed", detail),
             ModuleCallError::Propose(error) => error.into(),
         }

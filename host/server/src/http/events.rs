@@ -1,4 +1,4 @@
-//! `/fsm/events`, and the same of other state machines: the events that commands emit, as server-sent events.
+//! `/machines/{machine}/events`: the events that commands emit, as server-sent events.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,19 +13,18 @@ use serde::Serialize;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::Api;
-use super::content::UNBUFFERED;
 use super::json::Key;
 use super::machines::Target;
 use super::parameters::Parameters;
-use super::problem::Problem;
-use crate::kv::Part;
+use crate::request::Problem;
+use crate::request::content::UNBUFFERED;
 use crate::streams::{End, until};
 use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange, MachineHandle, ReadError};
 
-/// The longest silence of a stream. Proxies close connections that are silent for a minute.
+/// The maximum idle time of a stream. Proxies close connections that are idle for a minute.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// The last event that a reconnecting client has seen.
+/// The header with the id of the last event that a reconnecting client saw.
 pub(super) const LAST_EVENT_ID: &str = "last-event-id";
 
 pub(super) async fn listen(
@@ -37,17 +36,14 @@ pub(super) async fn listen(
     let range = key_range(&parameters)?;
     let after = starting_point(&parameters, &headers)?;
     expect_fit(&api, &machine)?;
-    let (reader, permit) = api.kv.listen(&machine, range, after).await?;
-    let listener = (
-        Feed::new(reader, permit),
-        api.kv.clone(),
-        Arc::clone(&machine),
-    );
+    let listening = api.machines.listen(api.caller(), &machine, range, after);
+    let (reader, permit, grant) = listening.await?;
+    let listener = (Feed::new(reader, permit), grant);
     let events = stream::unfold(Some(listener), async |listener| {
-        let (mut feed, kv, machine) = listener?;
+        let (mut feed, grant) = listener?;
         let event = feed.next().await?;
-        Some(match kv.expect_right_to_call(&machine, Part::All) {
-            Ok(_) => (event, Some((feed, kv, machine))),
+        Some(match grant.expect_valid() {
+            Ok(()) => (event, Some((feed, grant))),
             Err(refused) => (Ok(failed(&refused.to_string())), None),
         })
     });
@@ -57,14 +53,14 @@ pub(super) async fn listen(
 /// Fails if a new stream would end at once.
 pub(super) fn expect_fit(api: &Api, machine: &MachineHandle) -> Result<(), Problem> {
     if api.streams.is_stopping() {
-        let reason = api.kv.stopped();
+        let reason = api.consensus.node.stopped();
         let reason = reason.unwrap_or_else(|| "it is shutting down".to_owned());
         return Err(ReadError::Stopped(reason).into());
     }
     Ok(api.admin.health_of(&machine.fsm)?)
 }
 
-/// Sends events until this node cannot know the next one.
+/// Streams events until this node stops, becomes unhealthy, or has had no leader for too long.
 pub(super) fn serve(
     api: &Api,
     machine: &MachineHandle,
@@ -78,12 +74,12 @@ pub(super) fn serve(
     let end = api
         .streams
         .clone()
-        .blind_to(machine.fsm.clone(), Arc::clone(&api.admin));
+        .machine_unavailable(machine.fsm.clone(), Arc::clone(&api.admin));
     let events = until(events, end, last);
     ([UNBUFFERED], Sse::new(events)).into_response()
 }
 
-/// The last event of a stream: why it ends. Not called `error`, which browsers use for broken connections.
+/// The final event of a stream, with the reason. It is not named `error`, which browsers use for broken connections.
 pub(super) fn failed(detail: &str) -> sse::Event {
     let event = sse::Event::default().event("failed");
     event.data(serde_json::json!({ "detail": detail }).to_string())
@@ -91,7 +87,7 @@ pub(super) fn failed(detail: &str) -> sse::Event {
 
 /// The keys whose events the client wants.
 pub(super) fn key_range(parameters: &Parameters) -> Result<KeyRange, Problem> {
-    // The name that `key` had at first.
+    // `topic` is a former name of `key`.
     let key = match (parameters.bytes("key"), parameters.bytes("topic")) {
         (Some(_), Some(_)) => return Err(Problem::bad_request("topic is an old name of key")),
         (key, topic) => key.or(topic),
@@ -103,8 +99,8 @@ pub(super) fn key_range(parameters: &Parameters) -> Result<KeyRange, Problem> {
     }
 }
 
-/// The id after which the client wants events. The header takes precedence: a browser that reconnects sends
-/// both, and the parameter is as old as the URL.
+/// The id after which the client wants events. The header takes precedence: a reconnecting browser sends both, and the
+/// parameter still has the value from its first request.
 pub(super) fn starting_point(
     parameters: &Parameters,
     headers: &HeaderMap,
@@ -148,7 +144,7 @@ impl Feed {
 
     async fn next(&mut self) -> Option<Result<sse::Event, axum::Error>> {
         if self.sent.is_none() {
-            // At once, so that a client that disconnects before the first event can resume from here.
+            // Send the position immediately, so that a client that disconnects before the first event can resume.
             return Some(Ok(self.bookmark()));
         }
         if self.ready.is_empty() {
@@ -166,8 +162,8 @@ impl Feed {
         Some(message(&event))
     }
 
-    /// Sends the position of the stream as an id without data, which is no event to a client but is
-    /// remembered by it. Otherwise a client of a quiet key would resume from an id that was dropped.
+    /// Sends the stream's position as an id without data. Clients remember the id but raise no event. Without this, a
+    /// client that watches a quiet key would resume from an id that the node has already discarded.
     fn bookmark(&mut self) -> sse::Event {
         let cursor = self.reader.cursor();
         if self.sent == Some(cursor) {

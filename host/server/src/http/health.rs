@@ -1,6 +1,6 @@
 //! `/livez` and `/readyz`: whether to restart a node, and whether to send it requests.
 //!
-//! Answers are lines of text, as those of etcd and Kubernetes are, and not problem documents.
+//! Responses are plain text, as in etcd and Kubernetes, instead of problem documents.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::Api;
 use super::parameters::Parameters;
-use super::problem::Problem;
+use crate::request::Problem;
 use rkv_raft::Check;
 
 pub(super) async fn live(api: Api, parameters: Parameters) -> Result<Response, Problem> {
@@ -43,7 +43,7 @@ pub(super) struct Probe {
     checks: &'static [Check],
     excluded: Vec<Check>,
     verbose: bool,
-    /// What is wrong without keeping the node from serving.
+    /// Problems that do not stop the node from serving.
     warnings: Vec<String>,
 }
 
@@ -85,7 +85,7 @@ impl Probe {
         })
     }
 
-    /// Names all failed checks, and the others if the client asks for them.
+    /// Lists the failed checks, and with `verbose` the passed ones too.
     fn answer(&self, probe: &str, check: impl Fn(Check) -> Result<(), String>) -> Response {
         let mut lines = String::new();
         let mut failed = false;
@@ -108,13 +108,13 @@ impl Probe {
         for warning in &self.warnings {
             let _ = writeln!(lines, "[!]{warning}");
         }
-        let (status, verdict) = if failed {
-            let verdict = format!("{probe} check failed");
-            (StatusCode::SERVICE_UNAVAILABLE, verdict)
+        let (status, summary) = if failed {
+            let summary = format!("{probe} check failed");
+            (StatusCode::SERVICE_UNAVAILABLE, summary)
         } else {
             (StatusCode::OK, "ok".to_owned())
         };
-        (status, format!("{lines}{verdict}\n")).into_response()
+        (status, format!("{lines}{summary}\n")).into_response()
     }
 }
 

@@ -14,6 +14,7 @@ use super::modules::MAX_REPLAYED_COMMANDS;
 use super::route::Route;
 use super::routes::routes;
 use super::users::RIGHTS;
+use crate::request::Action;
 
 pub(super) async fn describe(api: Api) -> impl IntoResponse {
     let document = || Bytes::from(document().to_string());
@@ -86,7 +87,7 @@ fn names(path: &str) -> impl Iterator<Item = &str> {
     parts.filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
 }
 
-/// The path of a route, or that by which the main state machine does the same.
+/// The route's path, with `/machines/{machine}/` replaced by `/fsm/`, so that both forms match the same patterns.
 fn main_path(route: &Route) -> Cow<'static, str> {
     match route.path.strip_prefix("/machines/{machine}/") {
         Some(rest) => format!("/fsm/{rest}").into(),
@@ -135,7 +136,7 @@ fn schema(route: &Route, name: &str) -> Value {
     }
 }
 
-/// The types of a request's body, if it has one.
+/// The media types of a request body, if the route takes one.
 fn body(route: &Route) -> Option<Value> {
     let bytes = || Some(json!({ "application/octet-stream": {} }));
     let is_write = [Method::POST, Method::PUT].contains(&route.method);
@@ -172,7 +173,7 @@ fn body(route: &Route) -> Option<Value> {
     }
 }
 
-/// The types of an answer's body.
+/// The media types of a successful response.
 fn answers(route: &Route) -> Value {
     let is_read = route.method == Method::GET;
     match &*main_path(route) {
@@ -181,6 +182,10 @@ fn answers(route: &Route) -> Value {
             "application/x-ndjson": {},
             "text/event-stream": {},
         }),
+        "/fsm/modules/{id}/dry-run" => json!({ "application/json": { "schema": {
+            "type": "object",
+            "properties": { "accepted": { "type": "boolean" }, "remedy": remedy() },
+        } } }),
         "/fsm/events" => json!({ "text/event-stream": {} }),
         "/txn" | "/leases" | "/history" | "/history/changes" | "/whoami" | "/servers"
         | "/stats" | "/fsm/log"
@@ -212,7 +217,21 @@ pub(super) fn problem() -> Value {
                 "type": "object",
                 "properties": { "code": { "type": "integer" }, "message": text },
             },
+            "remedy": remedy(),
             "request_id": text,
+        },
+    })
+}
+
+fn remedy() -> Value {
+    // Examples, not an enum: generated clients must accept the actions of later versions.
+    let action = json!({ "type": "string", "examples": Action::ALL });
+    json!({
+        "type": "object",
+        "required": ["reason", "actions"],
+        "properties": {
+            "reason": { "type": "string" },
+            "actions": { "type": "array", "minItems": 1, "items": action },
         },
     })
 }

@@ -1,11 +1,11 @@
-//! How a write is to be carried out, from the headers of its request.
+//! Extracts the options of a write from the request headers.
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{Extensions, HeaderMap, HeaderName, header};
+use axum::http::{HeaderMap, HeaderName, header};
 
 use super::Api;
-use super::problem::Problem;
+use crate::request::{Problem, client_command};
 use rkv_raft::{ClientCommand, ProposeError};
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -14,18 +14,18 @@ const PREFER: HeaderName = HeaderName::from_static("prefer");
 /// The longest idempotency key in bytes.
 const MAX_KEY_BYTES: usize = 255;
 
-/// The command of a request, still without its content. A follower sends it to the leader.
+/// The options of a command, without its payload yet. A follower forwards the command to the leader.
 pub(super) struct Forwarded(pub(super) ClientCommand);
 
-/// The same for a request that a follower redirects, unless the client asks for forwarding.
+/// Like [`Forwarded`], but a follower redirects the client unless it asks for forwarding.
 pub(super) struct Redirected {
     command: ClientCommand,
     must_lead: bool,
 }
 
 impl Redirected {
-    /// Fails on a follower that is to redirect the client. Called after the body was read, because a client may not expect
-    /// an answer before that.
+    /// Fails on a follower that should redirect the client. Call this after reading the body, because some clients
+    /// cannot handle an earlier response.
     pub(super) fn command(self, api: &Api) -> Result<ClientCommand, ProposeError> {
         if self.must_lead {
             api.consensus.node.expect_leader()?;
@@ -57,25 +57,7 @@ impl<S: Sync> FromRequestParts<S> for Forwarded {
     }
 }
 
-/// The id by which a request is found in the logs of the nodes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RequestId {
-    /// Printable ASCII.
-    pub(crate) text: String,
-    pub(crate) is_from_client: bool,
-}
-
-/// The command of a request of any protocol, with what the common layer knows of its client.
-pub(crate) fn client_command(extensions: &Extensions) -> ClientCommand {
-    let id = extensions.get::<RequestId>();
-    ClientCommand {
-        request_id: id.map(|id| id.text.clone()),
-        is_id_from_client: id.is_some_and(|id| id.is_from_client),
-        ..ClientCommand::default()
-    }
-}
-
-/// The key, with or without the quotes of a structured field.
+/// The `Idempotency-Key` header, which may be quoted as a structured field.
 fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let Some(value) = headers.get(IDEMPOTENCY_KEY) else {
         return Ok(None);

@@ -1,16 +1,18 @@
-//! What a request does with keys, and so which rights its caller needs.
+//! Derives the rights that a command or query requires from the keys that it accesses.
 
 use rkv_auth::{Access, Auth, Need};
 use rkv_kv_api::etcd::{Compare, Operation, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use rkv_kv_api::{command, query};
 
-/// What a command or a query needs.
+use crate::access::{Caller, Needs, Refused};
+
+/// The rights that a command or a query requires.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Rights {
-    /// Whether only root may do it.
+    /// Whether the role root is required.
     pub(super) is_for_root: bool,
     pub(super) keys: Vec<Need>,
-    /// Leases, for whose keys the same access is needed.
+    /// Leases, each with the access that is required to all of its keys.
     pub(super) leases: Vec<(i64, Access)>,
 }
 
@@ -21,7 +23,7 @@ impl Rights {
             command::Kind::Put(put) => rights.put(put),
             command::Kind::PutAll(all) => all.puts.iter().for_each(|put| rights.put(put)),
             command::Kind::Add(add) => {
-                // The answer is the sum.
+                // The response reveals the sum, so this also needs read access.
                 rights.range(Access::Read, &add.key, &[]);
                 rights.range(Access::Write, &add.key, &[]);
             }
@@ -54,18 +56,19 @@ impl Rights {
                 rights.leases.push((lease.id, Access::Read));
             }
             query::Kind::TimeToLive(_) | query::Kind::Status(_) => {}
-            // Every user can end a lease without keys, if it knows the id.
+            // Listing requires read access to all keys, because any user who knows the id can revoke a lease that has
+            // no keys.
             query::Kind::Leases(_) => rights.range(Access::Read, &[0], &[0]),
         }
         rights
     }
 
-    /// Whether a user has the rights for keys. Those of leases are left out.
-    pub(super) fn are_had_by(&self, auth: &Auth, user: &str) -> bool {
-        auth.is_root(user)
-            || !self.is_for_root
-                && auth.users.contains_key(user)
-                && self.keys.iter().all(|need| auth.covers(user, need))
+    /// Fails unless the caller has these rights. Does not check `leases`, whose keys only the store knows.
+    pub(super) fn check(&self, caller: &Caller, auth: &Auth) -> Result<(), Refused> {
+        match self.is_for_root {
+            true => caller.expect(auth, Needs::Root),
+            false => caller.expect_keys(auth, &self.keys),
+        }
     }
 
     pub(super) fn range(&mut self, access: Access, key: &[u8], range_end: &[u8]) {
@@ -97,7 +100,7 @@ impl Rights {
         }
     }
 
-    /// Both branches, whichever is taken.
+    /// Requires the rights for both branches, regardless of which one runs.
     fn txn(&mut self, txn: &TxnRequest) {
         for Compare { key, range_end, .. } in &txn.compare {
             self.range(Access::Read, key, range_end);
@@ -180,7 +183,7 @@ mod tests {
         assert!(Rights::of_command(&compact).is_for_root);
     }
 
-    /// Letters from `a` on, each with all keys that begin with it.
+    /// The test's key space: this many letters from `a`, each standing for all keys that start with it.
     const LETTERS: u8 = 6;
 
     /// Which letters may be read, and which may be written.
@@ -214,7 +217,7 @@ mod tests {
         (first, end, vec![b'a' + first], vec![b'a' + end])
     }
 
-    /// A random operation. Notes which letters it needs.
+    /// Generates a random operation, and records the letters that it accesses in `needed`.
     fn draw(random: &mut fastrand::Rng, needed: &mut Letters, depth: u8) -> RequestOp {
         let (first, end, key, range_end) = draw_range(random);
         let prev_kv = random.bool();
@@ -275,7 +278,7 @@ mod tests {
         }
     }
 
-    /// What is allowed is exactly what the grants cover.
+    /// A request is allowed exactly if the granted permissions cover it.
     #[test]
     fn random_requests_need_what_they_touch() {
         let mut random = fastrand::Rng::with_seed(36);
@@ -311,7 +314,8 @@ mod tests {
             let mut needed = Letters::default();
             let txn = draw_txn(&mut random, &mut needed, 2);
             let rights = Rights::of_command(&command::Kind::Txn(txn.clone()));
-            let is_allowed = rights.are_had_by(&auth, "user");
+            let caller = Caller::User("user".into(), crate::access::Proof::Vouched);
+            let is_allowed = rights.check(&caller, &auth).is_ok();
             assert_eq!(
                 is_allowed,
                 had.cover(&needed),
@@ -320,7 +324,7 @@ mod tests {
             );
             allowed += u32::from(is_allowed);
         }
-        // Both answers are frequent.
+        // Make sure that both outcomes were tested often.
         assert!((500..4_500).contains(&allowed), "{allowed}");
     }
 }

@@ -7,7 +7,9 @@ use serde::Serialize;
 
 use rkv_types::{Failure, NodeInfo};
 
-/// Seconds after which a refused request is worth repeating.
+use super::Remedy;
+
+/// The `Retry-After` of retryable errors, in seconds.
 const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
 
 /// What is known of a write that was not acknowledged.
@@ -16,13 +18,13 @@ const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
 enum WriteOutcome {
     /// It had no effect, and never will.
     NotApplied,
-    /// It may have been applied, or may be yet.
+    /// It may have been applied, or may be applied later.
     Unknown,
     /// It was applied.
     Applied,
 }
 
-/// An error as the client gets it. Travels as an extension of the response to [`Problem::write`].
+/// An error response. It is stored in the response's extensions until the middleware calls [`Problem::write`].
 #[derive(Debug, Clone)]
 pub(crate) struct Problem(Box<Document>);
 
@@ -51,11 +53,13 @@ struct Document {
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<Failure>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    remedy: Option<Remedy>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     request_id: Option<String>,
 }
 
 impl Problem {
-    pub(super) fn new(
+    pub(crate) fn new(
         status: StatusCode,
         code: &'static str,
         title: &'static str,
@@ -73,6 +77,7 @@ impl Problem {
             limit: None,
             revision: None,
             failure: None,
+            remedy: None,
             request_id: None,
         }))
     }
@@ -82,12 +87,12 @@ impl Problem {
         &self.0.detail
     }
 
-    pub(super) fn bad_request(detail: impl Into<String>) -> Self {
+    pub(crate) fn bad_request(detail: impl Into<String>) -> Self {
         let status = StatusCode::BAD_REQUEST;
         Self::new(status, "bad_request", "Bad request", detail).not_applied()
     }
 
-    pub(super) fn too_large(what: &str, limit: usize) -> Self {
+    pub(crate) fn too_large(what: &str, limit: usize) -> Self {
         let detail = format!("{what} is larger than the limit of {limit} bytes");
         let status = StatusCode::PAYLOAD_TOO_LARGE;
         Self::new(status, "too_large", "Too large", detail)
@@ -95,14 +100,14 @@ impl Problem {
             .not_applied()
     }
 
-    pub(super) fn slow_body(detail: impl Into<String>) -> Self {
+    pub(crate) fn slow_body(detail: impl Into<String>) -> Self {
         let status = StatusCode::REQUEST_TIMEOUT;
         Self::new(status, "slow_body", "The body came too slowly", detail)
             .retryable()
             .not_applied()
     }
 
-    pub(super) fn too_many_bodies(limit: usize) -> Self {
+    pub(crate) fn too_many_bodies(limit: usize) -> Self {
         let detail = format!(
             "the bodies of all requests in flight exceed {} MiB",
             limit >> 20
@@ -110,71 +115,82 @@ impl Problem {
         Self::overloaded(detail, limit).not_applied()
     }
 
-    pub(super) fn overloaded(detail: impl Into<String>, limit: usize) -> Self {
+    pub(crate) fn overloaded(detail: impl Into<String>, limit: usize) -> Self {
         let status = StatusCode::TOO_MANY_REQUESTS;
         Self::new(status, "overloaded", "Too much in flight", detail)
             .limit(limit as u64)
             .retryable()
     }
 
-    pub(super) fn not_leader(leader: NodeInfo, detail: String) -> Self {
+    pub(crate) fn not_leader(leader: NodeInfo, detail: String) -> Self {
         let (status, title) = (StatusCode::TEMPORARY_REDIRECT, "This node does not lead");
         let mut problem = Self::new(status, "not_leader", title, detail);
         problem.0.leader = Some(leader.http_addr);
         problem.retryable().not_applied()
     }
 
-    pub(super) fn unavailable(code: &'static str, title: &'static str, detail: String) -> Self {
+    pub(crate) fn unavailable(code: &'static str, title: &'static str, detail: String) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, code, title, detail).retryable()
     }
 
-    /// Adds to the detail what helps.
-    pub(super) fn advise(mut self, advice: &str) -> Self {
+    /// Appends advice to the detail.
+    pub(crate) fn advise(mut self, advice: &str) -> Self {
         self.0.detail = format!("{}: {advice}", self.0.detail);
         self
     }
 
-    pub(super) fn retryable(mut self) -> Self {
+    pub(crate) fn retryable(mut self) -> Self {
         self.0.retryable = true;
         self
     }
 
     /// The write had no effect.
-    pub(super) fn not_applied(mut self) -> Self {
+    pub(crate) fn not_applied(mut self) -> Self {
         self.0.outcome = Some(WriteOutcome::NotApplied);
         self
     }
 
-    /// The write may have an effect.
-    pub(super) fn outcome_unknown(mut self) -> Self {
+    /// The write may or may not be applied.
+    pub(crate) fn outcome_unknown(mut self) -> Self {
         self.0.outcome = Some(WriteOutcome::Unknown);
         self
     }
 
-    /// The write had its effect.
-    pub(super) fn applied(mut self) -> Self {
+    /// The write was applied.
+    pub(crate) fn applied(mut self) -> Self {
         self.0.outcome = Some(WriteOutcome::Applied);
         self
     }
 
-    pub(super) fn revision(mut self, revision: i64) -> Self {
+    pub(crate) fn revision(mut self, revision: i64) -> Self {
         self.0.revision = Some(revision);
         self
     }
 
-    pub(super) fn limit(mut self, limit: u64) -> Self {
+    pub(crate) fn limit(mut self, limit: u64) -> Self {
         self.0.limit = Some(limit);
         self
     }
 
-    pub(super) fn failure(mut self, failure: Failure) -> Self {
+    pub(crate) fn failure(mut self, failure: Failure) -> Self {
         self.0.failure = Some(failure);
         self
     }
 
+    pub(crate) fn remedy(mut self, remedy: Option<Remedy>) -> Self {
+        self.0.remedy = remedy;
+        self
+    }
+
+    /// Adds the remedy that the detail describes, if any. Only for details that the host wrote.
+    pub(crate) fn remedy_from_detail(self) -> Self {
+        let remedy = Remedy::of_message(self.detail());
+        self.remedy(remedy)
+    }
+
     /// Writes the document into the response to a request for `uri`. If it names a leader, the response
     /// redirects to the same path there.
-    pub(super) fn write(mut self, response: &mut Response, uri: &Uri, request_id: &str) {
+    pub(crate) fn write(mut self, response: &mut Response, uri: &Uri, request_id: &str) {
         let headers = response.headers_mut();
         if let Some(leader) = &self.0.leader {
             let target = uri.path_and_query().map_or("/", |target| target.as_str());
@@ -187,7 +203,7 @@ impl Problem {
         let content_type = HeaderValue::from_static("application/problem+json");
         headers.insert(header::CONTENT_TYPE, content_type);
         self.0.request_id = Some(request_id.to_owned());
-        // Strings and numbers: this cannot fail.
+        // Serializing strings and numbers cannot fail.
         *response.body_mut() = Body::from(serde_json::to_vec(&self.0).unwrap_or_default());
     }
 }
