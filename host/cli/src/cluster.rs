@@ -10,11 +10,11 @@ use rkv_client::cluster::Member;
 use rkv_client::machines::MAIN;
 use serde_json::{Value, json};
 
-use crate::args::{Node, Room};
+use crate::args::{LimitFlags, Node};
+use crate::machine::switch::{Target, older_node};
 use crate::output::{Output, ask_on_terminal};
 use crate::secret::{SecretFile, is_stdout};
 use crate::stats::{Cluster, Usage, warning_line};
-use crate::switch::{Target, older_node};
 use crate::{Misuse, Outcome};
 
 const OPEN: &str = "whoever reaches a node can read and change everything. To close it: `rkv user add root --role root`, \
@@ -85,11 +85,11 @@ pub(crate) async fn finish_upgrade(
 pub(crate) async fn upgrade_store(
     client: &Client,
     output: Output,
-    room: &Room,
+    limits: &LimitFlags,
     yes: bool,
 ) -> anyhow::Result<Outcome> {
-    let main = Target::find(client, MAIN).await?;
-    main.take_bundled(output, room, yes).await?;
+    let main = Target::find(client, output, MAIN).await?;
+    main.take_bundled(limits, yes).await?;
     Ok(Outcome::Done)
 }
 

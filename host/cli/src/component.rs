@@ -1,5 +1,6 @@
-//! The component for what a user names: a component, a core module, or a folder to build.
+//! Turns a SOURCE argument (a component, a core module, or a folder to build) into a component file.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -12,12 +13,12 @@ use crate::keys::read;
 /// A component in a file.
 pub(crate) struct Component {
     path: PathBuf,
-    /// Has the file, if that was made from a core module or from a pipe.
+    /// Keeps a temporary file alive.
     _folder: Option<TempDir>,
 }
 
 impl Component {
-    /// Builds a folder and wraps a core module. Any other file is for the node to judge.
+    /// Builds a folder, or wraps a core module. Any other file is passed on as it is, and the node validates it.
     pub(crate) fn of(source: &Path) -> anyhow::Result<Self> {
         let in_place = |path| {
             Ok(Self {
@@ -35,11 +36,16 @@ impl Component {
                 anyhow!("cannot make a component of {}: {error}", source.display())
             })?;
         } else if !is_stdin && source.is_file() && !source.starts_with("/dev") {
-            // A pipe can be read only once, and `/dev/stdin` is another file for `rkvd`.
+            // Only a regular file is used in place: a pipe can be read only once, and `rkvd` has its own `/dev/stdin`.
             return in_place(source.to_owned());
         }
+        Self::temporary(source.file_name().unwrap_or_default(), &bytes)
+    }
+
+    /// Writes a component to a temporary file with this name.
+    pub(crate) fn temporary(name: &OsStr, bytes: &[u8]) -> anyhow::Result<Self> {
         let folder = TempDir::with_prefix("rkv-")?;
-        let path = folder.path().join(source.file_name().unwrap_or_default());
+        let path = folder.path().join(name);
         fs::write(&path, bytes).with_context(|| format!("cannot write {}", path.display()))?;
         Ok(Self {
             path,

@@ -6,12 +6,11 @@ use std::fs;
 use std::path::{self, PathBuf};
 
 use anyhow::{Context as _, bail};
-use rkv_client::machines::MAIN;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::Outcome;
-use crate::args::{Connect, Context, On};
+use crate::args::{Connect, Context};
 use crate::connection::{Connection, Settings};
 use crate::output::{Output, shown};
 use crate::secret::SecretFile;
@@ -107,16 +106,6 @@ impl Contexts {
 /// A variable of the environment. An empty one is not set.
 pub(crate) fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
-}
-
-/// The name of the state machine that a command is for.
-pub(crate) fn machine(on: On) -> String {
-    named_machine(on).unwrap_or_else(|| MAIN.to_owned())
-}
-
-/// The same, if the user has named one.
-pub(crate) fn named_machine(on: On) -> Option<String> {
-    on.machine.or_else(|| variable("RKV_MACHINE"))
 }
 
 pub(crate) fn run(output: Output, context: Context, flags: &Connect) -> anyhow::Result<Outcome> {

@@ -1,13 +1,13 @@
-//! `rkvd`, where a state machine has to run on this machine.
+//! Starts `rkvd` for commands that run a module locally.
 
 use std::env;
-use std::io;
+use std::io::{self, Write};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 
 use anyhow::{Context, bail};
 
-/// The program beside this one, or where shells find it, without the settings of other nodes.
+/// The `rkvd` next to this program, or else the one in PATH. Removes the `RKV_*` variables, which are meant for other nodes.
 pub(crate) fn daemon() -> Command {
     let beside = env::current_exe().map(|path| path.with_file_name("rkvd"));
     let program = beside.ok().filter(|path| path.exists());
@@ -21,32 +21,61 @@ pub(crate) fn daemon() -> Command {
     daemon
 }
 
-/// Runs `rkvd fsm check` on a component, and returns its exit code.
-pub(crate) fn check(component: &Path, options: &[String]) -> anyhow::Result<u8> {
+fn check_command(component: &Path, options: &[String]) -> Command {
     let mut check = daemon();
     check.args(["fsm", "check"]).args(options).arg(component);
-    let status = check.status().context("cannot run rkvd")?;
+    check
+}
+
+/// Runs `rkvd fsm check` on a component, and returns its exit code.
+pub(crate) fn check(component: &Path, options: &[String]) -> anyhow::Result<u8> {
+    let status = check_command(component, options)
+        .status()
+        .context("cannot run rkvd")?;
     let code = status.code().and_then(|code| u8::try_from(code).ok());
     Ok(code.unwrap_or(1))
 }
 
-/// Checks a component before it is shipped. A module that cannot be checked is for the cluster to refuse.
-pub(crate) fn check_before_shipping(component: &Path, options: &[String]) -> anyhow::Result<()> {
-    let mut check = daemon();
-    check.args(["fsm", "check"]).args(options).arg(component);
-    // The result of `ship` is on standard output.
-    match check.stdout(io::stderr()).status() {
-        Ok(status) if status.code() == Some(1) => {
-            bail!("the module has not passed the check: --unchecked ships it all the same")
+/// Checks a component before `ship`, and fails if the check finds a problem.
+pub(crate) fn require_check(component: &Path, options: &[String]) -> anyhow::Result<()> {
+    // Standard output is reserved for the result of `ship`.
+    let status = check_command(component, options)
+        .stdout(io::stderr())
+        .status();
+    if has_found_problem(status, options)? {
+        bail!("the module has not passed the check: --unchecked ships it all the same");
+    }
+    Ok(())
+}
+
+/// Checks a component before `add`. Prints the report and a warning if the check finds a problem, and nothing if it passes.
+pub(crate) fn warn_of_check(component: &Path, options: &[String]) -> anyhow::Result<()> {
+    let status = check_command(component, options).output().map(|report| {
+        if !report.status.success() {
+            let _ = io::stderr().write_all(&[report.stdout, report.stderr].concat());
         }
-        // A mistake in the options must not pass for a check.
+        report.status
+    });
+    if has_found_problem(status, options)? {
+        eprintln!(
+            "warning: the module has not passed the check, so `rkv machine ship` would refuse it"
+        );
+    }
+    Ok(())
+}
+
+/// Interprets how the check ended. A module that cannot be checked counts as passed: the cluster validates the upload.
+fn has_found_problem(status: io::Result<ExitStatus>, options: &[String]) -> anyhow::Result<bool> {
+    match status {
+        Ok(status) if status.code() == Some(1) => Ok(true),
+        // A typo in the options must not look like a passed check.
         Ok(status) if !status.success() && !options.is_empty() => {
             bail!("the module could not be checked with these options")
         }
-        Ok(_) => Ok(()),
+        Ok(_) => Ok(false),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             eprintln!("not checked: there is no rkvd on this machine");
-            Ok(())
+            Ok(false)
         }
         Err(error) => Err(error).context("cannot run rkvd"),
     }

@@ -16,12 +16,12 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStderr, Command};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use crate::Outcome;
 use crate::component::Component;
 use crate::daemon::daemon;
 use crate::keys::read;
-use crate::machine::events;
+use crate::machine::{dry_run, streams, switch};
 use crate::output::{Output, shown};
-use crate::{Outcome, dry_run, switch};
 
 /// How often the files are looked at.
 const INTERVAL: Duration = Duration::from_millis(300);
@@ -87,7 +87,7 @@ async fn develop(
     let client = Client::connect(&addr)?.machine(&machine);
     tokio::select! {
         result = follow(log) => result,
-        result = events(&client, output, "", None) => result,
+        result = streams::events(&client, output, "", None) => result,
         () = renew(&client, &machine, output, source, &mut seen) => Ok(()),
     }
 }
@@ -207,11 +207,11 @@ async fn take(client: &Client, machine: &str, output: Output, source: &Path) -> 
         Some(reason) => {
             let reason = shown(reason.as_bytes());
             eprintln!("it cannot take over the state, and begins with an empty one: {reason}");
-            let flag =
-                (machine != MAIN).then(|| format!(" --machine {}", shown(machine.as_bytes())));
             eprintln!(
-                "until the next version is saved, `rkv fsm rollback --previous{}` brings the state back",
-                flag.unwrap_or_default()
+                "until the next version is saved, {} brings the state back",
+                output
+                    .syntax
+                    .restore_rollback_state(&shown(machine.as_bytes()))
             );
             Start::Empty
         }

@@ -1,181 +1,114 @@
-//! The state machine.
+//! `rkv fsm`: translates the older command lines into those of `rkv machine` and `rkv module`.
+//!
+//! The only logic here picks a machine when the user names none.
 
-use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::Duration;
 
 use rkv_client::Client;
-use rkv_client::watch::Heard;
-use serde_json::json;
+use rkv_client::machines::MAIN;
+use rkv_client::switch::Overview;
 
-use crate::args::Fsm;
-use crate::component::Component;
-use crate::dry_run::summary;
+use crate::args::{Fsm, Machine, Named, RawMessage, Request, WithMachine};
+use crate::context::variable;
 use crate::keys::read;
-use crate::modules::{complete, describe};
-use crate::output::{Output, shown, while_read};
-use crate::switch::Target;
-use crate::{Outcome, author, context, daemon, dev, ship};
+use crate::machine::ship;
+use crate::machine::switch::Target;
+use crate::output::{Output, ask_on_terminal, shown};
+use crate::{Outcome, machine, module};
 
-/// The pause between two looks at the log of a node.
-const LOG_INTERVAL: Duration = Duration::from_millis(500);
+/// Timeout for requests whose answers can only lead to a warning.
+const WARNING_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run(client: &Client, output: Output, fsm: Fsm) -> anyhow::Result<Outcome> {
-    match fsm {
-        Fsm::New {
-            folder,
-            sdk,
-            memory,
-        } => {
-            author::new(&folder, sdk.as_deref(), memory)?;
-            let (place, flag) = (
-                folder.display(),
-                if memory { " --machine NAME" } else { "" },
-            );
-            eprintln!("{place}/src/lib.rs has the state machine. Next: rkv fsm ship {place}{flag}");
+    let command = match fsm {
+        Fsm::Module(verb) => return module::run_shared(client, output, verb).await,
+        Fsm::Ship(old) if given_name(&old).is_none() => {
+            let component = ship::checked_component(&old.args)?;
+            let name = guess_machine(client, component.path(), old.args.how.reset).await?;
+            ship::deploy(client, output, &name, &component, &old.args).await?;
+            return Ok(Outcome::Done);
         }
-        Fsm::Build { folder } => {
-            let file = author::build(&folder)?;
-            output.print(&json!({ "file": file }), |_| file.display().to_string())?;
+        Fsm::Rollback(old) if given_name(&old).is_none() => {
+            let main = Target::find(client, output, MAIN).await?;
+            confirm_main_is_meant(client, &main.seen, old.args.yes).await?;
+            main.roll_back(&old.args).await?;
+            return Ok(Outcome::Done);
         }
-        Fsm::Ls => {
-            for module in client.modules().await? {
-                output.print(&module, describe)?;
-            }
-        }
-        Fsm::Upload { file } => {
-            let module = client.upload(read(Component::of(&file)?.path())?).await?;
-            output.print(&module, |module| module.module.clone())?;
-        }
-        Fsm::DryRun {
-            module,
-            commands,
-            on,
-        } => {
-            let client = client.machine(&context::machine(on));
-            let module = complete(&client, &module).await?;
-            let tried = client.trial(&module, commands).await?;
-            output.print(&tried, summary)?;
-            if !tried.dry_run.accepted {
-                return Ok(Outcome::NotMet);
-            }
-        }
-        Fsm::Activate { module, how, on } => {
-            let module = complete(client, &module).await?;
-            let target = Target::find(client, &context::machine(on)).await?;
-            target.agree(&how)?;
-            target.activate(output, &module, &how).await?;
-        }
-        Fsm::Rollback {
-            previous,
-            force,
-            yes,
-            on,
-        } => {
-            let target = Target::find(client, &context::machine(on.clone())).await?;
-            if context::named_machine(on).is_none() {
-                target.expect_meant(yes).await?;
-            }
-            target.roll_back(output, previous, force, yes).await?;
-        }
-        Fsm::Check { source, options } => {
-            let code = daemon::check(Component::of(&source)?.path(), &options)?;
-            return Ok(Outcome::Ended(code));
-        }
-        Fsm::Ship(arguments) => ship::run(client, output, arguments).await?,
-        Fsm::Log { follow, node, on } => {
-            let client = client.machine(&context::machine(on));
-            while_read(log(&client, output, node, follow)).await?;
-        }
-        Fsm::Call { command, file, on } => {
-            let command = message(command, file)?;
-            let client = client.machine(&context::machine(on));
-            if let Some(response) = output.response(client.apply_bytes(command).await)? {
-                print(&response)?;
-            }
-        }
-        Fsm::Query { query, file, on } => {
-            let query = message(query, file)?;
-            let client = client.machine(&context::machine(on));
-            print(&client.query_bytes(query).await?)?;
-        }
-        Fsm::Dev { source } => return dev::run(output, &source).await,
-        Fsm::Events { prefix, after, on } => {
-            let client = client.machine(&context::machine(on));
-            while_read(events(&client, output, &prefix, after.as_deref())).await?;
-        }
-    }
-    Ok(Outcome::Done)
+        Fsm::Ship(old) => Machine::Ship(named(old)),
+        Fsm::Rollback(old) => Machine::Rollback(named(old)),
+        Fsm::DryRun(old) => Machine::DryRun(named(old)),
+        Fsm::Activate(old) => Machine::Activate(named(old)),
+        Fsm::Log(old) => Machine::Logs(named(old)),
+        Fsm::Events(old) => Machine::Events(named(old)),
+        Fsm::Call(old) => Machine::Call(raw_request(old)),
+        Fsm::Query(old) => Machine::Query(raw_request(old)),
+    };
+    machine::run(client, output, command).await
 }
 
-/// A command or a query. As an argument, `-` is one like any other: a module may know it.
-fn message(argument: Option<String>, file: Option<PathBuf>) -> anyhow::Result<Vec<u8>> {
-    match file {
-        Some(file) => read(&file),
-        None => Ok(argument.unwrap_or_default().into_bytes()),
+fn given_name<T: clap::Args>(old: &WithMachine<T>) -> Option<String> {
+    old.machine.clone().or_else(|| variable("RKV_MACHINE"))
+}
+
+fn named<T: clap::Args>(old: WithMachine<T>) -> Named<T> {
+    Named {
+        name: given_name(&old).unwrap_or_else(|| MAIN.to_owned()),
+        args: old.args,
     }
 }
 
-/// Prints what the module has logged.
-async fn log(
+fn raw_request(old: WithMachine<RawMessage>) -> Named<Request> {
+    let Named { name, args } = named(old);
+    let args = Request {
+        function: None,
+        arguments: String::new(),
+        raw: args.message,
+        file: args.file,
+    };
+    Named { name, args }
+}
+
+/// A service goes to the machine named after its module. It goes to `main` instead if that machine does not exist and
+/// either `main` runs the service already or the user asks for a reset. Any other module goes to `main`.
+async fn guess_machine(
     client: &Client,
-    output: Output,
-    node: Option<u64>,
-    follow: bool,
-) -> anyhow::Result<()> {
-    let mut last = 0;
-    loop {
-        let messages = match node {
-            Some(node) => client.messages_of(node, last).await?,
-            None => client.messages(last).await?,
-        };
-        for message in messages {
-            last = message.id;
-            output.print(&message, |message| {
-                let seconds = message.time_ms / 1_000;
-                format!(
-                    "{:02}:{:02}:{:02}\t{}\t{}",
-                    seconds / 3_600 % 24,
-                    seconds / 60 % 60,
-                    seconds % 60,
-                    message.level,
-                    shown(message.text.as_bytes())
-                )
-            })?;
-        }
-        if !follow {
-            return Ok(());
-        }
-        tokio::time::sleep(LOG_INTERVAL).await;
-    }
+    component: &Path,
+    is_reset: bool,
+) -> anyhow::Result<String> {
+    let Some(name) = client.upload_service(read(component)?).await? else {
+        return Ok(MAIN.to_owned());
+    };
+    let exists = client.machines().await?.iter().any(|it| it.machine == name);
+    let runs_in_main = client.service().await?.as_ref() == Some(&name);
+    Ok(match !exists && (runs_in_main || is_reset) {
+        true => MAIN.to_owned(),
+        false => name,
+    })
 }
 
-/// Prints events until that fails.
-pub(crate) async fn events(
-    client: &Client,
-    output: Output,
-    prefix: &str,
-    after: Option<&str>,
-) -> anyhow::Result<()> {
-    let mut listener = client.listen(prefix, after);
-    loop {
-        match listener.next().await? {
-            Heard::Gap => eprintln!("rkv: events may be missing here"),
-            Heard::Event(event) => {
-                let (key, data) = (shown(&event.key), shown(&event.data));
-                let json = json!({ "id": event.id, "key": key, "data": data });
-                output.print(&json, |_| format!("{}\t{key}\t{data}", event.id))?;
-            }
+/// Warns if another machine had a later activation than `main`. `rkv fsm ship` may have guessed that machine, so a user
+/// who names none for the rollback may mean it, too.
+async fn confirm_main_is_meant(client: &Client, main: &Overview, yes: bool) -> anyhow::Result<()> {
+    let switched_at = |it: &Overview| it.history.last().and(it.active.as_ref()).map(|it| it.since);
+    // Errors are ignored: the rollback may be needed to repair a cluster that cannot answer these requests.
+    let brief = client.with_timeout(WARNING_TIMEOUT).single_round();
+    let mut latest = (switched_at(main), None);
+    for other in brief.machines().await.unwrap_or_default() {
+        if let Ok(seen) = brief.machine(&other.machine).overview().await
+            && switched_at(&seen) > latest.0
+        {
+            latest = (switched_at(&seen), Some(shown(other.machine.as_bytes())));
         }
     }
-}
-
-fn print(bytes: &[u8]) -> io::Result<()> {
-    let mut stdout = io::stdout();
-    stdout.write_all(bytes)?;
-    // An answer in a pipe is what the module has sent.
-    if io::IsTerminal::is_terminal(&stdout) {
-        stdout.write_all(b"\n")?;
+    let (_, Some(other)) = latest else {
+        return Ok(());
+    };
+    eprintln!(
+        "warning: this is about {MAIN}, but the last switch was in {other}: --machine {other} rolls that one back"
+    );
+    match switched_at(main) {
+        Some(_) => ask_on_terminal(&format!("Roll back {MAIN}?"), yes),
+        None => Ok(()),
     }
-    Ok(())
 }

@@ -158,7 +158,7 @@ pub(crate) async fn compact(
     {
         eprintln!(
             "note: the state from before the last activation is kept for a rollback, with its values. If the disk is \
-             short, `rkv api DELETE /fsm/previous` frees it"
+             short, `rkv machine drop-previous main` frees it"
         );
     }
     Ok(Outcome::Done)

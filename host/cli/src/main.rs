@@ -20,29 +20,25 @@ mod component;
 mod connection;
 mod context;
 mod daemon;
-mod describe;
 mod dev;
-mod dry_run;
+mod fsm;
 mod held;
 mod keys;
 mod lease;
 mod machine;
-mod machines;
-mod modules;
+mod module;
 mod output;
 mod password;
 mod roles;
 mod sdk;
 mod secret;
 mod shell;
-mod ship;
 mod stats;
-mod switch;
-mod tables;
+mod syntax;
 mod top;
 mod transfer;
+mod uploads;
 mod users;
-mod wording;
 
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
@@ -87,9 +83,7 @@ pub(crate) fn main() -> ExitCode {
         return code;
     }
     let args = Args::of(env::args_os()).unwrap_or_else(|error| error.exit());
-    let output = Output {
-        json: args.is_json(),
-    };
+    let output = args.output();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
@@ -129,7 +123,7 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Some(Command::Completion { shell }) => {
             // It panics if it cannot write.
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Args::definition(), "rkv", &mut script);
+            clap_complete::generate(shell, &mut Args::visible_definition(), "rkv", &mut script);
             io::stdout().write_all(&script)?;
             return Ok(Outcome::Done);
         }
@@ -185,11 +179,12 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Upgrade(Upgrade::Finish { yes }) => {
             cluster::finish_upgrade(&client, output, yes).await
         }
-        Command::Upgrade(Upgrade::Store { room, yes }) => {
-            cluster::upgrade_store(&client, output, &room, yes).await
+        Command::Upgrade(Upgrade::Store { limits, yes }) => {
+            cluster::upgrade_store(&client, output, &limits, yes).await
         }
-        Command::Fsm(fsm) => machine::run(&client, output, fsm).await,
-        Command::Machine(machine) => machines::run(&client, output, machine).await,
+        Command::Fsm(fsm) => fsm::run(&client, output, fsm).await,
+        Command::Module(module) => module::run(&client, output, module).await,
+        Command::Machine(machine) => machine::run(&client, output, machine).await,
         Command::Auth { switch } => users::auth(&client, output, switch).await,
         Command::User(user) => users::user(&client, output, user).await,
         Command::Role(role) => roles::run(&client, output, role).await,

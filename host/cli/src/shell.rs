@@ -20,7 +20,7 @@ use crate::output::Output;
 use crate::{Outcome, context, password};
 
 /// How long the completion of a key may take.
-const PATIENCE: Duration = Duration::from_secs(1);
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Keys that are offered at a time.
 const MAX_KEYS: usize = 100;
@@ -44,7 +44,10 @@ pub(crate) fn run(runtime: &Runtime, args: &Args) -> anyhow::Result<()> {
         *name = format!("{name}:{}", password::present(name)?);
     }
     let connection = Connection::of(&flags)?;
-    let client = connection.client()?.with_timeout(PATIENCE).single_round();
+    let client = connection
+        .client()?
+        .with_timeout(COMPLETION_TIMEOUT)
+        .single_round();
     let nodes = connection.nodes;
     let config = Config::builder()
         .history_ignore_space(true)
@@ -65,7 +68,11 @@ pub(crate) fn run(runtime: &Runtime, args: &Args) -> anyhow::Result<()> {
             Ok(line) => {
                 editor.add_history_entry(&line)?;
                 if let Err(error) = execute(runtime, &flags, &line) {
-                    Output { json: false }.error(&error);
+                    Output {
+                        json: false,
+                        ..args.output()
+                    }
+                    .error(&error);
                 }
             }
             // Ctrl-C drops the line.
@@ -94,9 +101,7 @@ fn execute(runtime: &Runtime, shell: &Connect, line: &str) -> anyhow::Result<()>
     if !matches!(args.command, Some(Command::Context(_))) {
         args.connect = inherit(args.connect, shell.clone());
     }
-    let output = Output {
-        json: args.is_json(),
-    };
+    let output = args.output();
     let done = runtime.block_on(async {
         tokio::select! {
             done = crate::run(args, output) => done,
@@ -156,7 +161,8 @@ impl Words<'_> {
 fn known(before: &str) -> Option<Known> {
     let words: Vec<&str> = before.split_whitespace().collect();
     match words[..] {
-        [.., "--machine"] | ["machine", "rm"] => Some(Known::Machines),
+        ["machine", "add" | "ls" | "help"] => None,
+        [.., "--machine"] | ["machine", _] => Some(Known::Machines),
         [command] if WITH_KEYS.contains(&command) => Some(Known::Keys),
         _ => None,
     }
@@ -170,7 +176,8 @@ fn names(before: &str, word: &str) -> Vec<String> {
     for part in before.split_whitespace() {
         place = place.find_subcommand(part).unwrap_or(place);
     }
-    let commands = place.get_subcommands().map(|it| it.get_name().to_owned());
+    let commands = place.get_subcommands().filter(|it| !it.is_hide_set());
+    let commands = commands.map(|it| it.get_name().to_owned());
     let flags = place.get_arguments().filter_map(|it| it.get_long());
     let flags = flags
         .filter(|_| word.starts_with('-'))
@@ -202,7 +209,7 @@ impl Completer for Words<'_> {
             // Without an answer there is nothing to offer.
             let offered = self
                 .runtime
-                .block_on(async { tokio::time::timeout(PATIENCE, ask).await });
+                .block_on(async { tokio::time::timeout(COMPLETION_TIMEOUT, ask).await });
             found.extend(offered.into_iter().flatten().flatten());
         }
         Ok((start, found))
@@ -224,6 +231,8 @@ mod tests {
     fn commands_and_flags_are_completed() {
         assert_eq!(names("", "ge"), ["get"]);
         assert_eq!(names("fsm ", "ro"), ["rollback"]);
+        assert_eq!(names("machine ", "rol"), ["rollback"]);
+        assert_eq!(names("", "f"), ["find"]);
         assert_eq!(names("put a ", "--if-a"), ["--if-absent"]);
         assert!(names("", "").iter().all(|name| !name.starts_with('-')));
         assert!(names("", "nonsense").is_empty());
@@ -235,6 +244,7 @@ mod tests {
         assert_eq!(known("put a "), None);
         for before in [
             "machine rm ",
+            "machine ship ",
             "fsm call --machine ",
             "role grant app call --machine ",
         ] {

@@ -1,4 +1,4 @@
-//! The modules of the cluster, and their ids.
+//! Uploaded modules and their ids.
 
 use std::path::Path;
 
@@ -8,8 +8,10 @@ use rkv_client::machine::Module;
 
 use crate::keys::read;
 
-/// Digits of the sha256 that is the id of a module, and the fewest that stand for it.
+/// A module's id is its sha256 in hex.
 const ID_DIGITS: usize = 64;
+
+/// The shortest accepted abbreviation of an id.
 const MIN_DIGITS: usize = 6;
 
 pub(crate) fn describe(module: &Module) -> String {
@@ -20,11 +22,21 @@ pub(crate) fn describe(module: &Module) -> String {
     )
 }
 
-/// Gives a component to all nodes.
-pub(crate) async fn upload(client: &Client, file: &Path) -> anyhow::Result<Module> {
-    let module = client.upload(read(file)?).await?;
+/// A module that is in the cluster.
+pub(crate) struct Uploaded {
+    pub(crate) id: String,
+    /// Whether this command added the module to the cluster.
+    pub(crate) is_new: bool,
+}
+
+/// Uploads a component, and reports that on standard error.
+pub(crate) async fn upload(client: &Client, file: &Path) -> anyhow::Result<Uploaded> {
+    let (module, is_new) = client.upload_if_missing(read(file)?).await?;
     eprintln!("uploaded {}", describe(&module).replace('\t', " "));
-    Ok(module)
+    Ok(Uploaded {
+        id: module.module,
+        is_new,
+    })
 }
 
 fn is_id(text: &str) -> bool {
@@ -32,14 +44,14 @@ fn is_id(text: &str) -> bool {
         && text.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
-/// The id of a module, unless it is the path of one. A folder may be called `facade`.
+/// Returns the argument if it is a module id. An existing path wins over an abbreviated id: `facade` is valid hex.
 pub(crate) fn id_in(module: &Path) -> Option<&str> {
     let text = module.to_str().filter(|text| is_id(text))?;
     (text.len() == ID_DIGITS || !module.exists()).then_some(text)
 }
 
-/// The whole id for its first digits, since older nodes take no other.
-pub(crate) async fn complete(client: &Client, id: &str) -> anyhow::Result<String> {
+/// Expands an abbreviated id, because older nodes accept only full ids.
+pub(crate) async fn full_id(client: &Client, id: &str) -> anyhow::Result<String> {
     if !is_id(id) || id.len() == ID_DIGITS {
         return Ok(id.to_owned());
     }
@@ -47,7 +59,7 @@ pub(crate) async fn complete(client: &Client, id: &str) -> anyhow::Result<String
     let all = client.modules().await?.into_iter().map(|it| it.module);
     let found: Vec<String> = all.filter(|it| it.starts_with(&digits)).collect();
     match &found[..] {
-        // This node may be behind, so the leader decides.
+        // This node may not have applied the upload yet, so let the leader resolve the abbreviation.
         [] => Ok(digits),
         [module] => Ok(module.clone()),
         _ => bail!("several modules begin with {id}: {}", found.join(", ")),

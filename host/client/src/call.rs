@@ -182,10 +182,15 @@ impl Client {
     /// Fails unless the answer says that this cluster has carried out the request.
     async fn judge(&self, answer: &Answer, limit: Limit) -> Result<(), Failed> {
         let is_done = answer.status.is_success() || answer.status == StatusCode::NOT_MODIFIED;
-        let judged = match is_done {
+        let mut judged = match is_done {
             true => Ok(()),
             false => Err(Failed::from(answer)),
         };
+        if let Err(Failed::Refused(problem)) = &mut judged
+            && let Some(advice) = self.advice(&answer.body)
+        {
+            problem.detail = advice;
+        }
         if matches!(judged, Ok(()) | Err(Failed::Refused(_))) {
             let checked = self.expect_same_cluster(answer, limit).await;
             checked.map_err(Failed::Unclear)?;

@@ -18,12 +18,14 @@
 //! - [`machines`]: several state machines in one cluster
 //! - [`worker`]: work on its events that goes on where it has stopped
 //! - [`cluster`]: members, health, backups, upgrades
+//! - [`remedy`]: what a node advises when it refuses a request
 //! - [`status`]: the checks and figures of all nodes, and the caller's rights
 
 mod answer;
 pub mod browse;
 mod call;
 pub mod cluster;
+mod commands;
 mod error;
 mod failure;
 mod identity;
@@ -31,10 +33,11 @@ mod json;
 pub mod keys;
 pub mod lease;
 mod lock;
-pub mod machine;
 pub mod machines;
+mod modules;
 mod nodes;
 mod one_cluster;
+pub mod remedy;
 mod renewal;
 mod sse;
 pub mod status;
@@ -45,6 +48,13 @@ mod transport;
 mod trust;
 pub mod watch;
 pub mod worker;
+
+/// The types of modules, dry runs and activations.
+pub mod machine {
+    pub use crate::modules::{
+        Description, Difference, DryRun, Message, Module, Replay, Start, Switched, Trial,
+    };
+}
 
 use std::path::Path;
 use std::sync::Arc;
@@ -73,6 +83,7 @@ pub struct Client {
     finds_members: bool,
     /// The state machine for commands, queries and events. `None` for the main one.
     machine: Option<Arc<str>>,
+    adviser: Option<remedy::Adviser>,
 }
 
 #[derive(Debug)]
@@ -129,6 +140,7 @@ impl Client {
             is_single_round: false,
             finds_members: true,
             machine: None,
+            adviser: None,
         })
     }
 

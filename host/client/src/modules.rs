@@ -1,13 +1,14 @@
-//! The state machine: commands, queries, and modules that could take its place.
+//! Uploading and removing modules, dry runs, and the messages that modules log.
 
 use bytes::Bytes;
-use http::Method;
-use serde::de::DeserializeOwned;
+use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::call::Repeat;
-use crate::keys::{encoded, to_json};
+use crate::commands::parse;
+use crate::keys::encoded;
+use crate::remedy::Remedy;
 use crate::tables::Outlook;
 use crate::transport::Call;
 use crate::{Client, Error};
@@ -72,6 +73,9 @@ pub struct Trial {
     /// What the activation does to the tables of a module that has some.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tables: Option<Outlook>,
+    /// What would help, if the module cannot take over the state.
+    #[serde(default, skip_serializing)]
+    pub remedy: Option<Remedy>,
 }
 
 impl Trial {
@@ -159,50 +163,45 @@ pub struct Switched {
 }
 
 impl Client {
-    /// Sends a command in the module's own encoding. It takes effect once.
-    ///
-    /// # Errors
-    /// See [`Error`]. A refusal of the module has its code in [`Problem::failure`](crate::Problem::failure).
-    pub async fn apply_bytes(&self, command: impl Into<Bytes>) -> Result<Bytes, Error> {
-        let call = Call::post(self.route("apply"), command).once();
-        let call = call.header("prefer", "forward");
-        Ok(self.call(call, Repeat::Safe).await?.body)
-    }
-
-    /// Sends a command as JSON.
-    ///
-    /// # Errors
-    /// As [`apply_bytes`](Self::apply_bytes).
-    pub async fn apply<R: DeserializeOwned>(&self, command: &impl Serialize) -> Result<R, Error> {
-        let reply = self.apply_bytes(to_json(command)).await?;
-        parse(&reply)
-    }
-
-    /// Sends a query in the module's own encoding.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn query_bytes(&self, query: impl Into<Bytes>) -> Result<Bytes, Error> {
-        let call = Call::post(self.route("query"), query);
-        Ok(self.call(call, Repeat::Read).await?.body)
-    }
-
-    /// Sends a query as JSON.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn query<A: DeserializeOwned>(&self, query: &impl Serialize) -> Result<A, Error> {
-        let answer = self.query_bytes(to_json(query)).await?;
-        parse(&answer)
-    }
-
     /// Gives a module to all nodes. They compile it before it can be activated.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn upload(&self, module: impl Into<Bytes>) -> Result<Module, Error> {
+        Ok(self.upload_if_missing(module).await?.0)
+    }
+
+    /// Like [`upload`](Self::upload), but also returns `true` if this call added the module. The result is `false` if the
+    /// cluster had the module already, which includes a retry after a lost response.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn upload_if_missing(
+        &self,
+        module: impl Into<Bytes>,
+    ) -> Result<(Module, bool), Error> {
         let call = Call::post("/fsm/modules", module).slow(self.timeout);
-        self.call(call, Repeat::Safe).await?.json()
+        let answer = self.call(call, Repeat::Safe).await?;
+        Ok((answer.json()?, answer.status == StatusCode::CREATED))
+    }
+
+    /// Downloads the component of an uploaded module.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn download(&self, module: &str) -> Result<Bytes, Error> {
+        let call = Call::get(format!("/fsm/modules/{}", encoded(module)));
+        let call = call.header("accept", "application/wasm");
+        Ok(self.call(call, Repeat::Read).await?.body)
+    }
+
+    /// Removes a module from all nodes.
+    ///
+    /// # Errors
+    /// See [`Error`]. The cluster refuses while the module is active in a machine, or a rollback needs it.
+    pub async fn remove_module(&self, module: &str) -> Result<(), Error> {
+        let call = Call::new(Method::DELETE, format!("/fsm/modules/{}", encoded(module)));
+        self.call(call, Repeat::Unsafe).await.map(drop)
     }
 
     /// The modules of the cluster.
@@ -266,13 +265,7 @@ impl Client {
             state_differs: all["replay"]["state_differs"] == true,
             refusals_change_state: all["replay"]["refusals_change_state"] == true,
             tables: Outlook::deserialize(&all["tables"]).ok(),
+            remedy: Remedy::deserialize(&all["remedy"]).ok(),
         })
     }
-}
-
-pub(crate) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, Error> {
-    serde_json::from_slice(json).map_err(|error| Error::Answer {
-        node: "the state machine".to_owned(),
-        reason: error.to_string(),
-    })
 }

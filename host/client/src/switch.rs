@@ -281,6 +281,15 @@ impl Client {
         Err(unknown)
     }
 
+    /// Deletes the rollback state, [`Overview::previous`], on every node.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn drop_previous(&self) -> Result<(), Error> {
+        let call = Call::new(Method::DELETE, self.route("previous"));
+        self.call(call, Repeat::Unsafe).await.map(drop)
+    }
+
     async fn switch(&self, method: Method, target: String) -> Result<Activated, Error> {
         let call = Call::new(method, target);
         self.call(call, Repeat::Unsafe).await?.json()

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::call::Repeat;
+use crate::commands::parse;
 use crate::keys::{encoded, to_json};
-use crate::machine::parse;
 use crate::machines::MAIN;
 use crate::transport::Call;
 use crate::{Client, Error};

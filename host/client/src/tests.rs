@@ -1,5 +1,6 @@
 mod clusters;
 mod logins;
+mod remedies;
 mod repeats;
 mod waits;
 

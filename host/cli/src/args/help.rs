@@ -9,6 +9,7 @@ const FIRST_STEPS: &str = "Examples:
   rkv put config/log info
   rkv get config/log
   rkv status
+  rkv machine ls
   rkv help put";
 
 pub(super) fn with_examples(program: Command) -> Command {

@@ -4,6 +4,8 @@ mod ca;
 mod fsm;
 mod help;
 mod keys;
+mod machine;
+mod module;
 mod users;
 
 use std::ffi::OsString;
@@ -13,9 +15,14 @@ use std::time::Duration;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
+use crate::output::Output;
+use crate::syntax::Syntax;
+
 pub(crate) use ca::Ca;
-pub(crate) use fsm::{Fsm, Machine, On, Replace, Room, Ship};
+pub(crate) use fsm::{Fsm, RawMessage, WithMachine};
 pub(crate) use keys::{Bench, Find, Hold, Lease, List, Put, Within};
+pub(crate) use machine::{Add, LimitFlags, Machine, Named, Replace, Request, Rollback, Ship};
+pub(crate) use module::{Module, SharedModule};
 pub(crate) use users::{Grant, NewUser, Role, Switch, Token, User};
 
 /// Works with the keys, the members and the state machine of an rkv cluster.
@@ -44,6 +51,16 @@ impl Args {
         help::with_examples(Self::command())
     }
 
+    /// The definition without hidden commands, which clap's completion scripts would otherwise offer.
+    pub(crate) fn visible_definition() -> clap::Command {
+        let all = Self::definition();
+        let visible = all.get_subcommands().filter(|it| !it.is_hide_set());
+        clap::Command::new("rkv")
+            .version(env!("CARGO_PKG_VERSION"))
+            .args(all.get_arguments())
+            .subcommands(visible)
+    }
+
     /// Reads a command line, which begins with the name of the program.
     pub(crate) fn of(
         words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
@@ -51,8 +68,14 @@ impl Args {
         Self::from_arg_matches(&Self::definition().try_get_matches_from(words)?)
     }
 
-    pub(crate) fn is_json(&self) -> bool {
-        matches!(self.output, Format::Json)
+    pub(crate) fn output(&self) -> Output {
+        Output {
+            json: matches!(self.output, Format::Json),
+            syntax: match self.command {
+                Some(Command::Fsm(_)) => Syntax::Fsm,
+                _ => Syntax::Current,
+            },
+        }
     }
 }
 
@@ -239,12 +262,15 @@ pub(crate) enum Command {
     /// Finish an upgrade of the nodes
     #[command(subcommand)]
     Upgrade(Upgrade),
-    /// Replace the state machine, and send it commands
-    #[command(subcommand)]
-    Fsm(Fsm),
-    /// List, add and remove state machines beside the main one, which has the keys
+    /// Add, update, call and inspect state machines
     #[command(subcommand)]
     Machine(Machine),
+    /// Create, build, check and upload WebAssembly modules
+    #[command(subcommand)]
+    Module(Module),
+    /// The older spelling of `rkv machine` and `rkv module`
+    #[command(subcommand, hide = true)]
+    Fsm(Fsm),
     /// Turn authentication on or off, or show whether it is on
     Auth {
         /// Whether requests need a user
@@ -362,10 +388,10 @@ pub(crate) enum Upgrade {
     },
     /// Finish the upgrade, and move the keys to the store of the new version, which keeps them on disk
     ///
-    /// Revisions, history, leases and open watches stay. `rkv fsm rollback` returns to the store from before.
+    /// Revisions, history, leases and open watches stay. `rkv machine rollback main` returns to the previous store.
     Store {
         #[command(flatten)]
-        room: Room,
+        limits: LimitFlags,
         /// Do not ask on a terminal
         #[arg(short, long)]
         yes: bool,
@@ -399,6 +425,7 @@ mod tests {
     #[test]
     fn the_definition_of_the_command_line_is_valid() {
         Args::definition().debug_assert();
+        Args::visible_definition().debug_assert();
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The schema of a service, for people.
+//! `rkv machine describe`: the schema of a service as text.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +7,10 @@ use rkv_client::tables::{Schema, Table};
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::tables;
 use crate::output::{Output, shown};
-use crate::tables;
 
-pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<()> {
+pub(super) async fn run(client: &Client, output: Output) -> anyhow::Result<()> {
     let json: Value = client.schema().await?;
     let schema = Schema::deserialize(&json)?;
     Ok(output.print(&json, |_| text(&schema))?)
@@ -83,7 +83,7 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// The required ones come first, in the order of the author. Another one has its default, or a question mark.
+/// Lists the required fields first, in declaration order. An optional field shows its default, or a question mark.
 fn fields(object: &Value) -> Vec<String> {
     let properties = object["properties"].as_object().into_iter().flatten();
     let place = |name: &str| items(&object["required"]).position(|it| it == name);

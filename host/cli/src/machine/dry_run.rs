@@ -1,13 +1,13 @@
-//! What a dry run has found, for people.
+//! The result of a dry run as text.
 
 use rkv_client::machine::{Difference, Replay, Trial};
 use rkv_client::tables::Outlook;
 
+use super::advice::with_flags;
+use super::tables;
 use crate::output::shown;
-use crate::tables;
-use crate::wording::with_flags;
 
-/// Characters of an answer that are shown.
+/// How many characters of a differing result are shown.
 const MAX_SHOWN: usize = 60;
 
 const STATE_CHANGED: &str = "the module writes another state than it has read, under the same schema. If a type has \
@@ -18,7 +18,7 @@ const REFUSALS_CHANGE_STATE: &str = "commands that the module refuses change its
                                      command before the first change";
 
 pub(crate) fn summary(tried: &Trial) -> String {
-    let verdict = match &tried.dry_run.reason {
+    let result = match &tried.dry_run.reason {
         None => format!(
             "it takes over the state, in {} ms",
             tried.dry_run.elapsed_ms
@@ -28,11 +28,11 @@ pub(crate) fn summary(tried: &Trial) -> String {
             shown(with_flags(reason).as_bytes())
         ),
     };
-    let lines: Vec<String> = std::iter::once(verdict).chain(findings(tried)).collect();
+    let lines: Vec<String> = std::iter::once(result).chain(findings(tried)).collect();
     lines.join("\n")
 }
 
-/// What the module does to commands and to the state.
+/// One line for each change that the dry run found in tables, command results or the state.
 pub(crate) fn findings(tried: &Trial) -> Vec<String> {
     let of_state = [
         (tried.state_changed, STATE_CHANGED),
@@ -54,7 +54,7 @@ fn outlook(outlook: &Outlook) -> Vec<String> {
     changes.chain(jobs).chain(warnings).collect()
 }
 
-/// A line for all commands, and one for each of the first differences.
+/// A summary line, then one line for each of the first differences.
 fn replay(replay: &Replay) -> Vec<String> {
     let found = match replay.differences {
         0 => "no difference".to_owned(),
@@ -80,7 +80,7 @@ fn replay(replay: &Replay) -> Vec<String> {
 fn difference(difference: &Difference) -> String {
     let pairs = difference.new.chars().zip(difference.old.chars());
     let same = pairs.take_while(|(new, old)| new == old).count();
-    // So that the place where they differ is shown, with a little before it.
+    // Skip most of a long common prefix, so that the first difference is visible.
     let skipped = if same > MAX_SHOWN / 2 {
         same - MAX_SHOWN / 3
     } else {

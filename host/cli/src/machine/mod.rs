@@ -1,149 +1,98 @@
-//! The state machines of the cluster.
+//! `rkv machine`: everything that is done to a running state machine.
 
-use rkv_client::machines::Details;
-use rkv_client::{Client, Error};
+mod add;
+mod advice;
+mod calls;
+mod describe;
+pub(crate) mod dry_run;
+mod inspect;
+pub(crate) mod ship;
+pub(crate) mod streams;
+pub(crate) mod switch;
+mod tables;
 
-use crate::args::{Machine, Room};
-use crate::component::Component;
-use crate::modules::{complete, id_in, upload};
-use crate::output::{Output, ask_on_terminal, shown};
-use crate::stats::room;
-use crate::switch::report;
-use crate::wording::{reworded, with_flags};
-use crate::{Outcome, describe, tables};
+use rkv_client::Client;
 
-/// Pairs in one request.
-const PAGE_PAIRS: u64 = 1_000;
+use crate::Outcome;
+use crate::args::{Machine, Named};
+use crate::output::{Output, ask_on_terminal, shown, while_read};
+use crate::syntax::Syntax;
+use crate::uploads::full_id;
+use advice::Advice;
+use switch::Target;
 
 pub(crate) async fn run(
     client: &Client,
     output: Output,
-    machine: Machine,
+    command: Machine,
 ) -> anyhow::Result<Outcome> {
-    match machine {
-        Machine::Ls => {
-            for machine in client.machine_details().await? {
-                output.print(&machine, describe)?;
+    let client_of = |name: &str| match output.syntax {
+        Syntax::Current => Advice::new(output.syntax, name).attach(&client.machine(name)),
+        // Outside of activations, `rkv fsm` prints the node's message as it is.
+        Syntax::Fsm => client.machine(name),
+    };
+    match command {
+        Machine::Ls => inspect::list(client, output).await?,
+        Machine::Status(it) => inspect::status(&client_of(&it.name), output, &it.name).await?,
+        Machine::Add(Named { name, args }) => add::run(client, output, &name, &args).await?,
+        Machine::Ship(Named { name, args }) => {
+            let component = ship::checked_component(&args)?;
+            ship::deploy(client, output, &name, &component, &args).await?;
+        }
+        Machine::DryRun(Named { name, args }) => {
+            let module = full_id(client, &args.module).await?;
+            let tried = client_of(&name).trial(&module, args.commands).await?;
+            output.print(&tried, dry_run::summary)?;
+            if !tried.dry_run.accepted {
+                return Ok(Outcome::NotMet);
             }
         }
-        Machine::Add { name, module, room } => {
-            let module = match id_in(&module) {
-                Some(id) => complete(client, id).await?,
-                None => upload(client, Component::of(&module)?.path()).await?.module,
-            };
-            add(client, output, &name, &module, &room).await?;
+        Machine::Activate(Named { name, args }) => {
+            let module = full_id(client, &args.module).await?;
+            let target = Target::find(client, output, &name).await?;
+            target.confirm(&args.how)?;
+            target.activate(&module, &args.how).await?;
         }
-        Machine::Describe { name } => describe::run(&client.machine(&name), output).await?,
-        Machine::Call {
-            name,
-            function,
-            arguments,
-        } => tables::call(&client.machine(&name), output, &function, arguments).await?,
-        Machine::Rows {
-            name,
-            table,
-            prefix,
-            limit,
-        } => tables::print_rows(&client.machine(&name), &table, &prefix, limit).await?,
-        Machine::State {
-            name,
-            prefix,
-            limit,
-        } => {
-            print_pairs(client, output, &name, prefix.as_encoded_bytes(), limit).await?;
+        Machine::Rollback(Named { name, args }) => {
+            let target = Target::find(client, output, &name).await?;
+            target.roll_back(&args).await?;
         }
-        Machine::Rm { name, yes } => {
+        Machine::DropPrevious(Named { name, args }) => {
+            let question = format!(
+                "Delete the rollback state of {}? Only a backup brings it back.",
+                shown(name.as_bytes())
+            );
+            ask_on_terminal(&question, args.yes)?;
+            client_of(&name).drop_previous().await?;
+        }
+        Machine::Call(Named { name, args }) => calls::call(&client_of(&name), output, args).await?,
+        Machine::Query(Named { name, args }) => {
+            calls::query(&client_of(&name), output, args).await?
+        }
+        Machine::Describe(it) => describe::run(&client_of(&it.name), output).await?,
+        Machine::Rows(Named { name, args }) => {
+            tables::print_rows(&client_of(&name), &args.table, &args.prefix, args.limit).await?;
+        }
+        Machine::State(Named { name, args }) => {
+            let prefix = args.prefix.as_encoded_bytes();
+            inspect::print_pairs(&client_of(&name), output, &name, prefix, args.limit).await?;
+        }
+        Machine::Events(Named { name, args }) => {
+            let (client, after) = (client_of(&name), args.after.as_deref());
+            while_read(streams::events(&client, output, &args.prefix, after)).await?;
+        }
+        Machine::Logs(Named { name, args }) => {
+            let client = client_of(&name);
+            while_read(streams::logs(&client, output, args.node, args.follow)).await?;
+        }
+        Machine::Rm(Named { name, args }) => {
             let question = format!(
                 "Delete the state machine {} and its state? Only a backup brings it back.",
                 shown(name.as_bytes())
             );
-            ask_on_terminal(&question, yes)?;
-            client.remove_machine(&name).await?;
+            ask_on_terminal(&question, args.yes)?;
+            client_of(&name).remove_machine(&name).await?;
         }
     }
     Ok(Outcome::Done)
-}
-
-/// Each page is of its own moment.
-async fn print_pairs(
-    client: &Client,
-    output: Output,
-    name: &str,
-    prefix: &[u8],
-    limit: Option<u64>,
-) -> anyhow::Result<()> {
-    let (mut left, mut after) = (limit.unwrap_or(u64::MAX), None);
-    while left > 0 {
-        let page = client.pairs(name, prefix, after.as_deref(), left.min(PAGE_PAIRS) as u32);
-        let (mut pairs, more) = page.await?;
-        for pair in &pairs {
-            output.print(pair, |it| {
-                format!("{}\t{}", shown(&it.key), shown(&it.value))
-            })?;
-        }
-        left = if more { left - pairs.len() as u64 } else { 0 };
-        after = pairs.pop().map(|last| last.key);
-    }
-    Ok(())
-}
-
-pub(crate) async fn add(
-    client: &Client,
-    output: Output,
-    name: &str,
-    module: &str,
-    room: &Room,
-) -> anyhow::Result<()> {
-    let reword = |detail: &str| match detail.contains("/activate") {
-        true => format!("{detail}, as does `rkv fsm ship --machine {name}`"),
-        false => with_flags(detail),
-    };
-    let added = client.add_machine_as(name, module, room.options());
-    let added = added.await.map_err(|error| reworded(error, reword));
-    if !matches!(added, Ok(_) | Err(Error::Unknown { .. })) {
-        let all = client.single_round().machine_details().await;
-        let is_left = |it: &Details| it.machine.machine == name && is_empty(it);
-        if all.is_ok_and(|all| all.iter().any(is_left)) {
-            eprintln!(
-                "warning: {name} stays without a module until you add it again, or run `rkv machine rm {name}`"
-            );
-        }
-    }
-    Ok(report(output, &added?)?)
-}
-
-/// Whether it has no module. One that a node is loading or repairing shows none, and has a state.
-pub(crate) fn is_empty(it: &Details) -> bool {
-    it.machine.module.is_none() && it.machine.quarantine.is_none() && !it.loading
-}
-
-/// The column of troubles is empty if there are none: scripts look at it.
-fn describe(details: &Details) -> String {
-    let machine = &details.machine;
-    let text = |text: &Option<String>| shown(text.as_deref().unwrap_or_default().as_bytes());
-    let module = match machine.module {
-        Some(_) => format!(
-            "{}\t{} {}",
-            text(&machine.module),
-            text(&machine.name),
-            text(&machine.version)
-        ),
-        None => "no module".to_owned(),
-    };
-    let quarantine = machine.quarantine.iter();
-    let troubles: Vec<String> = quarantine
-        .map(|reason| format!("out of order: {reason}"))
-        .chain(details.loading.then(|| "loading".to_owned()))
-        .chain(details.warnings.iter().map(|it| format!("warning: {it}")))
-        .collect();
-    format!(
-        "{}\t{module}\t{}\t{}",
-        machine.machine,
-        shown(troubles.join("; ").as_bytes()),
-        room(
-            machine.memory_bytes,
-            details.memory_limit_bytes,
-            details.map
-        )
-    )
 }

@@ -1,67 +1,66 @@
-//! From a folder or a file to an active module.
-
-use std::path::Path;
+//! `rkv machine ship`: build, check, upload, dry run and activation in one command.
 
 use anyhow::bail;
 use rkv_client::Client;
-use rkv_client::machine::Start;
+use rkv_client::machine::{Start, Trial};
 use rkv_client::machines::{Details, MAIN};
+use rkv_client::remedy::Action;
 
+use super::add::add_machine;
+use super::advice::with_flags;
+use super::dry_run::summary;
+use super::inspect::is_empty;
+use super::switch::Target;
 use crate::args::Ship;
 use crate::component::Component;
-use crate::dry_run::summary;
-use crate::keys::read;
-use crate::modules::upload;
+use crate::daemon;
 use crate::output::{Output, ask_on_terminal, shown};
-use crate::switch::Target;
-use crate::wording::with_flags;
-use crate::{context, daemon, machines};
+use crate::uploads::upload;
 
-pub(crate) async fn run(client: &Client, output: Output, ship: Ship) -> anyhow::Result<()> {
-    let component = Component::of(&ship.file)?;
-    if !ship.unchecked {
-        daemon::check_before_shipping(component.path(), &ship.options)?;
+/// The local steps: builds the component and checks it.
+pub(crate) fn checked_component(ship: &Ship) -> anyhow::Result<Component> {
+    let component = Component::of(&ship.source)?;
+    if !ship.check.unchecked {
+        daemon::require_check(component.path(), &ship.check.options)?;
     }
-    let name = match context::named_machine(ship.on.clone()) {
-        Some(name) => name,
-        None => own_machine(client, component.path(), &ship).await?,
-    };
-    // Every node has the main one, and an older one knows no others.
+    Ok(component)
+}
+
+/// The steps in the cluster: makes the component the active module of a machine, which is added if necessary.
+pub(crate) async fn deploy(
+    client: &Client,
+    output: Output,
+    name: &str,
+    component: &Component,
+    ship: &Ship,
+) -> anyhow::Result<()> {
+    // `main` always exists, and older nodes cannot list machines.
     if name != MAIN {
         let all = client.machine_details().await?;
         let found = all.iter().find(|it| it.machine.machine == name);
-        if found.is_none_or(machines::is_empty) {
-            return add(client, output, component.path(), &name, &all, &ship).await;
+        if found.is_none_or(is_empty) {
+            return add(client, output, component, name, &all, ship).await;
         }
     }
-    let target = Target::find(client, &name).await?;
-    target.agree(&ship.how)?;
-    let module = upload(client, component.path()).await?.module;
+    let target = Target::find(client, output, name).await?;
+    target.confirm(&ship.how)?;
+    let module = upload(client, component.path()).await?.id;
     // A reset has no state to take over, and a start from a snapshot must not call the old module.
     if ship.how.start() == Start::State {
-        try_out(&target, &module, &ship).await?;
+        let tried = target.client.trial(&module, ship.commands).await?;
+        match &tried.dry_run.reason {
+            None => confirm_findings(&tried, ship.how.yes)?,
+            Some(reason) => handle_rejection(&target, output, &tried, reason, ship)?,
+        }
     }
-    target.activate(output, &module, &ship.how).await
+    target.activate(&module, &ship.how).await
 }
 
-/// The state machine for a module if the user names none. A service has its own, unless it runs in the main one, or is to
-/// replace that one's state.
-async fn own_machine(client: &Client, file: &Path, ship: &Ship) -> anyhow::Result<String> {
-    let Some(name) = client.upload_service(read(file)?).await? else {
-        return Ok(MAIN.to_owned());
-    };
-    let exists = client.machines().await?.iter().any(|it| it.machine == name);
-    let is_main = client.service().await?.as_ref() == Some(&name);
-    Ok(match !exists && (is_main || ship.how.reset) {
-        true => MAIN.to_owned(),
-        false => name,
-    })
-}
-
+/// Asks first, because the name may be a typo for an existing machine.
 async fn add(
     client: &Client,
     output: Output,
-    file: &Path,
+    component: &Component,
     name: &str,
     all: &[Details],
     ship: &Ship,
@@ -73,38 +72,15 @@ async fn add(
         names.join(", ")
     );
     ask_on_terminal(&question, ship.how.yes)?;
-    let module = upload(client, file).await?.module;
-    machines::add(client, output, name, &module, &ship.how.room).await?;
+    let module = upload(client, component.path()).await?;
+    add_machine(client, output, name, &module, &ship.how.limits).await?;
     eprintln!("the state machine {shown_name} is new");
     Ok(())
 }
 
-/// Runs the module on a copy of the state, and with the newest commands of the log.
-async fn try_out(target: &Target, module: &str, ship: &Ship) -> anyhow::Result<()> {
-    let tried = target.client.trial(module, ship.commands).await?;
-    if let Some(reason) = &tried.dry_run.reason {
-        let is_limit = ["fuel", "memory", "quota"]
-            .iter()
-            .any(|it| reason.contains(it));
-        let reason = shown(with_flags(reason).as_bytes());
-        let room = &ship.how.room;
-        if is_limit && room.memory_mb.or(room.fuel).or(room.quota_mb).is_some() {
-            // A dry run has the limits of the active module. The activation has the new ones, and fails without harm.
-            eprintln!("warning: it cannot be tried within the present limits: {reason}");
-            return ask_on_terminal("Activate it untried?", ship.how.yes);
-        }
-        let advice = match is_limit {
-            true if reason.contains("quota") => "--quota-mb raises its quota".to_owned(),
-            true => "--memory-mb and --fuel raise its limits".to_owned(),
-            false => format!(
-                "--machine with a new name adds it beside the old one. --reset begins with an empty state and keeps the \
-                 present one for {}",
-                target.way_back()
-            ),
-        };
-        bail!("the module cannot take over the state, and the old one stays: {reason}. {advice}");
-    }
-    eprintln!("{}", summary(&tried));
+/// Prints the result of a successful dry run, and asks for confirmation if the new module behaves differently.
+fn confirm_findings(tried: &Trial, yes: bool) -> anyhow::Result<()> {
+    eprintln!("{}", summary(tried));
     let replay = tried.dry_run.replay.as_ref();
     if replay.is_none_or(|replay| replay.commands == 0) {
         eprintln!(
@@ -112,7 +88,49 @@ async fn try_out(target: &Target, module: &str, ship: &Ship) -> anyhow::Result<(
         );
     }
     match tried.has_differences() {
-        true => ask_on_terminal("Activate it despite these differences?", ship.how.yes),
+        true => ask_on_terminal("Activate it despite these differences?", yes),
         false => Ok(()),
     }
+}
+
+/// Fails with advice, unless the dry run may have failed only because of limits that the user is raising.
+fn handle_rejection(
+    target: &Target,
+    output: Output,
+    tried: &Trial,
+    reason: &str,
+    ship: &Ship,
+) -> anyhow::Result<()> {
+    let reason = shown(with_flags(reason).as_bytes());
+    let action = tried.remedy.as_ref().and_then(|it| it.actions.first());
+    let limits = &ship.how.limits;
+    // A dry run uses the limits of the active module. The activation uses the new limits, and changes nothing if it
+    // fails. Older nodes send no remedy, so there any rejection may be due to a limit.
+    let may_be_limit = matches!(
+        action,
+        None | Some(Action::RaiseQuota | Action::RaiseFuel | Action::RaiseMemory)
+    );
+    if may_be_limit
+        && limits
+            .memory_mb
+            .or(limits.fuel)
+            .or(limits.quota_mb)
+            .is_some()
+    {
+        eprintln!("warning: it cannot be tried within the present limits: {reason}");
+        return ask_on_terminal("Activate it untried?", ship.how.yes);
+    }
+    let advice = match action {
+        Some(Action::RaiseQuota) => ". --quota-mb raises its quota".to_owned(),
+        Some(Action::RaiseFuel | Action::RaiseMemory) => {
+            ". --memory-mb and --fuel raise its limits".to_owned()
+        }
+        Some(Action::ResetState) => format!(
+            ". {} adds it beside the old one. --reset begins with an empty state and keeps the present one for {}",
+            output.syntax.new_machine(),
+            target.way_back()
+        ),
+        _ => String::new(),
+    };
+    bail!("the module cannot take over the state, and the old one stays: {reason}{advice}")
 }

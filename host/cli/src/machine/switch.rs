@@ -1,7 +1,6 @@
-//! Activations and rollbacks, and what is asked before one costs data.
+//! Activations and rollbacks, with the confirmations that protect against losing data.
 
 use std::io;
-use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use rkv_client::machine::Start;
@@ -9,46 +8,45 @@ use rkv_client::machines::MAIN;
 use rkv_client::switch::{Activated, Options, Overview};
 use rkv_client::{Client, Error};
 
-use crate::args::{Replace, Room};
+use super::advice::{Advice, with_flags};
+use crate::args::{LimitFlags, Replace, Rollback};
 use crate::output::{Output, ask_on_terminal, shown};
-use crate::wording::{reworded, with_flags};
 
-/// For requests whose answers only lead to a warning.
-const ADVICE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A state machine whose module is to be replaced.
+/// A machine whose module is about to be replaced.
 pub(crate) struct Target {
-    pub(crate) client: Client,
+    pub(super) client: Client,
+    output: Output,
+    /// Escaped for the terminal.
     name: String,
-    seen: Overview,
+    /// The modules and the rollback state before the change.
+    pub(crate) seen: Overview,
 }
 
 impl Target {
-    pub(crate) async fn find(client: &Client, name: &str) -> Result<Self, Error> {
-        let client = client.machine(name);
+    pub(crate) async fn find(client: &Client, output: Output, name: &str) -> Result<Self, Error> {
+        let client = Advice::for_activation(output.syntax, name).attach(&client.machine(name));
         Ok(Self {
             seen: client.overview().await?,
             name: shown(name.as_bytes()),
             client,
+            output,
         })
     }
 
-    /// The command that returns to the kept state of this machine.
-    pub(crate) fn way_back(&self) -> String {
-        match self.name.as_str() {
-            MAIN => "`rkv fsm rollback --previous`".to_owned(),
-            name => format!("`rkv fsm rollback --previous --machine {name}`"),
-        }
+    /// The command that returns this machine to its rollback state.
+    pub(super) fn way_back(&self) -> String {
+        self.output.syntax.restore_rollback_state(&self.name)
     }
 
-    /// Only one state is kept, so a switch drops the one from before. Fails if no other state has its data.
-    fn spare_last_copy(&self, yes: bool) -> anyhow::Result<()> {
+    /// A machine has only one rollback state, so each activation drops the existing one. Fails if the rollback state has
+    /// data that the current state lacks.
+    fn protect_last_copy(&self, yes: bool) -> anyhow::Result<()> {
         let Some(kept) = &self.seen.previous else {
             return Ok(());
         };
         let owner = self.seen.history.last().map(|it| &it.description.name);
         let active = self.seen.active.as_ref().map(|it| &it.description.name);
-        // A state that is kept within a map has no size of its own.
+        // The size is 0 if the rollback state shares the map of a stored machine.
         let size = (kept.bytes > 0).then(|| format!(" ({} bytes)", kept.bytes));
         let state = format!(
             "the state that {} had with the module {}{}",
@@ -62,7 +60,7 @@ impl Target {
                 "nothing was changed: this would drop the last copy of {state}. {way_back} brings it back and keeps the \
                  present state in its place. --force drops it"
             ),
-            // An older node does not tell. A module of another name has probably begun with a reset.
+            // Older nodes do not report `last_copy`. If the module's name has changed, assume that the state was reset.
             None if owner != active => {
                 eprintln!("warning: this drops {state}, which {way_back} would bring back");
                 ask_on_terminal("Drop it?", yes)
@@ -71,33 +69,30 @@ impl Target {
         }
     }
 
-    /// Fails unless the user accepts what an activation does to the present state and the kept one.
-    pub(crate) fn agree(&self, how: &Replace) -> anyhow::Result<()> {
-        if !how.room.force {
-            self.spare_last_copy(how.yes)?;
+    /// Fails unless the user accepts what the activation does to the current state and the rollback state.
+    pub(super) fn confirm(&self, how: &Replace) -> anyhow::Result<()> {
+        if !how.limits.force {
+            self.protect_last_copy(how.yes)?;
         }
         if !how.reset {
             return Ok(());
         }
         let question = match self.name.as_str() {
-            MAIN => "Replace the state of main, with all its keys, by an empty one? (--machine NAME leaves it alone)"
-                .to_owned(),
+            MAIN => format!(
+                "Replace the state of main, with all its keys, by an empty one? ({} leaves it alone)",
+                self.output.syntax.another_machine()
+            ),
             name => format!("Replace the state of {name} by an empty one?"),
         };
         ask_on_terminal(&question, how.yes)
     }
 
-    pub(crate) async fn activate(
-        &self,
-        output: Output,
-        module: &str,
-        how: &Replace,
-    ) -> anyhow::Result<()> {
-        let options = how.room.options().start(how.start());
+    pub(super) async fn activate(&self, module: &str, how: &Replace) -> anyhow::Result<()> {
+        let options = how.limits.options().start(how.start());
         let done = self.client.activate_with(module, options).await;
-        report(output, &done.map_err(|error| self.explain(error))?)?;
+        report(self.output, &done.map_err(|error| self.explain(error))?)?;
         if how.start() == Start::Empty {
-            // A state that cannot be written is not kept.
+            // There is no rollback state if the old module could not write its state.
             let now = self.client.overview().await;
             if now.is_ok_and(|now| now.previous.is_some()) {
                 eprintln!(
@@ -109,15 +104,10 @@ impl Target {
         Ok(())
     }
 
-    /// Activates the store of the leader's rkvd, with the present state.
-    pub(crate) async fn take_bundled(
-        &self,
-        output: Output,
-        room: &Room,
-        yes: bool,
-    ) -> anyhow::Result<()> {
-        if !room.force {
-            self.spare_last_copy(yes)?;
+    /// Activates the store that is bundled with the leader's rkvd, and keeps the current state.
+    pub(crate) async fn take_bundled(&self, limits: &LimitFlags, yes: bool) -> anyhow::Result<()> {
+        if !limits.force {
+            self.protect_last_copy(yes)?;
         }
         let module = self
             .client
@@ -126,96 +116,52 @@ impl Target {
             .map_err(older_node)?
             .module;
         let active = self.seen.active.as_ref();
-        if active.is_some_and(|it| it.module == module) && room.options() == Options::default() {
+        if active.is_some_and(|it| it.module == module) && limits.options() == Options::default() {
             eprintln!("the bundled store is active already");
             return Ok(());
         }
         let active = active.map(|it| format!("{} {}", it.description.name, it.description.version));
         let question = format!(
             "Finish the upgrade, and replace the module {} by the bundled store? Writes wait while the keys move to \
-             the disk. `rkv fsm rollback` returns to the module, but no node can return to an older rkvd.",
+             the disk. `rkv machine rollback main` returns to the module, but no node can return to an older rkvd.",
             shown(active.unwrap_or_default().as_bytes())
         );
         ask_on_terminal(&question, yes)?;
         self.client.finish_upgrade().await?;
-        let done = self.client.activate_with(&module, room.options()).await;
-        Ok(report(output, &done.map_err(|error| self.explain(error))?)?)
+        let done = self.client.activate_with(&module, limits.options()).await;
+        Ok(report(
+            self.output,
+            &done.map_err(|error| self.explain(error))?,
+        )?)
     }
 
-    /// `ship` finds the machine of a service by itself, so one who names none for a rollback may mean that one.
-    pub(crate) async fn expect_meant(&self, yes: bool) -> anyhow::Result<()> {
-        let switched_at =
-            |it: &Overview| it.history.last().and(it.active.as_ref()).map(|it| it.since);
-        let own = switched_at(&self.seen);
-        // Only advice, and a rollback may be what repairs a cluster that cannot answer this.
-        let brief = self.client.with_timeout(ADVICE_TIMEOUT).single_round();
-        let mut latest = (own, None);
-        for other in brief.machines().await.unwrap_or_default() {
-            if let Ok(seen) = brief.machine(&other.machine).overview().await
-                && switched_at(&seen) > latest.0
-            {
-                latest = (switched_at(&seen), Some(shown(other.machine.as_bytes())));
-            }
+    pub(crate) async fn roll_back(&self, how: &Rollback) -> anyhow::Result<()> {
+        if !how.previous && !how.force {
+            self.protect_last_copy(how.yes)?;
         }
-        let (_, Some(other)) = latest else {
-            return Ok(());
-        };
-        eprintln!(
-            "warning: this is about {MAIN}, but the last switch was in {other}: --machine {other} rolls that one back"
-        );
-        match own {
-            Some(_) => ask_on_terminal(&format!("Roll back {MAIN}?"), yes),
-            None => Ok(()),
-        }
-    }
-
-    pub(crate) async fn roll_back(
-        &self,
-        output: Output,
-        previous: bool,
-        force: bool,
-        yes: bool,
-    ) -> anyhow::Result<()> {
-        if !previous && !force {
-            self.spare_last_copy(yes)?;
-        }
-        let done = self.client.roll_back_from(&self.seen, previous, force);
-        let done = done.await.map_err(|error| match error.code() {
-            Some("refused") => reworded(error, |detail| self.advise(detail, previous)),
-            _ => error,
-        });
-        Ok(report(output, &done.map_err(|error| self.explain(error))?)?)
-    }
-
-    /// Why a module has refused a rollback, and what helps. Older nodes advise a reset, which a rollback does not have.
-    fn advise(&self, detail: &str, previous: bool) -> String {
-        let advice = detail.split_once(". state=reset");
-        let reason = advice.map_or(detail, |(reason, _)| reason);
-        if previous || self.seen.previous.is_none() {
-            return reason.to_owned();
-        }
-        let way_back = self.way_back();
-        match reason.contains("state=previous") {
-            true => format!("{reason}: {way_back}"),
-            false => format!(
-                "{reason}. {way_back} returns to the state that it had, without the commands since"
-            ),
-        }
+        let client = Advice::new(self.output.syntax, &self.name).attach(&self.client);
+        let done = client
+            .roll_back_from(&self.seen, how.previous, how.force)
+            .await;
+        Ok(report(
+            self.output,
+            &done.map_err(|error| self.explain(error))?,
+        )?)
     }
 
     fn explain(&self, error: Error) -> anyhow::Error {
         match error {
-            // A repetition of the command could undo or repeat the switch.
+            // Running the command again could undo or repeat the change, so the user has to look first.
             Error::Unknown { .. } => anyhow::Error::from(error).context(format!(
                 "`rkv machine ls` tells which module {} has",
                 self.name
             )),
-            error => reworded(error, with_flags).into(),
+            error => error.into(),
         }
     }
 }
 
-/// Explains a route that a node does not have.
+/// Explains a 404 from a node that is too old to have the route.
 pub(crate) fn older_node(error: Error) -> anyhow::Error {
     match error {
         Error::Refused { node, problem } if problem.status == 404 => {

@@ -1,44 +1,18 @@
-//! Services with tables: their functions and their rows.
+//! Prints the rows and the jobs of a service.
 
 use std::io::{self, Write};
-use std::path::Path;
 
 use rkv_client::Client;
-use rkv_client::tables::{Job, Schema};
+use rkv_client::tables::Job;
 use serde_json::value::RawValue;
 
-use crate::keys::read;
-use crate::output::{Output, shown};
+use crate::output::shown;
 
-/// Rows in one request.
+/// Rows per request.
 const PAGE_ROWS: u64 = 1_000;
 
-pub(crate) async fn call(
-    client: &Client,
-    output: Output,
-    function: &str,
-    arguments: String,
-) -> anyhow::Result<()> {
-    let arguments = match arguments.as_str() {
-        "-" => read(Path::new("-"))?,
-        _ => arguments.into_bytes(),
-    };
-    let schema: Schema = client.schema().await?;
-    let result = match schema.queries.contains_key(function) {
-        true => Some(client.ask_bytes(function, arguments).await?),
-        // The node names the right ones if it is neither.
-        false => output.response(client.command_bytes(function, arguments).await)?,
-    };
-    match result {
-        Some(result) if output.json || result != "null" => {
-            print_json(&String::from_utf8_lossy(&result))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Each page is of its own moment.
-pub(crate) async fn print_rows(
+/// The pages are read one after another, so they are not one consistent snapshot.
+pub(super) async fn print_rows(
     client: &Client,
     table: &str,
     prefix: &str,
@@ -58,8 +32,8 @@ pub(crate) async fn print_rows(
     Ok(())
 }
 
-/// Prints the same value in one line, without the control characters that JSON allows.
-fn print_json(json: &str) -> anyhow::Result<()> {
+/// Prints JSON on one line. Escapes the control characters that JSON allows, because a terminal would obey them.
+pub(super) fn print_json(json: &str) -> anyhow::Result<()> {
     let mut line = String::with_capacity(json.len());
     for character in json.chars() {
         match character {
@@ -71,8 +45,8 @@ fn print_json(json: &str) -> anyhow::Result<()> {
     Ok(writeln!(io::stdout(), "{line}")?)
 }
 
-/// A job in a line.
-pub(crate) fn job(job: &Job) -> String {
+/// Describes a job in one line.
+pub(super) fn job(job: &Job) -> String {
     let what = match &job.index {
         Some(index) => format!("the index {}.{index}", job.table),
         None => format!("the rows of {}", job.table),
@@ -80,7 +54,7 @@ pub(crate) fn job(job: &Job) -> String {
     let state = match job.state.as_str() {
         "full" => "waits for room: raise --quota-mb, or delete rows",
         "unused" => "waits for a module that has the table",
-        "failed" => "has trapped, and waits for the next activation: see `rkv fsm log`",
+        "failed" => "has trapped, and waits for the next activation: see `rkv machine logs`",
         other => other,
     };
     let line = format!(

@@ -1,0 +1,262 @@
+//! Arguments of `rkv machine`.
+//!
+//! The structs have no doc comments, because clap would show those instead of the description of the command.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use rkv_client::machine::Start;
+use rkv_client::machines::Limits;
+use rkv_client::switch::Options;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Machine {
+    /// List the machines with their modules, problems and sizes
+    Ls,
+    /// Show the active module of a machine, its earlier modules and its rollback state
+    Status(Name),
+    /// Add a machine with an empty state
+    ///
+    /// Does nothing if the machine exists with this module, and fails if it has another module. Runs the check of
+    /// `rkv module check` first, but only warns if the module fails it. If the cluster refuses the machine, a module
+    /// that this command uploaded is removed again.
+    Add(Named<Add>),
+    /// Check a module, upload it, do a dry run and activate it
+    ///
+    /// Adds the machine if it does not exist.
+    Ship(Named<Ship>),
+    /// Test whether an uploaded module can take over the state of a machine
+    ///
+    /// Changes nothing. Exits with 4 if the module cannot take over the state.
+    DryRun(Named<DryRun>),
+    /// Replace the active module of a machine with an uploaded module
+    Activate(Named<Activate>),
+    /// Return to the module that was active before
+    Rollback(Named<Rollback>),
+    /// Delete the rollback state of a machine, to free its space
+    ///
+    /// `rkv machine rollback --previous` then fails until the next activation.
+    DropPrevious(Named<Confirmed>),
+    /// Run a command, and print its result
+    ///
+    /// For a service, name one of its commands or queries. For any other machine, use --raw or --file.
+    Call(Named<Request>),
+    /// Run a query, and print its result
+    ///
+    /// For a service, name one of its queries. For any other machine, use --raw or --file.
+    Query(Named<Request>),
+    /// Print the tables, commands and queries of a service, and the progress of its jobs
+    Describe(Name),
+    /// Print the rows of a service's table, one line of JSON each
+    Rows(Named<Rows>),
+    /// Print the raw key-value pairs of a stored machine
+    State(Named<Pairs>),
+    /// Print the events of a machine as they occur
+    Events(Named<Events>),
+    /// Print the messages that a machine's module has logged on one node, including panics
+    #[command(alias = "log")]
+    Logs(Named<Logs>),
+    /// Remove a machine and its state. Its module stays uploaded
+    Rm(Named<Confirmed>),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Name {
+    /// The name of the machine. The store is `main`
+    pub(crate) name: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Named<T: clap::Args> {
+    /// The name of the machine. The store is `main`
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) args: T,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Confirmed {
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Add {
+    /// A component, a core module, a folder to build, or the id of an uploaded module. `-` is standard input
+    pub(crate) module: PathBuf,
+    #[command(flatten)]
+    pub(crate) limits: LimitFlags,
+    #[command(flatten)]
+    pub(crate) check: Check,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Ship {
+    /// A component, a core module, or a folder to build. `-` is standard input
+    pub(crate) source: PathBuf,
+    /// Replay this many recent commands in the dry run, and compare the results [default: chosen by the node]
+    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["reset", "from_snapshot"])]
+    pub(crate) commands: Option<u64>,
+    #[command(flatten)]
+    pub(crate) how: Replace,
+    #[command(flatten)]
+    pub(crate) check: Check,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Check {
+    /// Skip the check of `rkv module check`
+    #[arg(long)]
+    pub(crate) unchecked: bool,
+    /// Options for `rkvd fsm check`, such as --entries FILE
+    #[arg(last = true, conflicts_with = "unchecked")]
+    pub(crate) options: Vec<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct DryRun {
+    /// The id of the module, or at least its first 6 digits
+    #[arg(value_name = "ID")]
+    pub(crate) module: String,
+    /// Replay this many recent commands, and compare the results [default: chosen by the node]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) commands: Option<u64>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Activate {
+    /// The id of the module, or at least its first 6 digits
+    #[arg(value_name = "ID")]
+    pub(crate) module: String,
+    #[command(flatten)]
+    pub(crate) how: Replace,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Rollback {
+    /// Also return to the rollback state, which lacks all writes since the activation. The current state becomes the
+    /// rollback state
+    #[arg(long)]
+    pub(crate) previous: bool,
+    /// Continue even if the last copy of a state is lost
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Request {
+    /// The name of the service's function
+    #[arg(required_unless_present_any = ["raw", "file"], conflicts_with_all = ["raw", "file"])]
+    pub(crate) function: Option<String>,
+    /// The arguments of the function, as a JSON object. `-` is standard input
+    #[arg(default_value = "{}")]
+    pub(crate) arguments: String,
+    /// Send this text as it is, in the module's own encoding
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    pub(crate) raw: Option<String>,
+    /// Like --raw, but send the contents of a file. `-` is standard input
+    #[arg(short, long, conflicts_with = "raw")]
+    pub(crate) file: Option<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Rows {
+    /// The name of the table
+    pub(crate) table: String,
+    /// Only rows whose key begins with these values: a JSON array, or a single value
+    #[arg(default_value = "", allow_negative_numbers = true)]
+    pub(crate) prefix: String,
+    /// Print at most this many rows [default: all]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) limit: Option<u64>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Pairs {
+    /// Only keys with this prefix
+    #[arg(default_value = "")]
+    pub(crate) prefix: OsString,
+    /// Print at most this many pairs [default: all]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) limit: Option<u64>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Events {
+    /// Only events whose key has this prefix
+    #[arg(default_value = "")]
+    pub(crate) prefix: String,
+    /// Start after the event with this id
+    #[arg(long, value_name = "ID")]
+    pub(crate) after: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Logs {
+    /// Keep printing new messages
+    #[arg(short, long)]
+    pub(crate) follow: bool,
+    /// The id of the node [default: the node that answers]
+    #[arg(long, value_name = "ID")]
+    pub(crate) node: Option<u64>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Replace {
+    /// Start with an empty state. The current state becomes the rollback state
+    #[arg(long)]
+    pub(crate) reset: bool,
+    /// Rebuild the state from the last snapshot and the commands after it. Use this if the active module is broken or
+    /// out of memory
+    #[arg(long, conflicts_with = "reset")]
+    from_snapshot: bool,
+    #[command(flatten)]
+    pub(crate) limits: LimitFlags,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+}
+
+impl Replace {
+    pub(crate) fn start(&self) -> Start {
+        match (self.reset, self.from_snapshot) {
+            (true, _) => Start::Empty,
+            (false, true) => Start::Snapshot,
+            (false, false) => Start::State,
+        }
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct LimitFlags {
+    /// Memory limit of the module, in MiB [default: unchanged; for a new machine, an eighth of what the smallest node
+    /// can provide]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) memory_mb: Option<u64>,
+    /// Size limit of a stored machine, in MiB [default: unchanged; for a new machine, a share of the smallest disk]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) quota_mb: Option<u64>,
+    /// Limit on the instructions that one command may run
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) fuel: Option<u64>,
+    /// Accept a memory limit that a node cannot provide. When replacing a module, also accept losing the last copy of
+    /// a state
+    #[arg(long)]
+    pub(crate) force: bool,
+}
+
+impl LimitFlags {
+    pub(crate) fn options(&self) -> Options {
+        let limits = Limits {
+            memory_mb: self.memory_mb,
+            fuel: self.fuel,
+        };
+        let options = Options::default().limits(limits);
+        options.quota_mb(self.quota_mb).force(self.force)
+    }
+}

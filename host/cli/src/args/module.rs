@@ -1,0 +1,68 @@
+//! Arguments of `rkv module`.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Module {
+    #[command(flatten)]
+    Shared(SharedModule),
+    /// Remove a module from the cluster
+    ///
+    /// Refused while the module is active in a machine, or a rollback needs it.
+    Rm {
+        /// The id of the module, or at least its first 6 digits
+        #[arg(value_name = "ID")]
+        module: String,
+    },
+}
+
+// The verbs that `rkv fsm` has as well. Not a doc comment, which clap would show as the description of both commands.
+#[derive(Debug, Subcommand)]
+pub(crate) enum SharedModule {
+    /// Create a folder with the source of a small service
+    New {
+        /// The folder to create. Its name becomes the name of the package
+        folder: PathBuf,
+        /// Git URL or path of rkv's SDK [default: a copy in the new folder]
+        #[arg(long, value_name = "SDK")]
+        sdk: Option<String>,
+        /// Create a memory machine instead of a service with tables
+        #[arg(long)]
+        memory: bool,
+    },
+    /// Build the module in a folder, and print the path of the component
+    Build {
+        /// The folder that contains Cargo.toml
+        #[arg(default_value = ".")]
+        folder: PathBuf,
+    },
+    /// Check that a module is valid and deterministic
+    ///
+    /// Runs `rkvd fsm check`, whose help explains the options. Exits with 1 if the check finds a problem.
+    Check {
+        /// A component, a core module, or a folder to build. `-` is standard input
+        #[arg(default_value = ".")]
+        source: PathBuf,
+        /// Options for `rkvd fsm check`, such as --entries FILE
+        #[arg(last = true)]
+        options: Vec<String>,
+    },
+    /// Run a module on a temporary node, and reload it whenever a file is saved
+    ///
+    /// A service runs beside the store, in a machine named after the module. Any other module runs in the machine
+    /// `main`. Prints the module's log messages and events. The node and its state are deleted on exit.
+    Dev {
+        /// A component, a core module, or a folder to build
+        #[arg(default_value = ".")]
+        source: PathBuf,
+    },
+    /// Upload a module to all nodes, and print its id
+    Upload {
+        /// A component, a core module, or a folder to build. `-` is standard input
+        source: PathBuf,
+    },
+    /// List the uploaded modules
+    Ls,
+}

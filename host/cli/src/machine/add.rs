@@ -1,0 +1,89 @@
+//! `rkv machine add`, and the part of `ship` that adds a machine.
+
+use rkv_client::machines::Details;
+use rkv_client::{Client, Error};
+
+use super::advice::Advice;
+use super::inspect::is_empty;
+use super::switch::report;
+use crate::args::{Add, LimitFlags};
+use crate::component::Component;
+use crate::daemon::warn_of_check;
+use crate::output::Output;
+use crate::syntax::Syntax;
+use crate::uploads::{Uploaded, full_id, id_in, upload};
+
+pub(super) async fn run(
+    client: &Client,
+    output: Output,
+    name: &str,
+    add: &Add,
+) -> anyhow::Result<()> {
+    let (is_checked, options) = (!add.check.unchecked, &add.check.options);
+    let module = if let Some(id) = id_in(&add.module) {
+        let id = full_id(client, id).await?;
+        if is_checked {
+            match client.download(&id).await {
+                Ok(bytes) => {
+                    warn_of_check(Component::temporary(id.as_ref(), &bytes)?.path(), options)?
+                }
+                // This node may lack a module that the leader has, so let the leader decide.
+                Err(error @ Error::Refused { .. }) => eprintln!("not checked: {error}"),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Uploaded { id, is_new: false }
+    } else {
+        let component = Component::of(&add.module)?;
+        if is_checked {
+            warn_of_check(component.path(), options)?;
+        }
+        upload(client, component.path()).await?
+    };
+    add_machine(client, output, name, &module, &add.limits).await
+}
+
+/// Adds a machine, and undoes the upload of its module if the cluster refuses.
+pub(super) async fn add_machine(
+    client: &Client,
+    output: Output,
+    name: &str,
+    module: &Uploaded,
+    limits: &LimitFlags,
+) -> anyhow::Result<()> {
+    let client = Advice::for_activation(output.syntax, name).attach(client);
+    let added = client
+        .add_machine_as(name, &module.id, limits.options())
+        .await;
+    // After an unknown outcome, the machine may still appear and need its module.
+    if !matches!(added, Ok(_) | Err(Error::Unknown { .. })) {
+        let client = client.single_round();
+        warn_if_left_empty(&client, name).await;
+        // Scripts may activate the module that a failed `rkv fsm ship` has uploaded.
+        if module.is_new && output.syntax == Syntax::Current {
+            remove_module(&client, &module.id).await;
+        }
+    }
+    Ok(report(output, &added?)?)
+}
+
+/// The leader removes a machine whose first module is refused, unless it loses its leadership first. The CLI must not
+/// remove the machine instead: another user may be adding a machine of the same name.
+async fn warn_if_left_empty(client: &Client, name: &str) {
+    let is_left = |it: &Details| it.machine.machine == name && is_empty(it);
+    let all = client.machine_details().await;
+    if all.is_ok_and(|all| all.iter().any(is_left)) {
+        eprintln!(
+            "warning: {name} stays without a module until you add it again, or run `rkv machine rm {name}`"
+        );
+    }
+}
+
+async fn remove_module(client: &Client, id: &str) {
+    match client.remove_module(id).await {
+        Ok(()) => eprintln!("removed {id} again"),
+        Err(error) => eprintln!(
+            "warning: the module stays uploaded until you run `rkv module rm {id}`: {error}"
+        ),
+    }
+}

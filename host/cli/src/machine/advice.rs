@@ -1,0 +1,121 @@
+//! Turns the remedy of a refusal into advice that names flags and commands instead of HTTP parameters.
+
+use rkv_client::Client;
+use rkv_client::remedy::{Action, Remedy};
+
+use crate::output::shown;
+use crate::syntax::Syntax;
+
+/// Words advice about one machine.
+pub(super) struct Advice {
+    syntax: Syntax,
+    machine: String,
+    /// Whether the command that was refused has flags such as `--quota-mb` and `--reset`.
+    is_activation: bool,
+}
+
+impl Advice {
+    /// For `add`, `ship` and `activate`.
+    pub(super) fn for_activation(syntax: Syntax, machine: &str) -> Self {
+        Self {
+            is_activation: true,
+            ..Self::new(syntax, machine)
+        }
+    }
+
+    pub(super) fn new(syntax: Syntax, machine: &str) -> Self {
+        Self {
+            syntax,
+            machine: shown(machine.as_bytes()),
+            is_activation: false,
+        }
+    }
+
+    /// Returns a client whose refusals carry this advice. A refusal without a remedy keeps the node's message.
+    pub(super) fn attach(self, client: &Client) -> Client {
+        client.with_advice(move |remedy| self.message(remedy))
+    }
+
+    /// `None` if no action is known, so that the node's own advice is not lost.
+    fn message(&self, remedy: &Remedy) -> Option<String> {
+        let sentences = remedy.actions.iter().filter_map(|it| self.sentence(*it));
+        let sentences: Vec<String> = sentences.collect();
+        (!sentences.is_empty()).then(|| format!("{}. {}", remedy.reason, sentences.join(". ")))
+    }
+
+    fn sentence(&self, action: Action) -> Option<String> {
+        let machine = &self.machine;
+        let is_current = self.syntax == Syntax::Current;
+        let flag_of_activate = |text: &str| match is_current && !self.is_activation {
+            true => format!("{text} (see `rkv machine activate {machine} --help`)"),
+            false => text.to_owned(),
+        };
+        Some(match action {
+            Action::RaiseQuota => flag_of_activate("A higher --quota-mb gives it more room"),
+            Action::RaiseFuel => flag_of_activate("A higher --fuel gives it more time"),
+            Action::RaiseMemory => flag_of_activate("A higher --memory-mb gives it more room"),
+            Action::LowerMemory => flag_of_activate("Lower --memory-mb, or give the node more"),
+            Action::OmitQuota => "Leave out --quota-mb".to_owned(),
+            Action::DeleteData => "Delete data; after deleting keys, run `rkv compact`".to_owned(),
+            Action::FinishUpgrade => {
+                "After `rkv upgrade finish`, a state gets more fuel and memory to be written and read".to_owned()
+            }
+            Action::FromSnapshot => flag_of_activate("--from-snapshot keeps every write"),
+            Action::RestoreRollbackState => format!(
+                "A rollback with --previous returns to the state that this module had, without the writes since: {}",
+                self.syntax.restore_rollback_state(machine)
+            ),
+            Action::ResetState => {
+                flag_of_activate("--reset starts it with an empty state, and keeps the present one for a rollback")
+            }
+            Action::Force => "--force skips this check".to_owned(),
+            Action::ForceLeaderSnapshot => {
+                "--force starts from the leader's snapshot, and the other nodes then take its state".to_owned()
+            }
+            Action::ForceDiscardState => "--force gives the state up for good".to_owned(),
+            Action::ForceResetState => {
+                flag_of_activate("--reset --force starts with an empty state and loses all writes")
+            }
+            Action::Activate if is_current => {
+                format!("`rkv machine ship {machine} SOURCE` replaces it, as does POST /machines/{machine}/activate")
+            }
+            Action::AddMachine if is_current => format!("`rkv machine add {machine} MODULE` adds it"),
+            _ => return None,
+        })
+    }
+}
+
+/// Replaces the names of HTTP parameters with flags, in texts that no remedy covers: warnings, and the reason of a dry run.
+pub(super) fn with_flags(text: &str) -> String {
+    text.replace("memory_mb", "--memory-mb")
+        .replace("quota_mb", "--quota-mb")
+        .replace("from=snapshot", "--from-snapshot")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn message(advice: &Advice, actions: &[&str]) -> Option<String> {
+        let remedy = json!({ "reason": "no", "actions": actions });
+        advice.message(&serde_json::from_value(remedy).unwrap())
+    }
+
+    #[test]
+    fn each_known_action_gets_a_sentence() {
+        let advice = Advice::for_activation(Syntax::Current, "jobs");
+        assert_eq!(
+            message(&advice, &["lower_memory", "newer", "force"]).unwrap(),
+            "no. Lower --memory-mb, or give the node more. --force skips this check"
+        );
+        assert_eq!(message(&advice, &["newer"]), None);
+    }
+
+    #[test]
+    fn a_command_without_the_flag_points_to_activate() {
+        let told = message(&Advice::new(Syntax::Current, "jobs"), &["raise_quota"]).unwrap();
+        assert!(told.contains("`rkv machine activate jobs "), "{told}");
+    }
+}

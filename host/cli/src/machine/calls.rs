@@ -1,0 +1,74 @@
+//! `rkv machine call` and `rkv machine query`.
+
+use std::io::{self, IsTerminal, Write};
+use std::path::Path;
+
+use rkv_client::tables::Schema;
+use rkv_client::{Client, Error};
+
+use super::tables::print_json;
+use crate::args::Request;
+use crate::keys::read;
+use crate::output::Output;
+
+pub(super) async fn call(client: &Client, output: Output, request: Request) -> anyhow::Result<()> {
+    let body = body(&request)?;
+    let Some(function) = &request.function else {
+        let response = output.response(client.apply_bytes(body).await)?;
+        return response.map_or(Ok(()), |response| print_raw(&response));
+    };
+    let schema: Schema = client.schema().await.map_err(suggest_raw)?;
+    let result = match schema.queries.contains_key(function) {
+        true => Some(client.ask_bytes(function, body).await?),
+        // For an unknown name, the node's error lists the commands and queries.
+        false => output.response(client.command_bytes(function, body).await)?,
+    };
+    result.map_or(Ok(()), |result| print_result(output, &result))
+}
+
+pub(super) async fn query(client: &Client, output: Output, request: Request) -> anyhow::Result<()> {
+    let body = body(&request)?;
+    let Some(function) = &request.function else {
+        return print_raw(&client.query_bytes(body).await?);
+    };
+    let result = client.ask_bytes(function, body).await;
+    print_result(output, &result.map_err(suggest_raw)?)
+}
+
+/// `--raw -` sends a dash instead of reading standard input, because a dash may be a valid message.
+fn body(request: &Request) -> anyhow::Result<Vec<u8>> {
+    match (&request.raw, &request.file, request.arguments.as_str()) {
+        (Some(raw), _, _) => Ok(raw.as_bytes().to_vec()),
+        (None, Some(file), _) => read(file),
+        (None, None, "-") => read(Path::new("-")),
+        (None, None, arguments) => Ok(arguments.as_bytes().to_vec()),
+    }
+}
+
+/// Adds the way out if the user has named a function of a machine that is not a service.
+fn suggest_raw(mut error: Error) -> Error {
+    if let Error::Refused { problem, .. } = &mut error
+        && problem.code == "no_schema"
+    {
+        problem.detail += ". --raw sends a message in the module's own encoding";
+    }
+    error
+}
+
+/// A function without a result returns `null`, which is printed only with `--output json`.
+fn print_result(output: Output, json: &[u8]) -> anyhow::Result<()> {
+    match output.json || json != b"null" {
+        true => print_json(&String::from_utf8_lossy(json)),
+        false => Ok(()),
+    }
+}
+
+/// Adds a line break only on a terminal, so that a pipe gets exactly the module's bytes.
+fn print_raw(bytes: &[u8]) -> anyhow::Result<()> {
+    let mut stdout = io::stdout();
+    stdout.write_all(bytes)?;
+    if stdout.is_terminal() {
+        stdout.write_all(b"\n")?;
+    }
+    Ok(())
+}

@@ -1,0 +1,66 @@
+//! `rkv machine logs` and `rkv machine events`.
+
+use std::time::Duration;
+
+use rkv_client::Client;
+use rkv_client::watch::Heard;
+use serde_json::json;
+
+use crate::output::{Output, shown};
+
+/// How often `--follow` polls the node for new messages.
+const LOG_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Prints what the module has logged.
+pub(super) async fn logs(
+    client: &Client,
+    output: Output,
+    node: Option<u64>,
+    follow: bool,
+) -> anyhow::Result<()> {
+    let mut last = 0;
+    loop {
+        let messages = match node {
+            Some(node) => client.messages_of(node, last).await?,
+            None => client.messages(last).await?,
+        };
+        for message in messages {
+            last = message.id;
+            output.print(&message, |message| {
+                let seconds = message.time_ms / 1_000;
+                format!(
+                    "{:02}:{:02}:{:02}\t{}\t{}",
+                    seconds / 3_600 % 24,
+                    seconds / 60 % 60,
+                    seconds % 60,
+                    message.level,
+                    shown(message.text.as_bytes())
+                )
+            })?;
+        }
+        if !follow {
+            return Ok(());
+        }
+        tokio::time::sleep(LOG_INTERVAL).await;
+    }
+}
+
+/// Prints events until an error occurs.
+pub(crate) async fn events(
+    client: &Client,
+    output: Output,
+    prefix: &str,
+    after: Option<&str>,
+) -> anyhow::Result<()> {
+    let mut listener = client.listen(prefix, after);
+    loop {
+        match listener.next().await? {
+            Heard::Gap => eprintln!("rkv: events may be missing here"),
+            Heard::Event(event) => {
+                let (key, data) = (shown(&event.key), shown(&event.data));
+                let json = json!({ "id": event.id, "key": key, "data": data });
+                output.print(&json, |_| format!("{}\t{key}\t{data}", event.id))?;
+            }
+        }
+    }
+}

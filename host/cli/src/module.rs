@@ -1,0 +1,64 @@
+//! `rkv module`: writing, building and uploading modules.
+
+use rkv_client::Client;
+use serde_json::json;
+
+use crate::args::{Module, SharedModule};
+use crate::component::Component;
+use crate::keys::read;
+use crate::output::Output;
+use crate::{Outcome, author, daemon, dev, uploads};
+
+pub(crate) async fn run(
+    client: &Client,
+    output: Output,
+    module: Module,
+) -> anyhow::Result<Outcome> {
+    match module {
+        Module::Shared(verb) => run_shared(client, output, verb).await,
+        Module::Rm { module } => {
+            let module = uploads::full_id(client, &module).await?;
+            client.remove_module(&module).await?;
+            Ok(Outcome::Done)
+        }
+    }
+}
+
+pub(crate) async fn run_shared(
+    client: &Client,
+    output: Output,
+    verb: SharedModule,
+) -> anyhow::Result<Outcome> {
+    match verb {
+        SharedModule::New {
+            folder,
+            sdk,
+            memory,
+        } => {
+            author::new(&folder, sdk.as_deref(), memory)?;
+            let package = folder.file_name().unwrap_or_default().to_string_lossy();
+            let folder = folder.to_string_lossy();
+            let ship = output.syntax.ship_new_folder(&package, &folder, !memory);
+            eprintln!("{folder}/src/lib.rs has the state machine. Next: {ship}");
+        }
+        SharedModule::Build { folder } => {
+            let file = author::build(&folder)?;
+            output.print(&json!({ "file": file }), |_| file.display().to_string())?;
+        }
+        SharedModule::Check { source, options } => {
+            let code = daemon::check(Component::of(&source)?.path(), &options)?;
+            return Ok(Outcome::Ended(code));
+        }
+        SharedModule::Dev { source } => return dev::run(output, &source).await,
+        SharedModule::Upload { source } => {
+            let module = client.upload(read(Component::of(&source)?.path())?).await?;
+            output.print(&module, |module| module.module.clone())?;
+        }
+        SharedModule::Ls => {
+            for module in client.modules().await? {
+                output.print(&module, uploads::describe)?;
+            }
+        }
+    }
+    Ok(Outcome::Done)
+}

@@ -1,0 +1,26 @@
+use super::*;
+
+async fn detail_of(rest: &'static str, has_adviser: bool) -> String {
+    let node = node(move |_, _| problem(409, rest)).await;
+    let plain = client(&[&node]);
+    let advised = plain.with_advice(|it| Some(format!("{}: {:?}", it.reason, it.actions)));
+    let client = if has_adviser { advised } else { plain };
+    match client.put("a", "1").await {
+        Err(Error::Refused { problem, .. }) => problem.detail,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn the_caller_words_a_remedy_even_if_an_action_is_unknown() {
+    let rest = r#""remedy":{"reason":"full","actions":["delete_data","from_the_future"]}"#;
+    assert_eq!(detail_of(rest, true).await, "full: [DeleteData, Unknown]");
+    assert_eq!(detail_of(rest, false).await, "the reason");
+}
+
+#[tokio::test]
+async fn the_message_of_the_node_stays_without_a_usable_remedy() {
+    for rest in [r#""code":"full""#, r#""remedy":7"#] {
+        assert_eq!(detail_of(rest, true).await, "the reason");
+    }
+}
