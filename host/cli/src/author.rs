@@ -1,4 +1,4 @@
-//! For authors of state machines: a folder that builds, and the component that comes out of it.
+//! `rkv module new` and `rkv module build`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,14 +9,14 @@ use serde::Deserialize;
 
 use crate::sdk;
 
-/// What a new folder has.
+/// The files of a new folder.
 struct Template {
     manifest: &'static str,
     source: &'static str,
     second_source: &'static str,
-    /// The name that these have for the package.
+    /// The quoted package name in these files, which `new` replaces.
     name: &'static str,
-    /// Where the manifest has its dependency on rkv.
+    /// The location of the SDK in the manifest, which `new` may replace.
     place: &'static str,
 }
 
@@ -42,7 +42,7 @@ const SDK_FOLDER: &str = "sdk";
 
 const OWN_WORKSPACE: &str = "\n# Not a member of the workspace around this folder.\n[workspace]\n";
 
-/// Makes a folder with a state machine that builds.
+/// Creates a folder with the source of a module.
 pub(crate) fn new(folder: &Path, sdk: Option<&str>, in_memory: bool) -> anyhow::Result<()> {
     let template = if in_memory { MEMORY } else { TABLES };
     let name = folder
@@ -76,7 +76,8 @@ pub(crate) fn new(folder: &Path, sdk: Option<&str>, in_memory: bool) -> anyhow::
     fs::write(folder.join("version-2.rs"), named(template.second_source))?;
     fs::write(folder.join(".gitignore"), "/target\n")?;
 
-    // Without dependencies at first: cargo is asked where the package belongs, which decides where its SDK is.
+    // Write the manifest without dependencies first, so that cargo can tell which workspace the package is in. The
+    // workspace decides which SDK to use.
     let (path, mut manifest) = (folder.join("Cargo.toml"), named(template.manifest));
     fs::write(
         &path,
@@ -98,7 +99,8 @@ pub(crate) fn new(folder: &Path, sdk: Option<&str>, in_memory: bool) -> anyhow::
     Ok(fs::write(path, manifest)?)
 }
 
-/// The crate for tables: inside a copy of the SDK, and beside it in a checkout. A relative path begins at `folder`.
+/// Finds the `rkv-tables` crate, which is inside a copy of the SDK but next to the SDK in a checkout. A relative `sdk`
+/// is relative to `folder`.
 fn tables_of(folder: &Path, sdk: &Path) -> anyhow::Result<PathBuf> {
     let mut places = [sdk.join("tables"), sdk.with_file_name("tables")].into_iter();
     let found = places.find(|place| folder.join(place).join("Cargo.toml").exists());
@@ -111,13 +113,14 @@ fn tables_of(folder: &Path, sdk: &Path) -> anyhow::Result<PathBuf> {
     })
 }
 
-/// The place of the SDK that the workspace of a folder has already. It cannot have two packages of one name.
+/// Finds an SDK that is already in the folder's workspace. A second copy would fail, because package names must be
+/// unique.
 fn sdk_of_workspace(folder: &Path) -> Option<PathBuf> {
     let folder = fs::canonicalize(folder).ok()?;
     let workspace = Workspace::of(&folder.join("Cargo.toml")).ok()?;
     let found = workspace.packages.iter().find(|it| it.name == sdk::PACKAGE);
     let place = found?.manifest_path.parent()?;
-    // A relative path stays right in another checkout.
+    // Use a relative path, so that the workspace can be moved.
     let mut up = PathBuf::new();
     for ancestor in folder.ancestors() {
         if let Ok(down) = place.strip_prefix(ancestor) {
@@ -128,7 +131,8 @@ fn sdk_of_workspace(folder: &Path) -> Option<PathBuf> {
     None
 }
 
-/// cargo refuses a package below a workspace that does not list it, such as a checkout of rkv.
+/// Whether the folder is below a workspace that does not list it, such as a checkout of rkv. cargo refuses to build
+/// such a package.
 fn is_in_foreign_workspace(folder: &Path) -> bool {
     let mut cargo = Command::new("cargo");
     cargo.args(["locate-project", "--workspace"]);
@@ -164,11 +168,11 @@ impl Workspace {
     }
 }
 
-/// Builds the state machine in a folder, and returns the path of the component. The folder may be a member of a workspace.
+/// Builds the module in a folder, and returns the path of the component. The folder may be a member of a workspace.
 pub(crate) fn build(folder: &Path) -> anyhow::Result<PathBuf> {
     let manifest = folder.join("Cargo.toml");
     let unreadable = || format!("cannot read {}", manifest.display());
-    // cargo runs in another folder, where a relative path would mean another place.
+    // Use an absolute path, because cargo runs in another working directory.
     let place = fs::canonicalize(folder).with_context(unreadable)?;
     let own = place.join("Cargo.toml");
     fs::metadata(&own).with_context(unreadable)?;
@@ -187,7 +191,7 @@ pub(crate) fn build(folder: &Path) -> anyhow::Result<PathBuf> {
     };
     let built = rkv_guest_build::build(root, name, &target);
     let component = built.map_err(|reason| {
-        // An error is printed on one line, and the compiler's messages need theirs.
+        // Print the compiler's messages here, because errors are escaped into a single line.
         eprintln!("{}", reason.trim_end());
         anyhow!("cannot build {name}")
     })?;
@@ -215,13 +219,13 @@ mod tests {
             new(&folder, None, in_memory).expect("a new folder");
             let workspace = Workspace::of(&folder.join("Cargo.toml")).expect("cargo reads it");
             assert_eq!(workspace.workspace_root, root);
-            // An installed program has no checkout to point to.
+            // The SDK must be a copy, because an installed `rkv` has no checkout to refer to.
             let copy = workspace.packages.iter().find(|it| it.name == sdk::PACKAGE);
             assert!(copy.expect("an SDK").manifest_path.starts_with(&root));
         }
     }
 
-    /// So the commands of the pages lead to what they show.
+    /// A reader who runs `rkv module new` must get the code that the tutorials show.
     #[test]
     fn the_code_of_the_pages_is_that_of_the_templates() {
         for (page, template) in [

@@ -1,4 +1,4 @@
-//! How fast a cluster answers.
+//! `rkv bench`: measures throughput and latency.
 
 use std::time::{Duration, Instant};
 
@@ -49,7 +49,7 @@ pub(crate) async fn run(client: &Client, output: Output, bench: Bench) -> anyhow
     Ok(Outcome::Done)
 }
 
-/// Sends one request after the other, and returns how long each has taken.
+/// Sends requests sequentially, and returns their latencies.
 async fn one_client(
     client: &Client,
     key: &str,

@@ -1,4 +1,4 @@
-//! Lists, searches and copies of many keys, and the history of one.
+//! `rkv ls`, `find`, `history` and `cp`.
 
 use anyhow::{Context, bail};
 use rkv_client::browse::{self, Query, Version};
@@ -9,10 +9,10 @@ use crate::args::{Find, List, Within};
 use crate::output::{Output, shown};
 use crate::{Misuse, Outcome};
 
-/// Keys in one transaction of a copy.
+/// Keys copied per transaction.
 const BATCH: u32 = 100;
 
-/// A key as text, with its value or without.
+/// Formats a key as text, with its value if `values` is set.
 pub(crate) fn line(kv: &KeyValue, values: bool) -> String {
     match values {
         true => format!("{}\t{}", shown(&kv.key), shown(&kv.value)),
@@ -20,7 +20,7 @@ pub(crate) fn line(kv: &KeyValue, values: bool) -> String {
     }
 }
 
-/// A key as JSON. A value that was not read must not look like an empty one.
+/// Formats a key as JSON. Without `values` the value is omitted, so that it does not look empty.
 pub(crate) fn item(kv: &KeyValue, values: bool) -> Value {
     let mut item = json!(kv);
     if let Some(fields) = item.as_object_mut().filter(|_| !values) {
@@ -64,7 +64,7 @@ pub(crate) async fn find(client: &Client, output: Output, find: Find) -> anyhow:
     })
 }
 
-/// Prints folders and keys with so many bytes of each value. Returns the number of lines.
+/// Prints all folders and keys that a query finds. Returns the number of lines.
 async fn print_all(
     client: &Client,
     output: Output,
@@ -138,7 +138,7 @@ pub(crate) async fn copy(
     }
     let (mut copied, mut skipped) = (0, 0);
     let all = async {
-        // Pages of the present state: one revision would leave the history while a large copy is written.
+        // Read each page at the latest revision: a fixed revision could be compacted away during a large copy.
         let query = Query::page(from, BATCH);
         let mut cursor = None;
         loop {

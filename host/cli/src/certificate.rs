@@ -1,4 +1,4 @@
-//! What `rkv` reads in the user's certificate, to warn in time. A node could only break off the handshake.
+//! Inspects the user's certificate, to warn before it expires. Afterwards, a node can only abort the handshake.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use x509_parser::time::ASN1Time;
 
 const DAY: i64 = 86_400;
 
-/// Something of each certificate in a text in PEM format.
+/// Applies `read` to each certificate in a PEM text.
 pub(crate) fn of_each<T>(text: &str, read: impl Fn(&X509Certificate<'_>) -> T) -> Vec<T> {
     let text = text.trim_start_matches('\u{feff}');
     let blocks = Pem::iter_from_buffer(text.as_bytes()).flatten();
@@ -18,9 +18,10 @@ pub(crate) fn of_each<T>(text: &str, read: impl Fn(&X509Certificate<'_>) -> T) -
         .collect()
 }
 
-/// Something of the first certificate in a file. The library says what is wrong with a file that has none.
+/// Applies `read` to the first certificate in a file. Returns `None` for an invalid file, which `rkv-client` reports
+/// later.
 pub(crate) fn of_file<T>(path: &Path, read: impl Fn(&X509Certificate<'_>) -> T) -> Option<T> {
-    // A pipe can be read only once, and the library needs it.
+    // Skip pipes: a pipe can be read only once, and `rkv-client` has to read it.
     let bytes = fs::read(path.is_file().then_some(path)?).ok()?;
     of_each(&String::from_utf8_lossy(&bytes), read)
         .into_iter()

@@ -1,4 +1,4 @@
-//! Nodes, upgrades, backups and requests of the user's own.
+//! `rkv status`, `node`, `leader`, `upgrade`, `backup` and `api`.
 
 use std::io::{self, IsTerminal, Write};
 use std::net::IpAddr;
@@ -25,10 +25,10 @@ const UNFINISHED: &str = "upgrade: not finished, so nodes can still return to th
 
 pub(crate) async fn status(client: &Client, output: Output) -> anyhow::Result<Outcome> {
     let members = client.members().await?;
-    // At once, since each waits for nodes that are silent.
+    // Send both concurrently, because each request waits for unreachable nodes.
     let (fsm, stats) = tokio::join!(client.get_json::<Value>("/fsm"), Cluster::ask(client));
     let fsm = fsm?;
-    // An older node does not know the question.
+    // Older nodes do not have this route.
     let auth: Value = client.get_json("/auth").await.unwrap_or_default();
     let is_remote = members.iter().any(|member| !is_loopback(&member.http_addr));
     let open = is_remote && auth["enabled"] == false;
@@ -57,7 +57,7 @@ pub(crate) async fn status(client: &Client, output: Output) -> anyhow::Result<Ou
             text(&active["name"]),
             text(&active["version"])
         ));
-        // For a sound cluster with one machine, scripts take the line above for the last one.
+        // For a healthy cluster with one machine, scripts rely on the line above being the last.
         if usage.len() > 1 || !warnings.is_empty() {
             lines.extend(usage.iter().map(Usage::line));
         }
@@ -93,14 +93,14 @@ pub(crate) async fn upgrade_store(
     Ok(Outcome::Done)
 }
 
-/// Whether only programs on the same machine can reach a node.
+/// Whether a node is reachable only from its own host.
 fn is_loopback(addr: &str) -> bool {
     let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     address.map_or(host.ends_with("localhost"), |address| address.is_loopback())
 }
 
-/// One line a node, for people and for awk.
+/// One tab-separated line per node.
 fn table(members: &[Member]) -> Vec<String> {
     let line = |member: &Member| {
         let state = match (member.leader, member.reachable) {

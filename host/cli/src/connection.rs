@@ -1,4 +1,4 @@
-//! Which cluster a command is for, and as whom.
+//! Resolves the nodes and credentials of a command from flags, environment variables and contexts.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -15,10 +15,10 @@ use crate::{Misuse, certificate, password};
 const LOOPBACK: &str = "127.0.0.1:10002";
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Between two looks for a file.
+/// How often to check whether a file exists.
 const FILE_PAUSE: Duration = Duration::from_millis(200);
 
-/// What flags, the environment or a context say beside the nodes.
+/// Connection settings other than the nodes.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Settings {
@@ -27,7 +27,7 @@ pub(crate) struct Settings {
     pub(crate) key: Option<PathBuf>,
     /// NAME or NAME:PASSWORD.
     user: Option<String>,
-    /// Goes before the user.
+    /// Takes precedence over `user`.
     #[serde(skip)]
     token: Option<String>,
     timeout: Option<Duration>,
@@ -61,7 +61,7 @@ impl Settings {
         }
     }
 
-    /// These settings, and the others where these say nothing.
+    /// Fills the unset fields from `others`.
     pub(crate) fn or(self, others: Self) -> Self {
         Self {
             cacert: self.cacert.or(others.cacert),
@@ -89,8 +89,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Flags go first, then the context that a flag names, the environment, and the chosen context. A context says
-    /// nothing about other nodes than its own.
+    /// The order of precedence is: flags, the context of `--context`, the environment, the current context. A context's
+    /// settings apply only to its own nodes.
     pub(crate) fn of(flags: &Connect) -> anyhow::Result<Self> {
         let environment = Settings::of_environment();
         let nodes = flags.endpoints.clone();
@@ -123,7 +123,7 @@ impl Connection {
 
     pub(crate) fn with_certificate(&self, client: &Client) -> anyhow::Result<Client> {
         match (&self.settings.cert, &self.settings.key) {
-            // It would fail the handshake, and with that the password.
+            // An expired certificate would fail the handshake, which would also prevent a login by password.
             (Some(path), Some(_)) if certificate::has_expired(path) => Ok(client.clone()),
             (Some(path), Some(key)) => Ok(client.with_certificate_files(path, key)?),
             (None, None) => Ok(client.clone()),
@@ -149,8 +149,8 @@ impl Connection {
         })
     }
 
-    /// Waits until the files with the certificates and the key are there. The first node of a cluster writes them while
-    /// scripts may ask for invitations already.
+    /// Waits until the certificate and key files exist. A script may ask for invitations before the first node has
+    /// written these files.
     pub(crate) async fn await_files(&self) {
         let settings = &self.settings;
         let files = [&settings.cacert, &settings.cert, &settings.key];

@@ -1,4 +1,4 @@
-//! Names for clusters, in a file of the user's.
+//! Contexts: named connection settings, stored in the user's configuration folder.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -18,16 +18,16 @@ use crate::secret::SecretFile;
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Contexts {
-    /// The name of the chosen one.
+    /// The name of the current context.
     chosen: Option<String>,
-    /// The nodes of each.
+    /// The nodes of each context.
     clusters: BTreeMap<String, String>,
-    /// Of those that have any. Older versions can read the file as long as none has.
+    /// Only for contexts with settings. Omitted if empty, so that older versions can still read the file.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     settings: BTreeMap<String, Settings>,
 }
 
-/// Where the user keeps files of a kind: a variable of the XDG base directories, or its default below the home.
+/// rkv's folder in an XDG base directory. `default` is relative to the home, and applies if `variable` is not set.
 pub(crate) fn folder(variable: &str, default: &str) -> anyhow::Result<PathBuf> {
     let set = |name| env::var_os(name).filter(|value| !value.is_empty());
     let base = set(variable).map(PathBuf::from);
@@ -42,7 +42,7 @@ fn file() -> anyhow::Result<PathBuf> {
 
 impl Contexts {
     pub(crate) fn read() -> anyhow::Result<Self> {
-        // A service may have no home, and so no contexts.
+        // A system service may have no home, and then has no contexts.
         let Ok(path) = file() else {
             return Ok(Self::default());
         };
@@ -80,7 +80,7 @@ impl Contexts {
             .transpose()
     }
 
-    /// What the flags do not say stays as it was.
+    /// Adds or updates a context. Settings without a flag keep their saved values.
     fn add(&mut self, name: String, nodes: String, flags: &Connect) -> anyhow::Result<()> {
         let mut given = Settings::of_flags(flags);
         for file in [&mut given.cacert, &mut given.cert, &mut given.key]
@@ -103,7 +103,7 @@ impl Contexts {
     }
 }
 
-/// A variable of the environment. An empty one is not set.
+/// Reads an environment variable. An empty variable counts as unset.
 pub(crate) fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }

@@ -1,4 +1,4 @@
-//! A node for a state machine that is being written. It takes each version that is saved.
+//! `rkv module dev`: runs a module on a temporary node, and reloads it whenever a file is saved.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,13 +23,13 @@ use crate::keys::read;
 use crate::machine::{dry_run, streams, switch};
 use crate::output::{Output, shown};
 
-/// How often the files are looked at.
+/// How often the files are polled for changes.
 const INTERVAL: Duration = Duration::from_millis(300);
 
-/// What the node says.
+/// The node's standard error.
 type Log = Lines<BufReader<ChildStderr>>;
 
-/// The size and time of each file.
+/// The size and modification time of each file.
 type Files = BTreeMap<PathBuf, (u64, SystemTime)>;
 
 pub(crate) async fn run(output: Output, source: &Path) -> anyhow::Result<Outcome> {
@@ -46,13 +46,13 @@ pub(crate) async fn run(output: Output, source: &Path) -> anyhow::Result<Outcome
         Some(()) = async { hangup.as_mut()?.recv().await } => Ok(()),
     };
     if let Some(mut node) = node {
-        // Fails only if it has ended.
+        // Fails only if the node has exited already.
         let _ = node.kill().await;
     }
     result.map(|()| Outcome::Done)
 }
 
-/// The end of the terminal. `None` under `nohup`.
+/// Listens for SIGHUP. Returns `None` if the signal is ignored, as under `nohup`.
 fn hangup() -> anyhow::Result<Option<Signal>> {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -92,14 +92,14 @@ async fn develop(
     }
 }
 
-/// Starts a node with the state machine. Returns its address, and the name of the machine.
+/// Starts a node with the module. Returns the node's address, the name of the machine, and the node's log.
 async fn place(
     source: &Path,
     data: &Path,
     node: &mut Option<Child>,
 ) -> anyhow::Result<(String, String, Log)> {
     let component = built(source).await?;
-    // Only a node can ask a module what it is.
+    // Only a running node can tell whether the module is a service, so start it in `main` first.
     let (addr, log) = start(Some(component.path()), data, node).await?;
     let Some(name) = Client::connect(&addr)?.service().await? else {
         return Ok((addr, MAIN.to_owned(), log));
@@ -111,14 +111,15 @@ async fn place(
     Ok((addr, name, log))
 }
 
-/// Starts a new node with a module or with the keys, and waits until it is ready. Returns its address.
+/// Starts a fresh node with `module` in `main`, or with the store, and waits until the node is ready. Returns its
+/// address and its log.
 async fn start(
     module: Option<&Path>,
     data: &Path,
     node: &mut Option<Child>,
 ) -> anyhow::Result<(String, Log)> {
     if let Some(mut earlier) = node.take() {
-        // Fails only if it has ended.
+        // Fails only if the node has exited already.
         let _ = earlier.kill().await;
     }
     if data.exists() {
@@ -161,7 +162,7 @@ struct Line {
     server_addr: Option<String>,
 }
 
-/// Prints what concerns an author: the lines of the module, and what went wrong.
+/// Prints the module's messages and the node's warnings and errors, and drops other lines.
 fn report(line: &str) {
     match serde_json::from_str::<Line>(line) {
         Ok(line) if line.target == "rkv::module" || ["WARN", "ERROR"].contains(&&*line.level) => {
@@ -179,7 +180,7 @@ async fn follow(mut log: Log) -> anyhow::Result<()> {
     bail!("the node has ended")
 }
 
-/// Gives each saved version to the node.
+/// Reloads the module whenever a file changes.
 async fn renew(client: &Client, machine: &str, output: Output, source: &Path, seen: &mut Files) {
     loop {
         changed(source, seen).await;
@@ -189,7 +190,8 @@ async fn renew(client: &Client, machine: &str, output: Output, source: &Path, se
     }
 }
 
-/// Never asks and never refuses, unlike `ship`: the state of this node is made to be thrown away.
+/// Activates the current source. Unlike `ship`, resets the state without asking if necessary, because the state is
+/// disposable.
 async fn take(client: &Client, machine: &str, output: Output, source: &Path) -> anyhow::Result<()> {
     let module = client.upload(read(built(source).await?.path())?).await?;
     let tried = client.trial(&module.module, None).await?;
@@ -221,13 +223,13 @@ async fn take(client: &Client, machine: &str, output: Output, source: &Path) -> 
     Ok(switch::report(output, &active)?)
 }
 
-/// Builds the component beside the node, which goes on meanwhile.
+/// Builds the component on another thread, so that logs and events are still printed.
 async fn built(source: &Path) -> anyhow::Result<Component> {
     let source = source.to_owned();
     tokio::task::spawn_blocking(move || Component::of(&source)).await?
 }
 
-/// Waits until the files differ from those that were seen.
+/// Waits until the files differ from `seen`, and updates `seen`.
 async fn changed(source: &Path, seen: &mut Files) {
     loop {
         let mut files = Files::new();
@@ -240,7 +242,8 @@ async fn changed(source: &Path, seen: &mut Files) {
     }
 }
 
-/// Editors replace a file when they save it, so one may be missing for a moment.
+/// Collects the source files below `path`. Ignores errors, because a file can be missing briefly while an editor saves
+/// it.
 fn find(path: &Path, files: &mut Files) {
     let Ok(metadata) = fs::metadata(path) else {
         return;

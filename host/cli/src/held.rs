@@ -1,7 +1,7 @@
-//! Running a program while holding a lock.
+//! `rkv lock` and `rkv elect`: run a program while holding a lock.
 //!
-//! This process keeps the lock, and a [`guard`] between it and the program keeps the time. Each of the two ends the program
-//! if the other is killed or stopped.
+//! This process renews the lock. A [`guard`] process between this process and the program enforces the lock's deadline.
+//! If either of the two is killed or stopped, the other terminates the program.
 
 pub(crate) mod guard;
 mod link;
@@ -24,16 +24,16 @@ use link::{Link, Moment, Order, Report, Start};
 use signals::Signals;
 use tree::Tree;
 
-/// How long the program has to end after it was asked to, without `--grace`.
+/// The default of `--grace`.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// How long `rkv` still waits for the cluster or for a process, once the lock is lost.
+/// How long `rkv` still waits for the cluster or for a process after the lock is lost.
 const PARTING: Duration = Duration::from_secs(1);
 
-/// The code of `timeout` and others for a program that was ended.
+/// The exit code if the program had to be terminated. `timeout` uses the same code.
 const ENDED: u8 = 124;
 
-/// Shells add the number of a signal to this.
+/// Shells report death by a signal as this number plus the signal's number.
 const SIGNALLED: i32 = 128;
 
 pub(crate) async fn run(client: &Client, hold: Hold) -> anyhow::Result<Outcome> {
@@ -43,7 +43,7 @@ pub(crate) async fn run(client: &Client, hold: Hold) -> anyhow::Result<Outcome> 
     }
     let tree = Tree::adopt()?;
     let value = hold.value.clone().unwrap_or_else(own_name);
-    // The wait for the lock has no end, but each request has.
+    // Waits indefinitely. `--timeout` applies to each request.
     let mut lock = client.lock(&hold.name, &value, hold.ttl).await?;
     let code = supervise(&mut lock, &hold, &tree).await;
     if !clear(&tree, &lock).await {
@@ -61,7 +61,7 @@ pub(crate) async fn run(client: &Client, hold: Hold) -> anyhow::Result<Outcome> 
     Ok(Outcome::Ended(code?))
 }
 
-/// Runs the program until it has ended or has to, and returns the exit code.
+/// Runs the program until it exits or must be terminated, and returns the exit code.
 async fn supervise(lock: &mut Lock, hold: &Hold, tree: &Tree) -> anyhow::Result<u8> {
     let name = hold.program.first().context("there is no program")?;
     let mut signals = Signals::listen()?;
@@ -76,12 +76,12 @@ async fn supervise(lock: &mut Lock, hold: &Hold, tree: &Tree) -> anyhow::Result<
     };
     let guard = Link::to_new_guard(&start).await;
     let mut guard = guard.with_context(|| format!("cannot start a guard for {name}"))?;
-    // The signal, and when the time to clean up is over.
+    // The signal that was received, and the deadline for the program's cleanup.
     let mut asked: Option<(Signal, Instant)> = None;
     let report = loop {
         let end = asked.map_or(until, |(_, end)| end.min(until));
         tokio::select! {
-            // Ctrl-C reaches the program, too, whose end must not decide the exit code.
+            // Check signals first: Ctrl-C also reaches the program, and its exit must not determine the exit code.
             biased;
             signal = signals.next(), if asked.is_none() => {
                 asked = Some((signal, Instant::now() + grace));
@@ -100,7 +100,7 @@ async fn supervise(lock: &mut Lock, hold: &Hold, tree: &Tree) -> anyhow::Result<
             }
         }
     };
-    // Before anything is printed, which can block.
+    // Kill before printing, because printing can block.
     tree.kill();
     match (asked, report) {
         (_, Some(Report::Failed(reason))) => bail!("cannot run {name}: {reason}"),
@@ -121,8 +121,8 @@ async fn supervise(lock: &mut Lock, hold: &Hold, tree: &Tree) -> anyhow::Result<
     }
 }
 
-/// Waits until no process of the program is left. Fails if one outlasts the lock: it belongs to another user, or hangs in
-/// the kernel.
+/// Waits until all processes of the program are gone. Returns `false` if one outlives the lock, because it belongs to
+/// another user or hangs in the kernel.
 async fn clear(tree: &Tree, lock: &Lock) -> bool {
     let began = Instant::now();
     while let Some(process) = tree.kill() {
@@ -141,12 +141,12 @@ fn code(number: i32) -> u8 {
     u8::try_from(number).unwrap_or(1)
 }
 
-/// The terminal may be gone.
+/// Prints a message and ignores errors, because the terminal may be gone.
 fn say(text: &str) {
     let _ = writeln!(io::stderr(), "rkv: {}", shown(text.as_bytes()));
 }
 
-/// This machine and process, for the value of the lock.
+/// The host name and process id, which are the default value of the lock.
 fn own_name() -> String {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     format!("{}:{}", host.trim(), std::process::id())

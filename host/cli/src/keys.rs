@@ -15,7 +15,7 @@ use crate::args::Put;
 use crate::browse::{item, line};
 use crate::output::{Output, applied, confirm, shown};
 
-/// Keys that are deleted in one transaction.
+/// Keys deleted per transaction.
 const BATCH: usize = 100;
 
 pub(crate) async fn get(client: &Client, output: Output, key: &str) -> anyhow::Result<Outcome> {
@@ -35,7 +35,7 @@ pub(crate) async fn get(client: &Client, output: Output, key: &str) -> anyhow::R
     if stdout.is_terminal() {
         writeln!(stdout, "{}", shown(&kv.value))?;
     } else {
-        // Byte for byte, so that a checksum is that of the file that was written.
+        // Write the exact bytes, so that a stored file keeps its checksum.
         stdout.write_all(&kv.value)?;
     }
     stdout.flush()?;
@@ -105,7 +105,7 @@ pub(crate) async fn delete(
 ) -> anyhow::Result<Outcome> {
     let mut deleted = 0;
     if let Some(prefix) = prefix {
-        // The values may not fit into memory.
+        // List only the keys, because the values may not fit into memory.
         let (mut listing, mut found) = (client.listing(&prefix).await?, Vec::new());
         while let Some(kv) = listing.next().await? {
             found.push(kv.key);
@@ -122,14 +122,14 @@ pub(crate) async fn delete(
             };
             deleted += match applied(client.txn(&txn).await)? {
                 Some(done) => done.results.iter().map(|result| result.deleted).sum(),
-                // They were listed just now, and are gone.
+                // The response is lost. All keys of the batch existed a moment ago, so count them all.
                 None => i64::try_from(batch.len())?,
             };
         }
     }
     let is_one = keys.len() == 1;
     for key in keys {
-        // Without a response, it is gone all the same.
+        // If the response is lost, the key is deleted anyway.
         let existed = applied(client.delete(&key).await)?.unwrap_or(true);
         deleted += i64::from(existed);
         if is_one && !existed {
@@ -150,7 +150,7 @@ pub(crate) async fn compact(
     output.print(&json!({ "oldest_revision": oldest }), |_| {
         oldest.to_string()
     })?;
-    // Only advice, so an error here is not that of the compaction.
+    // The note is optional, so an error here must not fail the command.
     if client
         .overview()
         .await

@@ -1,4 +1,4 @@
-//! Leases that the user renews.
+//! `rkv lease`.
 
 use rkv_client::Client;
 use serde_json::{Value, json};
@@ -39,7 +39,7 @@ pub(crate) async fn run(client: &Client, output: Output, lease: Lease) -> anyhow
     Ok(Outcome::Done)
 }
 
-/// The seconds that are left, and a line for each key.
+/// The remaining seconds, then one line for each key.
 fn describe(lease: &Value) -> String {
     let keys = lease["keys"].as_array().into_iter().flatten();
     let keys = keys.map(|key| match key["key"].as_str() {

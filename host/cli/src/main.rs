@@ -1,6 +1,6 @@
-//! `rkv`: works with the keys, the members and the state machine of a cluster.
+//! `rkv`: the command line for the keys, state machines and nodes of a cluster.
 
-/// Replaces that of the standard library, which panics when nobody reads any more, as after `2>&1 | head`.
+/// Replaces the standard `eprintln!`, which panics if the pipe is closed, as after `2>&1 | head`.
 macro_rules! eprintln {
     ($($text:tt)*) => {{
         use std::io::Write as _;
@@ -50,25 +50,25 @@ use args::{Args, Command, Node, Upgrade};
 use connection::Connection;
 use output::{Output, while_read};
 
-/// What shells report for a program that SIGPIPE has ended.
+/// The exit code that shells report for a program killed by SIGPIPE.
 const UNREAD: u8 = 141;
 
-/// What a command has come to, beside success.
+/// The result of a command that did not fail with an error. It determines the exit code.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// It did what it was asked to do.
+    /// Success.
     Done,
     /// There is no such key.
     Missing,
     /// The condition did not hold, so nothing was done.
     NotMet,
-    /// A program that it ran has ended with this code.
+    /// A child process has exited with this code.
     Ended(u8),
     /// No command was given.
     Misused,
 }
 
-/// Wrong usage that the parser of the command line cannot see.
+/// A usage error that clap cannot detect.
 #[derive(Debug)]
 pub(crate) struct Misuse(pub(crate) &'static str);
 
@@ -94,7 +94,7 @@ pub(crate) fn main() -> ExitCode {
         Ok(runtime) => runtime.block_on(run(args, output)),
         Err(error) => Err(error.into()),
     };
-    // What does not end with a line break is still in the buffer.
+    // Output without a final line break is still buffered.
     let result = result.and_then(|outcome| Ok(io::stdout().flush().map(|()| outcome)?));
     match result {
         Ok(Outcome::Done) => ExitCode::SUCCESS,
@@ -121,7 +121,7 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
     let command = match args.command {
         Some(Command::Context(context)) => return context::run(output, context, &args.connect),
         Some(Command::Completion { shell }) => {
-            // It panics if it cannot write.
+            // Generate into a buffer, because `generate` panics on a write error.
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Args::visible_definition(), "rkv", &mut script);
             io::stdout().write_all(&script)?;
@@ -193,7 +193,7 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         }
         Command::Token(token) => users::token(&client, output, token).await,
         Command::Api { method, path, body } => cluster::api(&client, &method, &path, body).await,
-        // They are done above.
+        // Handled above.
         Command::Context(_)
         | Command::Completion { .. }
         | Command::Man { .. }

@@ -1,4 +1,4 @@
-//! What people and programs see.
+//! Prints results and errors, and asks for confirmation.
 
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
@@ -20,7 +20,7 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// Prints a result: as JSON, or as `text` makes a line of it.
+    /// Prints a result as JSON, or as the line that `text` returns.
     pub(crate) fn print<T: Serialize>(
         self,
         value: &T,
@@ -33,7 +33,8 @@ impl Output {
         writeln!(io::stdout(), "{line}")
     }
 
-    /// The response to a write. `None`, after saying so, if the write took effect and its response is lost.
+    /// Unwraps the response to a write. If the write took effect but its response is lost, reports that and returns
+    /// `None`.
     pub(crate) fn response<T>(
         self,
         result: Result<T, rkv_client::Error>,
@@ -63,19 +64,21 @@ impl Output {
     }
 }
 
-/// Whether a command has failed because nobody reads its output any more.
+/// Whether a command has failed because its output pipe was closed.
 pub(crate) fn is_unread(error: &anyhow::Error) -> bool {
     let error = error.downcast_ref::<io::Error>();
     error.is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
 }
 
-/// Ends work that prints now and then as soon as nobody reads it: `rkv watch | head -1` must not wait for another change.
+/// Runs `work` until it finishes or the output pipe is closed, so that `rkv watch | head -1` does not wait for another
+/// change.
 pub(crate) async fn while_read<T>(
     work: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
     let unread = async {
         let stdout = io::stdout().as_fd().try_clone_to_owned()?;
-        // The checked one would make it non-blocking, also for other programs. This fails for a file.
+        // The checked constructor would make the pipe non-blocking for other programs, too. This call fails for a
+        // regular file, and then only `work` is awaited.
         let stdout = pipe::Sender::from_owned_fd_unchecked(stdout)?;
         stdout.ready(Interest::ERROR).await
     };
@@ -86,7 +89,7 @@ pub(crate) async fn while_read<T>(
     }
 }
 
-/// Bytes as text that cannot harm a terminal: control characters and what is not UTF-8 are escaped.
+/// Makes bytes safe to print on a terminal, by escaping control characters and invalid UTF-8.
 pub(crate) fn shown(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -104,7 +107,7 @@ pub(crate) fn shown(bytes: &[u8]) -> String {
     text
 }
 
-/// Asks a person who sits at a terminal. Nobody else can agree.
+/// Asks for confirmation. Returns `false` if standard input is not a terminal.
 pub(crate) fn confirm(question: &str) -> io::Result<bool> {
     if !io::stdin().is_terminal() {
         return Ok(false);
@@ -115,7 +118,8 @@ pub(crate) fn confirm(question: &str) -> io::Result<bool> {
     Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
-/// Fails if a person at a terminal declines. Scripts are not asked, nor is anybody who would not see the question.
+/// Asks for confirmation, and fails if the user declines. Succeeds without asking if `yes` is set, or if standard input
+/// or standard error is not a terminal.
 pub(crate) fn ask_on_terminal(question: &str, yes: bool) -> anyhow::Result<()> {
     let can_ask = io::stdin().is_terminal() && io::stderr().is_terminal();
     if can_ask && !yes && !confirm(question)? {
@@ -124,7 +128,7 @@ pub(crate) fn ask_on_terminal(question: &str, yes: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// For a write whose response the caller can do without. `None` if it took effect and the response is lost.
+/// For a write whose response is optional: returns `None` if the write took effect but its response is lost.
 pub(crate) fn applied<T>(
     result: Result<T, rkv_client::Error>,
 ) -> Result<Option<T>, rkv_client::Error> {

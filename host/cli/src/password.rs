@@ -11,12 +11,12 @@ use crate::output::shown;
 
 const NEW: &str = "RKV_NEW_PASSWORD";
 
-/// The password with which a user logs in.
+/// Reads a user's current password.
 pub(crate) fn present(user: &str) -> anyhow::Result<String> {
     read("RKV_PASSWORD", "password", user)
 }
 
-/// The password that a user gets.
+/// Reads a new password for a user.
 pub(crate) fn new(user: &str) -> anyhow::Result<String> {
     read(NEW, "new password", user)
 }
@@ -48,9 +48,9 @@ fn piped() -> io::Result<String> {
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// Reads a line that the terminal does not show.
+/// Reads a line from the terminal with echo turned off.
 fn typed(what: &str) -> anyhow::Result<String> {
-    /// No key has this code.
+    /// The value that disables a special character (`_POSIX_VDISABLE`).
     const DISABLED: u8 = 0;
     let mut stdin = io::stdin().lock();
     let before = tcgetattr(&stdin)?;
@@ -58,7 +58,7 @@ fn typed(what: &str) -> anyhow::Result<String> {
     let mut silent = before.clone();
     silent.local_modes -= LocalModes::ECHO;
     silent.local_modes |= LocalModes::ICANON;
-    // Ctrl-C ends the line instead of the program, which must turn the echo on again first.
+    // Make Ctrl-C end the line instead of the process, so that the echo can be restored before exiting.
     silent.special_codes[SpecialCodeIndex::VINTR] = DISABLED;
     silent.special_codes[SpecialCodeIndex::VEOL] = interrupt;
     tcsetattr(&stdin, OptionalActions::Now, &silent)?;

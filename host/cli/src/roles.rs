@@ -1,4 +1,4 @@
-//! Roles, and what they may do.
+//! `rkv role`.
 
 use anyhow::{Context as _, bail};
 use rkv_client::Client;
@@ -11,7 +11,7 @@ use crate::args::{Grant, Role};
 use crate::output::{Output, shown};
 use crate::users::send;
 
-/// The role that exists without being added.
+/// The built-in role.
 const ROOT: &str = "root";
 
 const BOTH: &str = "readwrite";
@@ -21,7 +21,7 @@ struct RoleView {
     name: String,
     keys: Vec<Range>,
     rights: Vec<String>,
-    /// The state machines that it may call. Older nodes do not have them.
+    /// The machines that the role may call. Older nodes omit this field.
     #[serde(default)]
     machines: Vec<String>,
     /// Single commands and queries, as `machine/name`.
@@ -37,13 +37,13 @@ struct Range {
 }
 
 impl Range {
-    /// Whether these are the keys of an argument of `rkv role grant`.
+    /// Whether this is the range that `keys`, an argument of `rkv role grant`, stands for.
     fn is(&self, keys: &str) -> bool {
         let (key, end) = match keys.strip_suffix('*') {
             None => (keys, Vec::new()),
             Some(prefix) => match prefix.as_bytes().split_last() {
                 None => ("\0", vec![0]),
-                // No byte of UTF-8 is 255.
+                // Cannot overflow: UTF-8 never contains the byte 255.
                 Some((last, rest)) => (prefix, [rest, &[last + 1]].concat()),
             },
         };
@@ -56,7 +56,7 @@ impl Range {
     }
 }
 
-/// A range as `rkv role grant` takes it, if it is a key or a prefix.
+/// Formats a range in the syntax of `rkv role grant`, if it is a single key or a prefix.
 pub(crate) fn keys_of(key: &[u8], end: &[u8]) -> String {
     let follows = |(last, rest): (&u8, &[u8])| end == [rest, &[last.wrapping_add(1)]].concat();
     match end {
@@ -68,7 +68,7 @@ pub(crate) fn keys_of(key: &[u8], end: &[u8]) -> String {
 }
 
 impl Grant {
-    /// The other half of `readwrite`, if this is one.
+    /// `write` for `read`, and `read` for `write`.
     fn other_half(&self) -> Option<&'static str> {
         match self.right.as_str() {
             "read" => Some("write"),
@@ -89,7 +89,7 @@ impl Grant {
             .map(|range| range.access))
     }
 
-    /// Gives the role another access than the one that was named, or than it had, and says so.
+    /// Sets the role's access to `now`, and tells the user that the access has changed from `before`.
     async fn change(&self, client: &Client, before: &str, now: &str) -> anyhow::Result<()> {
         send(client, "PUT", &self.path(now)?, "").await?;
         let keys = self.keys.as_deref().unwrap_or_default();
@@ -101,7 +101,7 @@ impl Grant {
         Ok(())
     }
 
-    /// The cluster keeps one access for a range, so a new one replaces the old.
+    /// Grants the right. The cluster stores one access per range, so `read` and `write` have to be merged here.
     async fn give(&self, client: &Client) -> anyhow::Result<()> {
         if let Some(other) = self.other_half() {
             match self.present(client).await?.as_deref() {
@@ -115,7 +115,7 @@ impl Grant {
         Ok(())
     }
 
-    /// No error, since a right may be granted before its command is shipped.
+    /// Only warns, because a right may be granted before its command is shipped.
     async fn warn_of_unknown_names(&self, client: &Client) {
         let (Some(machine), Some(only)) = (&self.machine, &self.only) else {
             return;
@@ -138,7 +138,8 @@ impl Grant {
         }
     }
 
-    /// The cluster removes a range whatever access is named.
+    /// Revokes the right. The cluster removes the whole range whichever access is named, so the other half of
+    /// `readwrite` has to be kept here.
     async fn take(&self, client: &Client) -> anyhow::Result<()> {
         if let Some(other) = self.other_half() {
             match self.present(client).await?.as_deref() {

@@ -1,23 +1,23 @@
-//! The SDK for state machines. It is part of this program, which may be installed without its source.
+//! The SDK for modules. Its sources are embedded, because `rkv` may be installed without a checkout.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The name of its package.
+/// The name of the SDK's package.
 pub(crate) const PACKAGE: &str = "rkv-fsm-sdk";
 
 const WIT: &str = include_str!("../../../wit/fsm.wit");
 const STORED_WIT: &str = include_str!("../../../wit/stored/stored.wit");
 
-/// Where the bindings look for the interfaces: the beginning of the paths in a checkout, and in the copy.
+/// The prefix of the WIT paths in the bindings: in a checkout, and in the copy.
 const WIT_PLACES: (&str, &str) = ("\"../../wit", "\"wit");
 
 /// A crate of the SDK.
 struct Package {
     /// Its folder in the copy.
     folder: &'static str,
-    /// Its own manifest inherits from rkv's workspace.
+    /// A standalone manifest. The crate's real manifest inherits from rkv's workspace.
     manifest: &'static str,
     sources: &'static [(&'static str, &'static str)],
 }
@@ -86,7 +86,7 @@ const TABLES: Package = package!["tables" in "tables":
 const MACROS: Package =
     package!["tables-macros" in "tables-macros": "data.rs", "lib.rs", "service.rs", "table.rs"];
 
-/// Writes the SDK as packages that need nothing else of rkv.
+/// Writes a copy of the SDK that does not depend on a checkout of rkv.
 pub(crate) fn write(folder: &Path) -> io::Result<()> {
     let write = |name: &str, text: &str| {
         let path: PathBuf = folder.join(name).components().collect();

@@ -16,7 +16,7 @@ pub(crate) fn is_stdout(path: &Path) -> bool {
     path == Path::new("-") || path == Path::new("/dev/stdout")
 }
 
-/// A file that is being written. It has no name until it is complete, so no signal leaves a part of it behind.
+/// A file that is being written. It has no name until it is complete, so an interrupted command leaves no partial file.
 pub(crate) struct SecretFile {
     file: File,
     path: PathBuf,
@@ -29,7 +29,7 @@ impl SecretFile {
         let is_stream = is_stdout(path) || fs::metadata(path).is_ok_and(|it| !it.is_file());
         let file = match is_stream {
             true if is_stdout(path) => io::stdout().as_fd().try_clone_to_owned().map(File::from),
-            // With `create`, Linux refuses a pipe that another user has laid out in /tmp.
+            // With `create`, Linux refuses a named pipe that another user has placed in /tmp.
             true => File::options()
                 .append(true)
                 .create(true)
@@ -38,7 +38,8 @@ impl SecretFile {
             false => tempfile::tempfile_in(folder(path)),
         };
         let file = file.with_context(|| cannot_write(path))?;
-        // Also one that a shell has made for `>`. Some file systems have no modes.
+        // Also restrict a file that the shell has created for `>`. Only warn on failure, because some file systems have
+        // no modes.
         if file.metadata().is_ok_and(|it| it.is_file())
             && let Err(error) = restrict(&file)
         {
@@ -54,7 +55,7 @@ impl SecretFile {
         })
     }
 
-    /// A file with this content, which is not published yet.
+    /// Creates a file with this content. It still has to be published.
     pub(crate) fn with(path: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<Self> {
         let mut file = Self::create(path)?;
         file.write(content.as_ref())?;
@@ -66,7 +67,7 @@ impl SecretFile {
         written.with_context(|| cannot_write(&self.path))
     }
 
-    /// Gives the file its name, in place of an older one.
+    /// Gives the file its name, replacing any existing file.
     pub(crate) fn publish(mut self) -> anyhow::Result<()> {
         match self.is_stream {
             true => Ok(()),
@@ -78,13 +79,13 @@ impl SecretFile {
         self.file.sync_all()?;
         let (names, folder) = (tempfile::Builder::new(), folder(&self.path));
         let open = format!("/proc/self/fd/{}", self.file.as_raw_fd());
-        // A link cannot replace a file, so it gets another name first.
+        // `link` cannot replace a file, so link under a temporary name and then rename.
         let linked = names.make_in(folder, |name| {
             Ok(linkat(CWD, &open, CWD, name, AtFlags::SYMLINK_FOLLOW)?)
         });
         let named = match linked {
             Ok(linked) => linked.into_temp_path(),
-            // There is no /proc, or the file system cannot name such a file.
+            // Copy instead: there is no /proc, or the file system cannot link an unnamed file.
             Err(_) => {
                 let mut copy = names.tempfile_in(folder)?;
                 // `create` has warned if this fails.
@@ -96,7 +97,7 @@ impl SecretFile {
             }
         };
         named.persist(&self.path)?;
-        // A folder for deliveries cannot be opened.
+        // Ignore errors: a write-only folder cannot be opened.
         let _ = File::open(folder).and_then(|folder| folder.sync_all());
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! `rkv` alone on a terminal: a shell with the same words.
+//! The interactive shell, which `rkv` starts on a terminal if no command is given.
 
 use std::fs;
 use std::time::Duration;
@@ -19,10 +19,10 @@ use crate::connection::Connection;
 use crate::output::Output;
 use crate::{Outcome, context, password};
 
-/// How long the completion of a key may take.
+/// Timeout for fetching completions from the cluster.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Keys that are offered at a time.
+/// The maximum number of keys offered as completions.
 const MAX_KEYS: usize = 100;
 
 /// Commands whose first argument is a key.
@@ -30,7 +30,7 @@ const WITH_KEYS: [&str; 9] = [
     "get", "put", "del", "ls", "incr", "watch", "lock", "elect", "export",
 ];
 
-/// What the cluster knows for a place in a line.
+/// The kind of completions to fetch from the cluster.
 #[derive(Debug, PartialEq, Eq)]
 enum Known {
     Keys,
@@ -39,7 +39,7 @@ enum Known {
 
 pub(crate) fn run(runtime: &Runtime, args: &Args) -> anyhow::Result<()> {
     let mut flags = args.connect.clone();
-    // Asked once, not for each line.
+    // Prompt for the password once, not for each line.
     if let Some(name) = flags.identity.as_mut().filter(|user| !user.contains(':')) {
         *name = format!("{name}:{}", password::present(name)?);
     }
@@ -81,7 +81,8 @@ pub(crate) fn run(runtime: &Runtime, args: &Args) -> anyhow::Result<()> {
             Err(error) => return Err(error.into()),
         }
     }
-    // Readable for its owner only, since values are in it. A line that begins with a blank is not.
+    // The history contains values, so the file is readable only by its owner. Lines that begin with a space are not
+    // saved.
     Ok(editor.save_history(&history)?)
 }
 
@@ -97,7 +98,7 @@ fn execute(runtime: &Runtime, shell: &Connect, line: &str) -> anyhow::Result<()>
         Ok(args) => args,
         Err(error) => return Ok(error.print()?),
     };
-    // A context would keep them.
+    // `context add` would save the inherited flags.
     if !matches!(args.command, Some(Command::Context(_))) {
         args.connect = inherit(args.connect, shell.clone());
     }
@@ -108,11 +109,11 @@ fn execute(runtime: &Runtime, shell: &Connect, line: &str) -> anyhow::Result<()>
             _ = tokio::signal::ctrl_c() => Ok(Outcome::Done),
         }
     });
-    // Each command has said what it has come to.
+    // The command has printed its outcome already, and the shell has no use for an exit code.
     done.map(drop)
 }
 
-/// The flags of a line with those of the shell, unless the line is for another cluster.
+/// Fills in the shell's connection flags, unless the line names another cluster.
 fn inherit(line: Connect, shell: Connect) -> Connect {
     if line.endpoints.is_some() || line.context.is_some() {
         return line;
@@ -139,7 +140,7 @@ impl Words<'_> {
         let mut keys = Vec::new();
         while let Some(kv) = listing.next().await? {
             let key = String::from_utf8(kv.key).unwrap_or_default();
-            // Others would need quotes.
+            // Skip keys that would need quotes.
             if shlex::try_quote(&key).is_ok_and(|quoted| quoted == key) {
                 keys.push(key);
             }
@@ -157,7 +158,7 @@ impl Words<'_> {
     }
 }
 
-/// What the word after these can be.
+/// The kind of name that can follow the words in `before`.
 fn known(before: &str) -> Option<Known> {
     let words: Vec<&str> = before.split_whitespace().collect();
     match words[..] {
@@ -168,7 +169,7 @@ fn known(before: &str) -> Option<Known> {
     }
 }
 
-/// The commands and flags that can be at this place.
+/// The commands and flags that can follow `before` and begin with `word`.
 fn names(before: &str, word: &str) -> Vec<String> {
     let mut command = Args::definition();
     command.build();
@@ -206,7 +207,7 @@ impl Completer for Words<'_> {
                     Known::Machines => self.machines(word).await,
                 }
             };
-            // Without an answer there is nothing to offer.
+            // On an error or a timeout, offer nothing.
             let offered = self
                 .runtime
                 .block_on(async { tokio::time::timeout(COMPLETION_TIMEOUT, ask).await });

@@ -1,4 +1,4 @@
-//! What all nodes say of themselves and of their state machines. Older nodes leave some of it out.
+//! The stats of all nodes and their machines. Older nodes omit some fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::output::shown;
 
-/// Nodes that know no later log version than the one before this raise theirs by themselves.
+/// The first log version that needs `rkv upgrade finish`. Nodes raise the log version to earlier ones automatically.
 const FIRST_FINISHED_BY_HAND: u32 = 6;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -62,7 +62,7 @@ struct Receiving {
     total_bytes: u64,
 }
 
-/// The memory of a state machine, on the node where it needs most.
+/// The size of a machine, on the node where it is largest.
 #[derive(Debug, Serialize)]
 pub(crate) struct Usage<'a> {
     machine: &'a str,
@@ -79,7 +79,7 @@ impl Usage<'_> {
     }
 }
 
-/// What a state takes of what it may: of its quota for a stored machine, or else of its memory.
+/// Formats usage and limit: the quota for a stored machine, and the memory for a memory machine.
 pub(crate) fn room(memory_bytes: u64, limit: Option<u64>, map: Option<MapSize>) -> String {
     match map {
         Some(map) => memory(map.used_bytes, Some(map.quota_bytes)),
@@ -87,7 +87,7 @@ pub(crate) fn room(memory_bytes: u64, limit: Option<u64>, map: Option<MapSize>) 
     }
 }
 
-/// Rounded up, so that a small state does not look like none.
+/// Rounds up to MiB, so that a small state does not look empty.
 pub(crate) fn memory(bytes: u64, limit: Option<u64>) -> String {
     let mib = |bytes: u64| bytes.div_ceil(1 << 20);
     match limit.filter(|limit| *limit > 0) {
@@ -129,7 +129,7 @@ impl Cluster {
         most.into_iter().map(usage).collect()
     }
 
-    /// The clocks that differ from the middle one by a minute or more.
+    /// A warning for each clock that differs from the median by a minute or more.
     fn wrong_clocks(&self) -> impl Iterator<Item = String> {
         let times = self
             .answering()
@@ -148,7 +148,7 @@ impl Cluster {
         })
     }
 
-    /// What is wrong with any state machine or node. What several nodes say of a machine is there once.
+    /// The problems of all machines and nodes. A warning that several nodes report for one machine appears once.
     pub(crate) fn warnings(&self) -> BTreeSet<String> {
         let mut all: BTreeSet<String> = self.wrong_clocks().collect();
         for (id, stats) in self.answering() {
@@ -171,7 +171,7 @@ impl Cluster {
                 all.insert(format!("node {id} is receiving a snapshot: {arrived}"));
             }
             for warning in &stats.warnings {
-                // Several nodes may warn of the same member, which the text names.
+                // The text names the member, and several nodes may report it, so omit the reporting node.
                 if warning.starts_with("members: ") {
                     all.insert(warning.clone());
                 } else if !all.contains(warning) {

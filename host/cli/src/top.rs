@@ -1,4 +1,4 @@
-//! What each node does, again and again.
+//! `rkv top`: the activity of each node.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
@@ -10,10 +10,10 @@ use crate::Outcome;
 use crate::output::Output;
 use crate::stats::{Cluster, Node, warning_line};
 
-/// Clears a terminal, and begins at its top.
+/// Clears the terminal, and moves the cursor to the top.
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
-/// What a node had done when it was asked last: commands and queries.
+/// The counts of commands and queries of each node at the previous refresh.
 type Before = BTreeMap<u64, (u64, u64)>;
 
 pub(crate) async fn run(
@@ -59,7 +59,7 @@ fn table(cluster: &Cluster, before: &Before, elapsed: Duration) -> String {
             continue;
         };
         let (commands, queries) = (stats.fsm.commands, stats.fsm.queries);
-        // Nothing is known of the first second.
+        // The first refresh has no earlier counts, so it shows zero.
         let old = before.get(&node.id).copied().unwrap_or((commands, queries));
         let rate = |new: u64, old: u64| {
             let done = new.saturating_sub(old);

@@ -20,7 +20,7 @@ pub(crate) async fn send(
     path: &str,
     body: &str,
 ) -> anyhow::Result<()> {
-    // Names are encoded, so each slash is one of the route.
+    // Names are percent-encoded, so every slash in the path is a separator.
     ensure!(
         !path.ends_with('/') && !path.contains("//"),
         "a name is empty"
@@ -169,7 +169,7 @@ pub(crate) async fn user(client: &Client, output: Output, user: User) -> anyhow:
 async fn add(client: &Client, user: NewUser) -> anyhow::Result<()> {
     roles::expect(client, &user.role).await?;
     let (name, password) = match user.name.split_once(':').filter(|_| !user.whole_name) {
-        // The names in certificates often have one, such as `system:node`.
+        // Names in certificates often contain a colon, such as `system:node`.
         Some(_) if user.no_password => {
             eprintln!("rkv: the `:` is part of the name, and the user has no password");
             (user.name.as_str(), String::new())
@@ -212,7 +212,7 @@ async fn certify(client: &Client, name: &str, yes: bool) -> anyhow::Result<()> {
     let target = format!("{}/certificate", path(name));
     let answer = client.api("POST", &target, Vec::new()).await?;
     let certified: Certified = serde_json::from_slice(&answer.body)?;
-    // Both are written before one replaces its predecessor: they only work as a pair.
+    // Write both files before publishing either, because the certificate and the key only work as a pair.
     let certificate = SecretFile::with(&certificate, certified.certificate)?;
     SecretFile::with(&key, certified.key)?.publish()?;
     certificate.publish()

@@ -1,4 +1,4 @@
-//! What a node sends back, and how long it may take.
+//! A node's response, and the timeouts for reading it.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use crate::Error;
 use crate::error::Problem;
 use crate::transport::Node;
 
-/// The time for an attempt.
+/// The timeouts of one attempt.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limit {
     /// How long the node may send nothing.
@@ -30,19 +30,19 @@ impl Limit {
         }
     }
 
-    /// For a part of the attempt.
+    /// Shortens the timeouts for one part of the attempt.
     pub(crate) fn at_most(self, time: Duration) -> Self {
         Self::of(self.next().min(time))
     }
 
-    /// How long the next thing that the node sends may take.
+    /// The timeout for the next read.
     pub(crate) fn next(self) -> Duration {
         let left = self.end.saturating_duration_since(Instant::now());
         self.silence.min(left)
     }
 }
 
-/// The reason for a silence that has lasted this long.
+/// The error message for a timeout of this length.
 pub(crate) fn nothing_within(time: Duration) -> String {
     let step_ms = if time.as_secs() == 0 { 10 } else { 100 };
     let ms = (time.as_millis() + step_ms / 2) / step_ms * step_ms;
@@ -50,11 +50,11 @@ pub(crate) fn nothing_within(time: Duration) -> String {
     format!("nothing within {rounded:?}")
 }
 
-/// An answer: all of it, or the beginning of a stream.
+/// A complete response, or the beginning of a streamed one.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) node: Node,
-    /// This end of the connection that it came on.
+    /// The local address of the connection, which identifies the connection.
     pub(crate) connection: Option<SocketAddr>,
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
@@ -67,7 +67,7 @@ impl Answer {
     /// The next piece of a stream. `None` at its end.
     ///
     /// # Errors
-    /// Why it has broken off.
+    /// The reason why the stream was interrupted.
     pub(crate) async fn piece(&mut self, within: Duration) -> Result<Option<Bytes>, String> {
         match tokio::time::timeout(within, self.rest.frame()).await {
             Ok(Some(Ok(frame))) => Ok(Some(frame.into_data().unwrap_or_default())),
@@ -120,7 +120,7 @@ impl Answer {
         self.node.peer(uri.authority()?.as_str())
     }
 
-    /// What the node says of a request that it did not carry out. `None` if something in between answered.
+    /// The node's problem document. `None` if the response came from something else, such as a proxy.
     pub(crate) fn problem(&self) -> Option<Problem> {
         let content_type = self.headers.get(header::CONTENT_TYPE)?.as_bytes();
         let is_problem = content_type.starts_with(b"application/problem+json");

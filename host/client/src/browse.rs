@@ -1,4 +1,4 @@
-//! Looking around in many keys: folders, searches, counts, the history of a key, and copies.
+//! Folders, searches, counts, the history of a key, and copies.
 //!
 //! Folders and searches leave out the keys that the user may not read.
 
@@ -23,7 +23,7 @@ pub enum Within {
     Both,
 }
 
-/// Which keys are wanted.
+/// A selection of keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Query(String);
 
@@ -36,14 +36,14 @@ impl Query {
             .values()
     }
 
-    /// The keys right below a prefix. Those with a further `delimiter` are summed up in folders.
+    /// The keys directly below a prefix. Keys with a further `delimiter` are grouped into folders.
     pub fn folder(prefix: impl AsRef<[u8]>, delimiter: impl AsRef<[u8]>) -> Self {
         Self(String::new())
             .with("prefix", prefix)
             .with("delimiter", delimiter)
     }
 
-    /// The keys with a prefix in which the node finds `text`. Upper and lower case differ.
+    /// The keys with a prefix that contain `text`. The search is case-sensitive.
     pub fn search(prefix: impl AsRef<[u8]>, text: impl AsRef<[u8]>, within: Within) -> Self {
         let within = match within {
             Within::Keys => "keys",
@@ -56,13 +56,13 @@ impl Query {
             .with("in", within)
     }
 
-    /// With their values. Otherwise those are empty.
+    /// Also fetches the values, which are otherwise empty.
     #[must_use]
     pub fn values(self) -> Self {
         self.with("values", "true")
     }
 
-    /// With at most so many bytes of each value.
+    /// Fetches at most this many bytes of each value.
     #[must_use]
     pub fn preview(self, bytes: usize) -> Self {
         self.with("preview", bytes.to_string())
@@ -77,27 +77,27 @@ impl Query {
     }
 }
 
-/// A part of what a [`Query`] finds. It can be empty although more follows.
+/// One page of the results of a [`Query`]. A page can be empty even if more pages follow.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Page {
-    /// Each with the delimiter at its end, in order.
+    /// The folders in order, each ending with the delimiter.
     pub folders: Vec<Vec<u8>>,
-    /// In order.
+    /// The keys in order.
     pub items: Vec<KeyValue>,
-    /// The keys that a search has looked at.
+    /// The number of keys that a search has scanned.
     pub scanned: u64,
     /// Where the next page begins. `None` after the last one.
     pub cursor: Option<Vec<u8>>,
 }
 
-/// What a revision has done to a key.
+/// The change that one revision made to a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Version {
-    /// It has set the key.
+    /// The key was set.
     Put(KeyValue),
-    /// It has deleted the key.
+    /// The key was deleted.
     Delete {
         /// The revision.
         revision: i64,
@@ -120,14 +120,15 @@ impl Version {
 pub struct History {
     /// Newest first.
     pub changes: Vec<Version>,
-    /// Whether the store has older ones.
+    /// Whether the store has older versions.
     pub more: bool,
-    /// The store has forgotten the changes before this revision.
+    /// The store has discarded the changes before this revision.
     pub oldest_revision: i64,
 }
 
 impl Client {
-    /// A page of a folder or a search, from the start or from the [`cursor`](Page::cursor) of the one before.
+    /// Fetches a page of a folder or a search: the first page, or the one at the [`cursor`](Page::cursor) of the
+    /// previous page.
     ///
     /// # Errors
     /// See [`Error`].
@@ -204,7 +205,8 @@ impl Client {
         Ok(self.get_json::<Status>("/history").await?.oldest_revision)
     }
 
-    /// Creates those of up to 100 keys that do not exist, with their values and leases. Returns how many it has created.
+    /// Creates up to 100 keys with their values and leases, and skips keys that exist. Returns the number of keys
+    /// created.
     ///
     /// # Errors
     /// See [`Error`].

@@ -1,4 +1,4 @@
-//! Sends a request until it is answered: to the leader, to the next node if one fails, and again if that is safe.
+//! The retry loop: follows redirects to the leader, fails over to the next node, and repeats a request if that is safe.
 
 use std::time::{Duration, Instant};
 
@@ -17,42 +17,42 @@ use crate::{Client, Error};
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-/// The least time for an attempt of several. Each gets a quarter of the time that is left, so that a node that hangs does
-/// not use up all of it.
+/// The minimum timeout of an attempt. Each attempt gets a quarter of the remaining time, so that a hanging node does
+/// not use all of it.
 const MIN_ATTEMPT: Duration = Duration::from_secs(1);
 
-/// With less time left, a request is not repeated: the attempt would only make its outcome unknown.
+/// No retry starts with less time left than this: it would only time out and make the outcome unknown.
 const MIN_LEFT: Duration = Duration::from_millis(100);
 
-/// Redirects in a row. One leads to the leader; a few more if it changes meanwhile.
+/// The maximum number of consecutive redirects. One is enough unless the leader changes meanwhile.
 const MAX_REDIRECTS: usize = 5;
 
 /// How long the list of members may take.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What may be done with a request whose outcome is unknown.
+/// Whether a request can be retried after an attempt with an unknown outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeat {
-    /// Send it again: it changes nothing, so it has no outcome.
+    /// Retry: the request changes nothing.
     Read,
-    /// Send it again: it takes effect once.
+    /// Retry: the request is idempotent.
     Safe,
-    /// Tell the caller.
+    /// Do not retry, and return [`Error::Unknown`].
     Unsafe,
 }
 
-/// The answer to a request of the caller's own.
+/// The response to [`Client::api`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Api {
-    /// The status of HTTP.
+    /// The HTTP status.
     pub status: u16,
     /// The body.
     pub body: Bytes,
 }
 
 impl Client {
-    /// Sends any request of the HTTP API, such as `GET /stats`, to the leader if it needs that. A write is not repeated if
-    /// its outcome is unknown.
+    /// Sends any request of the HTTP API, such as `GET /stats`, and follows redirects to the leader. A write is not
+    /// retried if its outcome is unknown.
     ///
     /// # Errors
     /// See [`Error`].
@@ -94,7 +94,7 @@ impl Client {
         let deadline = Instant::now() + self.timeout + call.extra;
         let (mut pause, mut failures, mut redirects) = (FIRST_PAUSE, 0, 0);
         let mut attempts = Attempts::default();
-        // Whether each node of this round has failed for a certificate.
+        // Whether every attempt of this round has failed with a certificate error, which retries cannot fix.
         let mut is_hopeless = true;
         loop {
             let brief = Limit::of(self.left(deadline) / 4);
@@ -159,7 +159,7 @@ impl Client {
         }
     }
 
-    /// The time that an attempt can have at most.
+    /// The upper limit for the duration of an attempt.
     fn left(&self, deadline: Instant) -> Duration {
         match self.is_single_round {
             true => self.timeout,
@@ -198,7 +198,7 @@ impl Client {
         judged
     }
 
-    /// Asks a node that works for the members, once after another one has failed.
+    /// Refreshes the list of members from a working node, once after each failure of a node.
     async fn find_members(&self, node: &Node, limit: Limit) {
         #[derive(Deserialize)]
         struct Member {

@@ -12,7 +12,7 @@ use crate::keys::encoded;
 use crate::transport::Call;
 use crate::{Client, Error};
 
-/// With the default timeout an hour, which is enough for 100 GB.
+/// A backup may take this multiple of the client's timeout: an hour by default, enough for 100 GB.
 const BACKUP_TIMEOUTS: u32 = 240;
 
 /// A node of the cluster.
@@ -26,13 +26,13 @@ pub struct Member {
     pub http_addr: String,
     /// `voter` or `learner`.
     pub role: String,
-    /// Whether it leads.
+    /// Whether the node is the leader.
     pub leader: bool,
-    /// Whether it answers the node that was asked.
+    /// Whether the node is reachable from the node that answered.
     pub reachable: bool,
 }
 
-/// What a health check asks a node.
+/// The kind of a health check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HealthCheck {
     /// Whether it can serve requests (`/readyz`).
@@ -52,7 +52,7 @@ impl Backup {
     /// The next piece. `None` at the end.
     ///
     /// # Errors
-    /// If the backup is incomplete, or the piece takes longer than the time limit of the client.
+    /// If the backup is incomplete, or the piece does not arrive within the client's timeout.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         let piece = self.answer.piece(self.timeout).await;
         piece.map_err(|reason| self.answer.broken("the backup", &reason))
@@ -93,8 +93,8 @@ impl Client {
         Ok(invited.join)
     }
 
-    /// The certificate of the authority that signs those of nodes for clients, in PEM format. It can be asked for without
-    /// TLS: compare its fingerprint.
+    /// The CA certificate that clients need to verify nodes, in PEM format. It can be fetched without TLS, so verify
+    /// its fingerprint.
     ///
     /// # Errors
     /// See [`Error`].
@@ -102,7 +102,7 @@ impl Client {
         Ok(self.call(Call::get("/ca.crt"), Repeat::Read).await?.body)
     }
 
-    /// Uses an invitation up. Returns what the invited node needs, for rkvd.
+    /// Redeems an invitation. Returns the data that the invited rkvd needs to join.
     ///
     /// # Errors
     /// See [`Error`].
@@ -114,7 +114,8 @@ impl Client {
         Ok(answer.body)
     }
 
-    /// As [`Self::accept_invitation`], for the node with this id and data directory, which may then repeat it.
+    /// Like [`Self::accept_invitation`], but binds the invitation to this node id and data directory, so that the same
+    /// node can retry.
     ///
     /// # Errors
     /// See [`Error`].
@@ -141,7 +142,7 @@ impl Client {
         self.call(call, Repeat::Safe).await.map(drop)
     }
 
-    /// Lets another node lead.
+    /// Transfers the leadership to another node.
     ///
     /// # Errors
     /// See [`Error`].
@@ -150,8 +151,8 @@ impl Client {
         self.call(call, Repeat::Safe).await.map(drop)
     }
 
-    /// Lets the cluster use all that the version of its nodes can do, and returns its log version. Nodes cannot return to
-    /// an older version afterwards. It can be repeated.
+    /// Enables all features of the nodes' version, and returns the new log version. Nodes cannot be downgraded
+    /// afterwards. Safe to repeat.
     ///
     /// # Errors
     /// [`Error::Refused`] with the status 409 if a member is older or does not answer, and with 404 by an older node.
@@ -165,8 +166,8 @@ impl Client {
         Ok(finished.log_version)
     }
 
-    /// Everything that the cluster has, for `rkvd restore`. A node writes it to its disk before it answers, and has 240
-    /// times the timeout for that.
+    /// Downloads a backup of the whole cluster, for `rkvd restore`. The node first writes the backup to its disk, which
+    /// may take 240 times the client's timeout.
     ///
     /// # Errors
     /// See [`Error`].

@@ -10,7 +10,7 @@ use crate::transport::Call;
 use crate::{Client, Error};
 
 impl Client {
-    /// Sends a command in the module's own encoding. It takes effect once.
+    /// Sends a command in the module's own encoding. It takes effect at most once, even if it is retried.
     ///
     /// # Errors
     /// See [`Error`]. A refusal of the module has its code in [`Problem::failure`](crate::Problem::failure).

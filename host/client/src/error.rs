@@ -2,14 +2,14 @@
 
 use serde::Deserialize;
 
-/// The code of the answer to a repeated write whose first response the cluster has not kept.
+/// The error code for a retried write that was applied earlier, and whose response the cluster no longer has.
 pub(crate) const ALREADY_APPLIED: &str = "already_applied";
 
-/// Marks that case in [`Error::Unknown`]. A variant of its own would break the matches of callers, and they must not take
-/// it for a refusal and write again.
+/// The reason with which [`Error::Unknown`] reports [`ALREADY_APPLIED`]. A new variant would break callers' exhaustive
+/// matches, and `Refused` would make callers write again.
 pub(crate) const RESPONSE_GONE: &str = "its response is no longer kept";
 
-/// Why a request failed, by what the caller can do.
+/// Why a request failed. The variants differ in what the caller can do next.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The address of a node is malformed.
@@ -21,7 +21,7 @@ pub enum Error {
     /// The certificate of the client cannot be used.
     #[error("this is no certificate with its key: {0}")]
     Certificate(String),
-    /// The method or the path of a request of the caller's own is malformed.
+    /// The method or the path given to [`Client::api`](crate::Client::api) is malformed.
     #[error(
         "this is no request of HTTP: a method, and a path that begins with / and is percent-encoded: {0}"
     )]
@@ -34,7 +34,7 @@ pub enum Error {
     Refused {
         /// Address of the node.
         node: String,
-        /// What the cluster says.
+        /// The details of the refusal.
         problem: Box<Problem>,
     },
     /// The request had no effect. It may succeed later.
@@ -42,15 +42,16 @@ pub enum Error {
     Unavailable {
         /// Address of the node.
         node: String,
-        /// Why it is not.
+        /// Why the node is not available.
         reason: String,
     },
-    /// The write may have taken effect, now or later. It has for certain if [`is_applied`](Self::is_applied).
+    /// The write may have taken effect, or may still take effect. It certainly has if [`is_applied`](Self::is_applied)
+    /// returns `true`.
     #[error("{node} {}: {reason}", what_is_known(.reason))]
     Unknown {
         /// Address of the node.
         node: String,
-        /// What happened instead.
+        /// Why there was no confirmation.
         reason: String,
     },
     /// The node answered a health check and did not pass it.
@@ -71,11 +72,11 @@ pub enum Error {
     },
 }
 
-/// A refusal of the cluster. `code` is for programs and does not change.
+/// A refusal by the cluster. Match on `code`, which is stable.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Problem {
-    /// The status of HTTP.
+    /// The HTTP status.
     pub status: u16,
     /// The name of the kind of problem, such as `precondition_failed`.
     pub code: String,
@@ -91,12 +92,12 @@ pub struct Problem {
     pub failure: Option<Failure>,
 }
 
-/// A refusal of the state machine.
+/// A refusal by the module.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 pub struct Failure {
-    /// A number for programs, which the state machine documents.
+    /// An error code that the module defines.
     pub code: u32,
-    /// A line for people.
+    /// A human-readable message.
     pub message: String,
 }
 
@@ -108,8 +109,8 @@ fn what_is_known(reason: &str) -> &'static str {
 }
 
 impl Error {
-    /// Whether the write was carried out, once, and only its response is lost. Do not send it again. What the response
-    /// would have told is unknown, such as whether the conditions of a transaction held.
+    /// Whether the write was applied exactly once, and only its response is lost. Do not send the write again. Its
+    /// result is unknown, such as whether the conditions of a transaction held.
     pub fn is_applied(&self) -> bool {
         matches!(self, Self::Unknown { reason, .. } if reason == RESPONSE_GONE)
     }

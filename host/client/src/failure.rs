@@ -1,4 +1,4 @@
-//! What a client knows of a request after attempts that have failed.
+//! Combines the failed attempts of a request into one error.
 
 use http::StatusCode;
 
@@ -9,11 +9,11 @@ use crate::transport::{Call, Node, Silence};
 
 /// How an attempt failed.
 pub(crate) enum Failed {
-    /// The node refused the request for good.
+    /// The node refused the request, and a retry would not help.
     Refused(Problem),
-    /// It had no effect.
+    /// The attempt had no effect.
     NotDone(String),
-    /// It may have had an effect.
+    /// The attempt may have had an effect.
     Unclear(String),
 }
 
@@ -33,12 +33,13 @@ impl From<&Answer> for Failed {
             Some(problem) if problem.outcome.as_deref() == Some("unknown") => {
                 Self::Unclear(problem.detail)
             }
-            // Other nodes are still members.
+            // A removed node refuses for good, but another node can serve the request.
             Some(problem) if problem.retryable || problem.code == "removed" => {
                 Self::NotDone(problem.detail)
             }
             Some(problem) => Self::Refused(problem),
-            // A proxy in between has answered, and does not know what the node did. A mistake of the client's stays one.
+            // A proxy has answered. A 4xx status is still a refusal; with any other status, the node's outcome is
+            // unknown.
             None if status.is_client_error() && status != StatusCode::REQUEST_TIMEOUT => {
                 Self::Refused(Problem {
                     status: status.as_u16(),
@@ -54,9 +55,9 @@ impl From<&Answer> for Failed {
 /// The attempts of a request that have failed.
 #[derive(Default)]
 pub(crate) struct Attempts {
-    /// The first one that may have had an effect.
+    /// The first attempt that may have had an effect.
     unclear: Option<(Node, String)>,
-    /// The first reason of each node, among those that had none.
+    /// For each node, the reason of its first attempt that had no effect.
     not_done: Vec<(Node, String)>,
 }
 
@@ -96,9 +97,10 @@ impl Attempts {
                 let reason = RESPONSE_GONE.to_owned();
                 return Error::Unknown { node, reason };
             }
-            // The state machine gives all attempts with one idempotency key the same answer.
+            // All attempts with the same idempotency key get the same answer, so this refusal also covers the earlier
+            // attempts.
             "refused" | "precondition_failed" => call.is_once(),
-            // A renewal that came before the end has no effect any more.
+            // The lease is gone, so it does not matter whether an earlier attempt renewed it.
             "no_such_lease" => true,
             _ => false,
         };
@@ -110,7 +112,7 @@ impl Attempts {
         }
     }
 
-    /// The error if the last attempt had no effect for this reason, which says nothing about earlier ones.
+    /// Returns `error`, the failure of the last attempt, unless an earlier attempt may have had an effect.
     pub(crate) fn ended_by(self, error: Error) -> Error {
         match self.unclear {
             Some((node, reason)) => Error::Unknown {

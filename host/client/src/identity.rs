@@ -1,4 +1,4 @@
-//! As whom a client sends its requests.
+//! The credentials of a client, and logging in.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,13 +16,14 @@ use crate::transport::{Call, Node, Silence};
 
 const LOGIN: &str = "/login";
 
-/// How long a login may take. It is a write, so it waits in vain without a majority.
+/// The timeout of a login. A login is a write, so it cannot succeed without a majority.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long requests have the password after a login has failed. The node computes a hash for each of them.
+/// After a failed login, requests carry the password for this long. The node then has to hash the password for each
+/// request.
 const WITHOUT_LOGIN: Duration = Duration::from_secs(10);
 
-/// What a client shows to the nodes.
+/// The credentials that a client sends.
 #[derive(Default)]
 pub(crate) struct Identity {
     shown: Mutex<Option<Shown>>,
@@ -45,8 +46,9 @@ impl Shown {
         Self { header, until }
     }
 
-    /// A token from a file often has a line end. One that no header can carry is encoded, so that the node refuses it:
-    /// without the header, the request would be that of the user in the certificate.
+    /// Trims the token, because one from a file often ends with a line break. A token that is not a valid header value
+    /// is encoded instead of dropped, so that the node refuses it. Otherwise the request would run as the certificate's
+    /// user.
     fn token(token: &str) -> Self {
         let token = token.trim();
         match token.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -88,9 +90,9 @@ impl Identity {
         shown.filter(|shown| shown.until.is_none_or(|until| Instant::now() < until))
     }
 
-    /// A node has one text for a wrong token and a wrong password. The client knows which it has sent.
+    /// Makes the message of a 401 specific. A node sends the same text for a wrong token and a wrong password.
     pub(crate) fn explain(&self, call: &Call, problem: &mut Problem) {
-        // A login of the caller's own has other credentials.
+        // An explicit login request carries its own credentials.
         if problem.code != "invalid_credentials" || call.target == LOGIN {
             return;
         }
@@ -131,7 +133,7 @@ impl Client {
         let Some((user, password)) = &self.identity.login else {
             return send_with(shown).await;
         };
-        // Without credentials, the node would take the user in the certificate.
+        // Without credentials, the node would use the certificate's user.
         if shown.is_some() || !transport.has_certificate() {
             let is_password = shown.as_ref().is_some_and(|shown| shown.until.is_some());
             let answer = send_with(shown).await?;
@@ -140,7 +142,7 @@ impl Client {
             }
         }
 
-        // In the header, a colon ends the name.
+        // Basic authentication cannot carry a name that contains a colon.
         let fits_header = !user.contains(':');
         let brief = match fits_header {
             true => limit.at_most(LOGIN_TIMEOUT.min(limit.next() / 2)),
@@ -153,7 +155,7 @@ impl Client {
         let shown = match (token, login) {
             (Some(Ok(Login { token })), _) => Shown::token(&token),
             (_, Ok(answer)) if answer.status == StatusCode::UNAUTHORIZED => return Ok(answer),
-            // Each node checks a password by itself, also without a majority.
+            // Fall back to the password, which each node can verify without a majority.
             _ if fits_header => Shown::password(user, password),
             (_, login) => {
                 let reason = login.map_or_else(
@@ -168,7 +170,7 @@ impl Client {
     }
 }
 
-// Without secrets.
+// Omits the secrets.
 impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let user = self.login.as_ref().map(|(user, _)| user);

@@ -1,4 +1,4 @@
-//! Keys and values as the API has them: text where they are UTF-8, else base64.
+//! The JSON encoding of keys and values: text if they are UTF-8, otherwise base64.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -11,9 +11,9 @@ pub struct KeyValue {
     pub key: Vec<u8>,
     /// The value.
     pub value: Vec<u8>,
-    /// Of the last change of the key.
+    /// The revision of the key's last change.
     pub revision: i64,
-    /// Of the write that created the key.
+    /// The revision that created the key.
     pub create_revision: i64,
     /// The number of writes since then.
     pub version: i64,
@@ -63,7 +63,7 @@ fn is_none(lease: &i64) -> bool {
     *lease == 0
 }
 
-/// The numbers of JavaScript have 53 bits.
+/// Writes a 64-bit number as a string, because JavaScript numbers have only 53 bits.
 pub(crate) fn as_text<S: Serializer>(number: &i64, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(number)
 }
@@ -73,8 +73,8 @@ pub(crate) fn from_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i6
     text.parse().map_err(serde::de::Error::custom)
 }
 
-/// The text, or the base64 of other bytes. Also that of control characters: JSON takes six bytes for one, or leaves it as
-/// it is, which a terminal obeys.
+/// Encodes bytes as text if possible, otherwise as base64. Text with control characters also becomes base64: JSON
+/// either takes six bytes for each, or leaves them unescaped for a terminal to obey.
 fn encode(bytes: &[u8]) -> (Option<String>, Option<String>) {
     let is_plain =
         |text: &&str| !text.contains(|it: char| it.is_control() && !"\n\r\t".contains(it));

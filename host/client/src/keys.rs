@@ -12,17 +12,17 @@ use crate::json::{KeyValue, RawKey, RawValue};
 use crate::transport::Call;
 use crate::{Client, Error};
 
-/// How long a node is asked to wait for a change at a time. Meanwhile the client cannot tell whether it hangs.
+/// The duration of one long poll. During a poll, the client cannot tell whether the node hangs.
 pub(crate) const HOLD: Duration = Duration::from_secs(5);
 
-/// Left as they are in a path, which is easier to read.
+/// The characters to percent-encode. The exceptions keep paths readable.
 const PATH: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
     .remove(b'.')
     .remove(b'~');
 
-/// Text for the path or the query of [`Client::api`].
+/// Percent-encodes text for the path or the query of [`Client::api`].
 pub fn encoded(text: &str) -> String {
     encoded_bytes(text.as_bytes())
 }
@@ -31,7 +31,7 @@ pub(crate) fn encoded_bytes(bytes: &[u8]) -> String {
     percent_encode(bytes, PATH).to_string()
 }
 
-/// What must hold before a transaction, or else nothing of it is done.
+/// A condition of a transaction.
 #[derive(Debug, Clone, Serialize)]
 pub struct Condition {
     #[serde(flatten)]
@@ -89,7 +89,7 @@ pub enum Step {
     Delete(Named),
     /// Reads a key.
     Get(Named),
-    /// Adds to the number that a key has.
+    /// Adds to the integer value of a key.
     Add(Add),
 }
 
@@ -181,7 +181,7 @@ impl Step {
         })
     }
 
-    /// Adds to the number that a key has.
+    /// Adds to the integer value of a key.
     pub fn add(key: impl AsRef<[u8]>, by: i64) -> Self {
         Self::Add(Add {
             key: key.as_ref().into(),
@@ -190,15 +190,15 @@ impl Step {
     }
 }
 
-/// Steps that are done together, if all conditions hold.
+/// A transaction: steps that are applied atomically, depending on conditions.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Txn {
     /// The conditions.
     #[serde(rename = "if")]
     pub conditions: Vec<Condition>,
-    /// What is done if they hold.
+    /// The steps to apply if all conditions hold.
     pub then: Vec<Step>,
-    /// What is done if not.
+    /// The steps to apply otherwise.
     #[serde(rename = "else")]
     pub otherwise: Vec<Step>,
 }
@@ -238,14 +238,16 @@ impl Client {
         }
         let key = key.as_ref();
         if let Ok(text) = std::str::from_utf8(key) {
-            // The first key with this prefix is the key itself, if it exists. `/keys/{key}` has only its last revision.
+            // Read by prefix, because `/keys/{key}` returns only the last revision. If the key exists, it is the first
+            // result.
             let target = format!("/keys?values=true&limit=1&prefix={}", encoded(text));
             match self.get_json::<Page>(&target).await {
                 Err(error) if error.code() == Some("permission_denied") => {}
                 page => return Ok(page?.items.into_iter().find(|item| item.key == key)),
             }
         }
-        // A transaction has room for any bytes, and needs the right for this key only. It costs a log entry.
+        // Fall back to a transaction, which can carry any bytes and needs the right for this key only, but costs a log
+        // entry.
         let txn = Txn {
             then: vec![Step::get(key)],
             ..Txn::default()
@@ -275,7 +277,7 @@ impl Client {
             .is_some_and(|result| result.deleted > 0))
     }
 
-    /// Adds to the number that a key has, and returns the sum. A missing key counts as 0.
+    /// Adds to the integer value of a key, and returns the sum. A missing key counts as 0.
     ///
     /// # Errors
     /// See [`Error`].
@@ -316,7 +318,7 @@ impl Client {
         Ok(items)
     }
 
-    /// As [`list`](Self::list), one key after the other: for more than fits into memory.
+    /// Like [`list`](Self::list), but streams the keys, for results that do not fit into memory.
     ///
     /// # Errors
     /// See [`Error`].
@@ -331,8 +333,8 @@ impl Client {
         })
     }
 
-    /// Waits until a key differs from what is known of it, for at most `wait`. `known` is its revision, 0 if it does not
-    /// exist. Returns whether it does.
+    /// Waits for at most `wait` until the key's revision differs from `known`, where 0 means that the key does not
+    /// exist. Returns whether the revision differs.
     ///
     /// # Errors
     /// See [`Error`].
@@ -382,7 +384,7 @@ impl Listing {
     /// The next key. `None` after the last one.
     ///
     /// # Errors
-    /// If the answer ends before that, or pauses for longer than the time limit of the client.
+    /// If the response ends early, or stalls for longer than the client's timeout.
     pub async fn next(&mut self) -> Result<Option<KeyValue>, Error> {
         while self.revision.is_none() {
             if let Some(end) = self.received.iter().position(|byte| *byte == b'\n') {
@@ -401,13 +403,13 @@ impl Listing {
         Ok(None)
     }
 
-    /// The revision that was read, after the last key.
+    /// The revision that was read. Available after the last key.
     pub fn revision(&self) -> Option<i64> {
         self.revision
     }
 }
 
 pub(crate) fn to_json(value: &impl Serialize) -> Vec<u8> {
-    // Strings, numbers and lists: this cannot fail.
+    // Serializing strings, numbers and lists cannot fail.
     serde_json::to_vec(value).unwrap_or_default()
 }

@@ -36,9 +36,9 @@ pub struct Listed {
     /// Its id.
     #[serde(serialize_with = "as_text", deserialize_with = "from_text")]
     pub id: i64,
-    /// The seconds that are left.
+    /// The remaining seconds.
     pub ttl: i64,
-    /// The seconds that it has after a renewal.
+    /// The time to live, in seconds.
     pub granted_ttl: i64,
     /// The number of its keys.
     pub keys: u64,
@@ -48,18 +48,19 @@ fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Er
     u64::deserialize(deserializer).map(Duration::from_secs)
 }
 
-/// How long a lease or a lock belongs to this client for certain.
+/// How long this client can be certain that it owns a lease or a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tenure {
-    /// Work that needs it has to stop at this time, unless there is a renewal. The cluster can end the lease a tenth of its
-    /// TTL later, and at least 200 ms. `Instant` does not count the time for which a machine is suspended.
+    /// Work that depends on the lease must stop at this time, unless the lease is renewed. The cluster may expire the
+    /// lease a tenth of its TTL later, but at least 200 ms later. `Instant` does not advance while the host is
+    /// suspended.
     pub until: Instant,
     /// Why the last renewal has failed, if it has.
     pub trouble: Option<String>,
 }
 
-/// A lease that is renewed until this is dropped. Its keys are deleted when it ends.
+/// A lease that is renewed until this value is dropped. Its keys are deleted when it expires.
 #[derive(Debug)]
 pub struct Lease {
     client: Client,
@@ -90,12 +91,12 @@ impl Lease {
         self.id
     }
 
-    /// How long it lasts for certain.
+    /// How long the lease is certain to last.
     pub fn tenure(&self) -> Tenure {
         self.tenure.borrow().clone()
     }
 
-    /// Waits until the [`tenure`](Self::tenure) changes. After the loss it no longer does.
+    /// Waits until the [`tenure`](Self::tenure) changes. It never changes again after the lease is lost.
     pub async fn changed(&mut self) -> Tenure {
         if self.tenure.changed().await.is_err() {
             std::future::pending::<()>().await;
@@ -103,16 +104,17 @@ impl Lease {
         self.tenure()
     }
 
-    /// Waits until its [`tenure`](Self::tenure) is over: it has ended, or could not be renewed in time and is about to.
+    /// Waits until the lease is lost: it has expired or was revoked, or it could not be renewed in time and is about to
+    /// expire.
     pub async fn lost(&self) {
-        // An error means that the renewal has ended, which it does only for that reason.
+        // An error means that the renewal task has stopped, which happens only when the lease is lost.
         let _ = self.tenure.clone().wait_for(|_| false).await;
     }
 
-    /// Ends the lease now, and deletes its keys.
+    /// Revokes the lease, and deletes its keys.
     ///
     /// # Errors
-    /// See [`Error`]. The lease then ends after its TTL.
+    /// See [`Error`]. The lease then expires after its TTL.
     pub async fn end(self) -> Result<(), Error> {
         self.renewal.abort();
         match self.client.end_lease(self.id).await {
@@ -135,12 +137,12 @@ impl Client {
     /// See [`Error`].
     pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
         let mut renewal = self.begin_lease(ttl).await?;
-        // If it has ended already, the first renewal tells that.
+        // If the lease has expired already, the first renewal detects that.
         renewal.catch_up().await?;
         Ok(Lease::start(renewal))
     }
 
-    /// Creates a lease that nobody renews yet.
+    /// Creates a lease without starting its renewal.
     pub(crate) async fn begin_lease(&self, ttl: Duration) -> Result<Renewal, Error> {
         let renewed = Instant::now();
         Ok(Renewal {
@@ -158,14 +160,14 @@ impl Client {
     pub async fn grant_lease(&self, ttl: Duration) -> Result<Granted, Error> {
         let call = Call::new(Method::POST, format!("/leases?ttl={}ms", ttl.as_millis()));
         let answer = match self.call(call.clone().once(), Repeat::Safe).await {
-            // Nobody knows the id of that lease, so it ends without keys.
+            // The response with the lease's id is lost. That lease has no keys and expires by itself.
             Err(error) if error.is_applied() => self.call(call.once(), Repeat::Safe).await,
             answer => answer,
         };
         answer?.json()
     }
 
-    /// The next leases in the order of their ids, from the first or after one. None after the last.
+    /// A page of leases in the order of their ids: the first page, or the one after an id. Empty after the last lease.
     ///
     /// # Errors
     /// See [`Error`].
@@ -181,19 +183,19 @@ impl Client {
             .items)
     }
 
-    /// Gives a lease its whole time again.
+    /// Resets the remaining time of a lease to its TTL.
     ///
     /// # Errors
-    /// See [`Error`]. The code is `no_such_lease` if it has ended.
+    /// See [`Error`]. The code is `no_such_lease` if the lease has expired or was revoked.
     pub async fn renew_lease(&self, id: i64) -> Result<(), Error> {
         let call = Call::new(Method::PUT, format!("/leases/{id}"));
         self.call(call, Repeat::Safe).await.map(drop)
     }
 
-    /// Ends a lease now, and deletes its keys.
+    /// Revokes a lease, and deletes its keys.
     ///
     /// # Errors
-    /// See [`Error`]. The code is `no_such_lease` if it has ended.
+    /// See [`Error`]. The code is `no_such_lease` if the lease has expired or was revoked.
     pub async fn end_lease(&self, id: i64) -> Result<(), Error> {
         let call = Call::new(Method::DELETE, format!("/leases/{id}")).once();
         match self.call(call, Repeat::Safe).await {

@@ -4,22 +4,22 @@
 #![doc = include_str!("../examples/keys.rs")]
 #![doc = "```"]
 //!
-//! A [`Client`] finds the leader and further members by itself, and goes on with another node if one fails. A write has an
-//! idempotency key, so it is repeated without the risk that it takes effect twice. If the outcome cannot be learned in
-//! time, the error is [`Error::Unknown`]. If the write took effect and only its response is lost, [`Error::is_applied`] says so.
-//! A client for several nodes refuses to work if they belong to two clusters.
+//! A [`Client`] discovers the leader and the other members, and fails over when a node fails. Each write has an
+//! idempotency key, so retries cannot apply it twice. If the outcome cannot be determined in time, the error is
+//! [`Error::Unknown`]. If the write took effect and only its response is lost, [`Error::is_applied`] returns `true`. A
+//! client refuses to work if its nodes belong to different clusters.
 //!
 //! - [`keys`]: read, write, compare and set, lists, transactions
 //! - [`browse`]: folders, searches, counts, and the history of a key
 //! - [`watch`]: changes of keys, and events of a state machine, without a gap
 //! - [`lease`]: leases that renew themselves, locks and elections
-//! - [`machine`]: commands and queries, modules and dry runs
-//! - [`switch`]: replacing the module, and going back
+//! - [`machine`]: modules and dry runs
+//! - [`switch`]: activations and rollbacks
 //! - [`machines`]: several state machines in one cluster
-//! - [`worker`]: work on its events that goes on where it has stopped
+//! - [`worker`]: processing events, and resuming after a restart
 //! - [`cluster`]: members, health, backups, upgrades
 //! - [`remedy`]: what a node advises when it refuses a request
-//! - [`status`]: the checks and figures of all nodes, and the caller's rights
+//! - [`status`]: the health checks and stats of all nodes, and the caller's rights
 
 mod answer;
 pub mod browse;
@@ -69,7 +69,7 @@ use nodes::Nodes;
 use transport::{Node, Transport};
 use trust::{Own, Roots, Trust};
 
-/// How long a request goes on by default: an election takes about a second.
+/// The default timeout of a request. It allows for several elections, which take about a second each.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A client for the nodes of one cluster. Clones share their connections.
@@ -79,7 +79,7 @@ pub struct Client {
     identity: Arc<Identity>,
     timeout: Duration,
     is_single_round: bool,
-    /// Whether a request may take the time to ask for the members.
+    /// Whether a request may spend time on refreshing the list of members.
     finds_members: bool,
     /// The state machine for commands, queries and events. `None` for the main one.
     machine: Option<Arc<str>>,
@@ -144,7 +144,7 @@ impl Client {
         })
     }
 
-    /// The same client with another limit of time for each request.
+    /// Returns a client with another timeout for each request.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
@@ -165,8 +165,8 @@ impl Client {
         }))
     }
 
-    /// As [`Self::with_ca`], from a file. The client reads it again when it does not accept the certificate of a node, so
-    /// it goes on after a rotation of the CA.
+    /// Like [`Self::with_ca`], but reads a file. The client reads the file again when it rejects a node's certificate,
+    /// so it keeps working after a CA rotation.
     ///
     /// # Errors
     /// [`Error::Ca`].
@@ -174,8 +174,8 @@ impl Client {
         Ok(self.with_trust(self.shared.transport.trust().with_roots_file(path)?))
     }
 
-    /// The same client with a certificate and its key, both in PEM format. Nodes take the common name in it for the user,
-    /// unless there is a token or a password.
+    /// Returns a client with a certificate and its key, both in PEM format. The certificate's common name is the user,
+    /// unless the client has a token or a password.
     ///
     /// # Errors
     /// [`Error::Certificate`].
@@ -189,8 +189,8 @@ impl Client {
         Ok(self.with_trust(trust))
     }
 
-    /// As [`Self::with_certificate`], from files. The client reads them again when a node refuses the certificate, so it
-    /// goes on with one that was renewed.
+    /// Like [`Self::with_certificate`], but reads files. The client reads the files again when a node rejects the
+    /// certificate, so it picks up a renewed one.
     ///
     /// # Errors
     /// [`Error::Certificate`].

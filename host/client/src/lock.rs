@@ -9,13 +9,13 @@ use crate::keys::{Condition, HOLD, Step, Txn};
 use crate::lease::{Lease, Tenure};
 use crate::{Client, Error, KeyValue};
 
-/// The pause between two looks at a lease or at a cluster that has failed.
+/// The pause between two polls of a lease, or between retries after the cluster has failed.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A client that waits for a lock outlasts an outage of so many times its time limit: five minutes by default.
+/// A client that waits for a lock tolerates an outage of this many times its timeout: five minutes by default.
 const OUTAGE_TIMEOUTS: u32 = 20;
 
-/// A key that only one client has at a time.
+/// A lock: a key that only one client owns at a time.
 #[derive(Debug)]
 pub struct Lock {
     lease: Lease,
@@ -23,29 +23,29 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Grows with each owner. Send it to what the lock protects, which refuses lower ones: the owner of a lost lock may not
-    /// know of that yet.
+    /// The fencing token, which increases with each owner. Send it to the protected resource, which must refuse lower
+    /// tokens: an earlier owner may not know yet that it has lost the lock.
     pub fn token(&self) -> i64 {
         self.token
     }
 
-    /// How long it belongs to this client for certain.
+    /// How long this client is certain to own the lock.
     pub fn tenure(&self) -> Tenure {
         self.lease.tenure()
     }
 
-    /// Waits until the [`tenure`](Self::tenure) changes. After the loss it no longer does.
+    /// Waits until the [`tenure`](Self::tenure) changes. It never changes again after the lock is lost.
     pub async fn changed(&mut self) -> Tenure {
         self.lease.changed().await
     }
 
-    /// Waits until its [`tenure`](Self::tenure) is over: it could not be renewed in time and is about to be free, or its key
-    /// was deleted or overwritten.
+    /// Waits until the lock is lost: it could not be renewed in time and is about to be free, or its key was deleted or
+    /// overwritten.
     pub async fn lost(&self) {
         self.lease.lost().await;
     }
 
-    /// Gives the lock to the next one.
+    /// Releases the lock.
     ///
     /// # Errors
     /// See [`Error`]. The lock is then free after its TTL.
@@ -54,14 +54,14 @@ impl Lock {
     }
 }
 
-/// The lock, or the key of its owner. `None` if that has gone meanwhile.
+/// The result of an attempt: the lock, or else the current owner's key, which is `None` if it was deleted meanwhile.
 type Taken = Result<Lock, Option<KeyValue>>;
 
 impl Client {
     /// Acquires a lock, and waits while another client holds it. Other clients can read `value`, so let it name the owner.
     ///
     /// # Errors
-    /// See [`Error`]. Once it waits, it gives up only after an outage of twenty times the time limit of the client.
+    /// See [`Error`]. While waiting, the call fails only after an outage of twenty times the client's timeout.
     pub async fn lock(&self, name: &str, value: &str, ttl: Duration) -> Result<Lock, Error> {
         let patience = self.timeout.saturating_mul(OUTAGE_TIMEOUTS);
         let (mut owner, mut answered) = (None, None);
@@ -76,7 +76,7 @@ impl Client {
             };
             let since = match error {
                 Error::Unavailable { .. } | Error::Unknown { .. } => answered,
-                // The new lease has ended before it had the key.
+                // The new lease expired before the key was attached to it.
                 _ if error.code() == Some("no_such_lease") => {
                     Some(*answered.get_or_insert_with(Instant::now))
                 }
@@ -106,7 +106,7 @@ impl Client {
         Ok(taken.map_err(|owner| owner.map_or(0, |owner| owner.revision)))
     }
 
-    /// Waits some seconds for the last known `owner` to go, and takes the lock if it is free.
+    /// Waits a few seconds for the last known `owner` to release the lock, and takes the lock if it is free.
     async fn contend(
         &self,
         name: &str,
@@ -135,8 +135,8 @@ impl Client {
         Ok(None)
     }
 
-    /// Waits until the owner of a key that is gone has stopped its work. If somebody else has deleted the key, the owner
-    /// ends its lease then, or its tenure is over after a TTL.
+    /// Waits until the previous owner has stopped working. If a third party deleted the key, the owner either notices
+    /// and revokes its lease, or its tenure expires after one TTL.
     async fn outlast(&self, lease: i64) -> Result<(), Error> {
         #[derive(Deserialize)]
         struct Details {
@@ -150,7 +150,7 @@ impl Client {
             let details = self.get_json::<Details>(&format!("/leases/{lease}")).await;
             match details {
                 Ok(it) if began.elapsed().as_secs() < it.granted_ttl => sleep(PAUSE).await,
-                // The second: it has other keys, so it is not the lease of a lock.
+                // `permission_denied` means that the lease has other keys, so it is not a lock's lease.
                 Err(error)
                     if !matches!(error.code(), Some("no_such_lease" | "permission_denied")) =>
                 {
@@ -190,7 +190,7 @@ impl Client {
             }
             Err(owner) => owner,
         };
-        // It has no key, and ends by itself if this fails.
+        // The lease has no key, and expires by itself if this fails.
         let _ = self.end_lease(lease).await;
         Ok(Err(owner))
     }

@@ -12,7 +12,8 @@ use crate::stored::MapSize;
 use crate::transport::Call;
 use crate::{Client, Error};
 
-/// The name of the state machine that every cluster has. It has the keys, unless another module replaces it.
+/// The name of the machine that every cluster has. It runs the key-value store, unless another module replaces the
+/// store.
 pub const MAIN: &str = "main";
 
 /// A state machine of the cluster.
@@ -28,25 +29,25 @@ pub struct Machine {
     pub name: Option<String>,
     /// The version of the module.
     pub version: Option<String>,
-    /// Its memory on the node that was asked.
+    /// The memory that the machine uses on the node that answered.
     pub memory_bytes: u64,
-    /// Why the node that was asked cannot use its state, if that is so.
+    /// Why the node that answered cannot use the machine's state. `None` if the state is usable.
     pub quarantine: Option<String>,
 }
 
-/// A state machine, and how it fares on the node that was asked. Older nodes tell only [`machine`](Self::machine).
+/// A machine with its health on the node that answered. Older nodes report only [`machine`](Self::machine).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Details {
     /// Its name, module and memory.
     #[serde(flatten)]
     pub machine: Machine,
-    /// The memory that it may use.
+    /// The memory limit.
     pub memory_limit_bytes: Option<u64>,
     /// The size of a stored machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub map: Option<MapSize>,
-    /// What is wrong although it serves requests, such as that it is full.
+    /// Problems that do not stop the machine from serving requests, such as being full.
     #[serde(default)]
     pub warnings: Vec<String>,
     /// Whether the node is still loading its module or its state.
@@ -54,7 +55,7 @@ pub struct Details {
     pub loading: bool,
 }
 
-/// What a state machine may use. Without a limit, it keeps the one that it has, and a new one gets the cluster's default.
+/// The resource limits of a machine. `None` keeps the current limit, or uses the cluster's default for a new machine.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Limits {
     /// Memory in MiB.
@@ -64,8 +65,8 @@ pub struct Limits {
 }
 
 impl Client {
-    /// The same client for another state machine: commands, queries, events and the replacement of the module. Everything
-    /// else, such as keys, stays as it is. `main` is the state machine that every cluster has.
+    /// Returns a client whose commands, queries, events and activations address the machine `name`. Other calls, such
+    /// as those for keys, are not affected.
     ///
     #[doc = "```no_run"]
     #[doc = include_str!("../examples/machines.rs")]
@@ -86,7 +87,7 @@ impl Client {
         self.get_json("/machines").await
     }
 
-    /// As [`machines`](Self::machines), with their limits and troubles.
+    /// Like [`machines`](Self::machines), but with limits and warnings.
     ///
     /// # Errors
     /// See [`Error`].
@@ -94,12 +95,12 @@ impl Client {
         self.get_json("/machines").await
     }
 
-    /// Adds a state machine with a module that was [uploaded](Self::upload), and an empty state. Does nothing if it is there
+    /// Adds a machine with an [uploaded](Self::upload) module and an empty state. Does nothing if the machine exists
     /// with this module.
     ///
     /// # Errors
-    /// See [`Error`]. It is a refusal if there is one of this name with another module. If the outcome is unknown, it can be
-    /// called again.
+    /// See [`Error`]. The cluster refuses if the machine exists with another module. It is safe to retry after an
+    /// unknown outcome.
     pub async fn add_machine(
         &self,
         name: &str,
@@ -127,7 +128,7 @@ impl Client {
         }
     }
 
-    /// The path of one of its routes.
+    /// The path of a route of this client's machine.
     pub(crate) fn route(&self, rest: &str) -> String {
         format!("{}/{rest}", self.path())
     }

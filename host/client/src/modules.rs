@@ -13,17 +13,17 @@ use crate::tables::Outlook;
 use crate::transport::Call;
 use crate::{Client, Error};
 
-/// What a module says of itself.
+/// A module's description of itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Description {
-    /// Its name. All versions have the same.
+    /// The module's name, which is the same in all its versions.
     pub name: String,
     /// Its version.
     pub version: String,
-    /// The format of its state.
+    /// The schema version of the state that the module writes.
     pub schema: u32,
-    /// The formats that it reads.
+    /// The schema versions that the module can read.
     pub reads_schemas: Vec<u32>,
 }
 
@@ -32,7 +32,7 @@ pub struct Description {
 pub struct Module {
     /// Its sha256.
     pub module: String,
-    /// Bytes.
+    /// The size in bytes.
     pub size: u64,
     /// `None` while the node compiles it.
     pub description: Option<Description>,
@@ -43,25 +43,25 @@ pub struct Module {
 pub struct DryRun {
     /// Whether the module can take over the state.
     pub accepted: bool,
-    /// Why not.
+    /// Why the module cannot take over the state.
     pub reason: Option<String>,
     /// Bytes of the present state.
     pub state_bytes: u64,
     /// How long it took, in ms.
     pub elapsed_ms: u64,
-    /// What the module makes of commands that the active one has carried out. Older nodes do not try that.
+    /// The result of replaying recent commands. Older nodes do not replay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay: Option<Replay>,
 }
 
-/// A dry run, and what it shows about the state. Older nodes do not look at that, and find nothing.
+/// A dry run with its findings about the state. Older nodes report no such findings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Trial {
-    /// Whether the module takes over the state, and how it answers.
+    /// The basic result.
     #[serde(flatten)]
     pub dry_run: DryRun,
-    /// The module writes other bytes than it has just read, although the schema is the same.
+    /// The module writes a different state than it has just read, although the schema version is the same.
     #[serde(default)]
     pub state_changed: bool,
     /// The same commands leave the two modules with different states, although the schema is the same.
@@ -70,7 +70,7 @@ pub struct Trial {
     /// Commands that the module has refused have changed its state.
     #[serde(default)]
     pub refusals_change_state: bool,
-    /// What the activation does to the tables of a module that has some.
+    /// How the activation would change the tables of a service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tables: Option<Outlook>,
     /// What would help, if the module cannot take over the state.
@@ -89,16 +89,16 @@ impl Trial {
     }
 }
 
-/// The last commands of the log, carried out by the active module and by the new one.
+/// The comparison of the active and the new module on the most recent commands of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replay {
-    /// Where they begin in the log.
+    /// The log index at which the replay begins.
     pub from: u64,
-    /// Where they end in the log.
+    /// The log index at which the replay ends.
     pub to: u64,
-    /// How many there were.
+    /// The number of replayed commands.
     pub commands: u64,
-    /// How often the new module has done something else.
+    /// The number of differences between the two modules.
     pub differences: u64,
     /// The first differences.
     pub first: Vec<Difference>,
@@ -106,7 +106,7 @@ pub struct Replay {
     pub old_ms: u64,
     /// How long the new one took, in ms.
     pub new_ms: u64,
-    /// Why there are fewer commands than wanted, if the node says so.
+    /// Why fewer commands were replayed than requested, if the node reports that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -118,36 +118,37 @@ pub struct Difference {
     pub index: u64,
     /// What differs, such as `answer`.
     pub what: String,
-    /// That of the active module.
+    /// The result of the active module.
     pub old: String,
-    /// That of the new one.
+    /// The result of the new module.
     pub new: String,
 }
 
 /// A message that a module has logged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
-    /// Larger than that of each earlier message of the node.
+    /// Increases with each message on the node.
     pub id: u64,
-    /// When, in ms since 1970.
+    /// The time, in ms since the Unix epoch.
     pub time_ms: u64,
     /// `error`, `warn`, `info`, `debug` or `trace`.
     pub level: String,
     /// The module.
     pub module: String,
-    /// What it says.
+    /// The text of the message.
     pub text: String,
 }
 
 /// The state that a module starts with.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Start {
-    /// The present one.
+    /// The current state.
     #[default]
     State,
-    /// An empty one. The present one is kept for a rollback.
+    /// An empty state. The current state becomes the rollback state.
     Empty,
-    /// The last snapshot and the commands since: for a broken module, which is not asked.
+    /// The state rebuilt from the last snapshot and the commands after it. The active module is not called, so it may
+    /// be broken.
     Snapshot,
 }
 
@@ -163,7 +164,7 @@ pub struct Switched {
 }
 
 impl Client {
-    /// Gives a module to all nodes. They compile it before it can be activated.
+    /// Uploads a module to all nodes. They compile it before it can be activated.
     ///
     /// # Errors
     /// See [`Error`].
@@ -212,8 +213,8 @@ impl Client {
         self.get_json("/fsm/modules").await
     }
 
-    /// The newest messages of the module on one node, from the one after `after`, or all with 0. Each node has its own: it
-    /// runs each command, and the queries that it was asked.
+    /// The module's recent log messages on one node, with ids greater than `after`. Pass 0 for all. Each node has its
+    /// own messages, from every command and from the queries that it served.
     ///
     /// # Errors
     /// See [`Error`].
@@ -239,7 +240,7 @@ impl Client {
         Ok(self.trial(module, None).await?.dry_run)
     }
 
-    /// As [`dry_run`](Self::dry_run), with so many of the last commands in [`DryRun::replay`].
+    /// Like [`dry_run`](Self::dry_run), but replays this many recent commands for [`DryRun::replay`].
     ///
     /// # Errors
     /// See [`Error`]. Older nodes refuse it.
@@ -247,7 +248,7 @@ impl Client {
         Ok(self.trial(module, Some(commands)).await?.dry_run)
     }
 
-    /// A dry run with all that it finds. Without a number of `commands`, the node decides.
+    /// A dry run with all findings. If `commands` is `None`, the node chooses how many commands to replay.
     ///
     /// # Errors
     /// See [`Error`]. Older nodes refuse a number.

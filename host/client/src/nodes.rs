@@ -9,12 +9,12 @@ pub(crate) struct Nodes(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    /// Those that the user has given come first, and stay.
+    /// The nodes given by the user come first, and are never removed.
     known: Vec<Node>,
     given: usize,
-    /// The position of the one to ask.
+    /// The index of the node to ask.
     next: usize,
-    /// Whether the members were asked for since a node has failed.
+    /// Whether the list of members was refreshed since the last failure of a node.
     is_fresh: bool,
 }
 
@@ -65,7 +65,7 @@ impl Nodes {
         }
     }
 
-    /// Asks this node from now on: it leads.
+    /// Asks this node from now on, because it is the leader.
     pub(crate) fn prefer(&self, leader: &Node) {
         let mut state = self.state();
         let found = state.known.iter().position(|node| node == leader);
@@ -75,7 +75,7 @@ impl Nodes {
         });
     }
 
-    /// Whether it is time to ask for the members. The caller has to do it.
+    /// Whether the list of members needs a refresh. If so, the caller must refresh it.
     pub(crate) fn must_refresh(&self) -> bool {
         !std::mem::replace(&mut self.state().is_fresh, true)
     }

@@ -1,7 +1,8 @@
-//! Notices that the given nodes belong to two clusters, as when one of them has lost its data and founded a new one.
+//! Detects that the given nodes belong to different clusters, as when one node has lost its data and founded a new
+//! cluster.
 //!
-//! Before its first request, a client asks all of them for the id of their cluster. Later it asks a node again for each
-//! new connection, since another process may answer there.
+//! Before its first request, a client asks all given nodes for their cluster id. Later it asks again on each new
+//! connection, because another process may now listen at that address.
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -16,13 +17,14 @@ use crate::answer::{Answer, Limit};
 use crate::transport::{Call, Node};
 use crate::{Client, Error};
 
-/// How long a node may take to tell its cluster. During an election it waits for up to 2 s.
+/// The timeout for a node's cluster id. During an election, the node waits for up to 2 s.
 const PATIENCE: Duration = Duration::from_millis(2_500);
 
-/// How long the others are awaited once most nodes have told it. A node that hangs delays each new client by this.
+/// How long to wait for the remaining nodes once a majority has answered. A hanging node delays each new client by this
+/// much.
 const STRAGGLERS: Duration = Duration::from_millis(100);
 
-/// Connections that are remembered. Closed ones stay until there are more.
+/// The maximum number of remembered connections. Closed connections are only evicted at this limit.
 const MAX_CONNECTIONS: usize = 4_096;
 
 /// What a client knows of the cluster of its nodes.
@@ -31,10 +33,10 @@ pub(crate) struct Known(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// Whether the given nodes were asked, without a contradiction.
+    /// Whether the given nodes were asked and did not contradict each other.
     is_settled: bool,
     cluster: Option<u64>,
-    /// Those that need no further question.
+    /// The connections whose cluster id has been verified.
     connections: HashSet<SocketAddr>,
 }
 
@@ -44,7 +46,7 @@ impl Known {
     }
 }
 
-/// What a node has told.
+/// A node's answer about its cluster id.
 struct Told {
     node: Node,
     was_reached: bool,
@@ -143,7 +145,7 @@ impl Client {
     }
 
     async fn ask_cluster(&self, node: Node, limit: Limit) -> Told {
-        // Every answer of etcd's API has the id, and this one needs no user.
+        // Every response of etcd's API has the cluster id, and this route needs no authentication.
         let call = Call::post("/v3/auth/status", "{}");
         let transport = &self.shared.transport;
         let answer = transport.send(&node, &call, limit.at_most(PATIENCE)).await;

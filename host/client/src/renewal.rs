@@ -1,6 +1,6 @@
-//! Keeps a lease alive, and knows until when it certainly is.
+//! Renews a lease, and tracks until when the lease is certainly valid.
 //!
-//! Time is counted from before each request, so the client knows of a loss first.
+//! The TTL is counted from before each request is sent, so the client considers the lease lost before the cluster does.
 
 use std::time::{Duration, Instant};
 
@@ -10,17 +10,17 @@ use tokio::time::{sleep, sleep_until, timeout, timeout_at};
 use crate::lease::{Granted, Tenure};
 use crate::{Client, Error};
 
-/// Renewals within a TTL. Each node gets the time between two of them to answer.
+/// Renewals per TTL. The interval between two renewals is also each node's timeout.
 const RENEWALS: u32 = 5;
 
-/// The least time that a node gets for that.
+/// The minimum timeout of a renewal on one node.
 const MIN_ATTEMPT: Duration = Duration::from_millis(400);
 
 /// The pause after all nodes have failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// The least time between the end of a tenure and that of the lease, in which the owner stops its work. With a longer TTL
-/// it is a tenth, since clocks differ in speed.
+/// The minimum time between the end of a tenure and the lease's expiry, in which the owner must stop its work. For
+/// longer TTLs the margin is a tenth of the TTL, to allow for clock drift.
 const MIN_MARGIN: Duration = Duration::from_millis(200);
 
 /// How long a wait for a change of the key may delay a renewal.
@@ -34,7 +34,7 @@ type Gone = &'static str;
 pub(crate) struct Renewal {
     pub(crate) client: Client,
     pub(crate) lease: Granted,
-    /// Before the last request that has succeeded was sent.
+    /// The time just before the last successful request was sent.
     pub(crate) renewed: Instant,
     /// The key of a lock, with its revision.
     pub(crate) key: Option<(String, i64)>,
@@ -53,7 +53,7 @@ impl Renewal {
         self.lease.ttl / RENEWALS
     }
 
-    /// Renews a new lease if much of its time has passed while it was made.
+    /// Renews a new lease at once if its creation took a large part of its TTL.
     pub(crate) async fn catch_up(&mut self) -> Result<Option<Gone>, Error> {
         match self.renewed.elapsed() > self.interval() {
             true => self.renew(&self.client.clone()).await,
@@ -106,7 +106,7 @@ impl Renewal {
         sleep_until(due.into()).await;
     }
 
-    /// Looks at the key each time, so that no tenure lasts longer than a TTL after its deletion.
+    /// Also checks the lock's key on each renewal, so that a tenure ends at most one TTL after the key was deleted.
     async fn renew(&mut self, client: &Client) -> Result<Option<Gone>, Error> {
         let asked = Instant::now();
         if let Some((key, revision)) = &mut self.key

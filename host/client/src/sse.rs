@@ -1,4 +1,4 @@
-//! Server-sent events: what a node streams.
+//! A reader for server-sent events.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use tokio::time::Instant;
 
 use crate::answer::Answer;
 
-/// A node sends something after this time without news.
+/// A node sends a keep-alive after this time without events.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// How late that may be at most.
+/// How late a keep-alive may be before the stream counts as dead.
 const MAX_DELAY: Duration = Duration::from_secs(5);
 
 /// An event, or an id without data, from which a client may continue.
@@ -27,7 +27,8 @@ pub(crate) struct Events {
     received: Vec<u8>,
     /// How long the node may be silent.
     silence: Duration,
-    /// The end of the present wait. It outlasts a caller that gives up and calls again.
+    /// The deadline of the current wait. It is stored here, so that cancelling and repeating the call does not extend
+    /// it.
     deadline: Option<Instant>,
 }
 

@@ -1,4 +1,4 @@
-//! How all nodes fare, and what the caller may do.
+//! The health of all nodes, and the caller's rights.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 use crate::json::{RawKey, decode};
 use crate::{Client, Error};
 
-/// What a node says of itself. Older ones leave most of it out.
+/// A node's report on its own health. Older nodes omit most fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct NodeHealth {
     /// Each check of `/readyz`, with the reason if it fails.
     pub checks: BTreeMap<String, Option<String>>,
-    /// What is wrong although it serves requests.
+    /// Problems that do not stop the node from serving requests.
     pub warnings: Vec<String>,
     /// Its memory and its disk.
     pub resources: Option<Resources>,
@@ -22,7 +22,7 @@ pub struct NodeHealth {
     pub server: Option<Server>,
 }
 
-/// What a node has of its machine, in bytes.
+/// A node's memory and disk, in bytes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -31,7 +31,7 @@ pub struct Resources {
     pub resident_bytes: u64,
     /// The size of the file system with its data.
     pub disk_bytes: u64,
-    /// What it can still write there.
+    /// The free space of that file system.
     pub disk_free_bytes: u64,
 }
 
@@ -40,9 +40,9 @@ pub struct Resources {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Server {
-    /// Since the node has started, without probes and status.
+    /// The requests since the node started, excluding health probes and status requests.
     pub requests: Requests,
-    /// What is wrong although it serves requests.
+    /// Problems that do not stop the server from serving requests.
     pub warnings: Vec<String>,
 }
 
@@ -51,11 +51,11 @@ pub struct Server {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Requests {
-    /// All that were answered.
+    /// All answered requests.
     pub count: u64,
-    /// Those with the status 429, or one from 500 on.
+    /// The requests answered with 429 or a 5xx status.
     pub errors: u64,
-    /// For each bound in microseconds, the requests whose answer began within it.
+    /// A latency histogram: for each bound in microseconds, the number of responses that began within that time.
     pub within_us: Vec<(u64, u64)>,
 }
 
@@ -65,18 +65,18 @@ pub struct Requests {
 pub struct Me {
     /// `None` while authentication is off.
     pub user: Option<String>,
-    /// Whether it may do everything.
+    /// Whether the caller has all rights.
     pub root: bool,
     /// Its roles.
     pub roles: Vec<String>,
-    /// Those of `call`, `members` and `modules` that it has.
+    /// Which of the rights `call`, `members` and `modules` the caller has.
     pub rights: Vec<String>,
     /// The state machines that it may call without the right `call`.
     pub machines: Vec<String>,
     /// Single commands and queries that it may call, as `machine/name`.
     #[serde(default)]
     pub commands: Vec<String>,
-    /// What it may do with keys.
+    /// The caller's rights on ranges of keys.
     pub keys: Vec<Permission>,
 }
 
@@ -113,7 +113,8 @@ impl From<RawPermission> for Permission {
 }
 
 impl Client {
-    /// The checks and figures of every member by its id, through one of them. `None` for one that does not answer.
+    /// The health checks and stats of every member by id, fetched through one member. `None` for a member that does not
+    /// answer.
     ///
     /// # Errors
     /// See [`Error`].
@@ -135,7 +136,7 @@ impl Client {
             .collect())
     }
 
-    /// As whom the cluster takes this client, and what that user may do.
+    /// The user that this client is authenticated as, and that user's rights.
     ///
     /// # Errors
     /// See [`Error`].

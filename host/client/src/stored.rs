@@ -14,11 +14,11 @@ use crate::{Client, Error};
 #[serde(default)]
 #[non_exhaustive]
 pub struct MapSize {
-    /// What its pairs count as.
+    /// The size of the pairs, as counted against the quota.
     pub used_bytes: u64,
-    /// What they may count as.
+    /// The quota.
     pub quota_bytes: u64,
-    /// Its file on the node that was asked.
+    /// The size of the machine's file on the node that answered.
     pub file_bytes: u64,
 }
 
@@ -77,7 +77,7 @@ impl Client {
         Ok((items.into_iter().map(pair).collect(), more))
     }
 
-    /// Gives all nodes the key-value store that comes with the leader's rkvd, as [`upload`](Self::upload) does.
+    /// Uploads the key-value store that is bundled with the leader's rkvd, like [`upload`](Self::upload).
     ///
     /// # Errors
     /// See [`Error`].

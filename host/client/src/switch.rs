@@ -1,4 +1,4 @@
-//! Replacing the module of a state machine, and going back.
+//! Activations and rollbacks, which replace the module of a machine.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use crate::{Client, Error};
 /// The pause before a rollback is repeated.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// How long a node gets to catch up with the leader before it tells which module is active.
+/// How long to wait for a node to catch up with the leader, before asking it which module is active.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
 /// How a module is activated. By default it takes over the state and the limits of the active one.
@@ -35,7 +35,7 @@ impl Options {
         Self { start, ..self }
     }
 
-    /// What the module may use.
+    /// The resource limits of the module.
     #[must_use]
     pub fn limits(self, limits: Limits) -> Self {
         Self { limits, ..self }
@@ -77,14 +77,14 @@ impl Options {
     }
 }
 
-/// The result of an activation or a rollback, with what the cluster has to say about it.
+/// The result of an activation or a rollback, with the cluster's warnings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Activated {
     /// What is active now.
     #[serde(flatten)]
     pub switched: Switched,
-    /// For people, such as that the memory limits add up to more than a node has.
+    /// Human-readable warnings, such as that the memory limits add up to more than a node has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -96,11 +96,11 @@ pub struct Activated {
 pub struct Overview {
     /// `None` until a module is activated.
     pub active: Option<Activation>,
-    /// Those before it. A rollback returns to the last one.
+    /// The earlier modules, oldest first. A rollback returns to the last one.
     pub history: Vec<Activation>,
-    /// The state from before the last activation, if it was kept.
+    /// The rollback state: the state from before the last activation, if it was kept.
     pub previous: Option<Kept>,
-    /// How far each member is with the uploaded modules.
+    /// The compilation status of the uploaded modules on each member.
     pub nodes: Vec<Compiled>,
 }
 
@@ -111,11 +111,11 @@ pub struct Overview {
 pub struct Compiled {
     /// The node.
     pub id: u64,
-    /// Those that it has compiled.
+    /// The modules that the node has compiled.
     pub ready: Vec<String>,
-    /// Those that it is compiling.
+    /// The modules that the node is compiling.
     pub compiling: Vec<String>,
-    /// Those that it could not compile, with the reason.
+    /// The modules that the node could not compile, with the reason.
     pub failed: BTreeMap<String, String>,
 }
 
@@ -127,12 +127,12 @@ pub struct Activation {
     pub module: String,
     /// The log index of the switch.
     pub since: u64,
-    /// What it says of itself.
+    /// The module's description of itself.
     #[serde(flatten)]
     pub description: Description,
 }
 
-/// A state that is kept for a rollback. The next activation drops it.
+/// A rollback state. The next activation drops it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -141,27 +141,26 @@ pub struct Kept {
     pub module: String,
     /// Its size.
     pub bytes: u64,
-    /// Commands that it does not have.
+    /// The number of commands applied since, which this state lacks.
     pub commands_since: u64,
-    /// Whether it has commands that the present state lacks, as after a reset. Older nodes do not tell.
+    /// Whether this state has writes that the current state lacks, as after a reset. Older nodes do not report this.
     pub last_copy: Option<bool>,
 }
 
 impl Client {
-    /// The active module, earlier ones, and the state that is kept for a rollback.
+    /// The active module, the earlier modules, and the rollback state.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn overview(&self) -> Result<Overview, Error> {
-        // A node tells what it has applied, and the list of machines makes it catch up first. One that cannot is asked all
-        // the same: a switch may be what repairs it.
+        // A node answers from its local state, and listing the machines makes it catch up first. Ignore a failure of
+        // that: the caller may need the overview for an activation that repairs the node.
         let brief = self.with_timeout(CATCH_UP.min(self.timeout));
         let _ = brief.single_round().machines().await;
         self.get_json(&self.path()).await
     }
 
-    /// Makes a module the state machine, on every node at the same log index. That drops the state in
-    /// [`Overview::previous`].
+    /// Activates a module, at the same log index on every node. This drops the rollback state, [`Overview::previous`].
     ///
     /// # Errors
     /// See [`Error`]. The outcome can be unknown: [`overview`](Self::overview) tells which module is active.
@@ -195,7 +194,7 @@ impl Client {
         self.add_machine_as(name, module, options).await
     }
 
-    /// As [`add_machine`](Self::add_machine), with all options but the state to start with.
+    /// Like [`add_machine`](Self::add_machine), but with options. Do not set [`Options::start`].
     ///
     /// # Errors
     /// As [`add_machine`](Self::add_machine).
@@ -213,10 +212,11 @@ impl Client {
         self.switch(Method::PUT, target).await
     }
 
-    /// Activates the module from before the last activation, with the present state, or with the one that it had.
+    /// Activates the module that was active before. It takes over the current state, or gets the rollback state if
+    /// `with_previous_state` is set.
     ///
-    /// A second rollback undoes the first. So the request names the module that it replaces, and is repeated after a lost
-    /// answer only if that tells the two apart.
+    /// A second rollback would undo the first. The request therefore names the module that it expects to replace, and
+    /// is retried after a lost response only if the two modules differ.
     ///
     /// # Errors
     /// See [`Error`]. If the outcome is unknown, look at [`overview`](Self::overview) before calling it again.
@@ -269,7 +269,7 @@ impl Client {
             match client.switch(Method::POST, guarded.clone()).await {
                 Ok(done) => return Ok(done),
                 Err(Error::Unknown { .. }) => {}
-                // This says nothing about the first request.
+                // The retry failed, but the first request may have succeeded, so check which module is active.
                 Err(_) => {
                     let now = client.overview().await.unwrap_or_default();
                     let active = now.active.filter(|active| active.module == *intended);
@@ -302,7 +302,8 @@ fn lacks_expect(error: &Error) -> bool {
         if problem.status == StatusCode::BAD_REQUEST && problem.detail.contains("no parameter `expect`"))
 }
 
-/// Stands for the lost answer to a rollback. It cannot count commands that came while the request was on its way.
+/// Reconstructs the lost response to a rollback. `dropped_commands` misses commands that arrived while the request was
+/// in flight.
 fn found(active: Activation, restored: Option<&Kept>) -> Activated {
     Activated {
         switched: Switched {

@@ -1,4 +1,4 @@
-//! State machines with tables: commands and queries by name, the schema, and rows.
+//! Services: commands and queries by name, the schema, and rows.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use crate::machines::MAIN;
 use crate::transport::Call;
 use crate::{Client, Error};
 
-/// What a state machine with tables has. Types are JSON Schema in the dialect of OpenAPI 3.0.
+/// The schema of a service. Types are JSON Schema in the dialect of OpenAPI 3.0.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct Schema {
-    /// By name, as all that follow.
+    /// The tables, by name.
     pub tables: BTreeMap<String, Table>,
     /// Its commands.
     pub commands: BTreeMap<String, Function>,
@@ -26,11 +26,11 @@ pub struct Schema {
     pub queries: BTreeMap<String, Function>,
     /// The types of the data of its events.
     pub events: BTreeMap<String, Value>,
-    /// What the others refer to.
+    /// The named types that the other fields refer to.
     pub types: BTreeMap<String, Value>,
     /// The tables whose rows are kept, although the active module does not use them.
     pub unused_tables: Vec<String>,
-    /// What goes on in the background.
+    /// The background jobs.
     pub jobs: Vec<Job>,
     /// The rows on which a timer has trapped since the last activation.
     pub set_aside: Vec<Aside>,
@@ -44,9 +44,9 @@ pub struct Table {
     pub row: Value,
     /// The fields of its key.
     pub key: Vec<String>,
-    /// From 1.
+    /// The version of the row type, starting at 1.
     pub version: u32,
-    /// With its timers.
+    /// The indexes and timers, by name.
     pub indexes: BTreeMap<String, Index>,
 }
 
@@ -54,11 +54,11 @@ pub struct Table {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct Index {
-    /// What it sorts by.
+    /// The fields that the index is sorted by.
     pub fields: Vec<String>,
-    /// Whether two rows must differ in these.
+    /// Whether the indexed fields must be unique.
     pub unique: bool,
-    /// Whether a function is called at the time in its field.
+    /// Whether this is a timer, which calls a function at the time stored in the field.
     pub timer: bool,
 }
 
@@ -74,7 +74,7 @@ pub struct Function {
     pub result: Value,
 }
 
-/// Work on all rows of a table, in steps.
+/// A background job that processes all rows of a table in steps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Job {
@@ -86,7 +86,7 @@ pub struct Job {
     pub index: Option<String>,
     /// `running`, `queued`, `full`, `unused` or `failed`.
     pub state: String,
-    /// How many it has done.
+    /// The number of rows processed so far.
     pub rows: u64,
 }
 
@@ -100,19 +100,19 @@ pub struct Aside {
     pub timer: String,
     /// The row's key. Null for a caller without the role root.
     pub key: Value,
-    /// Whether the timer runs for no other row either.
+    /// Whether the timer has been stopped for all rows.
     pub stopped: bool,
 }
 
-/// What an activation does to tables.
+/// How an activation would change the tables of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Outlook {
-    /// For people.
+    /// Human-readable descriptions of the changes.
     pub changes: Vec<String>,
-    /// The requests of clients that the module would no longer take.
+    /// The client requests that the new module would no longer accept.
     pub warnings: Vec<String>,
-    /// What goes on after it.
+    /// The background jobs that would run after the activation.
     pub jobs: Vec<Job>,
 }
 
@@ -126,7 +126,7 @@ pub struct Rows<Row> {
     pub next: Option<String>,
 }
 
-/// What the API says of a module.
+/// The part of a module's description that identifies a service.
 #[derive(Deserialize)]
 struct Described {
     name: String,
@@ -241,7 +241,7 @@ impl Client {
         self.get_json(&self.named(&rest)).await
     }
 
-    /// A route that `/fsm` does not have.
+    /// The path of a route that exists only under `/machines/NAME`, and not under `/fsm`.
     fn named(&self, rest: &str) -> String {
         let machine = encoded(self.machine.as_deref().unwrap_or(MAIN));
         format!("/machines/{machine}/{rest}")

@@ -23,7 +23,7 @@ const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// How long a connection may take to be made.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Idle connections are closed before the node does that.
+/// Shorter than the node's idle timeout, so that the client closes an idle connection first.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The address of a node.
@@ -47,7 +47,7 @@ impl Node {
         }
     }
 
-    /// Another node of the same cluster. A client that uses TLS never goes on without it.
+    /// Another node of the same cluster. It inherits the TLS setting, so that a client never falls back to plain HTTP.
     pub(crate) fn peer(&self, addr: &str) -> Option<Self> {
         Some(Self {
             has_tls: self.has_tls,
@@ -82,9 +82,9 @@ pub(crate) struct Call {
     pub(crate) body: Bytes,
     /// Whether the caller reads the answer piece by piece.
     pub(crate) is_stream: bool,
-    /// How long the node is asked to hold the answer back.
+    /// How long the node may delay its response, as in a long poll. Added to the timeout of an attempt.
     pub(crate) hold: Duration,
-    /// How much longer than other requests it is tried.
+    /// Added to the timeout of the whole request.
     pub(crate) extra: Duration,
 }
 
@@ -119,7 +119,7 @@ impl Call {
         }
     }
 
-    /// For a request that keeps a node busy: another node would only begin the same work again.
+    /// Allows a slow response. Failing over early would only make another node start the same work again.
     pub(crate) fn slow(self, hold: Duration) -> Self {
         Self { hold, ..self }
     }
@@ -134,7 +134,7 @@ impl Call {
     }
 
     pub(crate) fn header(mut self, name: &'static str, value: &str) -> Self {
-        // What a caller chose is text without line breaks, or the node refuses the request.
+        // Skip an invalid header value. The node then refuses the request if it needs the header.
         if let Ok(value) = HeaderValue::from_str(value) {
             self.headers.insert(HeaderName::from_static(name), value);
         }
@@ -201,8 +201,8 @@ impl Transport {
         self.pool().trust.own.is_some()
     }
 
-    /// Sends a request, and reads its answer. Of a stream it reads only the head. If it fails for a certificate, and the
-    /// files have other ones by now, sends it again with those.
+    /// Sends a request and reads the response, or only its headers for a stream. After a certificate error, retries
+    /// once if the certificate files have changed.
     pub(crate) async fn send(
         &self,
         node: &Node,
@@ -225,8 +225,8 @@ impl Transport {
     }
 }
 
-/// The connections with one set of certificates. The first request creates what it needs: to read the certificates of the
-/// system takes longer than a request.
+/// The connection pool for one set of certificates. It is created by the first request, because loading the system's
+/// certificates takes longer than a request.
 #[derive(Debug)]
 struct Pool {
     http: OnceLock<HttpClient<HttpsConnector<HttpConnector>, Full<Bytes>>>,
@@ -310,9 +310,10 @@ fn causes(error: &Cause) -> impl Iterator<Item = &Cause> {
     })
 }
 
-/// Which certificate has ended the handshake, if one has.
+/// Explains a TLS handshake failure that was caused by a certificate.
 ///
-/// With TLS 1.3 the client hears of its own only after it has sent the request. The node has not read that.
+/// With TLS 1.3, the client learns that its certificate was rejected only after sending the request. The node has not
+/// read that request.
 fn distrust(error: &rustls::Error) -> Option<String> {
     let what = match error {
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
@@ -325,7 +326,7 @@ fn distrust(error: &rustls::Error) -> Option<String> {
             AlertDescription::CertificateExpired => "has expired, or is not valid yet",
             AlertDescription::CertificateRevoked => "was revoked",
             AlertDescription::CertificateRequired => "is missing",
-            // The second is for a CA that has the name of a known one, and another key.
+            // `DecryptError` means a CA that has the name of a known CA, but another key.
             AlertDescription::UnknownCA | AlertDescription::DecryptError => {
                 "is from a CA that the node does not trust"
             }

@@ -1,4 +1,4 @@
-//! By which certificates a client knows its nodes.
+//! The TLS certificates of a client: the CAs that it trusts, and its own certificate.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use crate::Error;
 pub(crate) struct Trust {
     pub(crate) roots: Roots,
     pub(crate) own: Option<Arc<Own>>,
-    /// Where `roots` are from.
+    /// The file that `roots` was read from.
     pub(crate) roots_file: Option<PathBuf>,
-    /// Where the certificate and the key of `own` are from.
+    /// The files that the certificate and the key of `own` were read from.
     pub(crate) own_files: Option<[PathBuf; 2]>,
 }
 
@@ -70,12 +70,13 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
     fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
-/// A byte-order mark would hide what follows it. Files that were joined with `cat` also have one in the middle.
+/// Removes byte-order marks, which would hide the PEM block after them. Concatenated files can also have one in the
+/// middle.
 fn without_marks(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).replace('\u{feff}', "")
 }
 
-// Without the key.
+// Omits the key.
 impl fmt::Debug for Own {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Own").finish_non_exhaustive()
@@ -85,9 +86,9 @@ impl fmt::Debug for Own {
 /// The CA certificates that a client trusts.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Roots {
-    /// None: it uses no TLS.
+    /// No certificates, because the client does not use TLS.
     Nobody,
-    /// Those of the system.
+    /// The system's certificates.
     System,
     These(Vec<TrustAnchor<'static>>),
 }
@@ -113,7 +114,7 @@ impl Roots {
             Self::Nobody => RootCertStore::empty(),
             Self::System => {
                 let mut roots = RootCertStore::empty();
-                // Some systems keep ones that are malformed, and other programs ignore these, too.
+                // Skip malformed certificates, which some systems have. Other programs skip them, too.
                 roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
                 roots
             }
@@ -132,7 +133,7 @@ impl Trust {
         }
     }
 
-    /// The same with the CA certificates in a file.
+    /// Replaces the CA certificates with those in a file.
     pub(crate) fn with_roots_file(self, path: &Path) -> Result<Self, Error> {
         Ok(Self {
             roots: Roots::pem(&read(path).map_err(Error::Ca)?).map_err(found_in(&[path]))?,
@@ -142,7 +143,7 @@ impl Trust {
         })
     }
 
-    /// The same with the certificate and the key in two files.
+    /// Replaces the client's certificate and key with those in two files.
     pub(crate) fn with_own_files(self, paths: [&Path; 2]) -> Result<Self, Error> {
         let [certificate, key] = paths.map(|path| read(path).map_err(Error::Certificate));
         let are_files = paths.iter().all(|path| path.is_file());
@@ -156,8 +157,8 @@ impl Trust {
         trust.config().map(|_| trust).map_err(found_in(&paths))
     }
 
-    /// The same with what its files have now, if that is usable and something else. Files that are being replaced may not
-    /// fit each other yet.
+    /// Reads the files again. Returns `None` if they are unchanged or unusable: while they are being replaced, the
+    /// certificate and the key may not match.
     pub(crate) fn renewed(&self) -> Option<Self> {
         let mut trust = self.clone();
         if let Some(path) = &self.roots_file {

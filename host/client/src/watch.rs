@@ -25,14 +25,15 @@ pub enum Change {
     Delete(Vec<u8>),
 }
 
-/// What a watch tells.
+/// An item of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum News {
-    /// The present state follows. Forget what you know: this also happens if the history no longer has what was missed.
+    /// A full listing of the current state follows, so discard any local copy. This happens at the start, and again if
+    /// missed changes have been compacted.
     Begin,
     /// A key that exists.
     Present(KeyValue),
-    /// That was all. Changes follow.
+    /// The listing is complete. Changes follow.
     Complete,
     /// All changes of one revision.
     Changed(Vec<Change>),
@@ -59,7 +60,7 @@ impl From<RawChange> for Change {
     }
 }
 
-/// A stream that goes on with another node where the last one ended.
+/// A stream that resumes on another node at the position where it was interrupted.
 #[derive(Debug)]
 struct Stream {
     client: Client,
@@ -70,7 +71,7 @@ struct Stream {
     position: Option<String>,
 }
 
-/// What comes out of a stream.
+/// An item of a stream.
 enum Item {
     /// The stream has begun without a position.
     Anew,
@@ -87,7 +88,7 @@ impl Stream {
                 continue;
             };
             match events.next().await {
-                // The node says why it cannot go on. Another one can.
+                // The node reports that it cannot continue, so try another node.
                 Some(event) if event.kind == "failed" => self.leave().await,
                 None => self.leave().await,
                 Some(event) => {
@@ -102,7 +103,7 @@ impl Stream {
         }
     }
 
-    /// Gives up the node. It may accept the next request, and still have no news.
+    /// Moves on to the next node. The current node might accept a new request and still deliver nothing.
     async fn leave(&mut self) {
         if let Some(events) = self.open.take() {
             self.client.shared.nodes.skip(&events.answer.node);
@@ -110,13 +111,13 @@ impl Stream {
         tokio::time::sleep(PAUSE).await;
     }
 
-    /// The data of the last event. What is not understood is not skipped in silence: that would be a gap.
+    /// Parses the data of the last event. Invalid data is an error, because skipping it would leave a gap.
     fn parse<T: DeserializeOwned>(&self, event: &sse::Event) -> Result<T, Error> {
         let events = self.open.as_ref().expect("the stream that had the event");
         events.answer.parse(event.data.as_bytes())
     }
 
-    /// Connects to a node. Returns whether the stream begins anew there.
+    /// Connects to a node. Returns whether the stream starts over instead of resuming.
     async fn reopen(&mut self) -> Result<bool, Error> {
         let after = self.position.iter();
         let after = after.map(|id| format!("&after={}", encoded(id)));
@@ -142,10 +143,10 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// The next news. Waits for as long as there are none.
+    /// Waits for the next item.
     ///
     /// # Errors
-    /// If no node can continue the watch within the time limit of the client. The call can be repeated.
+    /// If no node can continue the watch within the client's timeout. The call can be repeated.
     pub async fn next(&mut self) -> Result<News, Error> {
         loop {
             if let Some(news) = self.ready.pop_front() {
@@ -221,7 +222,7 @@ impl Mirror {
 /// An event of the state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// Store it with your work, and pass it to [`Client::listen`] to go on after this event.
+    /// Store this id with your work, and pass it to [`Client::listen`] to resume after this event.
     pub id: String,
     /// What the event is about.
     pub key: Vec<u8>,
@@ -229,7 +230,7 @@ pub struct Event {
     pub data: Vec<u8>,
 }
 
-/// What a listener hears.
+/// An item of an event stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Heard {
     /// An event.
@@ -254,7 +255,7 @@ impl Listener {
         }
     }
 
-    /// The next event. Waits for as long as there is none.
+    /// Waits for the next event.
     ///
     /// # Errors
     /// As [`Watch::next`].
@@ -310,7 +311,7 @@ impl Client {
         }
     }
 
-    /// As [`Self::watch`], with empty values: for large ones that are not needed.
+    /// Like [`Self::watch`], but with empty values. Use it if the values are large and not needed.
     pub fn watch_names(&self, prefix: &str) -> Watch {
         let mut watch = self.watch(prefix);
         watch.stream.target += "&values=false";

@@ -1,4 +1,4 @@
-//! Work on the events of a state machine that goes on where it has stopped.
+//! Processes the events of a machine, and resumes after a restart.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -19,10 +19,11 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// The next event. Waits for as long as there is none.
+    /// Waits for the next event.
     ///
-    /// The first start, and one after a very long pause, begin with [`Heard::Gap`]: read the state to find out what there is
-    /// to do. An event comes again after a restart unless [`done`](Self::done) was called, so its work can happen twice.
+    /// The first start, and a start after a very long pause, begin with [`Heard::Gap`]: read the state to find the
+    /// pending work. An event is delivered again after a restart unless [`done`](Self::done) was called, so its work
+    /// can run twice.
     ///
     /// # Errors
     /// As [`Watch::next`](crate::watch::Watch::next).
@@ -35,7 +36,7 @@ impl Worker {
     /// # Errors
     /// If the file cannot be written.
     pub fn done(&mut self, event: &Event) -> io::Result<()> {
-        // Under another name until it is complete.
+        // Write to a temporary file and rename it, so that a crash cannot leave a partial position.
         let part = self.place.with_added_extension("part");
         let mut file = File::create(&part)?;
         file.write_all(event.id.as_bytes())?;
@@ -49,8 +50,8 @@ impl Worker {
 }
 
 impl Client {
-    /// Works on the events of the state machine whose keys have a prefix. The file `place` has the position; a missing one is
-    /// created.
+    /// Processes the events whose keys have a prefix. The position is stored in the file `place`, which is created if
+    /// it is missing.
     ///
     /// # Errors
     /// If the file cannot be read.

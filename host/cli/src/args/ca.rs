@@ -6,17 +6,17 @@ use clap::Subcommand;
 pub(crate) enum Ca {
     /// Print the CA certificates that clients have to trust
     Export,
-    /// Step 1: make new CAs, which nodes trust beside the old ones
+    /// Step 1: create new CAs, which the nodes trust in addition to the old ones
     Prepare,
-    /// Step 2: let the new CAs sign. Clients that do not trust them yet are shut out
+    /// Step 2: sign with the new CAs. Clients that do not trust them yet can no longer connect
     Switch {
-        /// Do not ask on a terminal
+        /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
     },
-    /// Step 3: end the trust in the old CAs, and in all that they have signed
+    /// Step 3: revoke the old CAs, and all certificates that they have signed
     Finish {
-        /// Do not ask on a terminal
+        /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
     },

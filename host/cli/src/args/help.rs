@@ -2,7 +2,7 @@
 
 use clap::Command;
 
-/// One line of a shell each. A command shows those that call it.
+/// One shell command per line. The help of a command shows the lines that call that command.
 const EXAMPLES: &str = include_str!("examples.txt");
 
 const FIRST_STEPS: &str = "Examples:
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
     use crate::args::Args;
 
-    /// The command and all below it, each with the words that call it.
+    /// The command and all its subcommands, each with its full name such as `rkv node ls`.
     fn all(command: &Command, call: String) -> Vec<(String, &Command)> {
         let below = command.get_subcommands();
         let below = below.flat_map(|it| all(it, format!("{call} {}", it.get_name())));

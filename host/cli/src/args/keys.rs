@@ -12,59 +12,59 @@ use super::duration;
 pub(crate) struct Put {
     /// The key
     pub(crate) key: String,
-    /// The value. `-`, or nothing, is standard input
+    /// The value. Read from standard input if it is `-` or omitted
     pub(crate) value: Option<String>,
-    /// Take the value from a file
+    /// Read the value from a file
     #[arg(short, long, conflicts_with = "value")]
     pub(crate) file: Option<PathBuf>,
     /// Delete the key after this time, unless it is written again
     #[arg(long, value_parser = duration, value_name = "TIME")]
     pub(crate) ttl: Option<Duration>,
-    /// Delete the key when this lease ends
+    /// Attach the key to this lease, so that it is deleted when the lease expires
     #[arg(long, value_name = "ID", conflicts_with = "ttl")]
     pub(crate) lease: Option<i64>,
-    /// Keep the lease or the time to live that the key has. It must exist
+    /// Keep the key's current lease or time to live. The key must exist
     #[arg(long, conflicts_with_all = ["ttl", "lease", "if_absent"])]
     pub(crate) keep_lease: bool,
-    /// Only if the key has this revision
+    /// Write only if the key has this revision
     #[arg(long, value_name = "REVISION")]
     pub(crate) if_revision: Option<i64>,
-    /// Only if there is no such key
+    /// Write only if the key does not exist
     #[arg(long, conflicts_with = "if_revision")]
     pub(crate) if_absent: bool,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct List {
-    /// Only keys that begin with this
+    /// Only keys with this prefix
     #[arg(default_value = "")]
     pub(crate) prefix: String,
     /// Print the values, too
     #[arg(long)]
     pub(crate) values: bool,
-    /// Print one line for all keys that have the same text up to the next `/`
+    /// Group keys into folders at the next `/`, and print one line for each folder
     #[arg(long)]
     pub(crate) folders: bool,
-    /// Print only how many there are
+    /// Print only the number of keys
     #[arg(long, conflicts_with_all = ["values", "folders"])]
     pub(crate) count: bool,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Find {
-    /// Upper and lower case differ
+    /// The text to search for. The search is case-sensitive
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(crate) text: String,
-    /// Only keys that begin with this
+    /// Only keys with this prefix
     #[arg(default_value = "")]
     pub(crate) prefix: String,
-    /// Where to look
+    /// Where to search
     #[arg(long = "in", value_enum, default_value_t = Within::Keys)]
     pub(crate) within: Within,
     /// Print the values, too
     #[arg(long)]
     pub(crate) values: bool,
-    /// Print at most so many bytes of each value
+    /// Print at most this many bytes of each value
     #[arg(long, value_name = "BYTES")]
     pub(crate) preview: Option<usize>,
 }
@@ -78,16 +78,16 @@ pub(crate) enum Within {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Hold {
-    /// The key that stands for the lock
+    /// The key of the lock
     pub(crate) name: String,
-    /// How long the lock stays taken if this machine fails
+    /// How long the lock stays taken if this host fails
     #[arg(long, value_parser = duration, value_name = "TIME", default_value = "10s")]
     pub(crate) ttl: Duration,
-    /// The program's time to clean up, between SIGTERM and SIGKILL. At most half of --ttl [default: 2s, but at most a
+    /// Time for the program to clean up between SIGTERM and SIGKILL, at most half of --ttl [default: 2s, but at most a
     /// quarter of --ttl when the lock cannot be renewed]
     #[arg(long, value_parser = duration, value_name = "TIME")]
     pub(crate) grace: Option<Duration>,
-    /// What others find as the value of the key [default: this machine and process]
+    /// The value of the key, which other clients can read [default: the host name and process id]
     #[arg(long)]
     pub(crate) value: Option<String>,
     /// The program and its arguments
@@ -99,42 +99,42 @@ pub(crate) struct Hold {
 pub(crate) enum Lease {
     /// List the ids of all leases
     Ls {
-        /// Also print the seconds that are left, those after a renewal, and the number of keys
+        /// Also print the remaining seconds, the time to live, and the number of keys
         #[arg(long)]
         details: bool,
     },
-    /// Create a lease, and print its id. It ends unless it is renewed in time
+    /// Create a lease, and print its id. The lease expires unless it is renewed in time
     New {
-        /// How long it lasts after each renewal, such as 30s
+        /// The time to live, such as 30s
         #[arg(value_parser = duration, value_name = "TIME")]
         ttl: Duration,
     },
-    /// Print the seconds that are left, and the keys
+    /// Print the remaining seconds and the keys of a lease
     Show {
-        /// The id that `rkv lease new` has printed
+        /// The id of the lease
         id: i64,
     },
-    /// Give a lease its whole time again
+    /// Reset the remaining time of a lease to its time to live
     Renew {
-        /// The id that `rkv lease new` has printed
+        /// The id of the lease
         id: i64,
     },
-    /// End a lease now
+    /// Revoke a lease, and delete its keys
     End {
-        /// The id that `rkv lease new` has printed
+        /// The id of the lease
         id: i64,
     },
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Bench {
-    /// Clients that send one request after the other
+    /// Number of concurrent clients, each with one request in flight
     #[arg(long, value_name = "NUMBER", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     pub(crate) clients: u16,
-    /// How long it takes
+    /// Duration of the benchmark
     #[arg(long, value_parser = duration, value_name = "TIME", default_value = "5s")]
     pub(crate) time: Duration,
-    /// Size of the values
+    /// Size of each value, in bytes
     #[arg(long, value_name = "NUMBER", default_value_t = 100)]
     pub(crate) bytes: usize,
     /// Read instead of write

@@ -1,4 +1,4 @@
-//! The command line.
+//! The definition of the command line. The doc comments of commands and flags are their help texts.
 
 mod ca;
 mod fsm;
@@ -25,22 +25,22 @@ pub(crate) use machine::{Add, LimitFlags, Machine, Named, Replace, Request, Roll
 pub(crate) use module::{Module, SharedModule};
 pub(crate) use users::{Grant, NewUser, Role, Switch, Token, User};
 
-/// Works with the keys, the members and the state machine of an rkv cluster.
+/// Manages the keys, state machines and nodes of an rkv cluster.
 ///
-/// Exit codes: 0 done, 1 error, 2 wrong usage, 3 no such key, 4 the condition did not hold, 5 the outcome is unknown,
-/// 141 the output is no longer read.
+/// Exit codes: 0 success, 1 error, 2 wrong usage, 3 no such key, 4 the condition did not hold, 5 the outcome is
+/// unknown, 141 the output pipe was closed.
 #[derive(Debug, Parser)]
 #[command(name = "rkv", version)]
 pub(crate) struct Args {
-    /// How results and errors are printed
+    /// Format of results and errors
     #[arg(short, long, global = true, value_enum, default_value_t = Format::Text, display_order = 100)]
     output: Format,
 
-    /// Nothing on a terminal is a shell
+    /// Without a subcommand, `rkv` starts the interactive shell if it runs on a terminal.
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
 
-    // The last, since its heading is also that of what follows.
+    // Must be the last field, because its help heading also applies to the fields after it.
     #[command(flatten)]
     pub(crate) connect: Connect,
 }
@@ -61,7 +61,7 @@ impl Args {
             .subcommands(visible)
     }
 
-    /// Reads a command line, which begins with the name of the program.
+    /// Parses a command line. The first word is the name of the program.
     pub(crate) fn of(
         words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
     ) -> Result<Self, clap::Error> {
@@ -79,38 +79,40 @@ impl Args {
     }
 }
 
-// `Connection` reads the environment: clap would take an empty variable for a value, and put it before a context.
+// `Connection` reads the environment variables, not clap: clap would treat an empty variable as a value, and would let
+// a variable override `--context`.
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Connect {
-    /// Nodes of the cluster, HOST:PORT or https://HOST:PORT, several with commas [default: RKV_ENDPOINTS, else the
-    /// chosen context, else 127.0.0.1:10002]
+    /// Nodes of the cluster, as comma-separated HOST:PORT or https://HOST:PORT [default: RKV_ENDPOINTS, else the
+    /// current context, else 127.0.0.1:10002]
     #[arg(short, long, global = true, value_name = "NODES")]
     pub(crate) endpoints: Option<String>,
 
-    /// The cluster that `rkv context add` has given this name
+    /// Use a cluster that was saved with `rkv context add`
     #[arg(long, global = true, value_name = "NAME", conflicts_with = "endpoints")]
     pub(crate) context: Option<String>,
 
-    /// File with the CA certificates of nodes with TLS [default: RKV_CACERT, else those of the system]
+    /// File with the CA certificates for verifying nodes, in PEM format [default: RKV_CACERT, else the system's
+    /// certificates]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) cacert: Option<PathBuf>,
 
-    /// File with a certificate whose common name is a user, in PEM format [default: RKV_CERT]
+    /// File with a client certificate, in PEM format. Its common name is the user [default: RKV_CERT]
     #[arg(long = "cert", global = true, value_name = "FILE")]
     pub(crate) tls_cert: Option<PathBuf>,
 
     /// File with the private key of --cert [default: RKV_KEY]
-    // Not `key`, as some commands have one.
+    // The field is not called `key`, because some commands have an argument with that id.
     #[arg(long = "key", global = true, value_name = "FILE")]
     pub(crate) tls_key: Option<PathBuf>,
 
-    /// Log in as this user, NAME or NAME:PASSWORD [default: RKV_TOKEN, else RKV_USER]. RKV_PASSWORD can have the
-    /// password, too
+    /// Log in as this user, NAME or NAME:PASSWORD. The password can also be in RKV_PASSWORD [default: RKV_TOKEN, else
+    /// RKV_USER]
     #[arg(short, long = "user", global = true, value_name = "USER")]
     pub(crate) identity: Option<String>,
 
-    /// How long a request is tried, such as 500ms, 15s or 2m [default: 15s]
+    /// Timeout of a request including its retries, such as 500ms, 15s or 2m [default: 15s]
     #[arg(long, global = true, value_name = "TIME", value_parser = duration)]
     pub(crate) timeout: Option<Duration>,
 }
@@ -125,20 +127,20 @@ enum Format {
 pub(crate) enum Command {
     /// Print the value of a key, byte for byte
     Get {
-        /// The key. Exits with 3 if there is none
+        /// The key. Exits with 3 if it does not exist
         key: String,
     },
     /// Set a key
     Put(Put),
     /// Delete keys
     Del {
-        /// The keys. Exits with 3 if one is named and does not exist
+        /// The keys. Exits with 3 if a single key is given and it does not exist
         #[arg(required_unless_present = "prefix")]
         keys: Vec<String>,
-        /// Delete all keys that begin with this
+        /// Delete all keys with this prefix
         #[arg(long, conflicts_with = "keys")]
         prefix: Option<String>,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(short, long, requires = "prefix")]
         yes: bool,
     },
@@ -146,50 +148,50 @@ pub(crate) enum Command {
     Ls(List),
     /// List the keys whose names or values contain a text
     ///
-    /// The node searches, and leaves out what you may not read. Exits with 3 if nothing is found.
+    /// The search runs on the node, and skips keys that you may not read. Exits with 3 if nothing is found.
     Find(Find),
-    /// Print the versions and deletions of a key, newest first, as far as the store remembers them
+    /// Print the retained versions and deletions of a key, newest first
     History {
-        /// The key. Exits with 3 if nothing is known of it
+        /// The key. Exits with 3 if it has no history
         key: String,
     },
     /// Discard the history, to free the space of deleted and replaced values
     ///
-    /// Prints the oldest revision that can still be read. Watches that are behind it read their keys again.
+    /// Prints the oldest revision that can still be read. Watches at an older revision read their keys again.
     Compact {
-        /// The oldest revision to keep [default: the present one]
+        /// The oldest revision to keep [default: the current revision]
         #[arg(value_parser = clap::value_parser!(i64).range(1..))]
         revision: Option<i64>,
     },
     /// Copy all keys with one prefix to another
     ///
-    /// A copy has the lease of its original. Keys that exist are skipped, so a copy that broke off can be repeated.
+    /// Each copy gets the lease of its original. Existing keys are skipped, so an interrupted copy can be run again.
     Cp {
-        /// The beginning of the keys
+        /// The prefix of the keys to copy
         from: String,
-        /// What takes its place in the copies
+        /// The prefix of the copies
         to: String,
     },
-    /// Add to the number that a key has, and print the sum
+    /// Add to the integer value of a key, and print the sum
     Incr {
-        /// The key. One that does not exist counts as 0
+        /// The key. A missing key counts as 0
         key: String,
-        /// What is added
+        /// The amount to add
         #[arg(default_value_t = 1, allow_negative_numbers = true)]
         by: i64,
     },
     /// Print the keys that begin with PREFIX, and then each change
     Watch {
-        /// Only keys that begin with this
+        /// Only keys with this prefix
         #[arg(default_value = "")]
         prefix: String,
-        /// Leave the values out
+        /// Print only the keys, without their values
         #[arg(long)]
         names: bool,
     },
-    /// Do several things at once if conditions hold
+    /// Run a transaction: several operations that apply atomically if conditions hold
     ///
-    /// Exits with 4 if they do not.
+    /// Exits with 4 if the conditions do not hold.
     Txn {
         /// A file with the JSON of `POST /txn`: {"if": [...], "then": [...], "else": [...]}. `-` is standard input
         #[arg(default_value = "-")]
@@ -197,48 +199,49 @@ pub(crate) enum Command {
     },
     /// Run a program while holding a lock
     ///
-    /// Waits until the lock is free. The program finds a number in RKV_FENCING_TOKEN that grows with each owner. It is
-    /// ended when the lock may be lost. Exits with the program's code.
+    /// Waits until the lock is free. The program gets a fencing token in RKV_FENCING_TOKEN, which increases with each
+    /// owner. The program is terminated if the lock may have been lost. Exits with the program's exit code.
     Lock(Hold),
-    /// Run a program while being the leader of an election
+    /// Run a program while leading an election
     ///
-    /// As `rkv lock`. The value of the key NAME tells who leads.
+    /// Works like `rkv lock`. The value of the key NAME identifies the leader.
     Elect(Hold),
-    /// Create, renew and end leases: their keys are deleted with them
+    /// Create, renew and revoke leases. The keys of a lease are deleted when it expires
     #[command(subcommand)]
     Lease(Lease),
     /// Print all keys and values as lines of JSON
     ///
-    /// A key with a lease has the seconds that are left in `ttl`.
+    /// For a key with a lease, `ttl` is the remaining time in seconds.
     Export {
-        /// Only keys that begin with this
+        /// Only keys with this prefix
         #[arg(default_value = "")]
         prefix: String,
     },
-    /// Write the keys of an export of rkv, etcd or Consul, or those of another cluster
+    /// Import keys from an export of rkv, etcd or Consul, or from another cluster
     ///
-    /// Reads and checks all keys before it writes the first. A key with a lease gets the time that was left, and is
-    /// skipped if that is unknown.
+    /// Reads and validates all keys before writing any. A key with a lease keeps its remaining time, and is skipped if
+    /// that time is unknown.
     Import {
-        /// What `rkv export`, `etcdctl get -w json` or `consul kv export` has printed. `-` is standard input
+        /// The output of `rkv export`, `etcdctl get -w json` or `consul kv export`. `-` is standard input
         #[arg(default_value = "-")]
         file: PathBuf,
-        /// Copy from this node, HOST:PORT, of any version of rkv. It gets --cacert and --cert, but no password or token
+        /// Copy from the node at HOST:PORT, which may run any version of rkv. --cacert and --cert apply to it, but no
+        /// password or token is sent
         #[arg(long, value_name = "NODE", conflicts_with = "file")]
         from: Option<String>,
     },
-    /// Show the nodes, the state machines, and what is wrong with them
+    /// Show the nodes, the state machines, and their problems
     Status {
-        /// Show the checks, memory, disk and requests of each node instead, and the modules that it has not compiled
+        /// Instead, show each node's health checks, memory, disk, requests and uncompiled modules
         #[arg(long)]
         checks: bool,
     },
-    /// Show what each node does, again and again
+    /// Show the activity of each node, refreshed periodically
     Top {
-        /// The pause between two views
+        /// Time between refreshes
         #[arg(long, value_parser = duration, value_name = "TIME", default_value = "1s")]
         every: Duration,
-        /// End after showing it so many times
+        /// Exit after this many refreshes
         #[arg(long, value_name = "NUMBER")]
         times: Option<u64>,
     },
@@ -247,14 +250,14 @@ pub(crate) enum Command {
     /// List, add and remove nodes
     #[command(subcommand)]
     Node(Node),
-    /// Print the leader, or let another node lead
+    /// Print the leader, or transfer the leadership to another node
     Leader {
-        /// The node that shall lead
+        /// The id of the new leader
         id: Option<u64>,
     },
     /// Write a backup of the whole cluster for `rkvd restore`
     ///
-    /// Only you may read the file: it has all data, and the keys of the CAs.
+    /// The file is readable only by you, because it contains all data and the private keys of the CAs.
     Backup {
         /// The file, which is replaced once the backup is complete. `-` is standard output
         file: PathBuf,
@@ -273,31 +276,31 @@ pub(crate) enum Command {
     Fsm(Fsm),
     /// Turn authentication on or off, or show whether it is on
     Auth {
-        /// Whether requests need a user
+        /// Whether requests must be authenticated
         #[arg(value_enum)]
         switch: Option<Switch>,
     },
-    /// Print a token for a user and its password, for RKV_TOKEN. It is valid for five minutes
+    /// Log in with a password, and print a token for RKV_TOKEN. The token expires after five minutes
     Login {
-        /// The name of the user [default: that of --user]
+        /// The name of the user [default: the user of --user]
         user: Option<String>,
     },
-    /// Print as whom the cluster takes you, and what you may do
+    /// Print the user that you are authenticated as, and its rights
     Whoami,
     /// List, add and change users
     #[command(subcommand)]
     User(User),
-    /// List and change roles: what their users may do
+    /// List and change roles, which grant rights to users
     #[command(subcommand)]
     Role(Role),
-    /// Replace the cluster's certificate authorities, or show how far that is
+    /// Rotate the cluster's certificate authorities, or show the progress of the rotation
     ///
     /// Each step can be repeated.
     Ca {
         #[command(subcommand)]
         step: Option<Ca>,
     },
-    /// Tokens for programs
+    /// List, create and revoke tokens for programs
     #[command(subcommand)]
     Token(Token),
     /// Send any request of the HTTP API
@@ -310,41 +313,41 @@ pub(crate) enum Command {
         #[arg(short, long)]
         body: Option<String>,
     },
-    /// Name clusters, and choose one
+    /// Save connection settings under a name, and switch between them
     #[command(subcommand)]
     Context(Context),
     /// Print the completion script of a shell
     Completion {
-        /// The shell that will read it
+        /// The shell to generate the script for
         shell: Shell,
     },
     /// Write the manual pages into a folder, for packages
     #[command(hide = true)]
     Man {
-        /// A folder that exists
+        /// An existing folder
         folder: PathBuf,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Context {
-    /// List the names and their nodes. The chosen one has a star
+    /// List the contexts and their nodes. A star marks the current context
     Ls,
-    /// Name a cluster, or change its nodes
+    /// Add a context, or change its nodes
     ///
-    /// Also keeps --cacert, --cert, --key, --user and --timeout if they are given as flags.
+    /// Also saves --cacert, --cert, --key, --user and --timeout if they are given as flags.
     Add {
         /// The name, for --context and `rkv context use`
         name: String,
-        /// HOST:PORT, several with commas
+        /// The nodes, as comma-separated HOST:PORT
         nodes: String,
     },
-    /// Choose the cluster for later commands
+    /// Make a context the current one, which later commands use by default
     Use {
         /// The name of the context
         name: String,
     },
-    /// Forget a name
+    /// Remove a context
     Rm {
         /// The name of the context
         name: String,
@@ -355,24 +358,25 @@ pub(crate) enum Context {
 pub(crate) enum Node {
     /// List the nodes
     Ls,
-    /// Add a node that runs already
+    /// Add a running node to the cluster
     Add {
-        /// The id that it was started with
+        /// The id that the node was started with
         id: u64,
-        /// Its address for other nodes
+        /// The node's Raft address, HOST:PORT
         addr: String,
     },
-    /// Print what `rkvd --join` takes to join a cluster with certificates. It is valid for 30 minutes, once
+    /// Print an invitation for `rkvd --join`, to join a cluster with certificates. It can be used once, within 30
+    /// minutes
     Invite {
-        /// Write an invitation to each of these files that does not exist, for `rkvd --join-token-file`. Waits until there
-        /// are the files of --cacert, --cert and --key, which the first node writes
+        /// Write an invitation to each of these files that does not exist yet, for `rkvd --join-token-file`. First
+        /// waits until the files of --cacert, --cert and --key exist, which the first node writes
         files: Vec<PathBuf>,
     },
     /// Remove a node. Its id cannot be used again
     Rm {
-        /// Its id, as in `rkv node ls`
+        /// The id of the node, as shown by `rkv node ls`
         id: u64,
-        /// Do not ask on a terminal
+        /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
     },
@@ -380,19 +384,20 @@ pub(crate) enum Node {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Upgrade {
-    /// Use all that the new version can do, once every node runs it. No node can return to the old version afterwards
+    /// Enable the features of the new version, once every node runs it. No node can be downgraded afterwards
     Finish {
-        /// Do not ask on a terminal
+        /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
     },
     /// Finish the upgrade, and move the keys to the store of the new version, which keeps them on disk
     ///
-    /// Revisions, history, leases and open watches stay. `rkv machine rollback main` returns to the previous store.
+    /// Revisions, history, leases and open watches are preserved. `rkv machine rollback main` returns to the previous
+    /// store.
     Store {
         #[command(flatten)]
         limits: LimitFlags,
-        /// Do not ask on a terminal
+        /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
     },

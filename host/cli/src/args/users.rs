@@ -18,27 +18,27 @@ pub(crate) enum User {
     Ls,
     /// Add a user. The password is read from standard input, or from RKV_NEW_PASSWORD
     Add(NewUser),
-    /// Set the password of a user, which ends its tokens
+    /// Set the password of a user, and revoke the user's tokens
     ///
     /// The password is read from standard input, or from RKV_NEW_PASSWORD.
     Passwd {
         /// The name of the user
         name: String,
     },
-    /// Make a certificate for a user, in NAME.crt and NAME.key
+    /// Issue a certificate for a user, and write it to NAME.crt and NAME.key
     Certify {
         /// The name of the user
         name: String,
-        /// Do not ask on a terminal before older files are replaced
+        /// Do not ask for confirmation before replacing existing files
         #[arg(short, long)]
         yes: bool,
     },
-    /// Revoke all certificates that the cluster has made for a user
+    /// Revoke all certificates that the cluster has issued for a user
     Uncertify {
         /// The name of the user
         name: String,
     },
-    /// Delete a user, and end its tokens and certificates
+    /// Delete a user, and revoke the user's tokens and certificates
     Rm {
         /// The name of the user
         name: String,
@@ -63,20 +63,20 @@ pub(crate) enum User {
 pub(crate) struct NewUser {
     /// NAME, or NAME:PASSWORD
     pub(crate) name: String,
-    /// A role for the user. It can be repeated
+    /// A role for the user. Can be repeated
     #[arg(long, value_name = "ROLE")]
     pub(crate) role: Vec<String>,
     /// The user logs in with a certificate or a token only
     #[arg(long)]
     pub(crate) no_password: bool,
-    /// A `:` is part of the name. Such a user gets in with `rkv login`, but not with --user
+    /// Treat a `:` as part of the name. Such a user can log in with `rkv login`, but not with --user
     #[arg(long)]
     pub(crate) whole_name: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Role {
-    /// List the roles and what they may do
+    /// List the roles and their rights
     Ls,
     /// Add a role
     Add {
@@ -88,11 +88,12 @@ pub(crate) enum Role {
         /// The name of the role
         name: String,
     },
-    /// Let a role read or write keys, or do something else
+    /// Grant a right to a role
     ///
-    /// `read` and `write` for the same keys add up. One of them in place of `readwrite` takes the other away.
+    /// `read` and `write` on the same keys combine to `readwrite`. Granting only one of them to a role that has
+    /// `readwrite` removes the other.
     Grant(Grant),
-    /// Take a permission from a role
+    /// Revoke a right from a role
     Revoke(Grant),
 }
 
@@ -102,7 +103,7 @@ pub(crate) struct Grant {
     pub(crate) role: String,
     /// `read`, `write` or `readwrite` for keys; `call`, `members` or `modules`
     pub(crate) right: String,
-    /// The key, or the beginning of the keys if a `*` follows it
+    /// A key, or a prefix followed by `*`
     #[arg(required_if_eq_any([("right", "read"), ("right", "write"), ("right", "readwrite")]))]
     pub(crate) keys: Option<String>,
     /// For `call`: only this state machine [default: all]
@@ -117,21 +118,21 @@ pub(crate) struct Grant {
 pub(crate) enum Token {
     /// List the tokens
     Ls,
-    /// Make a token for a program, and print it
+    /// Create a token for a program, and print it
     Add {
-        /// The user whose rights it has
+        /// The user whose rights the token has
         user: String,
-        /// What it is for
+        /// A name for the token
         name: String,
-        /// When it ends [default: never]
+        /// Time after which the token expires [default: never]
         #[arg(long, value_parser = duration, value_name = "TIME")]
         ttl: Option<Duration>,
     },
-    /// End a token
+    /// Revoke a token
     Rm {
-        /// The user that it belongs to
+        /// The user that the token belongs to
         user: String,
-        /// The name that it was given
+        /// The name of the token
         name: String,
     },
 }

@@ -1,5 +1,6 @@
-//! The parent of a program that needs a lock. It ends the program and all that it has started before the lock can end,
-//! whatever happens to `rkv`. It talks to no node and prints nothing, so nothing makes it wait.
+//! The guard: the parent process of a program that runs under a lock. It terminates the program and all its descendants
+//! before the lock can expire, even if `rkv` is stopped or killed. It never contacts a node or prints, so it cannot
+//! block.
 
 use std::env;
 use std::io::{self, IsTerminal};
@@ -19,16 +20,16 @@ use super::link::{GUARD, Link, Moment, Order, Report, Start};
 use super::signals::Signals;
 use super::tree::{INTERVAL, Tree};
 
-/// The longest time between two looks at the clock. Timers stand still while the machine is suspended.
+/// The longest time between two readings of the clock. Timers do not advance while the host is suspended.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Does the work of a guard, if this process was started as one.
+/// Runs the guard if this process was started as one. Otherwise returns `None`.
 pub(crate) fn main() -> Option<ExitCode> {
     let mut arguments = env::args_os();
     arguments.next().filter(|name| name == GUARD)?;
     let descriptor = arguments.next()?.to_str()?.parse().ok()?;
     let socket = Link::inherited(descriptor).ok()?;
-    // For `top`, which would show `exe`.
+    // Set the process name, or `top` would show `exe`.
     let _ = std::fs::write("/proc/self/comm", GUARD);
     let serve = async {
         let mut link = Link::new(socket)?;
@@ -55,14 +56,14 @@ async fn run(link: &mut Link) -> anyhow::Result<Report> {
     }
     let program = spawn(&start)?;
     let (mut is_linked, mut is_asked, mut own_end) = (true, false, None);
-    // Why the program ends, and when its time to clean up is over.
+    // Why the program is being terminated, and the deadline for its cleanup.
     let mut ending: Option<(Report, Duration)> = None;
     loop {
         let is_anybody_left = collect(program, &mut own_end);
         let now = Moment::now().0;
         if ending.is_none() {
             let cause = match own_end.take() {
-                // It may have done its last work without the lock.
+                // The deadline has passed, so the program may have done its last work without the lock.
                 _ if now >= until => Some(Report::Lapsed),
                 Some(report) => Some(report),
                 None if is_asked => Some(Report::Ended),
@@ -70,7 +71,7 @@ async fn run(link: &mut Link) -> anyhow::Result<Report> {
             };
             if cause.is_some() && is_anybody_left && now < until {
                 tree.signal(Signal::TERM);
-                // One that is stopped could not clean up.
+                // Resume stopped processes, so that they can clean up.
                 tree.signal(Signal::CONT);
             }
             ending = cause.map(|cause| (cause, now + start.grace));
@@ -127,7 +128,7 @@ fn spawn(start: &Start) -> anyhow::Result<Pid> {
     Ok(program)
 }
 
-/// Collects the children that have ended, and notes how the program has. Returns whether any is left.
+/// Reaps the children that have exited, and records the program's exit in `end`. Returns whether any child is left.
 fn collect(program: Pid, end: &mut Option<Report>) -> bool {
     loop {
         match wait(WaitOptions::NOHANG) {

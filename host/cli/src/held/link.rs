@@ -1,4 +1,5 @@
-//! What `rkv` and its guard tell each other: lines of JSON on a socket, whose end means that the other one is gone.
+//! The protocol between `rkv` and its guard: lines of JSON on a socket. End of file means that the other process is
+//! gone.
 
 use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use std::os::unix::net;
@@ -17,8 +18,8 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 /// The name under which `rkv` starts itself as a guard. `pkill rkv` does not match it.
 pub(super) const GUARD: &str = "lock-guard";
 
-/// The time since the machine was started. Unlike an `Instant`, it is the same for all processes, and goes on while the
-/// machine is suspended.
+/// The time since boot. Unlike an `Instant`, it can be sent to another process, and it advances while the host is
+/// suspended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Moment(pub(super) Duration);
 
@@ -33,7 +34,7 @@ impl Moment {
     }
 
     pub(super) fn of(instant: Instant) -> Self {
-        // In this order, a delay between the two readings makes the result earlier.
+        // Read this clock first, so that a delay between the two readings makes the result earlier, which is safe.
         let now = Self::now();
         Self(now.0 + instant.saturating_duration_since(Instant::now()))
     }
@@ -44,11 +45,11 @@ impl Moment {
 pub(super) struct Start {
     pub(super) program: Vec<String>,
     pub(super) token: i64,
-    /// When the program has to be gone.
+    /// The deadline by which the program must be gone.
     pub(super) until: Moment,
-    /// How long before that it is asked to end.
+    /// How long before the deadline the program gets SIGTERM.
     pub(super) notice: Duration,
-    /// How long it may take for that at most.
+    /// The longest time between SIGTERM and SIGKILL.
     pub(super) grace: Duration,
 }
 
@@ -57,22 +58,22 @@ pub(super) struct Start {
 pub(super) enum Order {
     /// Replaces [`Start::until`].
     Until(Moment),
-    /// End the program.
+    /// Terminate the program.
     End,
 }
 
-/// The one message of the guard, when the program and all that it has started are gone.
+/// The guard's only message, sent when the program and all its descendants are gone.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Report {
-    /// It has exited with this code.
+    /// The program exited with this code.
     Exited(i32),
-    /// It has died of this signal, which the guard has not sent.
+    /// The program was killed by this signal, which the guard did not send.
     Killed(i32),
-    /// The guard was asked to end it.
+    /// The guard terminated the program on [`Order::End`].
     Ended,
-    /// Its time was up.
+    /// The lock's deadline passed.
     Lapsed,
-    /// Why it could not be started.
+    /// The program could not be started, for this reason.
     Failed(String),
 }
 
@@ -94,10 +95,10 @@ impl Link {
     pub(super) async fn to_new_guard(start: &Start) -> io::Result<Self> {
         let (ours, theirs) = net::UnixStream::pair()?;
         fcntl_setfd(&theirs, FdFlags::empty())?;
-        // This very program, even if an upgrade has replaced its file.
+        // Runs the same binary, even if an upgrade has replaced its file.
         let mut guard = Command::new("/proc/self/exe");
         guard.arg0(GUARD).arg(theirs.as_raw_fd().to_string());
-        // `Tree::kill` collects it.
+        // `Tree::kill` reaps the guard.
         guard.spawn()?;
         drop(theirs);
         let mut link = Self::new(ours)?;
@@ -123,19 +124,19 @@ impl Link {
         self.writer.write_all(&line(message)).await
     }
 
-    /// Sends an order unless that would block. `rkv` ends the program itself if a guard does not listen.
+    /// Sends an order unless that would block. If the guard does not react, `rkv` terminates the program itself.
     pub(super) fn offer(&self, order: &Order) {
         let _ = self.writer.try_write(&line(order));
     }
 
-    /// The next message. `None` if the other one is gone. Nothing is lost if the caller stops waiting.
+    /// Receives the next message, or `None` if the other process is gone. Cancel-safe.
     pub(super) async fn receive<T: DeserializeOwned>(&mut self) -> Option<T> {
         serde_json::from_str(&self.lines.next_line().await.ok()??).ok()
     }
 }
 
 fn line(message: &impl Serialize) -> Vec<u8> {
-    // Strings and numbers: this cannot fail.
+    // Serializing strings and numbers cannot fail.
     let mut line = serde_json::to_vec(message).unwrap_or_default();
     line.push(b'\n');
     line

@@ -1,4 +1,5 @@
-//! The signals after which a lock is released in order. Any other ends `rkv`, and then the guard ends the program.
+//! The signals on which `rkv` stops the program and releases the lock. Any other fatal signal kills `rkv`, and then the
+//! guard terminates the program.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -9,7 +10,7 @@ use tokio::signal::unix::{self, SignalKind};
 
 const ALWAYS: [Signal; 2] = [Signal::INT, Signal::TERM];
 
-/// These stay ignored if they are, as under `nohup`.
+/// These signals are handled only if they are not ignored already, as SIGHUP is under `nohup`.
 const UNLESS_IGNORED: [Signal; 5] = [
     Signal::HUP,
     Signal::QUIT,

@@ -1,5 +1,5 @@
-//! All processes that this one has started, and those that they have. A process group would not do: a process can leave
-//! it, and on a terminal the program shares one with its caller.
+//! All descendants of this process. A process group is not enough: a process can leave its group, and on a terminal the
+//! program shares a group with its caller.
 
 use std::collections::HashMap;
 use std::fs;
@@ -11,19 +11,20 @@ use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid,
 };
 
-/// The pause between two looks at processes that were killed.
+/// How often to check whether killed processes are gone.
 pub(super) const INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) struct Tree {
-    /// Children from before, which are not part of it: a shell starts those of `2> >(logger)` in the same process.
+    /// Children that existed earlier, and are excluded. A shell starts the `logger` of `2> >(logger)` as a child of
+    /// this process.
     others: Vec<Pid>,
 }
 
 impl Tree {
-    /// From now on, a process whose parent ends becomes a child of this one.
+    /// Makes this process a subreaper, so that orphaned descendants become its children.
     pub(super) fn adopt() -> anyhow::Result<Self> {
         let own = getpid();
-        // That of another namespace has other numbers.
+        // The `/proc` of another PID namespace would show other process ids.
         let is_ours = |link| link == Path::new(&own.to_string());
         ensure!(
             fs::read_link("/proc/self").is_ok_and(is_ours),
@@ -34,14 +35,16 @@ impl Tree {
         Ok(Self { others })
     }
 
-    /// Sends a signal to all, and returns them. Parents get it first, or a shell would go on with its next command.
+    /// Sends a signal to all descendants, and returns their ids. Parents get the signal first, or a shell would go on
+    /// to its next command.
     pub(super) fn signal(&self, signal: Signal) -> Vec<Pid> {
         let mut children = children();
         let mut all = children.remove(&getpid()).unwrap_or_default();
         all.retain(|child| !self.others.contains(child));
         let mut next = 0;
         while let Some(&process) = all.get(next) {
-            // It has ended just now, or belongs to another user. Then it is found again.
+            // Fails if the process has just exited, or belongs to another user. In the second case the next call finds
+            // it again.
             let _ = kill_process(process, signal);
             all.extend(children.remove(&process).unwrap_or_default());
             next += 1;
@@ -49,8 +52,8 @@ impl Tree {
         all
     }
 
-    /// Kills all, and collects those that have ended. Returns one of them: repeat it until there is none, since they may
-    /// have started others meanwhile.
+    /// Kills all descendants, and reaps those that have exited. Returns one that was found. Repeat until the result is
+    /// `None`, because they may have started new processes meanwhile.
     pub(super) fn kill(&self) -> Option<Pid> {
         let all = self.signal(Signal::KILL);
         for &process in &all {

@@ -1,4 +1,4 @@
-//! JSON whose mistakes are reported with their line.
+//! A JSON reader that reports errors with their line numbers.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,10 +8,10 @@ use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-/// Files that were joined have one in the middle.
+/// Concatenated files can also have one in the middle.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// Where something is in a file. Both count from 1.
+/// A position in a file. Both numbers count from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) line: usize,
@@ -61,7 +61,7 @@ impl Text {
         self.breaks.partition_point(|at| *at < offset) + 1
     }
 
-    /// The values of JSON that follow each other, in one line each or in several.
+    /// Splits the text into consecutive JSON values, each of which may span several lines.
     pub(super) fn values(&self) -> anyhow::Result<Vec<&RawValue>> {
         let (mut rest, mut values) = (self.text.as_str(), Vec::new());
         loop {
@@ -86,7 +86,7 @@ impl Text {
     }
 }
 
-/// Appends up to the first mistake. Returns whether there is none.
+/// Decodes UTF-16 and appends it, up to the first invalid unit. Returns whether all of it was valid.
 fn push_utf16(text: &mut String, bytes: &[u8], unit: fn([u8; 2]) -> u16) -> bool {
     let (pairs, odd) = bytes.as_chunks();
     for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
@@ -98,7 +98,7 @@ fn push_utf16(text: &mut String, bytes: &[u8], unit: fn([u8; 2]) -> u16) -> bool
     odd.is_empty()
 }
 
-/// An error without its position, which counts from the beginning of a value.
+/// The error's message without its position, which is relative to the value and not to the file.
 fn reason(error: &serde_json::Error) -> String {
     let position = format!(" at line {} column {}", error.line(), error.column());
     error.to_string().trim_end_matches(&position).to_owned()
@@ -108,7 +108,7 @@ pub(super) fn parse<'a, T: Deserialize<'a>>(value: &'a RawValue) -> anyhow::Resu
     serde_json::from_str(value.get()).map_err(|error| anyhow!(reason(&error)))
 }
 
-/// The fields of an object that are not understood yet.
+/// The fields of an object that have not been consumed yet.
 pub(super) struct Fields<'a>(BTreeMap<String, &'a RawValue>);
 
 impl<'a> Fields<'a> {
@@ -123,7 +123,7 @@ impl<'a> Fields<'a> {
         value.with_context(|| format!("`{name}`"))
     }
 
-    /// Fails if a field is left, beside those that mean nothing in another cluster.
+    /// Fails if any field is left, except those in `ignored`, which have no meaning in another cluster.
     pub(super) fn finish(&self, ignored: &[&str]) -> anyhow::Result<()> {
         match self.0.keys().find(|name| !ignored.contains(&name.as_str())) {
             Some(name) => bail!("the field `{name}` is unknown"),
@@ -132,7 +132,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-// A map would keep the last of two fields with one name.
+// Written by hand to reject duplicate fields. A map would silently keep the last one.
 impl<'de> Deserialize<'de> for Fields<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_map(Self(BTreeMap::new()))

@@ -1,4 +1,4 @@
-//! The exports of rkv, etcd and Consul: whole, or cut into records by jq.
+//! Parses the exports of rkv, etcd and Consul, either whole or split into records by jq.
 
 use std::time::Duration;
 
@@ -38,15 +38,15 @@ struct Reader {
     records: Vec<Record>,
     /// The last page, if it says that more keys follow.
     unfinished: Option<Place>,
-    /// The first record of the present list of etcd that has no value, and whether any has one.
+    /// For the current etcd list: the first record without a value, and whether any record has a value.
     etcd_without_value: Option<Place>,
     etcd_has_values: bool,
-    /// The first record of the first such list in which none has.
+    /// The first record of the first etcd list that has no values at all.
     keys_only: Option<Place>,
 }
 
 impl Reader {
-    /// Reads a record, or returns those of a list.
+    /// Reads a top-level value. A single record is consumed; for a list, its records are returned.
     fn outer<'a>(
         &mut self,
         value: &'a RawValue,
@@ -75,7 +75,8 @@ impl Reader {
         Ok(items)
     }
 
-    /// All three have `key` and `value`. Only the other fields tell whether these are text or base64.
+    /// Reads one record. All three formats have `key` and `value`, and only the other fields tell whether these are
+    /// text or base64.
     fn record(&mut self, mut fields: Fields<'_>, place: Place) -> anyhow::Result<()> {
         let fields = &mut fields;
         let mut has_flags = false;

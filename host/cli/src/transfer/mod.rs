@@ -1,4 +1,4 @@
-//! Keys on their way to another cluster, or to an editor.
+//! `rkv export` and `rkv import`.
 
 mod fields;
 mod file;
@@ -30,18 +30,18 @@ struct Record {
     key: Vec<u8>,
     value: Vec<u8>,
     life: Life,
-    /// Whether Consul has a number beside the value.
+    /// Whether the record has Consul flags, a number that Consul stores beside the value.
     has_flags: bool,
-    /// `None` if it is from a cluster.
+    /// The position in the file. `None` if the key was read from a cluster.
     place: Option<Place>,
 }
 
-/// How long a key stays.
+/// The lifetime of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Life {
     Permanent,
     For(Duration),
-    /// It has a lease, and nothing tells when that ends.
+    /// The key has a lease whose remaining time is unknown.
     Unknown,
 }
 

@@ -1,4 +1,4 @@
-//! The keys of a cluster, with the time that their leases have left.
+//! Reads the keys of a cluster, with the remaining time of their leases.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -13,14 +13,15 @@ use serde_json::Value;
 use super::{Life, Record};
 use crate::connection::Connection;
 
-/// Keys that are read at a time, and the bytes after which no more are.
+/// A page ends after this many keys, or after [`PAGE_BYTES`].
 const PAGE: usize = 1_000;
 const PAGE_BYTES: usize = 8 << 20;
 
-/// Leases that are asked for at once. Each key with a TTL has its own, and a node ends a list that is read too slowly.
+/// Concurrent lease lookups. Each key with a TTL has its own lease, and a node aborts a listing that is read too
+/// slowly.
 const LOOKUPS: usize = 16;
 
-/// A node of format 1 or later answers with an object. The first ones have names only, in an array.
+/// Nodes of format 1 or later answer this with an object. Earlier nodes answer with an array of names.
 const PROBE: &str = "/keys?values=true&limit=1";
 
 /// Keys of one revision.
@@ -28,7 +29,7 @@ pub(super) struct Keys<'a> {
     client: &'a Client,
     listing: Listing,
     page: VecDeque<KeyValue>,
-    /// For the keys of the page.
+    /// The leases of the keys in the current page.
     leases: BTreeMap<i64, Life>,
 }
 
@@ -76,7 +77,7 @@ async fn life(client: &Client, lease: i64) -> Result<Life, Error> {
     match client.get_json(&format!("/leases/{lease}")).await {
         // The seconds are rounded down.
         Ok(Lease { ttl }) => Ok(Life::For(Duration::from_secs(ttl.max(1)))),
-        // It also has keys that this user may not read, or has ended meanwhile.
+        // The lease has expired meanwhile, or also has keys that this user may not read.
         Err(Error::Refused { problem, .. }) if [403, 404].contains(&problem.status) => {
             Ok(Life::Unknown)
         }
@@ -107,7 +108,8 @@ pub(super) async fn read(connection: &Connection, from: &str) -> anyhow::Result<
     Ok(records)
 }
 
-/// The CA and the certificate of the command may be meant for the destination alone. Its password and its token are.
+/// Connects to the source. The CA and the client certificate may be meant only for the destination, so they are
+/// optional here. The password and the token are never sent.
 async fn reach(connection: &Connection, from: &str) -> anyhow::Result<Client> {
     let plain = Client::connect(from)?.with_timeout(connection.timeout());
     let trusting = connection.with_ca(&plain)?;

@@ -1,4 +1,4 @@
-//! Writes the keys of an import, once the cluster has agreed to all of them.
+//! Writes the keys of an import, after checking that the cluster accepts all of them.
 
 use std::collections::HashSet;
 use std::ptr;
@@ -14,7 +14,7 @@ use crate::output::{Output, applied, shown};
 
 pub(super) const UNCHANGED: &str = "nothing was imported";
 
-/// Keys in one transaction, and the bytes after which it takes no more.
+/// A transaction ends after this many keys, or after [`BATCH_BYTES`].
 const BATCH_KEYS: usize = 100;
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -88,8 +88,8 @@ fn batches<'a>(records: &'a [&'a Record]) -> impl Iterator<Item = &'a [&'a Recor
     })
 }
 
-/// Fails if a key is beyond the user's rights or the node's limits. A node checks these also for the branch of a
-/// transaction that is not taken. Of the values, only the longest matters.
+/// Fails if a key exceeds the user's rights or the node's limits. Writes nothing: a node also validates the branch of a
+/// transaction that is not taken. Only the longest value needs to be sent.
 async fn rehearse(client: &Client, records: &[&Record]) -> anyhow::Result<()> {
     let longest = records.iter().rev().max_by_key(|it| it.value.len());
     let step = |record: &&Record| match longest.is_some_and(|it| ptr::eq(*it, *record)) {
@@ -117,7 +117,7 @@ async fn rehearse(client: &Client, records: &[&Record]) -> anyhow::Result<()> {
                 }
                 return Err(error.into());
             }
-            // This one has no effect, whatever has become of it.
+            // This transaction writes nothing, so an unknown outcome only means that the node is unavailable.
             Err(Error::Unknown { node, reason }) => {
                 return Err(anyhow!("{node} did not answer: {reason}"));
             }

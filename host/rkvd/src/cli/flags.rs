@@ -17,14 +17,13 @@ use rkv_types::config::{
 ///
 /// `rkvd --id 1` is a cluster of one, with a key-value store over REST.
 ///
-/// Every flag can also be set by an environment variable (--server-addr by RKV_SERVER_ADDR) and in
-/// the TOML file given with --config (server-addr = "127.0.0.1:10002"). Flags override variables,
-/// and variables override the file. `rkvd config` prints the settings in force, and where each
-/// comes from.
+/// Every flag can also be set by an environment variable (--server-addr by RKV_SERVER_ADDR) and in the TOML file given
+/// with --config (server-addr = "127.0.0.1:10002"). Flags override variables, and variables override the file. `rkvd
+/// config` prints the effective settings and their sources.
 #[derive(Debug, Clone, Parser)]
 #[command(name = "rkvd", version)]
 pub struct Flags {
-    /// Id of this node, from 1. Never use the id of a removed node again
+    /// Id of this node, 1 or higher. Never reuse the id of a removed node
     #[arg(long, env = "RKV_ID")]
     id: NodeId,
 
@@ -40,12 +39,11 @@ pub struct Flags {
     #[arg(long, env = "RKV_SERVER_ADDR", value_name = "HOST:PORT", default_value = config::SERVER_ADDR)]
     server_addr: String,
 
-    /// Address at which other nodes reach this one, if not --raft-addr: behind NAT, or if that is
-    /// 0.0.0.0
+    /// Address at which other nodes reach this node. Needed behind NAT, or if --raft-addr is 0.0.0.0
     #[arg(long, env = "RKV_RAFT_ADVERTISE_ADDR", value_name = "HOST:PORT")]
     raft_advertise_addr: Option<String>,
 
-    /// Address at which clients reach this node, if not --server-addr
+    /// Address at which clients reach this node, if it differs from --server-addr
     #[arg(long, env = "RKV_SERVER_ADVERTISE_ADDR", value_name = "HOST:PORT")]
     server_advertise_addr: Option<String>,
 
@@ -72,8 +70,8 @@ pub struct Flags {
     )]
     no_console: bool,
 
-    /// Give the cluster certificates of its own: nodes and clients use TLS. A new cluster also has the
-    /// user root. Its files for clients are in the data directory, in `client`
+    /// Use TLS between nodes and for clients, with certificates that the cluster issues itself. A new cluster also gets
+    /// the user root, whose certificate files are written to `client` in the data directory
     #[arg(
         long,
         env = "RKV_SECURE",
@@ -86,8 +84,8 @@ pub struct Flags {
     )]
     secure: bool,
 
-    /// How to join a cluster: the invitation that `rkv node invite` prints, or the HTTP address of a
-    /// member, with https:// in front if it uses TLS. Ignored by a node that is a member. Can be repeated
+    /// Join a cluster, with an invitation from `rkv node invite` or with the HTTP address of a member (prefixed with
+    /// https:// for TLS). Ignored if the node is a member already. Can be repeated
     #[arg(
         long,
         env = "RKV_JOIN",
@@ -96,13 +94,12 @@ pub struct Flags {
     )]
     join: Vec<String>,
 
-    /// File with an invitation, as for --join, or with a token, to join a cluster that has users: the user of the token
-    /// needs the right `members`
+    /// File with an invitation as for --join, or with a token for joining a cluster that requires authentication. The
+    /// token's user needs the right `members`
     #[arg(long, env = "RKV_JOIN_TOKEN_FILE", value_name = "FILE")]
     join_token_file: Option<PathBuf>,
 
-    /// File with the certificate of this node for clients, in PEM format. A new one is used without a
-    /// restart
+    /// File with the certificate that this node shows to clients, in PEM format. Reloaded when it changes
     #[arg(long, env = "RKV_TLS_CERT", value_name = "FILE")]
     tls_cert: Option<PathBuf>,
 
@@ -110,8 +107,8 @@ pub struct Flags {
     #[arg(long, env = "RKV_TLS_KEY", value_name = "FILE")]
     tls_key: Option<PathBuf>,
 
-    /// Whether clients have to use TLS if the node has a certificate. Without it, they learn only the
-    /// health of the node
+    /// Whether clients must use TLS if the node has a certificate. If TLS is required, plain HTTP still serves health
+    /// checks
     #[arg(
         long,
         env = "RKV_TLS_CLIENTS",
@@ -121,8 +118,8 @@ pub struct Flags {
     )]
     tls_clients: Clients,
 
-    /// File with the CA certificates of clients, which are users then, and of members that this node
-    /// joins [default for members: those of the system]
+    /// File with the CA certificates for verifying client certificates, which authenticate users, and for verifying the
+    /// member that this node joins [default for members: the system's certificates]
     #[arg(long, env = "RKV_TLS_CA", value_name = "FILE")]
     tls_ca: Option<PathBuf>,
 
@@ -130,8 +127,7 @@ pub struct Flags {
     #[arg(long, env = "RKV_AUDIT_LOG", value_name = "FILE")]
     audit_log: Option<PathBuf>,
 
-    /// State machine of a new cluster, a WebAssembly component [default: the bundled key-value
-    /// store]
+    /// Module for the machine `main` of a new cluster, a WebAssembly component [default: the bundled key-value store]
     #[arg(long, env = "RKV_FSM", value_name = "FILE")]
     fsm: Option<PathBuf>,
 
@@ -242,7 +238,7 @@ pub struct Flags {
     )]
     max_event_listeners: usize,
 
-    /// How often a watch without changes tells a client of etcd's API its revision, if the client wants that
+    /// Interval of progress notifications on idle etcd watches that ask for them
     #[arg(
         long,
         env = "RKV_WATCH_PROGRESS_MS",
@@ -260,8 +256,8 @@ pub struct Flags {
     )]
     request_timeout_ms: u64,
 
-    /// Timeout for the head of a request, and for idle connections
-    // Above the 60 s for which load balancers keep an idle connection: the side that closes it first should be theirs.
+    /// Timeout for the headers of a request, and for idle connections
+    // Longer than the usual 60 s idle timeout of load balancers, so that the load balancer closes the connection first.
     #[arg(
         long,
         env = "RKV_HEAD_TIMEOUT_MS",
@@ -303,11 +299,11 @@ pub struct Flags {
 /// Whether clients use TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Clients {
-    /// They have to
+    /// Clients must use TLS
     Required,
-    /// They may: while a cluster changes over
+    /// Clients may use TLS or plain HTTP, for migrating a cluster to TLS
     Optional,
-    /// They have to, and to show a certificate
+    /// Clients must use TLS and present a certificate
     Certified,
 }
 

@@ -68,7 +68,7 @@ pub enum Tool {
     ///
     /// Exits with 0 if the cluster was created, otherwise with 2.
     Restore(RestoreOptions),
-    /// Make one surviving node a cluster of its own, after a majority was lost for good
+    /// Turn one surviving node into a new cluster, after a majority of the nodes was lost for good
     ///
     /// Prints what the node has and what may be lost. With --yes the node becomes the only member
     /// of a cluster with its state and a new cluster id, so that the old members cannot come back.
@@ -91,8 +91,8 @@ pub enum Tool {
     Skip(SkipOptions),
     /// Give the user root a new password
     ///
-    /// For those who are locked out of a cluster, and can reach the data directory of a member. Prints
-    /// a password, which is valid once the node has started and reached its cluster. Tokens of root end.
+    /// Use this if you are locked out of a cluster but can access the data directory of a member. Prints a password,
+    /// which is valid once the node has started and reached its cluster. All tokens of root are revoked.
     ///
     /// Exits with 0, or with 2 if the data directory cannot be used.
     ResetRoot(ResetRootOptions),
@@ -192,7 +192,7 @@ fn command() -> Command {
     let command = Flags::augment_args(Subcommands::augment_subcommands(Command::new("rkvd")))
         .subcommand_required(false)
         .arg_required_else_help(false)
-        // In the environment of a node, the tools work although they do not have its flags.
+        // The tools must work with a node's environment variables set, and without a node's required flags.
         .subcommand_negates_reqs(true)
         .args_conflicts_with_subcommands(true);
     let command = with_config_flag(command).mut_subcommands(with_config_flag);
@@ -208,14 +208,16 @@ fn without_empty_variables(command: Command) -> Command {
         if env::var_os(&name).is_none_or(|value| !value.is_empty()) {
             return arg;
         }
-        // clap can forget a variable only for another one. This name tells why it has none.
+        // clap cannot remove a variable from a flag, only replace it. The new name explains in the help why it has no
+        // value.
         let mut unset = name;
         unset.push(" (empty)");
         arg.env(&unset)
     })
 }
 
-/// Adds `--config` to a command that shares settings with a node. Those have environment variables.
+/// Adds `--config` to each command that shares settings with a node, which is each command with an environment
+/// variable.
 fn with_config_flag(command: Command) -> Command {
     if command.get_arguments().all(|arg| arg.get_env().is_none()) {
         return command;
