@@ -1,4 +1,4 @@
-//! What the program makes of answers that a real node gives only in rare moments.
+//! How `rkv` handles responses that a real node sends only rarely. A mock node sends them here.
 
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -84,6 +84,53 @@ async fn an_unfinished_upgrade_and_a_full_machine_are_shown() {
     assert_eq!(list, "jobs\tm\tqueue 1\twarning: full\t15 of 16 MiB\n");
     let (_, told) = against(&answers, &["upgrade", "finish"], 1).await;
     assert!(told.contains("older version"), "{told}");
+}
+
+#[tokio::test]
+async fn advice_comes_from_the_remedy_and_an_older_node_is_quoted() {
+    let detail = "no. A higher fuel= gives it more time";
+    let mut answers = json!({ "/fsm": {}, "/fsm/activate": { "status": 409, "code": "refused", "detail": detail } });
+    let new = ["machine", "activate", "main", "m"];
+    let (_, told) = against(&answers, &new, 1).await;
+    assert!(told.ends_with(&format!(": {detail}\n")), "{told}");
+    answers["/fsm/activate"]["remedy"] = json!({ "reason": "no", "actions": ["raise_fuel"] });
+    for activate in [&new[..], &["fsm", "activate", "m"]] {
+        let (_, told) = against(&answers, activate, 1).await;
+        assert!(
+            told.ends_with(": no. A higher --fuel gives it more time\n"),
+            "{told}"
+        );
+    }
+    answers["/fsm/activate"]["remedy"]["actions"] = json!(["of_a_newer_node"]);
+    assert!(against(&answers, &new, 1).await.1.contains(detail));
+}
+
+#[tokio::test]
+async fn a_dry_run_that_hits_a_limit_is_recognized_by_its_remedy() {
+    // The reason is the module's own text, so the word `memory` in it means nothing.
+    let rejected = |action: &str| {
+        let remedy = json!({ "reason": "bad memory", "actions": [action] });
+        json!({
+            "/fsm": {},
+            "/fsm/modules": { "module": "m", "size": 1 },
+            "/fsm/modules/m/dry-run": {
+                "accepted": false, "reason": "bad memory", "state_bytes": 1, "elapsed_ms": 1, "remedy": remedy,
+            },
+            "/fsm/activate": { "module": "m", "dropped_commands": 0 },
+        })
+    };
+    let ship = ["machine", "ship", "main", "-", "--unchecked", "--fuel", "9"];
+    let (_, told) = against(&rejected("raise_fuel"), &ship[..5], 1).await;
+    assert!(told.contains("--fuel raise its limits"), "{told}");
+    assert_eq!(
+        against(&rejected("raise_fuel"), &ship, 0).await.0,
+        "m is active\n"
+    );
+    let (_, told) = against(&rejected("reset_state"), &ship, 1).await;
+    assert!(
+        told.contains("`rkv machine rollback main --previous`"),
+        "{told}"
+    );
 }
 
 #[tokio::test]

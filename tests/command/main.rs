@@ -3,6 +3,9 @@
 mod answers;
 mod browse;
 mod documents;
+mod flags;
+mod fsm;
+mod machine_verbs;
 mod promises;
 mod secrets;
 mod switches;
@@ -29,6 +32,40 @@ const ROOT_FILES: [&str; 6] = [
     "--cacert", "ca.crt", "--cert", "root.crt", "--key", "root.key",
 ];
 
+/// A command of the example `ledger`.
+const OPEN: &str = r#"{"open":{"account":"alice"}}"#;
+
+/// Writes the component of a package to a file, and returns the file's path.
+fn component(cluster: &Cluster, package: &str) -> String {
+    let file = cluster.folder().join(format!("{package}.wasm"));
+    fs::write(&file, guest(package)).expect("writes");
+    file.to_str().expect("a path").to_owned()
+}
+
+/// Runs a command that streams until its output contains `text`. Calls `cause` before each look at the output.
+async fn streams(command: Command, text: &str, cause: impl AsyncFn()) {
+    let folder = TempDir::new().expect("a folder");
+    let process = Process::spawn(command, &folder.path().join("log")).expect("it starts");
+    until("the text is printed", TIMEOUT, async || {
+        cause().await;
+        check(process.log().contains(text), || process.log())
+    })
+    .await;
+}
+
+/// Runs `dev` until its node is ready, and then terminates it.
+async fn develops(dev: Command) {
+    let folder = TempDir::new().expect("a folder");
+    let mut process = Process::spawn(dev, &folder.path().join("log")).expect("it starts");
+    until("the node is ready", TIMEOUT, async || {
+        check(process.log().contains("RKV_ENDPOINTS="), || process.log())
+    })
+    .await;
+    process.terminate();
+    let exit = process.exit(TIMEOUT).await;
+    assert!(exit.status.success(), "{}", exit.log);
+}
+
 /// Standard output and error. Fails unless the program has ended with this code.
 fn texts(output: Output, code: i32) -> (String, String) {
     assert_eq!(output.status.code(), Some(code), "{output:?}");
@@ -51,7 +88,7 @@ fn shell(nodes: &[SocketAddr], script: &str, folder: &Path) -> Command {
         .env("RKV_ENDPOINTS", nodes.join(","))
         .env("XDG_CONFIG_HOME", folder)
         .env("XDG_STATE_HOME", folder)
-        // Whole lines, however early they are typed.
+        // Turns off line editing, which could discard input that arrives early.
         .env("TERM", "dumb");
     shell
 }
@@ -106,7 +143,7 @@ async fn keys_move_as_lines_and_are_deleted_by_prefix() {
     said(&nodes, &["put", "from/b", "2"], 0).await;
     let lines = said(&nodes, &["export", "from/"], 0).await;
     assert_eq!(lines.lines().count(), 2, "{lines}");
-    // Nobody at a terminal agrees to it.
+    // Without a terminal, the deletion cannot be confirmed.
     said(&nodes, &["del", "--prefix", "from/"], 1).await;
     assert_eq!(
         said(&nodes, &["del", "--prefix", "from/", "--yes"], 0).await,
@@ -124,7 +161,7 @@ async fn keys_move_as_lines_and_are_deleted_by_prefix() {
     assert_eq!(run(&nodes, &["get", "from/a"], b"").await.stdout, b"\xff");
 }
 
-/// Every request goes on with the next node, and so does a watch.
+/// Requests and watches fail over to the next node.
 #[tokio::test]
 async fn the_loss_of_the_leader_is_not_noticed() {
     let mut cluster = Cluster::start(3).await;
@@ -207,7 +244,7 @@ async fn a_state_machine_is_shipped_and_taken_back() {
 async fn a_new_folder_is_built_and_shipped() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
-    // Always the same place, because cargo uses what it has compiled for a folder only there.
+    // Use a fixed path, because cargo reuses its build cache only for the same path.
     let place = Path::new(env!("CARGO_TARGET_TMPDIR")).join("new-folder");
     let (folder, kept) = (place.join("errands"), place.join("target"));
     if folder.exists() {
@@ -262,7 +299,7 @@ async fn a_new_folder_is_built_and_shipped() {
     let folder_of = |file: &str| place.join("errands").join(file);
     let first = fs::read_to_string(folder_of("src/lib.rs")).expect("a first version");
     let second = fs::read_to_string(folder_of("version-2.rs")).expect("a second version");
-    // The usual slip: nobody could read its state after the next restart.
+    // A common mistake: the module cannot read its own schema, so a restart would fail.
     let slip = second.replace("vec![1, 2]", "vec![1]");
     fs::write(folder_of("src/lib.rs"), slip).expect("writes");
     for (ship, reason) in [
@@ -297,8 +334,8 @@ async fn a_new_folder_is_built_and_shipped() {
     slips_are_found_with_the_log(&nodes, folder, &first).await;
 }
 
-/// Random bytes are no commands of this module, so only those of the log show these. The machines `one` and `two` run the
-/// `first` version. Part of the test above, which has compiled the dependencies.
+/// These mistakes show only with real commands from the log, because random bytes are not valid commands. The machines
+/// `one` and `two` run the `first` version. Part of the test above, which has compiled the dependencies.
 async fn slips_are_found_with_the_log(nodes: &[SocketAddr], folder: &str, first: &str) {
     let signed = first
         .replace("last: u64", "last: i64")

@@ -2,14 +2,6 @@
 
 use super::*;
 
-const OPEN: &str = r#"{"open":{"account":"alice"}}"#;
-
-fn component(cluster: &Cluster, package: &str) -> String {
-    let file = cluster.folder().join(format!("{package}.wasm"));
-    fs::write(&file, guest(package)).expect("writes");
-    file.to_str().expect("a path").to_owned()
-}
-
 /// Runs the program on a terminal, which `script` provides, and types an answer. Returns what the terminal shows.
 async fn typed(nodes: &[SocketAddr], arguments: &[&str], answer: &str, code: i32) -> String {
     let program = command(nodes, &[]).get_program().to_owned();

@@ -1,4 +1,4 @@
-//! Contexts, leases, the shell, and what runs until it is ended.
+//! Contexts, leases, the shell, and long-running commands.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,8 @@ async fn keys_end_with_their_lease() {
     said(&nodes, &["lease", "renew", id], 1).await;
 }
 
-/// `hack/upgrade.sh` names a build from before this API. Without it, the present one serves the same routes.
+/// `hack/upgrade.sh` sets `RKV_OLD_DAEMON` to a build that predates the current API. Otherwise the current build is
+/// used.
 #[tokio::test]
 async fn another_cluster_is_copied() {
     let mut old = Cluster::empty(&[]);
@@ -89,7 +90,7 @@ async fn another_cluster_is_copied() {
     assert_eq!(said(&new, &["get", "k/10/99"], 0).await, "10");
 }
 
-/// The first program listed all keys at once, in any order, whatever the request asked for.
+/// The first release listed all keys at once and unordered, and ignored the parameters of the request.
 #[tokio::test]
 async fn a_program_without_pages_is_copied() {
     let new = Cluster::start(1).await;
@@ -149,12 +150,12 @@ async fn alone_on_a_terminal_it_is_a_shell() {
     let mut script = Command::new("script");
     script
         .args(["--quiet", "--command"])
-        // `script` itself does not always learn the code.
+        // `script` does not always return the exit code of its command.
         .arg(format!("'{program}'; echo ended with $?"))
         .arg("/dev/null")
         .env("RKV_ENDPOINTS", nodes[0].to_string())
         .env("XDG_STATE_HOME", home.path())
-        // Whole lines, however early they are typed.
+        // Turns off line editing, which could discard input that arrives early.
         .env("TERM", "dumb")
         // Colours would depend on the environment: clap also writes them where `CI` is set.
         .env("NO_COLOR", "1")
@@ -174,7 +175,7 @@ async fn alone_on_a_terminal_it_is_a_shell() {
         text.contains("unrecognized subcommand 'nonsense'"),
         "{text}"
     );
-    // Without a terminal it is a mistake.
+    // Without a terminal, a missing command is a usage error.
     said(&nodes, &[], 2).await;
 }
 
@@ -218,7 +219,7 @@ async fn a_saved_state_machine_is_taken_anew() {
     said(&nodes, &["status", "--timeout", "1s"], 1).await;
 }
 
-/// Also the text of a panic, which the answer to the command does not have.
+/// The log includes the text of a panic, which the response to the command omits.
 #[tokio::test]
 async fn a_module_has_a_log() {
     let cluster = Cluster::start(1).await;
@@ -246,7 +247,7 @@ async fn a_module_has_a_log() {
     assert_eq!(said(&nodes, &["api", "GET", &after], 0).await, "[]");
 }
 
-/// The shell was ended, and the program that it had started went on without the lock.
+/// Regression: only the shell was terminated, and its child kept running without the lock.
 #[tokio::test]
 async fn all_that_a_program_has_started_ends_with_the_lock() {
     let cluster = Cluster::start(1).await;
@@ -262,7 +263,7 @@ async fn all_that_a_program_has_started_ends_with_the_lock() {
     holding.terminate();
     let exit = holding.exit(TIMEOUT).await;
     assert_eq!((exit.status.code(), &exit.log[..]), (Some(124), "begins\n"));
-    // The lock is free, and `sleep` has let go of the log.
+    // The lock is free, and no `sleep` has the log file open any more.
     said(&nodes, &["lock", "job", "--", "true"], 0).await;
     let log = folder.path().join("log");
     let mut find = Command::new("sh");

@@ -27,7 +27,7 @@ async fn time_left(nodes: &[SocketAddr], key: &str) -> u64 {
     lease["ttl"].as_u64().expect("seconds")
 }
 
-/// A lock that was held during the export stayed taken for ever.
+/// Regression: a lock that was taken during the export never expired after the import.
 #[tokio::test]
 async fn a_key_with_a_lease_keeps_its_time_or_is_skipped() {
     let (old, new) = tokio::join!(Cluster::start(1), Cluster::start(1));
@@ -47,7 +47,7 @@ async fn a_key_with_a_lease_keeps_its_time_or_is_skipped() {
     );
     assert!((3_000..=3_600).contains(&time_left(&new, "job").await));
 
-    // These lines do not have the time.
+    // These lines do not include the remaining time.
     let file = said(&new, &["ls", "-o", "json"], 0).await;
     let (printed, told) = import(&old, &["-o", "json"], &file, 0).await;
     assert_eq!(printed, "{\"keys\":1,\"skipped\":1}\n");

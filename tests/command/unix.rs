@@ -94,7 +94,7 @@ fn ctrl_c_at_a_password_leaves_the_terminal_as_it_was() {
     assert!(!shown.contains("not available"), "{shown}");
 }
 
-/// Its node went on, in a folder that nobody removed.
+/// Regression: the node of `dev` kept running, and its folder was never removed.
 #[tokio::test]
 async fn the_node_of_an_author_ends_with_the_terminal() {
     let folder = TempDir::new().expect("a folder");

@@ -1,4 +1,4 @@
-//! The client knows no more than it can, and names the real cause.
+//! The client reports an unknown outcome as unknown, and its errors name the real cause.
 
 use std::process::Output;
 
@@ -6,7 +6,7 @@ use rkv_tests::{Ca, node_files};
 
 use super::*;
 
-/// Turns users on. Ann may read and write exactly `k`.
+/// Turns authentication on. Ann may read and write only the key `k`.
 async fn add_users(nodes: &[SocketAddr]) {
     for (user, role) in [("root", "root"), ("ann", "app")] {
         if role == "app" {
@@ -55,7 +55,7 @@ async fn a_write_whose_answer_is_lost_stays_unknown_after_its_right_is_gone() {
     let (job, cable) = (Job::new(), Cable::to(&nodes).await);
     cable.mute();
     let mut put = command(cable.addresses(), &["put", "k", "1", "--timeout", "2m"]);
-    // With its line end.
+    // The token still has its line break.
     put.env("RKV_TOKEN", String::from_utf8(token).expect("text"));
     let mut put = Process::spawn(put, &job.file("put")).expect("it starts");
     until("the write is applied", TIMEOUT, async || {
@@ -123,7 +123,7 @@ async fn a_certificate_that_is_refused_is_named_and_the_next_node_is_tried() {
     };
     let (put, unrepeatable) = (["put", "k", "1"], ["api", "PUT", "/keys/k", "-b", "1"]);
     for write in [&put[..], &unrepeatable] {
-        // First the client does not accept the foreign node, and then that node not the client.
+        // First the client rejects the foreign node's certificate, and then that node rejects the client's.
         for trusted in ["ca.crt", "both.crt"] {
             let nodes = format!("{foreign},{ours}");
             let done = rkv(&nodes, trusted, ca.certify("root", 1), write).await;
@@ -132,7 +132,7 @@ async fn a_certificate_that_is_refused_is_named_and_the_next_node_is_tried() {
         let expired = rkv(&ours, "ca.crt", ca.certify_expired("root"), write).await;
         assert_fails(&expired, 1, "user.crt has expired");
     }
-    // Not as the user of the certificate.
+    // The request must not run as the certificate's user.
     let words = ["--user", "ann:wrong", "put", "k", "2"];
     let wrong = rkv(&ours, "ca.crt", ca.certify("root", 1), &words).await;
     assert_fails(&wrong, 1, "login as \"ann\" failed");

@@ -7,11 +7,11 @@ use super::*;
 
 const CONTENDERS: usize = 5;
 
-/// The leader is killed with each so many faults.
+/// The leader is killed once in this many faults.
 const FAULTS_PER_LEADER: usize = 3;
 
-/// Appends its token and the number `$1` of its contender to the file `$0`, and so does an orphan of it. Both ignore
-/// SIGTERM, and go on for much longer than a TTL.
+/// A script that keeps appending its fencing token and its contender number `$1` to the file `$0`, as does an orphan
+/// that it starts. Both ignore SIGTERM, and run much longer than a TTL.
 const PROGRAM: &str = r#"trap '' TERM
     work='for i in $(seq 200); do echo $RKV_FENCING_TOKEN $1 >> "$0" || exit; sleep 0.05; done'
     (setsid sh -c "$work" "$0" "$1" &); eval "$work""#;
@@ -85,7 +85,7 @@ fn owners(job: &Job) -> Vec<(u64, usize)> {
     owners
 }
 
-/// Waits for an owner after this token, and starts those again that have ended.
+/// Waits for an owner with a higher token than this one, and restarts the contenders that have exited.
 async fn next_owner(job: &Job, all: &mut [Contender], after: u64) -> (u64, usize) {
     until("the lock has a new owner", TIMEOUT, async || {
         for (number, it) in all.iter_mut().enumerate() {
@@ -107,7 +107,7 @@ async fn five_contenders_never_overlap() {
     let mut random = fastrand::Rng::with_seed(seed);
     let mut signals = deadly_signals();
     random.shuffle(&mut signals);
-    // Every other fault is a signal. Even the shortest run has a cut, SIGKILL and a stop.
+    // Every other fault is a signal. Even the shortest run includes a network partition, SIGKILL and SIGSTOP.
     let others = [Fault::CutOff, Fault::Stopped, Fault::CutOff]
         .into_iter()
         .cycle();
@@ -149,7 +149,7 @@ async fn five_contenders_never_overlap() {
         if let Fault::Signal(signal) = fault {
             end_by(signal, &mut all[owner].rkv).await;
         }
-        // Another one is hit while it waits, or just as it takes the lock.
+        // Also hit another contender, while it waits or just as it takes the lock.
         let other = (owner + random.usize(1..CONTENDERS)) % CONTENDERS;
         end_by(signals[random.usize(..signals.len())], &mut all[other].rkv).await;
 

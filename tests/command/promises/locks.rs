@@ -10,7 +10,7 @@ use super::*;
 
 const BRIEF: [&str; 3] = ["lock", "--ttl", "3s"];
 
-/// A lock that no test waits out.
+/// A lock whose TTL is longer than any test.
 const LASTING: [&str; 3] = ["lock", "--ttl", "1h"];
 
 #[tokio::test]
@@ -33,7 +33,7 @@ async fn a_program_has_time_to_clean_up() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let (job, cable) = (Job::new(), Cable::to(&nodes).await);
-    // Longer than the time that it would have without the flag.
+    // Longer than the default grace period.
     let script =
         r#"trap 'sleep 1.6; echo clean; exit' TERM; echo $PPID $$ > "$0"; sleep 100 & wait"#;
     let words = ["lock", "--ttl", "6s", "--grace", "3s"];
@@ -72,7 +72,7 @@ async fn no_signal_to_rkv_leaves_the_program_running() {
         };
         assert_eq!(in_a_shell, Some(expected), "{signal:?}");
     };
-    // The others are like one of these. The contenders get all.
+    // The other signals behave like one of these. `contenders.rs` sends all of them.
     let signals = [
         Signal::HUP,
         Signal::INT,

@@ -17,13 +17,13 @@ use rkv_tests::{Cable, Cluster, Process, assert_exit};
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, setrlimit};
 use tempfile::TempDir;
 
-/// A program that is hard to end: it ignores SIGTERM, and has a child and an orphan in a session of its own. `$0` is a file
-/// for the ids of its parent and of these three.
+/// A program that is hard to terminate: it ignores SIGTERM, and has a child and an orphan in another session. It writes
+/// the process ids of its parent and of these three to the file `$0`.
 const STUBBORN: &str = r#"trap '' TERM; sleep 100 & child=$!
     orphan=$(setsid sleep 100 >/dev/null 2>&1 & echo $!)
     echo $PPID $$ $child $orphan > "$0"; wait"#;
 
-/// Prints the processes in the file `$0` that run, except for the first.
+/// Prints the process ids in the file `$0` that are still running, except the first.
 const SURVIVORS: &str = r#"for id in $(cut -d ' ' -f 2- "$0"); do
     if grep -qs '^State:.[^ZX]' /proc/$id/status; then echo $id; fi; done"#;
 
@@ -105,7 +105,7 @@ impl Job {
         .await
     }
 
-    /// Starts the next owner, which prints what is left of the first one.
+    /// Starts the next owner, which prints the surviving processes of the first owner.
     fn next_owner(&self, nodes: &[SocketAddr]) -> Process {
         let next = self.command(nodes, &["lock"], SURVIVORS);
         Process::spawn(next, &self.file("next")).expect("it starts")

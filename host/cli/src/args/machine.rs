@@ -111,7 +111,11 @@ pub(crate) struct Check {
     #[arg(long)]
     pub(crate) unchecked: bool,
     /// Options for `rkvd fsm check`, such as --entries FILE
-    #[arg(last = true, conflicts_with = "unchecked")]
+    #[arg(
+        value_name = "CHECK_OPTIONS",
+        last = true,
+        conflicts_with = "unchecked"
+    )]
     pub(crate) options: Vec<String>,
 }
 

@@ -46,7 +46,7 @@ pub(crate) enum SharedModule {
         #[arg(default_value = ".")]
         source: PathBuf,
         /// Options for `rkvd fsm check`, such as --entries FILE
-        #[arg(last = true)]
+        #[arg(value_name = "CHECK_OPTIONS", last = true)]
         options: Vec<String>,
     },
     /// Run a module on a temporary node, and reload it whenever a file is saved

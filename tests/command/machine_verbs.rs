@@ -1,0 +1,192 @@
+//! The verbs of `rkv machine` and `rkv module`.
+
+use super::*;
+
+#[tokio::test]
+async fn a_module_is_created_checked_uploaded_and_removed() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let folder = cluster.folder().join("todo").display().to_string();
+    let told = warned(&nodes, &["module", "new", &folder], 0).await;
+    assert!(
+        told.ends_with(&format!("Next: rkv machine ship todo {folder}\n")),
+        "{told}"
+    );
+    let told = warned(&nodes, &["module", "build", &format!("{folder}/src")], 1).await;
+    assert!(told.contains("src/Cargo.toml"), "{told}");
+    let file = component(&cluster, "rkv-faulty");
+    said(
+        &nodes,
+        &["module", "check", &file, "--", "--count", "10"],
+        0,
+    )
+    .await;
+    develops(command(&[], &["module", "dev", &file])).await;
+
+    let id = said(&nodes, &["module", "upload", &file], 0).await;
+    let (id, short) = (id.trim(), &id[..6]);
+    assert!(said(&nodes, &["module", "ls"], 0).await.contains(id));
+    said(&nodes, &["machine", "add", "jobs", short, "--unchecked"], 0).await;
+    let told = warned(&nodes, &["module", "rm", short], 1).await;
+    assert!(told.contains("is active"), "{told}");
+    said(&nodes, &["machine", "rm", "jobs"], 0).await;
+    assert_eq!(said(&nodes, &["module", "rm", short], 0).await, "");
+    assert!(!said(&nodes, &["module", "ls"], 0).await.contains(id));
+    said(&nodes, &["module", "rm", id], 1).await;
+}
+
+#[tokio::test]
+async fn a_machine_is_shipped_called_replaced_and_rolled_back() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let jobs = async |verb: &str, rest: &[&str], code| {
+        let arguments = [&["machine", verb, "jobs"], rest].concat();
+        texts(run(&nodes, &arguments, b"").await, code)
+    };
+    let old = component(&cluster, "rkv-faulty");
+    let new = component(&cluster, "rkv-faulty-next");
+    let (_, told) = jobs("status", &[], 1).await;
+    assert!(told.contains("`rkv machine add jobs MODULE`"), "{told}");
+    let (shipped, _) = jobs("ship", &[&old, "--", "--count", "10"], 0).await;
+    let old_id = shipped.strip_suffix(" is active\n").expect("an id");
+
+    assert_eq!(jobs("call", &["--raw", "add"], 0).await.0, "1");
+    let piped = ["machine", "call", "jobs", "--file", "-"];
+    assert_eq!(texts(run(&nodes, &piped, b"add").await, 0).0, "2");
+    assert_eq!(jobs("query", &["--raw", "get"], 0).await.0, "2");
+    for verb in ["call", "query"] {
+        assert!(jobs(verb, &["get"], 1).await.1.contains("--raw"));
+        jobs(verb, &[], 2).await;
+        jobs(verb, &["get", "--raw", "get"], 2).await;
+    }
+    jobs("call", &["--raw", "panic"], 1).await;
+    assert!(jobs("logs", &[], 0).await.0.contains("panicked at"));
+    let events = command(&nodes, &["machine", "events", "jobs", "emit"]);
+    let emit = async || drop(jobs("call", &["--raw", "emit 1"], 0).await);
+    streams(events, "\temitted\t", emit).await;
+
+    let new_id = said(&nodes, &["module", "upload", &new], 0).await;
+    let new_id = new_id.trim();
+    jobs("dry-run", &[new_id, "--commands", "0"], 0).await;
+    said(&nodes, &["machine", "dry-run", "main", new_id], 4).await;
+    let (_, told) = jobs("activate", &[new_id, "--reset"], 0).await;
+    let way_back = "`rkv machine rollback jobs --previous`";
+    assert!(told.contains(way_back), "{told}");
+    let (status, _) = jobs("status", &[], 0).await;
+    let modules: Vec<Vec<&str>> = status
+        .lines()
+        .map(|line| line.split('\t').take(2).collect())
+        .collect();
+    assert_eq!(
+        modules,
+        [
+            ["active", new_id],
+            ["earlier", old_id],
+            ["previous", old_id]
+        ]
+    );
+    let (_, told) = jobs("rollback", &[], 1).await;
+    assert!(
+        told.contains("last copy") && told.contains(way_back),
+        "{told}"
+    );
+    assert_eq!(jobs("rollback", &["--previous"], 0).await.0, shipped);
+    assert_eq!(jobs("query", &["--raw", "get"], 0).await.0, "2");
+
+    jobs("drop-previous", &[], 0).await;
+    let (status, _) = jobs("status", &["-o", "json"], 0).await;
+    let status: Value = serde_json::from_str(&status).expect("JSON");
+    assert!(status["previous"].is_null(), "{status}");
+    assert_eq!(status["active"]["module"], old_id);
+}
+
+#[tokio::test]
+async fn query_does_not_run_a_command_of_a_service() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let seats = component(&cluster, "rkv-example-seats");
+    said(
+        &nodes,
+        &["machine", "ship", "shop", &seats, "--unchecked"],
+        0,
+    )
+    .await;
+    let hold = |verb| {
+        [
+            "machine",
+            verb,
+            "shop",
+            "hold",
+            r#"{"show":1,"seats":["A1"]}"#,
+        ]
+    };
+    let mine = ["machine", "query", "shop", "mine"];
+    said(&nodes, &hold("query"), 1).await;
+    assert!(!said(&nodes, &mine, 0).await.contains("A1"));
+    said(&nodes, &hold("call"), 0).await;
+    assert!(said(&nodes, &mine, 0).await.contains("A1"));
+}
+
+#[tokio::test]
+async fn add_warns_of_a_finding_that_stops_ship() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let file = component(&cluster, "rkv-faulty");
+    let entries = cluster.folder().join("entries");
+    fs::write(&entries, "break-restore\n").expect("writes");
+    let entries = entries.to_str().expect("a path");
+    let checked = async |verb: &str, name: &str, module: &str, code| {
+        let arguments = [
+            "machine",
+            verb,
+            name,
+            module,
+            "--",
+            "--count",
+            "0",
+            "--entries",
+            entries,
+        ];
+        texts(run(&nodes, &arguments, b"").await, code)
+    };
+    checked("ship", "one", &file, 1).await;
+    let warning = "warning: the module has not passed the check";
+    let (added, told) = checked("add", "one", &file, 0).await;
+    assert!(told.contains(warning), "{told}");
+    let id = added.strip_suffix(" is active\n").expect("an id");
+    let (_, told) = checked("add", "two", id, 0).await;
+    assert!(told.contains(warning), "{told}");
+    for quiet in [&["--unchecked"][..], &["--", "--count", "0"]] {
+        let add = [&["machine", "add", "three", id], quiet].concat();
+        assert!(!warned(&nodes, &add, 0).await.contains("check"));
+    }
+}
+
+#[tokio::test]
+async fn a_refused_machine_leaves_nothing_behind() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let file = component(&cluster, "rkv-faulty");
+    // Only stored machines have a quota.
+    let refused = |verb| {
+        [
+            "machine",
+            verb,
+            "jobs",
+            &file,
+            "--unchecked",
+            "--quota-mb",
+            "9",
+        ]
+    };
+    let modules = said(&nodes, &["module", "ls"], 0).await;
+    for verb in ["add", "ship"] {
+        said(&nodes, &refused(verb), 1).await;
+        assert_eq!(said(&nodes, &["module", "ls"], 0).await, modules);
+        assert!(!said(&nodes, &["machine", "ls"], 0).await.contains("jobs"));
+    }
+    // A module that was uploaded earlier stays.
+    let id = said(&nodes, &["module", "upload", &file], 0).await;
+    said(&nodes, &refused("add"), 1).await;
+    assert!(said(&nodes, &["module", "ls"], 0).await.contains(id.trim()));
+}
