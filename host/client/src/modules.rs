@@ -1,28 +1,29 @@
-//! The state machine: commands, queries, and modules that could take its place.
+//! Uploading and removing modules, dry runs, and the messages that modules log.
 
 use bytes::Bytes;
-use http::Method;
-use serde::de::DeserializeOwned;
+use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::call::Repeat;
-use crate::keys::{encoded, to_json};
+use crate::commands::parse;
+use crate::keys::encoded;
+use crate::remedy::Remedy;
 use crate::tables::Outlook;
 use crate::transport::Call;
 use crate::{Client, Error};
 
-/// What a module says of itself.
+/// A module's description of itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Description {
-    /// Its name. All versions have the same.
+    /// The module's name, which is the same in all its versions.
     pub name: String,
     /// Its version.
     pub version: String,
-    /// The format of its state.
+    /// The schema version of the state that the module writes.
     pub schema: u32,
-    /// The formats that it reads.
+    /// The schema versions that the module can read.
     pub reads_schemas: Vec<u32>,
 }
 
@@ -31,7 +32,7 @@ pub struct Description {
 pub struct Module {
     /// Its sha256.
     pub module: String,
-    /// Bytes.
+    /// The size in bytes.
     pub size: u64,
     /// `None` while the node compiles it.
     pub description: Option<Description>,
@@ -42,25 +43,25 @@ pub struct Module {
 pub struct DryRun {
     /// Whether the module can take over the state.
     pub accepted: bool,
-    /// Why not.
+    /// Why the module cannot take over the state.
     pub reason: Option<String>,
     /// Bytes of the present state.
     pub state_bytes: u64,
     /// How long it took, in ms.
     pub elapsed_ms: u64,
-    /// What the module makes of commands that the active one has carried out. Older nodes do not try that.
+    /// The result of replaying recent commands. Older nodes do not replay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay: Option<Replay>,
 }
 
-/// A dry run, and what it shows about the state. Older nodes do not look at that, and find nothing.
+/// A dry run with its findings about the state. Older nodes report no such findings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Trial {
-    /// Whether the module takes over the state, and how it answers.
+    /// The basic result.
     #[serde(flatten)]
     pub dry_run: DryRun,
-    /// The module writes other bytes than it has just read, although the schema is the same.
+    /// The module writes a different state than it has just read, although the schema version is the same.
     #[serde(default)]
     pub state_changed: bool,
     /// The same commands leave the two modules with different states, although the schema is the same.
@@ -69,9 +70,12 @@ pub struct Trial {
     /// Commands that the module has refused have changed its state.
     #[serde(default)]
     pub refusals_change_state: bool,
-    /// What the activation does to the tables of a module that has some.
+    /// How the activation would change the tables of a service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tables: Option<Outlook>,
+    /// What would help, if the module cannot take over the state.
+    #[serde(default, skip_serializing)]
+    pub remedy: Option<Remedy>,
 }
 
 impl Trial {
@@ -85,16 +89,16 @@ impl Trial {
     }
 }
 
-/// The last commands of the log, carried out by the active module and by the new one.
+/// The comparison of the active and the new module on the most recent commands of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replay {
-    /// Where they begin in the log.
+    /// The log index at which the replay begins.
     pub from: u64,
-    /// Where they end in the log.
+    /// The log index at which the replay ends.
     pub to: u64,
-    /// How many there were.
+    /// The number of replayed commands.
     pub commands: u64,
-    /// How often the new module has done something else.
+    /// The number of differences between the two modules.
     pub differences: u64,
     /// The first differences.
     pub first: Vec<Difference>,
@@ -102,7 +106,7 @@ pub struct Replay {
     pub old_ms: u64,
     /// How long the new one took, in ms.
     pub new_ms: u64,
-    /// Why there are fewer commands than wanted, if the node says so.
+    /// Why fewer commands were replayed than requested, if the node reports that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -114,36 +118,37 @@ pub struct Difference {
     pub index: u64,
     /// What differs, such as `answer`.
     pub what: String,
-    /// That of the active module.
+    /// The result of the active module.
     pub old: String,
-    /// That of the new one.
+    /// The result of the new module.
     pub new: String,
 }
 
 /// A message that a module has logged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
-    /// Larger than that of each earlier message of the node.
+    /// Increases with each message on the node.
     pub id: u64,
-    /// When, in ms since 1970.
+    /// The time, in ms since the Unix epoch.
     pub time_ms: u64,
     /// `error`, `warn`, `info`, `debug` or `trace`.
     pub level: String,
     /// The module.
     pub module: String,
-    /// What it says.
+    /// The text of the message.
     pub text: String,
 }
 
 /// The state that a module starts with.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Start {
-    /// The present one.
+    /// The current state.
     #[default]
     State,
-    /// An empty one. The present one is kept for a rollback.
+    /// An empty state. The current state becomes the rollback state.
     Empty,
-    /// The last snapshot and the commands since: for a broken module, which is not asked.
+    /// The state rebuilt from the last snapshot and the commands after it. The active module is not called, so it may
+    /// be broken.
     Snapshot,
 }
 
@@ -159,50 +164,45 @@ pub struct Switched {
 }
 
 impl Client {
-    /// Sends a command in the module's own encoding. It takes effect once.
-    ///
-    /// # Errors
-    /// See [`Error`]. A refusal of the module has its code in [`Problem::failure`](crate::Problem::failure).
-    pub async fn apply_bytes(&self, command: impl Into<Bytes>) -> Result<Bytes, Error> {
-        let call = Call::post(self.route("apply"), command).once();
-        let call = call.header("prefer", "forward");
-        Ok(self.call(call, Repeat::Safe).await?.body)
-    }
-
-    /// Sends a command as JSON.
-    ///
-    /// # Errors
-    /// As [`apply_bytes`](Self::apply_bytes).
-    pub async fn apply<R: DeserializeOwned>(&self, command: &impl Serialize) -> Result<R, Error> {
-        let reply = self.apply_bytes(to_json(command)).await?;
-        parse(&reply)
-    }
-
-    /// Sends a query in the module's own encoding.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn query_bytes(&self, query: impl Into<Bytes>) -> Result<Bytes, Error> {
-        let call = Call::post(self.route("query"), query);
-        Ok(self.call(call, Repeat::Read).await?.body)
-    }
-
-    /// Sends a query as JSON.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn query<A: DeserializeOwned>(&self, query: &impl Serialize) -> Result<A, Error> {
-        let answer = self.query_bytes(to_json(query)).await?;
-        parse(&answer)
-    }
-
-    /// Gives a module to all nodes. They compile it before it can be activated.
+    /// Uploads a module to all nodes. They compile it before it can be activated.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn upload(&self, module: impl Into<Bytes>) -> Result<Module, Error> {
+        Ok(self.upload_if_missing(module).await?.0)
+    }
+
+    /// Like [`upload`](Self::upload), but also returns `true` if this call added the module. The result is `false` if the
+    /// cluster had the module already, which includes a retry after a lost response.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn upload_if_missing(
+        &self,
+        module: impl Into<Bytes>,
+    ) -> Result<(Module, bool), Error> {
         let call = Call::post("/fsm/modules", module).slow(self.timeout);
-        self.call(call, Repeat::Safe).await?.json()
+        let answer = self.call(call, Repeat::Safe).await?;
+        Ok((answer.json()?, answer.status == StatusCode::CREATED))
+    }
+
+    /// Downloads the component of an uploaded module.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn download(&self, module: &str) -> Result<Bytes, Error> {
+        let call = Call::get(format!("/fsm/modules/{}", encoded(module)));
+        let call = call.header("accept", "application/wasm");
+        Ok(self.call(call, Repeat::Read).await?.body)
+    }
+
+    /// Removes a module from all nodes.
+    ///
+    /// # Errors
+    /// See [`Error`]. The cluster refuses while the module is active in a machine, or a rollback needs it.
+    pub async fn remove_module(&self, module: &str) -> Result<(), Error> {
+        let call = Call::new(Method::DELETE, format!("/fsm/modules/{}", encoded(module)));
+        self.call(call, Repeat::Unsafe).await.map(drop)
     }
 
     /// The modules of the cluster.
@@ -213,8 +213,8 @@ impl Client {
         self.get_json("/fsm/modules").await
     }
 
-    /// The newest messages of the module on one node, from the one after `after`, or all with 0. Each node has its own: it
-    /// runs each command, and the queries that it was asked.
+    /// The module's recent log messages on one node, with ids greater than `after`. Pass 0 for all. Each node has its
+    /// own messages, from every command and from the queries that it served.
     ///
     /// # Errors
     /// See [`Error`].
@@ -240,7 +240,7 @@ impl Client {
         Ok(self.trial(module, None).await?.dry_run)
     }
 
-    /// As [`dry_run`](Self::dry_run), with so many of the last commands in [`DryRun::replay`].
+    /// Like [`dry_run`](Self::dry_run), but replays this many recent commands for [`DryRun::replay`].
     ///
     /// # Errors
     /// See [`Error`]. Older nodes refuse it.
@@ -248,7 +248,7 @@ impl Client {
         Ok(self.trial(module, Some(commands)).await?.dry_run)
     }
 
-    /// A dry run with all that it finds. Without a number of `commands`, the node decides.
+    /// A dry run with all findings. If `commands` is `None`, the node chooses how many commands to replay.
     ///
     /// # Errors
     /// See [`Error`]. Older nodes refuse a number.
@@ -266,13 +266,7 @@ impl Client {
             state_differs: all["replay"]["state_differs"] == true,
             refusals_change_state: all["replay"]["refusals_change_state"] == true,
             tables: Outlook::deserialize(&all["tables"]).ok(),
+            remedy: Remedy::deserialize(&all["remedy"]).ok(),
         })
     }
-}
-
-pub(crate) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, Error> {
-    serde_json::from_slice(json).map_err(|error| Error::Answer {
-        node: "the state machine".to_owned(),
-        reason: error.to_string(),
-    })
 }

@@ -1,0 +1,98 @@
+//! `rkv machine`: everything that is done to a running state machine.
+
+mod add;
+mod advice;
+mod calls;
+mod describe;
+pub(crate) mod dry_run;
+mod inspect;
+pub(crate) mod ship;
+pub(crate) mod streams;
+pub(crate) mod switch;
+mod tables;
+
+use rkv_client::Client;
+
+use crate::Outcome;
+use crate::args::{Machine, Named};
+use crate::output::{Output, ask_on_terminal, shown, while_read};
+use crate::syntax::Syntax;
+use crate::uploads::full_id;
+use advice::Advice;
+use switch::Target;
+
+pub(crate) async fn run(
+    client: &Client,
+    output: Output,
+    command: Machine,
+) -> anyhow::Result<Outcome> {
+    let client_of = |name: &str| match output.syntax {
+        Syntax::Current => Advice::new(output.syntax, name).attach(&client.machine(name)),
+        // Outside of activations, `rkv fsm` prints the node's message as it is.
+        Syntax::Fsm => client.machine(name),
+    };
+    match command {
+        Machine::Ls => inspect::list(client, output).await?,
+        Machine::Status(it) => inspect::status(&client_of(&it.name), output, &it.name).await?,
+        Machine::Add(Named { name, args }) => add::run(client, output, &name, &args).await?,
+        Machine::Ship(Named { name, args }) => {
+            let component = ship::checked_component(&args)?;
+            ship::deploy(client, output, &name, &component, &args).await?;
+        }
+        Machine::DryRun(Named { name, args }) => {
+            let module = full_id(client, &args.module).await?;
+            let tried = client_of(&name).trial(&module, args.commands).await?;
+            output.print(&tried, dry_run::summary)?;
+            if !tried.dry_run.accepted {
+                return Ok(Outcome::NotMet);
+            }
+        }
+        Machine::Activate(Named { name, args }) => {
+            let module = full_id(client, &args.module).await?;
+            let target = Target::find(client, output, &name).await?;
+            target.confirm(&args.how)?;
+            target.activate(&module, &args.how).await?;
+        }
+        Machine::Rollback(Named { name, args }) => {
+            let target = Target::find(client, output, &name).await?;
+            target.roll_back(&args).await?;
+        }
+        Machine::DropPrevious(Named { name, args }) => {
+            let question = format!(
+                "Delete the rollback state of {}? Only a backup brings it back.",
+                shown(name.as_bytes())
+            );
+            ask_on_terminal(&question, args.yes)?;
+            client_of(&name).drop_previous().await?;
+        }
+        Machine::Call(Named { name, args }) => calls::call(&client_of(&name), output, args).await?,
+        Machine::Query(Named { name, args }) => {
+            calls::query(&client_of(&name), output, args).await?
+        }
+        Machine::Describe(it) => describe::run(&client_of(&it.name), output).await?,
+        Machine::Rows(Named { name, args }) => {
+            tables::print_rows(&client_of(&name), &args.table, &args.prefix, args.limit).await?;
+        }
+        Machine::State(Named { name, args }) => {
+            let prefix = args.prefix.as_encoded_bytes();
+            inspect::print_pairs(&client_of(&name), output, &name, prefix, args.limit).await?;
+        }
+        Machine::Events(Named { name, args }) => {
+            let (client, after) = (client_of(&name), args.after.as_deref());
+            while_read(streams::events(&client, output, &args.prefix, after)).await?;
+        }
+        Machine::Logs(Named { name, args }) => {
+            let client = client_of(&name);
+            while_read(streams::logs(&client, output, args.node, args.follow)).await?;
+        }
+        Machine::Rm(Named { name, args }) => {
+            let question = format!(
+                "Delete the state machine {} and its state? Only a backup brings it back.",
+                shown(name.as_bytes())
+            );
+            ask_on_terminal(&question, args.yes)?;
+            client_of(&name).remove_machine(&name).await?;
+        }
+    }
+    Ok(Outcome::Done)
+}

@@ -1,0 +1,180 @@
+//! Activations and rollbacks, with the confirmations that protect against losing data.
+
+use std::io;
+
+use anyhow::{anyhow, bail};
+use rkv_client::machine::Start;
+use rkv_client::machines::MAIN;
+use rkv_client::switch::{Activated, Options, Overview};
+use rkv_client::{Client, Error};
+
+use super::advice::{Advice, with_flags};
+use crate::args::{LimitFlags, Replace, Rollback};
+use crate::output::{Output, ask_on_terminal, shown};
+
+/// A machine whose module is about to be replaced.
+pub(crate) struct Target {
+    pub(super) client: Client,
+    output: Output,
+    /// Escaped for the terminal.
+    name: String,
+    /// The modules and the rollback state before the change.
+    pub(crate) seen: Overview,
+}
+
+impl Target {
+    pub(crate) async fn find(client: &Client, output: Output, name: &str) -> Result<Self, Error> {
+        let client = Advice::for_activation(output.syntax, name).attach(&client.machine(name));
+        Ok(Self {
+            seen: client.overview().await?,
+            name: shown(name.as_bytes()),
+            client,
+            output,
+        })
+    }
+
+    /// The command that returns this machine to its rollback state.
+    pub(super) fn way_back(&self) -> String {
+        self.output.syntax.restore_rollback_state(&self.name)
+    }
+
+    /// A machine has only one rollback state, so each activation drops the existing one. Fails if the rollback state has
+    /// data that the current state lacks.
+    fn protect_last_copy(&self, yes: bool) -> anyhow::Result<()> {
+        let Some(kept) = &self.seen.previous else {
+            return Ok(());
+        };
+        let owner = self.seen.history.last().map(|it| &it.description.name);
+        let active = self.seen.active.as_ref().map(|it| &it.description.name);
+        // The size is 0 if the rollback state shares the map of a stored machine.
+        let size = (kept.bytes > 0).then(|| format!(" ({} bytes)", kept.bytes));
+        let state = format!(
+            "the state that {} had with the module {}{}",
+            self.name,
+            shown(owner.unwrap_or(&kept.module).as_bytes()),
+            size.unwrap_or_default()
+        );
+        let way_back = self.way_back();
+        match kept.last_copy {
+            Some(true) => bail!(
+                "nothing was changed: this would drop the last copy of {state}. {way_back} brings it back and keeps the \
+                 present state in its place. --force drops it"
+            ),
+            // Older nodes do not report `last_copy`. If the module's name has changed, assume that the state was reset.
+            None if owner != active => {
+                eprintln!("warning: this drops {state}, which {way_back} would bring back");
+                ask_on_terminal("Drop it?", yes)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails unless the user accepts what the activation does to the current state and the rollback state.
+    pub(super) fn confirm(&self, how: &Replace) -> anyhow::Result<()> {
+        if !how.limits.force {
+            self.protect_last_copy(how.yes)?;
+        }
+        if !how.reset {
+            return Ok(());
+        }
+        let question = match self.name.as_str() {
+            MAIN => format!(
+                "Replace the state of main, with all its keys, by an empty one? ({} leaves it alone)",
+                self.output.syntax.another_machine()
+            ),
+            name => format!("Replace the state of {name} by an empty one?"),
+        };
+        ask_on_terminal(&question, how.yes)
+    }
+
+    pub(super) async fn activate(&self, module: &str, how: &Replace) -> anyhow::Result<()> {
+        let options = how.limits.options().start(how.start());
+        let done = self.client.activate_with(module, options).await;
+        report(self.output, &done.map_err(|error| self.explain(error))?)?;
+        if how.start() == Start::Empty {
+            // There is no rollback state if the old module could not write its state.
+            let now = self.client.overview().await;
+            if now.is_ok_and(|now| now.previous.is_some()) {
+                eprintln!(
+                    "until another module is activated, {} brings back what was there before",
+                    self.way_back()
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Activates the store that is bundled with the leader's rkvd, and keeps the current state.
+    pub(crate) async fn take_bundled(&self, limits: &LimitFlags, yes: bool) -> anyhow::Result<()> {
+        if !limits.force {
+            self.protect_last_copy(yes)?;
+        }
+        let module = self
+            .client
+            .upload_bundled()
+            .await
+            .map_err(older_node)?
+            .module;
+        let active = self.seen.active.as_ref();
+        if active.is_some_and(|it| it.module == module) && limits.options() == Options::default() {
+            eprintln!("the bundled store is active already");
+            return Ok(());
+        }
+        let active = active.map(|it| format!("{} {}", it.description.name, it.description.version));
+        let question = format!(
+            "Finish the upgrade, and replace the module {} by the bundled store? Writes wait while the keys move to \
+             the disk. `rkv machine rollback main` returns to the module, but no node can return to an older rkvd.",
+            shown(active.unwrap_or_default().as_bytes())
+        );
+        ask_on_terminal(&question, yes)?;
+        self.client.finish_upgrade().await?;
+        let done = self.client.activate_with(&module, limits.options()).await;
+        Ok(report(
+            self.output,
+            &done.map_err(|error| self.explain(error))?,
+        )?)
+    }
+
+    pub(crate) async fn roll_back(&self, how: &Rollback) -> anyhow::Result<()> {
+        if !how.previous && !how.force {
+            self.protect_last_copy(how.yes)?;
+        }
+        let client = Advice::new(self.output.syntax, &self.name).attach(&self.client);
+        let done = client
+            .roll_back_from(&self.seen, how.previous, how.force)
+            .await;
+        Ok(report(
+            self.output,
+            &done.map_err(|error| self.explain(error))?,
+        )?)
+    }
+
+    fn explain(&self, error: Error) -> anyhow::Error {
+        match error {
+            // Running the command again could undo or repeat the change, so the user has to look first.
+            Error::Unknown { .. } => anyhow::Error::from(error).context(format!(
+                "`rkv machine ls` tells which module {} has",
+                self.name
+            )),
+            error => error.into(),
+        }
+    }
+}
+
+/// Explains a 404 from a node that is too old to have the route.
+pub(crate) fn older_node(error: Error) -> anyhow::Error {
+    match error {
+        Error::Refused { node, problem } if problem.status == 404 => {
+            anyhow!("{node} runs an older version of rkvd: upgrade every node first")
+        }
+        error => error.into(),
+    }
+}
+
+/// Prints which module is active now, and the warnings of the cluster.
+pub(crate) fn report(output: Output, done: &Activated) -> io::Result<()> {
+    for warning in &done.warnings {
+        eprintln!("warning: {}", shown(with_flags(warning).as_bytes()));
+    }
+    output.print(done, |done| format!("{} is active", done.switched.module))
+}
