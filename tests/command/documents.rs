@@ -1,5 +1,7 @@
 //! What the documentation shows, as it is written there.
 
+mod links;
+
 use rkv_tests::SteadyCluster;
 
 use super::*;
@@ -38,8 +40,9 @@ fn shows(page: &str, output: &str) -> bool {
     })
 }
 
+/// The tour continues from the README, so both run in one shell.
 #[tokio::test]
-async fn each_line_of_the_readme_works_in_a_new_shell() {
+async fn each_line_of_the_readme_and_the_tour_works_in_a_new_shell() {
     // Node 1 leads, as after `hack/startup.sh`.
     let steady = SteadyCluster::start().await;
     let nodes = addresses(steady.cluster());
@@ -47,11 +50,12 @@ async fn each_line_of_the_readme_works_in_a_new_shell() {
     let checkout = TempDir::new().expect("a folder");
     let place = |name| checkout.path().join(name);
     fs::create_dir(place("target")).expect("a folder");
-    symlink(rkvd().parent().expect("a folder"), place("target/quick")).expect("a link");
+    symlink(rkvd().parent().expect("a folder"), place("target/debug")).expect("a link");
     let guests = concat!(env!("CARGO_MANIFEST_DIR"), "/../fsm-guest");
     symlink(guests, place("fsm-guest")).expect("a link");
 
     let mut commands = transcript(include_str!("../../README.md"));
+    commands.extend(transcript(include_str!("../../docs/start/tour.md")));
     commands.retain(|(command, _)| !command.starts_with("./hack/"));
     assert!(commands.len() > 15, "{commands:?}");
     let lines: Vec<&str> = commands.iter().map(|(command, _)| *command).collect();
@@ -69,7 +73,7 @@ async fn each_line_of_the_readme_works_in_a_new_shell() {
         let (shown, printed) = (shown.trim(), printed.trim());
         assert!(
             shows(shown, printed),
-            "$ {command}\n{printed}\nthe README has\n{shown}"
+            "$ {command}\n{printed}\nthe page has\n{shown}"
         );
     }
 }
@@ -119,9 +123,9 @@ async fn the_tutorial_goes_from_an_empty_folder_to_a_second_version_and_back() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let folder = TempDir::new().expect("a folder");
-    let page = include_str!("../../docs/first-state-machine.md");
+    let page = include_str!("../../docs/services/tutorial.md");
     let (_, shipping) = page.split_once("## Ship it").expect("a section");
-    run_program(shell(&nodes, "rkv fsm new todo", folder.path())).await;
+    run_program(shell(&nodes, "rkv module new todo", folder.path())).await;
     // The versions of this workspace need no download.
     let lock = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.lock");
     fs::copy(lock, folder.path().join("todo/Cargo.lock")).expect("a copy");

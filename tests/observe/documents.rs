@@ -1,4 +1,4 @@
-//! Compares the metrics in `docs/monitoring.md`, in the alert rules and in the dashboard with
+//! Compares the metrics in `docs/operating/monitoring.md`, in the alert rules and in the dashboard with
 //! `/metrics`.
 
 use std::collections::BTreeSet;
@@ -65,11 +65,14 @@ async fn exported() -> BTreeSet<String> {
 #[tokio::test]
 async fn documents_list_exactly_the_existing_metrics() {
     let exported = exported().await;
-    let documented = names(&read("docs/monitoring.md"));
+    let documented = names(&read("docs/operating/monitoring.md"));
     let missing: Vec<_> = exported.difference(&documented).collect();
-    assert!(missing.is_empty(), "not in docs/monitoring.md: {missing:?}");
+    assert!(
+        missing.is_empty(),
+        "not in docs/operating/monitoring.md: {missing:?}"
+    );
     for path in [
-        "docs/monitoring.md",
+        "docs/operating/monitoring.md",
         "hack/prometheus/rkv.rules.yml",
         "hack/prometheus/rkv.rules.test.yml",
         "hack/grafana/rkv.json",
