@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::catch_up::CatchUp;
-use super::node::RaftNode;
-use super::read_index::ReadError;
+use crate::node::{CatchUp, RaftNode, ReadError};
 use rkv_machine::{FsmError, Provenance, Purpose, Shortage};
 use rkv_storage::SnapshotFile;
 use rkv_types::clock;

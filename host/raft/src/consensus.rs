@@ -4,18 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::absence::follow_absences;
-use super::activation::{ActivateRequest, StartWith, Switched};
 use super::backup::Backups;
-use super::catch_up::CatchUp;
-use super::elections::Elections;
-use super::leadership::LeadershipTransfer;
-use super::machine::{MachineHandle, Shared};
-use super::members::Members;
-use super::modules::{ModuleCallError, carry_out};
-use super::node::{NodeParts, RaftNode};
-use super::read_index::ReadError;
-use super::status::Status;
+use crate::machines::{
+    ActivateRequest, MachineHandle, ModuleCallError, Shared, StartWith, Switched, carry_out,
+};
+use crate::members::{Elections, LeadershipTransfer, Members};
+use crate::node::{CatchUp, NodeParts, RaftNode, ReadError, follow_absences};
+use crate::status::Status;
 use parking_lot::Mutex;
 use rkv_auth::Auth;
 use rkv_types::MachineName;

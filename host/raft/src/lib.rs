@@ -1,97 +1,47 @@
 //! Consensus: proposals, reads, members, elections, and the connections between nodes.
 //!
-//! [`Consensus`] holds one part for each of these, and in [`MachineHandle`] those that each state machine has. Parts use those
-//! below them:
+//! [`Consensus`] assembles these parts for one node. Each line uses only those below it:
 //!
 //! ```text
-//! serve (answers other nodes)
-//! digest_checker  activation  backup
-//! repairs  members  elections  modules  reads  ticks  commands
-//! status  leadership  checkpoints
-//! node (openraft, proposals, view of the cluster)
-//! peers (calls to other nodes)
+//! serve/      answers other nodes
+//! consensus   the assembled parts; with backup and module_log
+//! machines/   what each state machine has: commands, reads, modules, activations, checkpoints, repairs
+//! status/     status, health and metrics
+//! members/    adding and removing members, elections, leadership, certificates
+//! node/       openraft's handle, proposals, read indexes, checks of the disk and the data directory
+//! peers/      calls to other nodes
+//! base/       requests, errors and other plain types
 //! ```
 
-mod absence;
-mod activation;
-mod activation_limits;
 mod backup;
-mod batch;
-mod catch_up;
-mod certificates;
-mod checkpoints;
-mod claims;
-mod client_command;
-mod commands;
+mod base;
 mod consensus;
-mod contacts;
-mod copies;
-mod differences;
-mod digest_checker;
-mod disks;
-mod elections;
-mod health;
-mod hold_back;
-mod leadership;
-mod local;
-mod log_version;
-mod machine;
-mod measures;
+mod machines;
 mod members;
-mod membership_error;
 mod module_log;
-mod modules;
 mod node;
-mod node_status;
 mod peers;
-mod promotion;
-mod propose_error;
-mod proposer;
-mod read_index;
-mod reads;
-mod relay;
-mod removal;
-mod repairs;
-mod replay_base;
 mod serve;
-mod set_back;
-mod start;
 mod status;
-mod steady_clock;
-mod ticks;
-mod view;
-mod voters;
 
-pub use activation::{ActivateRequest, Activations, StartWith, Switched};
 pub use backup::{BackupError, BackupFile, Backups};
-pub use checkpoints::Checkpoints;
-pub use client_command::ClientCommand;
-pub use commands::Commands;
+pub use base::{
+    ClientCommand, ClusterStatus, ClusterView, Leadership, Local, MembershipError, NodeStatus,
+    ProposeError, Role, Security, ServerStatus, Serving, SetBack,
+};
 pub use consensus::Consensus;
-pub use digest_checker::DigestChecker;
-pub use elections::Elections;
-pub use health::Check;
-pub use leadership::LeadershipTransfer;
-pub use local::{Local, Security};
-pub use machine::MachineHandle;
-pub use members::Members;
-pub use membership_error::MembershipError;
+pub use machines::{
+    ActivateRequest, Activations, Checkpoints, Commands, DigestChecker, MachineHandle,
+    ModuleCallError, ModuleInfo, Modules, Reads, StartWith, Switched,
+};
+pub use members::{Elections, LeadershipTransfer, Members, watch_for_removal};
 pub use module_log::LogError;
-pub use modules::{ModuleCallError, ModuleInfo, Modules};
-pub use node::{NodeParts, RaftNode};
-pub use node_status::{ClusterStatus, Leadership, NodeStatus, Role, ServerStatus, Serving};
+pub use node::{NodeParts, RaftNode, ReadError, start};
 pub use peers::Network;
 #[doc(hidden)]
 pub use peers::fuzz;
-pub use propose_error::ProposeError;
-pub use read_index::ReadError;
-pub use reads::Reads;
-pub use removal::watch_for_removal;
 pub use serve::serve;
-pub use set_back::SetBack;
-pub use start::start;
-pub use status::{ServerReport, Status};
-pub use view::ClusterView;
+pub use status::{Check, ServerReport, Status};
 
 pub use rkv_machine::{
     ActiveModule, Cluster, DryRun, EmittedEvent, EventId, EventNews, EventReader, Events,

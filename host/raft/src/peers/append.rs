@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::frame::{Connection, decode_message, invalid_data, send};
 use super::message::{Append, AppendResponse, Envelope};
 use super::witness::Witness;
-use crate::set_back::SetBack;
+use crate::base::SetBack;
 use rkv_net::stream::NetStream;
 use rkv_types::NodeId;
 use rkv_wire::{LogId, TypeConfig};

@@ -17,9 +17,7 @@ use super::frame::{Connection, decode_message, invalid_data, send};
 use super::handshake::Lane;
 use super::message::{ControlRequest, ControlResponse, Envelope};
 use super::witness::Witness;
-use crate::local::Local;
-use crate::node_status::NodeStatus;
-use crate::set_back::SetBack;
+use crate::base::{Local, NodeStatus, SetBack};
 use rkv_net::stream::NetStream;
 
 /// Idle connections that are kept open: one each for heartbeats, reads and an election.

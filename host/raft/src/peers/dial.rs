@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::connect::{ConnectError, connect};
 use super::frame::{Connection, connection};
 use super::handshake::{HandshakeError, Hello, Lane, Support, Welcome, greet};
-use crate::local::Local;
+use crate::base::Local;
 use rkv_net::stream::NetStream;
 use rkv_types::{ClusterId, InstanceId, NodeId, NodeInfo};
 

@@ -19,9 +19,7 @@ use tokio::time::{Instant, timeout_at};
 use super::dial::{DialError, Target, dial};
 use super::frame::{Connection, decode_message, send};
 use super::handshake::Lane;
-use crate::client_command::ClientCommand;
-use crate::local::Local;
-use crate::propose_error::ProposeError;
+use crate::base::{ClientCommand, Local, ProposeError};
 use rkv_net::stream::{NetStream, socket};
 
 /// Commands of one state machine in flight to the leader, each on a connection of its own. Half of the connections that

@@ -10,7 +10,7 @@ use super::message::{
     Append, AppendResponse, ControlRequest, ControlResponse, Envelope, SnapshotOffer, SnapshotPart,
     SnapshotReply,
 };
-use crate::client_command::ClientCommand;
+use crate::base::ClientCommand;
 use rkv_wire::Wire;
 
 /// The number of bytes that arrive together.

@@ -9,8 +9,7 @@ use openraft::raft::{
 };
 
 use super::witness::Durable;
-use crate::node_status::NodeStatus;
-use crate::set_back::SetBack;
+use crate::base::{NodeStatus, SetBack};
 use rkv_machine::Subject;
 use rkv_storage::SnapshotId;
 use rkv_types::{LogIndex, MachineName, NodeId, StateDigest};

@@ -15,6 +15,7 @@ pub mod fuzz;
 pub(crate) mod handshake;
 pub(crate) mod message;
 mod peer;
+mod snapshot_copies;
 pub(crate) mod transfer;
 mod witness;
 

@@ -1,8 +1,8 @@
-//! What this node has seen a peer store. [`crate::set_back`] explains what that is for.
+//! What this node has seen a peer store. [`crate::node::set_back`] explains what that is for.
 
 use parking_lot::Mutex;
 
-use crate::set_back::SetBack;
+use crate::base::SetBack;
 use rkv_types::{LogIndex, NodeId};
 
 /// A lower bound of what a node has on its disk. Neither number decreases during the life of a data directory.

@@ -7,11 +7,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use rkv_types::MachineName;
 
-use crate::client_command::ClientCommand;
+use crate::base::{ClientCommand, ProposeError};
 use crate::consensus::Consensus;
 use crate::peers::forward::ForwardedOutcome;
 use crate::peers::frame::{self, Connection, decode_message};
-use crate::propose_error::ProposeError;
 
 /// Proposes the commands of a connection, one after the other, and answers with their outcomes.
 pub(super) async fn serve_forwards<S>(

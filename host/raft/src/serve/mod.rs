@@ -18,12 +18,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use crate::base::SetBack;
 use crate::consensus::Consensus;
 use crate::peers::dial::tune;
 use crate::peers::frame::{self, Connection, decode_message};
 use crate::peers::handshake::{Hello, Lane, Refusal, Support, Welcome, receive};
 use crate::peers::message::{ControlRequest, ControlResponse, Envelope};
-use crate::set_back::SetBack;
 use admission::{PeerSlot, Peers};
 use appends::serve_appends;
 use forwards::serve_forwards;

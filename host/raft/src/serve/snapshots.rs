@@ -7,8 +7,8 @@ use openraft::raft::SnapshotResponse;
 use openraft::storage::Snapshot;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::base::Receiving;
 use crate::consensus::Consensus;
-use crate::node_status::Receiving;
 use crate::peers::frame::{self, Connection, decode_message};
 use crate::peers::message::{Purpose, SnapshotOffer, SnapshotPart, SnapshotReply};
 use crate::peers::transfer::next_frame;

@@ -3,9 +3,8 @@
 use bytes::Bytes;
 use prost::{Message, Oneof};
 
-use crate::client_command::ClientCommand;
+use crate::base::{ClientCommand, ProposeError};
 use crate::peers::forward::ForwardedOutcome;
-use crate::propose_error::ProposeError;
 use rkv_types::{Failure, NodeInfo, TrapKind};
 use rkv_wire::schema::{FailureMessage, Nothing, Trap};
 use rkv_wire::{Wire, WireError, impl_wire, put, take};

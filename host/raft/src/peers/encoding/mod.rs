@@ -1,6 +1,7 @@
 //! The protobuf forms of the messages between nodes. Numbers and types of fields are for good.
 
-mod control;
+mod control_request;
+mod control_response;
 mod forward;
 mod handshake;
 mod lanes;

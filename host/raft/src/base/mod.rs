@@ -1,0 +1,22 @@
+//! Plain types that all other folders share: requests, errors, and what a node reports about itself.
+
+mod batch;
+mod client_command;
+mod cluster_view;
+mod local;
+mod membership_error;
+mod node_status;
+mod propose_error;
+mod set_back;
+
+pub(crate) use batch::receive_batch;
+pub use client_command::ClientCommand;
+pub use cluster_view::ClusterView;
+pub(crate) use cluster_view::has_quorum;
+pub use local::{Local, Security};
+pub use membership_error::MembershipError;
+pub(crate) use node_status::Receiving;
+pub use node_status::{ClusterStatus, Leadership, NodeStatus, Role, ServerStatus, Serving};
+pub use propose_error::ProposeError;
+pub use set_back::SetBack;
+pub(crate) use set_back::set_back_reason;

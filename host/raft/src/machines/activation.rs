@@ -1,0 +1,365 @@
+//! Replacing the active module of a state machine, and going back. This happens on the leader.
+
+use std::sync::Arc;
+
+use serde::Serialize;
+use tokio::sync::RwLock;
+
+use super::checkpoints::Checkpoints;
+use super::commands::Commands;
+use super::modules::{ModuleCallError, carry_out};
+use crate::base::{NodeStatus, ProposeError};
+use crate::node::RaftNode;
+use crate::status::Status;
+use rkv_machine::{Candidate, FsmHandle};
+use rkv_types::clock;
+use rkv_types::{Failure, Limits, LogIndex, ModuleId, TrapKind};
+use rkv_wire::{Activation, Proposal, StateSource, versions};
+
+/// The state that a module starts with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StartWith {
+    /// The state of the active module.
+    State,
+    /// An empty state.
+    Nothing,
+    /// An empty state, only if the machine has no module.
+    First,
+    /// The state kept from before the last activation.
+    Previous,
+    /// The newest snapshot that all ready voters have, and the commands after it.
+    Snapshot,
+}
+
+/// A request to activate a module.
+#[derive(Debug, Clone)]
+pub struct ActivateRequest {
+    /// The module to activate.
+    pub module: ModuleId,
+    /// The module that must be active before.
+    pub expect: Option<ModuleId>,
+    /// The limits of the module; `None` for those of the active module.
+    pub limits: Option<Limits>,
+    /// Overrides the memory limit.
+    pub memory_bytes: Option<u64>,
+    /// Overrides the fuel limit.
+    pub fuel_per_entry: Option<u64>,
+    /// Overrides the quota of a stored machine.
+    pub quota_bytes: Option<u64>,
+    /// The state that it starts with.
+    pub start: StartWith,
+    /// Allows a higher memory limit than every member can provide, and discards a state that cannot be kept.
+    pub force: bool,
+}
+
+/// The result of an activation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Switched {
+    /// The module that is active now.
+    pub module: ModuleId,
+    /// The entry that activated it; `None` if another has been activated since.
+    pub index: Option<LogIndex>,
+    /// Commands whose effect is missing from its state.
+    pub dropped_commands: u64,
+    /// What may go wrong with these limits.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// Activates modules of one state machine.
+#[derive(Debug, Clone)]
+pub struct Activations {
+    pub(super) node: Arc<RaftNode>,
+    pub(super) fsm: FsmHandle,
+    pub(super) status: Status,
+    pub(super) commands: Commands,
+    pub(super) checkpoints: Checkpoints,
+    /// Locked while a module or an empty machine is removed.
+    pub(super) removals: Arc<RwLock<()>>,
+}
+
+impl Activations {
+    /// Makes a module the state machine, on every node at the same log index.
+    pub async fn activate(
+        &self,
+        mut request: ActivateRequest,
+    ) -> Result<Switched, ModuleCallError> {
+        self.node.expect_leader()?;
+        let module = request.module;
+        let fsm = &self.fsm;
+        if !self.node.cluster().modules.contains_key(&module) {
+            return Err(ModuleCallError::Unknown(module));
+        }
+        self.node.wait_for_machine(fsm).await?;
+        if request.start == StartWith::Snapshot && fsm.view().is_stored() {
+            // A stored machine is not asked for its state anyway.
+            request.start = StartWith::State;
+        }
+        let is_first = request.start == StartWith::First;
+        if is_first && let Some(quarantine) = fsm.quarantine() {
+            // It may have a module that this node does not know of.
+            return Err(ProposeError::Quarantined(quarantine.reason).into());
+        }
+        let needs_state = matches!(request.start, StartWith::State | StartWith::Previous);
+        if needs_state && let Some(quarantine) = fsm.quarantine() {
+            return Err(ModuleCallError::Conflict(format!(
+                "the leader's state is quarantined ({}): activate with from=snapshot, which keeps every \
+                 write, or with state=reset, which starts with an empty state",
+                quarantine.reason
+            )));
+        }
+        let fingerprint = fsm.registry().fingerprint();
+        let voters = self.voters_ready_for(&request, fingerprint).await?;
+        self.expect_no_state_lost(&request, &voters)?;
+        let limits = self.limits_for(&request).await?;
+        if limits.quota_bytes == 0 {
+            self.expect_readable(&request, &limits).await?;
+        }
+        let mut turn = None;
+        let state = match request.start {
+            StartWith::State => StateSource::Migrate,
+            StartWith::Nothing | StartWith::First => StateSource::Reset,
+            StartWith::Previous => StateSource::Previous,
+            StartWith::Snapshot => {
+                let turn = turn.insert(self.checkpoints.snapshot_turn().await);
+                StateSource::Snapshot(self.base(&request, fingerprint, turn).await?)
+            }
+        };
+        let (skip, paused) = match state {
+            StateSource::Snapshot(base) => {
+                // A command between the list and the activation could fail without being listed.
+                let paused = self.commands.pause().await;
+                (self.left_out_after(base).await?, Some(paused))
+            }
+            _ => (Vec::new(), None),
+        };
+        let activation = Activation {
+            module,
+            time_ms: clock::now_ms(),
+            limits,
+            fingerprint,
+            expect: request.expect,
+            state,
+            // A quarantined leader has no state to keep.
+            keep_previous: fsm.quarantine().is_none() && !matches!(state, StateSource::Snapshot(_)),
+            skip,
+            only_first: is_first && self.node.log_version() >= versions::HAS_PARTS,
+        };
+        let can_give_up = matches!(state, StateSource::Reset | StateSource::Previous);
+        let mut is_kept = activation.keep_previous;
+        let activated = if !is_kept {
+            self.activate_without_keeping(activation).await
+        } else {
+            match self.propose(activation.clone()).await {
+                Err(ModuleCallError::Refused { failure, .. }) if request.force && can_give_up => {
+                    tracing::warn!(reason = failure.message, "activating a module by force");
+                    is_kept = false;
+                    self.activate_without_keeping(activation).await
+                }
+                done => done,
+            }
+        };
+        drop((paused, turn));
+        // Without a new snapshot, each start would replay the log after the old one, which may be what cost the
+        // nodes their state. If this fails, the next snapshot is taken as usual.
+        if activated.is_ok()
+            && !is_kept
+            && let Err(error) = self.checkpoints.propose(true).await
+        {
+            tracing::debug!(%error, "no snapshot after the activation");
+        }
+        let dropped_commands = activated.map_err(|error| match error {
+            ModuleCallError::Refused { failure, .. } => {
+                let advice = self.advice(&request, &failure);
+                ModuleCallError::Refused { failure, advice }
+            }
+            error => error,
+        })?;
+        let active = fsm.active().filter(|active| active.module == module);
+        let warnings = [
+            self.status.memory_warning(),
+            self.warning_of_missing(&voters),
+        ];
+        Ok(Switched {
+            module,
+            index: active.map(|active| active.since),
+            dropped_commands,
+            warnings: warnings.into_iter().flatten().collect(),
+        })
+    }
+
+    /// A reset by a leader without a state keeps none for a rollback. That needs force while another node has the state.
+    fn expect_no_state_lost(
+        &self,
+        request: &ActivateRequest,
+        voters: &[NodeStatus],
+    ) -> Result<(), ModuleCallError> {
+        let is_reset = request.start == StartWith::Nothing && !request.force;
+        let Some(quarantine) = self.fsm.quarantine().filter(|_| is_reset) else {
+            return Ok(());
+        };
+        let has_state = |voter: &&NodeStatus| {
+            let fsm = voter.machine(self.fsm.name());
+            fsm.is_some_and(|fsm| fsm.quarantine.is_none() && fsm.module.is_some())
+        };
+        match voters.iter().find(has_state) {
+            None => Ok(()),
+            Some(sound) => Err(ModuleCallError::Conflict(format!(
+                "the leader's state is quarantined ({}), so it cannot be kept for a rollback. Node {} has the \
+                 state: wait for the repair or let that node lead. force=true gives the state up for good",
+                quarantine.reason, sound.id
+            ))),
+        }
+    }
+
+    /// What to do about a refusal. Giving up the state is no answer to a limit.
+    fn advice(&self, request: &ActivateRequest, failure: &Failure) -> &'static str {
+        let is_due_to =
+            |kind: TrapKind| failure.code == 0 && failure.message.contains(&kind.to_string());
+        let view = self.fsm.view();
+        let is_kept = view
+            .previous
+            .as_ref()
+            .is_some_and(|it| it.active.module == request.module);
+        let is_upgrading = self.node.log_version() < versions::HAS_PARTS;
+        match request.start {
+            _ if is_upgrading
+                && (is_due_to(TrapKind::OutOfFuel) || is_due_to(TrapKind::OutOfMemory)) =>
+            {
+                ". After `rkv upgrade finish`, a state gets more fuel and memory to be written and read"
+            }
+            _ if is_due_to(TrapKind::OverQuota) => ". A higher quota_mb= gives it more room",
+            _ if is_due_to(TrapKind::OutOfFuel) => ". A higher fuel= gives it more time",
+            _ if is_due_to(TrapKind::OutOfMemory) => ". A higher memory_mb= gives it more room",
+            // These texts have their own advice.
+            _ if failure.code == 0 && failure.message.contains("from=snapshot") => "",
+            StartWith::State if is_kept => {
+                ". A rollback with state=previous returns to the state that this module had, without the writes since"
+            }
+            StartWith::State => {
+                ". state=reset starts it with an empty state, and keeps the present one for a rollback"
+            }
+            _ => "",
+        }
+    }
+
+    /// Proposes an activation, unless its module was removed since it was found.
+    async fn propose(&self, activation: Activation) -> Result<u64, ModuleCallError> {
+        let _uploaded = self.removals.read().await;
+        if !self.node.cluster().modules.contains_key(&activation.module) {
+            return Err(ModuleCallError::Unknown(activation.module));
+        }
+        let proposal = self.fsm.addressed(Proposal::Activate(activation));
+        carry_out(&self.node, proposal).await
+    }
+
+    /// Fails if the module could not read the snapshots that it would write. A restart of the nodes would need that.
+    async fn expect_readable(
+        &self,
+        request: &ActivateRequest,
+        limits: &Limits,
+    ) -> Result<(), ModuleCallError> {
+        let module = request.module;
+        let candidate = Candidate {
+            module,
+            limits: limits.clone(),
+            log_version: self.node.log_version(),
+        };
+        let tried = match request.start {
+            StartWith::State => self.fsm.dry_run(candidate).await,
+            StartWith::Nothing | StartWith::First => self.fsm.dry_run_empty(candidate).await,
+            // The next snapshot shows it.
+            StartWith::Previous | StartWith::Snapshot => return Ok(()),
+        };
+        match tried {
+            Ok(tried) if tried.cannot_read_itself => {
+                let reason = tried.reason.unwrap_or_default();
+                Err(ModuleCallError::Conflict(reason))
+            }
+            // Whether it accepts the state is decided at the activation, on every node.
+            Ok(_) => Ok(()),
+            Err(error) => {
+                tracing::warn!(%module, %error, "could not try the module before its activation");
+                Ok(())
+            }
+        }
+    }
+
+    /// Activates a module without keeping the previous state, so that nodes without a state can take part.
+    async fn activate_without_keeping(
+        &self,
+        mut activation: Activation,
+    ) -> Result<u64, ModuleCallError> {
+        activation.keep_previous = false;
+        let starts_empty = activation.state == StateSource::Reset;
+        if starts_empty && let Some(expected) = activation.expect.take() {
+            // Checked here: a node without a state may not know which module is active.
+            let active = self.fsm.active().map(|active| active.module);
+            if active != Some(expected) {
+                let found = active.map_or("none".to_owned(), |active| active.to_string());
+                return Err(ModuleCallError::Conflict(format!(
+                    "module {expected} was expected to be active, and it is {found}"
+                )));
+            }
+        }
+        self.propose(activation).await
+    }
+
+    /// Activates the previous module again, with the current state, which it must be able to restore, or with
+    /// the state that it had. With `expect`, a repetition of the request does not undo it.
+    pub async fn roll_back(
+        &self,
+        start: StartWith,
+        expect: Option<ModuleId>,
+        force: bool,
+    ) -> Result<Switched, ModuleCallError> {
+        self.node.expect_leader()?;
+        self.node.wait_for_machine(&self.fsm).await?;
+        let view = self.fsm.view();
+        let active = view.active.as_ref().map(|active| active.module);
+        if let (Some(expected), Some(active)) = (expect, active)
+            && expected != active
+        {
+            return Err(ModuleCallError::Conflict(format!(
+                "module {expected} was expected to be active, but {active} is"
+            )));
+        }
+        let before = view.history.last().cloned().ok_or_else(|| {
+            ModuleCallError::Conflict("no module was active before this one".to_owned())
+        })?;
+        let request = ActivateRequest {
+            module: before.module,
+            expect: active,
+            limits: Some(before.limits),
+            memory_bytes: None,
+            fuel_per_entry: None,
+            quota_bytes: None,
+            start,
+            force,
+        };
+        self.activate(request).await
+    }
+
+    /// Removes the machine unless it has a module. No activation can get between the check and the removal.
+    pub(crate) async fn remove_if_empty(&self) -> Result<(), ProposeError> {
+        // The lock holds back the activations of this leader, and the term those of others.
+        let _removal = self.removals.write().await;
+        let term = self.node.term();
+        // Follows every earlier activation in the log, also one whose client no longer waits.
+        self.checkpoints.propose(false).await?;
+        self.node.wait_for_machine(&self.fsm).await?;
+        let (machine, view) = (self.fsm.name().clone(), self.fsm.view());
+        let present = self
+            .node
+            .cluster()
+            .machines
+            .get(&machine)
+            .map(FsmHandle::since);
+        if view.active.is_some() || view.quarantine().is_some() || present != Some(self.fsm.since())
+        {
+            return Ok(());
+        }
+        let removal = Proposal::RemoveMachine { machine };
+        self.node.propose_in_term(removal, term).await
+    }
+}

@@ -1,0 +1,113 @@
+//! The limits with which the leader activates a module.
+
+use std::iter::once;
+use std::sync::Arc;
+
+use rkv_machine::Space;
+use rkv_types::Limits;
+use rkv_wire::versions;
+
+use super::activation::{ActivateRequest, Activations};
+use super::modules::ModuleCallError;
+use crate::base::NodeStatus;
+
+/// Earlier releases gave a new stored machine this share of the smallest disk.
+const EARLIER_DISK_SHARE: u64 = 4;
+
+/// The quota if no node knows its disk, in bytes.
+const FALLBACK_QUOTA_BYTES: u64 = 8 << 30;
+
+/// What the cache and the unflushed writes of a large map take. With less for a module, a node has memory only for a
+/// map of half of that.
+const MAP_MEMORY_BYTES: u64 = 256 << 20;
+
+impl Activations {
+    /// The limits of the module. Its memory is limited to what every member can provide, unless forced. A machine beside
+    /// the main one begins with an eighth of that, so that some fit into a node.
+    pub(super) async fn limits_for(
+        &self,
+        request: &ActivateRequest,
+    ) -> Result<Limits, ModuleCallError> {
+        let active = self.fsm.active().map(|active| active.limits.clone());
+        let known = request.limits.clone().or(active);
+        let is_beside = known.is_none() && !self.fsm.name().is_main();
+        let mut limits = known.unwrap_or(Limits::DEFAULT);
+        if let Some(fuel) = request.fuel_per_entry {
+            limits.fuel_per_entry = fuel;
+        }
+        let members = self.status.cluster().await.into_iter();
+        let members: Vec<NodeStatus> = members.filter_map(|node| node.stats).collect();
+        limits.quota_bytes = self.quota_for(request, &limits, &members)?;
+        let available = members
+            .iter()
+            .map(|it| (it.fsm.memory_available_bytes, it.id))
+            .min();
+        let (available, smallest) = available.unwrap_or((u64::MAX, self.node.local.id));
+        match request.memory_bytes {
+            Some(wanted) if wanted > available && !request.force => {
+                return Err(ModuleCallError::Conflict(format!(
+                    "node {smallest} can give a module {} MiB of memory, and {} MiB were requested: lower \
+                     memory_mb, give the node more, or use force=true",
+                    available >> 20,
+                    wanted >> 20
+                )));
+            }
+            Some(wanted) => limits.memory_bytes = wanted,
+            None if is_beside => limits.memory_bytes = limits.memory_bytes.min(available / 8),
+            None => limits.memory_bytes = limits.memory_bytes.min(available),
+        }
+        Ok(limits)
+    }
+
+    /// The quota of a stored machine, or 0 for a memory machine. This node must have compiled the module.
+    fn quota_for(
+        &self,
+        request: &ActivateRequest,
+        known: &Limits,
+        members: &[NodeStatus],
+    ) -> Result<u64, ModuleCallError> {
+        let description = self.fsm.registry().description(request.module);
+        let not_ready = || ModuleCallError::NotReady(vec![self.node.local.id]);
+        let refuse = |reason: &str| Err(ModuleCallError::Conflict(reason.to_owned()));
+        // A memory machine has none, so look behind those.
+        let history = Arc::clone(&self.fsm.view().history);
+        let earlier = history.iter().rev().map(|it| &it.limits);
+        let mut quotas = once(known).chain(earlier).map(|it| it.quota_bytes);
+        let last = quotas.find(|bytes| *bytes > 0);
+        match (
+            description.ok_or_else(not_ready)?.stored,
+            request.quota_bytes,
+        ) {
+            (false, None) => Ok(0),
+            (false, Some(_)) => {
+                refuse("quota_mb is for stored machines, and this module keeps its state in memory")
+            }
+            (true, _) if self.node.log_version() < versions::HAS_MAPS => refuse(
+                "a stored machine needs log version 8: update all nodes, and run `rkv upgrade finish`",
+            ),
+            (true, Some(wanted)) => Ok(wanted),
+            (true, None) => {
+                let in_memory = self.fsm.view().usage.memory_bytes;
+                Ok(last.unwrap_or_else(|| default_quota(members, in_memory)))
+            }
+        }
+    }
+}
+
+/// The quota for which the budget of every disk works out. A state that moves there from `in_memory` bytes of a module's
+/// memory gets room to spare, as far as earlier releases gave it: otherwise an upgrade could make a cluster full.
+fn default_quota(members: &[NodeStatus], in_memory: u64) -> u64 {
+    let quota_of = |disk: Space| {
+        let for_state = (2 * in_memory).min(disk.total / EARLIER_DISK_SHARE);
+        disk.default_quota().max(for_state)
+    };
+    let smallest = members
+        .iter()
+        .filter_map(NodeStatus::disk)
+        .map(quota_of)
+        .min();
+    let memories = members.iter().map(|it| it.fsm.memory_available_bytes);
+    let small = memories.filter(|bytes| *bytes < MAP_MEMORY_BYTES);
+    let quotas = small.map(|bytes| bytes / 2);
+    quotas.fold(smallest.unwrap_or(FALLBACK_QUOTA_BYTES), u64::min)
+}

@@ -1,0 +1,83 @@
+//! Checkpoints: log entries at which nodes compare their results, and may take a snapshot of the same state.
+
+use std::sync::Arc;
+
+use tokio::sync::MutexGuard;
+
+use crate::base::ProposeError;
+use crate::node::RaftNode;
+use rkv_machine::FsmHandle;
+use rkv_types::{LogIndex, failpoint};
+use rkv_wire::versions;
+use rkv_wire::{Checkpoint, Proposal};
+
+/// Proposes checkpoints.
+#[derive(Debug, Clone)]
+pub struct Checkpoints {
+    pub(super) node: Arc<RaftNode>,
+    pub(super) fsm: FsmHandle,
+}
+
+/// The sole right on this node to ask for snapshots, which also ends a hold.
+pub(super) struct SnapshotTurn<'a> {
+    checkpoints: &'a Checkpoints,
+    _turn: MutexGuard<'a, ()>,
+}
+
+impl SnapshotTurn<'_> {
+    /// Has every node take a snapshot at the same entry.
+    pub(super) async fn ask(&self) -> Result<(), ProposeError> {
+        self.checkpoints.append(true).await
+    }
+
+    /// Has every node keep the snapshots that it has at the returned entry.
+    pub(super) async fn hold(&self) -> Result<LogIndex, ProposeError> {
+        let node = &self.checkpoints.node;
+        let hold = Proposal::Checkpoint(Checkpoint {
+            hold: true,
+            ..Checkpoint::default()
+        });
+        let (index, _) = node.propose_within(hold, node.request_timeout).await?;
+        Ok(index)
+    }
+}
+
+impl Checkpoints {
+    /// Proposes a checkpoint with the digests of this node, which the others compare with their own. With
+    /// `snapshot`, every node takes a snapshot at the entry.
+    pub async fn propose(&self, snapshot: bool) -> Result<(), ProposeError> {
+        match snapshot {
+            true => self.snapshot_turn().await.ask().await,
+            false => self.append(false).await,
+        }
+    }
+
+    pub(super) async fn snapshot_turn(&self) -> SnapshotTurn<'_> {
+        SnapshotTurn {
+            checkpoints: self,
+            _turn: self.node.snapshot_turn.lock().await,
+        }
+    }
+
+    async fn append(&self, snapshot: bool) -> Result<(), ProposeError> {
+        let is_for_all = snapshot && !self.fsm.name().is_main();
+        let is_correct = self.fsm.quarantine().is_none() && !is_for_all;
+        let checkpoint = Checkpoint {
+            outcomes: self.fsm.view().newest_checkpoint().filter(|_| is_correct),
+            state: self.fsm.view().newest_snapshot().filter(|_| is_correct),
+            snapshot,
+            hold: false,
+        };
+        let proposal = Proposal::Checkpoint(checkpoint);
+        // A snapshot is of all state machines.
+        let proposal = match is_for_all {
+            true => proposal,
+            false => self.fsm.addressed(proposal),
+        };
+        self.node.propose(proposal).await?;
+        if failpoint::is_armed("next-entry") {
+            self.node.propose(versions::next_entry()).await?;
+        }
+        Ok(())
+    }
+}

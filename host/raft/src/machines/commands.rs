@@ -1,0 +1,289 @@
+//! Commands of clients for a state machine.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
+
+use super::steady_clock::{self, SteadyClock};
+use super::trap_throttle::HoldBack;
+use crate::base::{ClientCommand, ProposeError};
+use crate::node::RaftNode;
+use crate::peers::{ForwardPool, Forwarder, Target};
+use rkv_machine::{FsmHandle, View};
+use rkv_types::clock::{self, Time};
+use rkv_types::{TrapKind, failpoint};
+use rkv_wire::{Command, Proposal, Reply};
+
+/// With the failpoint `quorum-not-awaited`, a command is acknowledged after this long without a commit.
+const UNSAFE_TIMEOUT: Duration = Duration::from_millis(5);
+
+/// The pause before a command is forwarded again that found no leader.
+const ELECTION_PAUSE: Duration = Duration::from_millis(50);
+
+/// Proposes commands for one state machine.
+#[derive(Debug, Clone)]
+pub struct Commands {
+    pub(super) node: Arc<RaftNode>,
+    pub(super) fsm: FsmHandle,
+    forwarder: Arc<Forwarder>,
+    clock: Arc<SteadyClock>,
+    hold_back: Arc<HoldBack>,
+    /// The last term of this node as the leader in which the cluster's state had caught up.
+    ready_term: Arc<AtomicU64>,
+    /// Shared by the commands that are on their way through the log.
+    gate: Arc<RwLock<()>>,
+}
+
+impl Commands {
+    pub(super) fn new(node: Arc<RaftNode>, fsm: FsmHandle, pool: Arc<ForwardPool>) -> Self {
+        let forwarder = Arc::new(Forwarder::new(Arc::clone(&node.local), pool));
+        Self {
+            node,
+            fsm,
+            forwarder,
+            clock: Arc::new(SteadyClock::new()),
+            hold_back: Arc::new(HoldBack::new()),
+            ready_term: Arc::default(),
+            gate: Arc::default(),
+        }
+    }
+
+    /// The steady time on this leader. `applied_ms` is that of the newest command applied.
+    pub(super) fn steady_ms(&self, applied_ms: u64) -> u64 {
+        let (term, has_quorum) = self.node.leading_term();
+        let start = || self.continued_time();
+        self.clock.read(term, applied_ms, has_quorum, start)
+    }
+
+    /// The steady time from which this node continues as a new leader.
+    fn continued_time(&self) -> Duration {
+        // Checked before the view is taken: otherwise a command that the view lacks could count as applied.
+        let has_applied_log = self.node.has_applied_log(&self.fsm);
+        let view = self.fsm.view();
+        let since = view.last_command_at.filter(|_| has_applied_log);
+        let followed = since.map(|at| at.elapsed().saturating_sub(self.node.leader_contact_age()));
+        steady_clock::continued(view.steady_ms, followed.unwrap_or_default())
+    }
+
+    /// Proposes a command, on this node or on the leader, waits until it is applied there, and returns the module's
+    /// response. Without a leader, waits for the next one.
+    pub async fn propose(&self, mut command: ClientCommand) -> Result<Bytes, ProposeError> {
+        let started = Instant::now();
+        let timeout = command.timeout_within(self.node.request_timeout);
+        command.set_timeout(timeout);
+        command.machine = self.fsm.name().beside_main().map(ToString::to_string);
+        loop {
+            let outcome = self.propose_or_forward(&command).await;
+            let left = timeout.saturating_sub(started.elapsed());
+            command.set_timeout(left);
+            match outcome {
+                // Nothing was proposed, and there may soon be a leader, unless this node was removed.
+                Err(
+                    ProposeError::NotLeader { .. }
+                    | ProposeError::NoLeader
+                    | ProposeError::NoQuorum,
+                ) if left > ELECTION_PAUSE && self.node.removal().is_none() => {
+                    tokio::time::sleep(ELECTION_PAUSE).await;
+                }
+                Err(ProposeError::NotLeader { .. }) => return Err(ProposeError::NoLeader),
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Proposes a command on this node or on the leader, whichever it is.
+    async fn propose_or_forward(&self, command: &ClientCommand) -> Result<Bytes, ProposeError> {
+        match self.propose_here(command).await {
+            Err(ProposeError::NotLeader { id, node }) => {
+                let target = Target::of(id, &node);
+                // Boxed, or every write would have room for this future.
+                let forwarded = Box::pin(self.forwarder.forward(&target, command.clone()));
+                match forwarded.await {
+                    Ok(outcome) => outcome,
+                    Err(reason) => {
+                        tracing::debug!(leader = id, %reason, "a command was not forwarded");
+                        Err(ProposeError::NotLeader { id, node })
+                    }
+                }
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Proposes a command if this node leads.
+    pub(super) async fn propose_here(
+        &self,
+        command: &ClientCommand,
+    ) -> Result<Bytes, ProposeError> {
+        self.node.expect_leader()?;
+        self.expect_current_caller(command).await?;
+        let (proposal, admitted) = match &command.change {
+            Some(change) => (Proposal::Auth(change.clone()), None),
+            None => {
+                if !command.is_small {
+                    // Half of the time is left for the command itself.
+                    let (bytes, timeout) = (command.bytes.len(), command.timeout() / 2);
+                    self.node.wait_for_log_room(bytes, timeout).await?;
+                }
+                let admitted = self.admit(command.timeout()).await?;
+                let entry = Proposal::Command(self.entry(command)?);
+                (self.fsm.addressed(entry), Some(admitted))
+            }
+        };
+        let is_unsafe = failpoint::is_armed("quorum-not-awaited");
+        let timeout = if is_unsafe {
+            UNSAFE_TIMEOUT
+        } else {
+            command.timeout()
+        };
+        let timeout = timeout.min(self.node.request_timeout);
+        let proposed_at = Instant::now();
+        let (index, reply) = match self.node.propose_within(proposal, timeout).await {
+            Err(ProposeError::Unknown(_)) if is_unsafe => return Ok(Bytes::new()),
+            proposed => proposed?,
+        };
+        drop(admitted);
+        if let Some(request_id) = &command.request_id {
+            tracing::debug!(request_id, index, "the command of a request was applied");
+        }
+        if let Reply::Trapped(_) = reply {
+            let took = self.fsm.view().usage.recovery;
+            // The answer is known, and must not become an unknown one.
+            let limit = timeout.saturating_sub(proposed_at.elapsed()) / 2;
+            tokio::time::sleep(self.hold_back.delay(Instant::now(), took, limit)).await;
+        }
+        match reply {
+            // A change of users has no response.
+            Reply::Done => Ok(Bytes::new()),
+            reply => response(reply),
+        }
+    }
+
+    /// Fails in the two cases that the revision of rights in the entry does not cover: the sender did not know yet that
+    /// requests need rights, or that the token has ended.
+    async fn expect_current_caller(&self, command: &ClientCommand) -> Result<(), ProposeError> {
+        let is_unchecked = command.auth_revision == 0;
+        if !is_unchecked && command.token.is_none() {
+            return Ok(());
+        }
+        let term = self.node.term();
+        if self.ready_term.load(Ordering::Relaxed) != term {
+            let known =
+                tokio::time::timeout(command.timeout(), self.node.wait_for_own_term()).await;
+            known.map_err(|_| ProposeError::NoQuorum)?;
+            self.ready_term.store(term, Ordering::Relaxed);
+        }
+        let auth = &self.node.cluster().auth;
+        let has_ended = |digest| !auth.tokens.contains_key(digest);
+        match auth.enabled && (is_unchecked || command.token.as_ref().is_some_and(has_ended)) {
+            true => Err(ProposeError::RightsChanged),
+            false => Ok(()),
+        }
+    }
+
+    /// Waits until the state machine takes commands. The guard is held until the command is applied.
+    async fn admit(&self, timeout: Duration) -> Result<RwLockReadGuard<'_, ()>, ProposeError> {
+        if let Some(admitted) = self.gate.try_read().ok().filter(|_| !self.fsm.is_loading()) {
+            return Ok(admitted);
+        }
+        let admitted = async {
+            self.fsm.wait_loaded().await;
+            self.gate.read().await
+        };
+        // Boxed, or every write would have room for this future.
+        let admitted = Box::pin(tokio::time::timeout(timeout, admitted)).await;
+        admitted.map_err(|_| ProposeError::Loading)
+    }
+
+    /// Waits for the commands that this leader has proposed, and proposes no more until the guard is dropped.
+    pub(super) async fn pause(&self) -> OwnedRwLockWriteGuard<()> {
+        Arc::clone(&self.gate).write_owned().await
+    }
+
+    /// The log entry of a command, unless that cannot succeed.
+    fn entry(&self, command: &ClientCommand) -> Result<Command, ProposeError> {
+        let view = self.fsm.view();
+        if let Some(quarantine) = view.quarantine() {
+            return Err(ProposeError::Quarantined(quarantine.reason.clone()));
+        }
+        if let Some(protocol) = &command.protocol
+            && view.speaks(protocol) == Some(false)
+        {
+            return Err(ProposeError::OtherProtocol(protocol.clone()));
+        }
+        if !command.is_small {
+            self.expect_room(&view, command)?;
+        }
+        let time = self.time(view.steady_ms);
+        let is_id_stored = command.is_id_from_client;
+        Ok(Command {
+            wall_ms: time.wall_ms,
+            bytes: command.bytes.clone(),
+            request_id: command.request_id.clone().filter(|_| is_id_stored),
+            steady_ms: time.steady_ms,
+            idempotency_key: command.idempotency_key.clone(),
+            caller: command.caller.clone(),
+            auth_revision: command.auth_revision,
+        })
+    }
+
+    /// Fails if a command that can grow the state must not.
+    fn expect_room(&self, view: &View, command: &ClientCommand) -> Result<(), ProposeError> {
+        let (used, limit) = (view.room().0, view.soft_limit());
+        let reason = match (view.is_stored(), view.is_full()) {
+            (false, false) => None,
+            (false, true) => return Err(ProposeError::Full { used, limit }),
+            // The store's deletes first grow its history. Other commands may shrink a state, which only applying tells.
+            (true, true) if command.protocol.is_some() => Some(format!(
+                "the store has {used} bytes, more than 90 % of its quota: delete keys and run `rkv compact`, or raise \
+                 the quota by activating the module again with a higher quota_mb (`rkv upgrade store --quota-mb N`)"
+            )),
+            (true, _) => self.node.disk_shortage(),
+        };
+        reason.map(ProposeError::NoRoom).map_or(Ok(()), Err)
+    }
+
+    /// Proposes an empty command.
+    pub(super) async fn tick(&self) -> Result<(), ProposeError> {
+        let _admitted = self.admit(self.node.request_timeout).await?;
+        let time = self.time(self.fsm.view().steady_ms);
+        let tick = Proposal::Command(Command {
+            wall_ms: time.wall_ms,
+            steady_ms: time.steady_ms,
+            ..Command::default()
+        });
+        response(self.node.propose(self.fsm.addressed(tick)).await?).map(drop)
+    }
+
+    fn time(&self, applied_ms: u64) -> Time {
+        Time {
+            wall_ms: clock::now_ms(),
+            steady_ms: self.steady_ms(applied_ms),
+        }
+    }
+}
+
+/// The module's response to a command.
+fn response(reply: Reply) -> Result<Bytes, ProposeError> {
+    match reply {
+        Reply::Response(response) => Ok(response),
+        Reply::Refused(failure) => Err(ProposeError::Refused(failure)),
+        Reply::Trapped(kind @ TrapKind::OverQuota) => Err(ProposeError::NoRoom(format!(
+            "{kind}: delete data (for keys, then run `rkv compact`), or activate the module again with a higher quota_mb"
+        ))),
+        Reply::Trapped(kind) => Err(ProposeError::Trapped(kind)),
+        Reply::NoModule => Err(ProposeError::NoModule),
+        Reply::Rejected(reason) => Err(ProposeError::Rejected(reason)),
+        Reply::Unapplied(reason) => Err(ProposeError::Unknown(reason)),
+        Reply::AlreadyApplied { index } => Err(ProposeError::AlreadyApplied { index }),
+        Reply::KeyReused => Err(ProposeError::KeyReused),
+        Reply::RightsChanged => Err(ProposeError::RightsChanged),
+        Reply::TooManyKeys => Err(ProposeError::TooManyKeys),
+        Reply::Done | Reply::Activated { .. } => {
+            Err(ProposeError::Unknown("the reply was lost".to_owned()))
+        }
+    }
+}

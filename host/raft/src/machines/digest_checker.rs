@@ -1,0 +1,378 @@
+//! Finds and repairs wrong state.
+//!
+//! Nodes compare digests of their results at checkpoints, which the leader proposes. A node that differs from a
+//! majority is quarantined: it answers no client, and takes its state from a node of that majority.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::checkpoints::Checkpoints;
+use super::divergence_count::Differences;
+use super::repairs::Repairs;
+use crate::node::RaftNode;
+use crate::peers::{ControlRequest, ControlResponse};
+use rkv_machine::{Divergence, FsmHandle, Quarantine, Subject};
+use rkv_types::{LogIndex, MachineName, NodeId, StateDigest};
+
+/// How long a peer may take to send a digest.
+const DIGEST_DEADLINE: Duration = Duration::from_secs(1);
+
+/// Checkpoints after the last command: one that covers it, and one with the digest that the leader computed at
+/// the first.
+const CHECKPOINTS_AFTER_A_COMMAND: u8 = 2;
+
+/// The cause if repairs do not last, or if all nodes differ.
+const DIFFERENT_RESULTS: &str = "the active module gives different results on different nodes: check it \
+                                 with `rkvd fsm check`";
+
+/// The result of comparing a digest with those of the other voters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Verdict {
+    /// A majority has the same digest, or without a majority the leader has.
+    Confirmed,
+    /// All nodes that answered have the same digest, but they are no majority.
+    Unopposed,
+    /// A majority, or without one the leader, has another digest: these nodes.
+    Differs(Vec<NodeId>),
+    /// No majority agrees, and this node leads: the others take its state.
+    Leads,
+    /// The nodes that answered differ, and those that did not could decide who is right.
+    Undecided,
+}
+
+/// What the checker remembers between two checks.
+#[derive(Debug, Default)]
+struct Progress {
+    commands: u64,
+    state: Option<LogIndex>,
+    /// Checkpoints that this leader still has to propose.
+    checkpoints_due: u8,
+    /// The activation of a module that writes different snapshots of the same state.
+    not_canonical: Option<LogIndex>,
+    /// The activation under which a differing snapshot was repaired once.
+    repaired_state_of: Option<LogIndex>,
+    differences: Differences,
+    /// In what this node differs from the others, while it is quarantined for that.
+    differs_in: Option<Subject>,
+    /// The last verdicts, of outcomes and of state: each checkpoint repeats them, and only news is logged.
+    logged: [Option<Verdict>; 2],
+}
+
+/// Compares this node's results with those of the other voters, and repairs its state.
+#[derive(Debug, Clone)]
+pub struct DigestChecker {
+    pub(super) node: Arc<RaftNode>,
+    pub(super) fsm: FsmHandle,
+    pub(super) checkpoints: Checkpoints,
+    pub(super) repairs: Repairs,
+}
+
+impl DigestChecker {
+    /// Proposes checkpoints as the leader, compares digests, and repairs this node's state. Returns only when
+    /// the state machine has ended or was removed.
+    pub async fn run(self, interval: Duration) {
+        let mut doubts = self.fsm.divergences();
+        let mut tick = tokio::time::interval(interval);
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut progress = Progress::default();
+        while self.fsm.is_alive() {
+            let doubt = tokio::select! {
+                _ = tick.tick() => None,
+                changed = doubts.changed() => match changed {
+                    Ok(()) => *doubts.borrow_and_update(),
+                    Err(_) => return,
+                },
+            };
+            if let Some(quarantine) = self.fsm.quarantine() {
+                self.end_quarantine(quarantine, &mut progress).await;
+            } else if let Some(doubt) = doubt {
+                self.investigate(doubt, &mut progress).await;
+            } else if self.node.view().is_leader() {
+                self.check_as_leader(&mut progress).await;
+            }
+        }
+    }
+
+    /// Does what can end a quarantine.
+    async fn end_quarantine(&self, quarantine: Quarantine, progress: &mut Progress) {
+        let fsm = &self.fsm;
+        let differs = !fsm.view().is_halted() && progress.differs_in == Some(Subject::Outcomes);
+        if differs && let Some(mark) = fsm.view().newest_checkpoint() {
+            let verdict = self.compare(Subject::Outcomes, mark.index).await;
+            if verdict == Verdict::Confirmed {
+                tracing::info!("this node agrees with the majority again: its quarantine is over");
+                fsm.set_diverged(None);
+                return;
+            }
+        }
+        let Some(blamed) = progress.differences.blamed().filter(|_| differs) else {
+            return self.repairs.recover(&quarantine, &[]).await;
+        };
+        if fsm.active().map(|active| active.since) != Some(blamed) {
+            progress.differences = Differences::default();
+            let quarantine = Quarantine {
+                reason: "its results differed under the previous module; it is taking the state of another \
+                         node"
+                    .to_owned(),
+                repairable: true,
+                crash: None,
+            };
+            fsm.set_diverged(Some(quarantine.clone()));
+            self.repairs.recover(&quarantine, &[]).await;
+        } else if self.node.view().is_leader() && self.repairs.donors().await.is_empty() {
+            tracing::warn!(
+                "no other node has a better state than this leader: its quarantine is over"
+            );
+            fsm.set_diverged(None);
+        } else {
+            self.repairs.recover(&quarantine, &[]).await;
+        }
+    }
+
+    async fn check_as_leader(&self, progress: &mut Progress) {
+        let fsm = &self.fsm;
+        let commands = fsm.view().commands;
+        let state = fsm.view().newest_snapshot().map(|mark| mark.index);
+        if commands != progress.commands {
+            progress.checkpoints_due = CHECKPOINTS_AFTER_A_COMMAND;
+        } else if state != progress.state {
+            progress.checkpoints_due = progress.checkpoints_due.max(1);
+        }
+        (progress.commands, progress.state) = (commands, state);
+        if progress.checkpoints_due == 0 {
+            return;
+        }
+        // Followers check themselves against the leader, so the leader must check itself against them.
+        if let Some(mark) = fsm.view().newest_checkpoint() {
+            let (subject, index) = (Subject::Outcomes, mark.index);
+            self.investigate(Divergence { subject, index }, progress)
+                .await;
+        }
+        if let Some(index) = state {
+            let subject = Subject::State;
+            self.investigate(Divergence { subject, index }, progress)
+                .await;
+        }
+        if fsm.quarantine().is_some() {
+            return;
+        }
+        match self.checkpoints.propose(false).await {
+            Ok(()) => progress.checkpoints_due -= 1,
+            Err(error) => tracing::debug!(%error, "no checkpoint"),
+        }
+    }
+
+    /// Compares a digest with the other voters, and quarantines and repairs this node if it is wrong.
+    async fn investigate(&self, doubt: Divergence, progress: &mut Progress) {
+        let Divergence { subject, index } = doubt;
+        let since = self.fsm.active().map(|active| active.since);
+        if subject == Subject::State && progress.not_canonical == since {
+            return;
+        }
+        let verdict = self.compare(subject, index).await;
+        let logged = &mut progress.logged[usize::from(subject == Subject::State)];
+        let is_news = logged.replace(verdict.clone()).as_ref() != Some(&verdict);
+        match verdict {
+            Verdict::Confirmed | Verdict::Unopposed => {}
+            Verdict::Undecided | Verdict::Leads if !is_news => {}
+            Verdict::Undecided => tracing::error!(
+                ?subject,
+                index,
+                "the nodes differ, and too few answer to tell which of them are right: start the others"
+            ),
+            Verdict::Leads => tracing::error!(
+                ?subject,
+                index,
+                "{DIFFERENT_RESULTS}. No majority agrees, so the others take the state of this leader"
+            ),
+            Verdict::Differs(_)
+                if subject == Subject::State && progress.repaired_state_of == since =>
+            {
+                // A restored state gives other bytes too, so the module is at fault and not this node.
+                tracing::error!(
+                    index,
+                    "the active module writes different snapshots of the same state: check it with `rkvd \
+                     fsm check`"
+                );
+                progress.not_canonical = since;
+            }
+            Verdict::Differs(donors) => {
+                progress.differs_in = Some(subject);
+                let delay = match subject {
+                    Subject::Outcomes => progress.differences.add(since, index, Instant::now()),
+                    Subject::State => {
+                        progress.repaired_state_of = since;
+                        Some(Duration::ZERO)
+                    }
+                };
+                let Some(delay) = delay else {
+                    return self.give_up(&donors, progress);
+                };
+                if subject == Subject::Outcomes && progress.differences.are_repeated() {
+                    // Replaying the log after an older snapshot would cause the same difference.
+                    self.repairs.require_covered(index);
+                }
+                let what = match subject {
+                    Subject::Outcomes => "outcomes",
+                    Subject::State => "snapshot",
+                };
+                let quarantine = Quarantine {
+                    reason: format!(
+                        "its {what} up to log index {index} differ from those of nodes {donors:?}; \
+                         it is taking its state from one of them"
+                    ),
+                    repairable: true,
+                    crash: None,
+                };
+                let machine = self.fsm.name().beside_main().map(MachineName::as_str);
+                tracing::error!(
+                    machine,
+                    reason = quarantine.reason,
+                    "this node is quarantined"
+                );
+                self.fsm.set_diverged(Some(quarantine.clone()));
+                tokio::time::sleep(delay).await;
+                self.repairs.recover(&quarantine, &donors).await;
+            }
+        }
+    }
+
+    /// Keeps this node out of service, because another repair would not last either.
+    fn give_up(&self, donors: &[NodeId], progress: &Progress) {
+        let first = progress.differences.first();
+        let reason = format!(
+            "{DIFFERENT_RESULTS}. This node differs from nodes {donors:?} again after it took their state \
+             several times, for the first time at or before log index {first}. It is out of service until \
+             another module is activated"
+        );
+        let machine = self.fsm.name().beside_main().map(MachineName::as_str);
+        tracing::error!(machine, reason, "this node is quarantined");
+        self.fsm.set_diverged(Some(Quarantine {
+            reason,
+            repairable: false,
+            crash: None,
+        }));
+    }
+
+    async fn compare(&self, subject: Subject, index: LogIndex) -> Verdict {
+        let view = self.node.view();
+        let own = self.node.local.id;
+        let Some(mine) = self.digest(subject, index) else {
+            return Verdict::Unopposed;
+        };
+        let voters = view.voters();
+        let asked = voters.iter().filter(|id| **id != own).map(async |id| {
+            let node = view.membership().get_node(id)?;
+            let control = self.node.network.control(*id, node);
+            let request = ControlRequest::Digest {
+                subject,
+                index,
+                machine: self.fsm.name().beside_main().cloned(),
+            };
+            match control.call(request, DIGEST_DEADLINE).await {
+                Ok(ControlResponse::Digest(digest)) => digest.map(|digest| (*id, digest)),
+                _ => None,
+            }
+        });
+        let answers = futures::future::join_all(asked).await;
+        let leader = view.metrics.current_leader;
+        let answers = answers.into_iter().flatten();
+        judge(mine, answers, voters.len(), leader, own)
+    }
+
+    /// The digest that this node computed; `None` if it does not know.
+    pub(crate) fn digest(&self, subject: Subject, index: LogIndex) -> Option<StateDigest> {
+        let view = self.fsm.view();
+        // A quarantined node with a state answers as well: its digest is needed to find the majority.
+        if view.is_halted() {
+            return None;
+        }
+        match subject {
+            Subject::Outcomes => view.checkpoint_digest(index),
+            Subject::State => view.snapshot_digest(index),
+        }
+    }
+}
+
+/// Compares digests: `others` are those of the voters that answered.
+fn judge(
+    mine: StateDigest,
+    others: impl Iterator<Item = (NodeId, StateDigest)>,
+    voters: usize,
+    leader: Option<NodeId>,
+    own: NodeId,
+) -> Verdict {
+    let mut holders: BTreeMap<StateDigest, Vec<NodeId>> = BTreeMap::new();
+    holders.entry(mine).or_default().push(own);
+    let mut answers = 1;
+    for (id, digest) in others {
+        holders.entry(digest).or_default().push(id);
+        answers += 1;
+    }
+    if let Some(majority) = holders.values().find(|ids| 2 * ids.len() > voters) {
+        return match majority.contains(&own) {
+            true => Verdict::Confirmed,
+            false => Verdict::Differs(majority.clone()),
+        };
+    }
+    if holders.len() == 1 {
+        return Verdict::Unopposed;
+    }
+    if answers < voters {
+        return Verdict::Undecided;
+    }
+    // There is no majority. The leader counts as right, because clients got its answers.
+    let led = |ids: &&Vec<NodeId>| leader.is_some_and(|id| ids.contains(&id));
+    match holders.values().find(led) {
+        _ if leader == Some(own) => Verdict::Leads,
+        Some(ids) if ids.contains(&own) => Verdict::Confirmed,
+        Some(ids) => Verdict::Differs(ids.clone()),
+        None => Verdict::Undecided,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const A: StateDigest = StateDigest([1; 32]);
+    const B: StateDigest = StateDigest([2; 32]);
+    const C: StateDigest = StateDigest([3; 32]);
+
+    fn verdict(others: &[(NodeId, StateDigest)], voters: usize, leader: NodeId) -> Verdict {
+        judge(A, others.iter().copied(), voters, Some(leader), 1)
+    }
+
+    #[test]
+    fn the_majority_is_right_whichever_node_leads() {
+        assert_eq!(verdict(&[(2, A), (3, A)], 3, 1), Verdict::Confirmed);
+        assert_eq!(verdict(&[(2, A), (3, B)], 3, 3), Verdict::Confirmed);
+        for leader in [1, 2, 3] {
+            let differs = Verdict::Differs(vec![2, 3]);
+            assert_eq!(verdict(&[(2, B), (3, B)], 3, leader), differs);
+        }
+    }
+
+    #[test]
+    fn nodes_that_do_not_answer_do_not_count() {
+        assert_eq!(verdict(&[], 3, 2), Verdict::Unopposed);
+        assert_eq!(verdict(&[(2, B)], 3, 2), Verdict::Undecided);
+    }
+
+    #[test]
+    fn without_a_majority_the_leader_is_right() {
+        let differ = [(2, B), (3, C)];
+        assert_eq!(verdict(&differ, 3, 2), Verdict::Differs(vec![2]));
+        assert_eq!(verdict(&differ, 3, 1), Verdict::Leads);
+        let halves = [(2, A), (3, B), (4, B)];
+        assert_eq!(verdict(&halves, 4, 2), Verdict::Confirmed);
+        assert_eq!(verdict(&halves, 4, 3), Verdict::Differs(vec![3, 4]));
+    }
+
+    #[test]
+    fn of_two_the_leader_is_right() {
+        assert_eq!(verdict(&[(2, B)], 2, 2), Verdict::Differs(vec![2]));
+        assert_eq!(verdict(&[(2, B)], 2, 1), Verdict::Leads);
+    }
+}

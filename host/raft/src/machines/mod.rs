@@ -1,0 +1,144 @@
+//! What a node does for one state machine.
+
+mod activation;
+mod activation_limits;
+mod activation_voters;
+mod checkpoints;
+mod commands;
+mod digest_checker;
+mod divergence_count;
+mod modules;
+mod reads;
+mod repairs;
+mod replay_base;
+mod steady_clock;
+mod ticks;
+mod trap_throttle;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::members::LeadershipTransfer;
+use crate::node::{RaftNode, ReadError};
+use crate::peers::ForwardPool;
+use crate::status::Status;
+use rkv_machine::FsmHandle;
+use tokio::sync::{Mutex, RwLock};
+
+pub use activation::{ActivateRequest, Activations, StartWith, Switched};
+pub use checkpoints::Checkpoints;
+pub use commands::Commands;
+pub use digest_checker::DigestChecker;
+pub(crate) use modules::carry_out;
+pub use modules::{ModuleCallError, ModuleInfo, Modules};
+pub use reads::Reads;
+use repairs::Repairs;
+
+/// A state machine, and everything that is needed once for each.
+#[derive(Debug)]
+pub struct MachineHandle {
+    /// The state machine on this node.
+    pub fsm: FsmHandle,
+    /// Proposes commands.
+    pub commands: Commands,
+    /// Answers queries.
+    pub reads: Reads,
+    /// Uploads and removes modules.
+    pub modules: Modules,
+    /// Activates modules.
+    pub activations: Activations,
+    /// Proposes checkpoints.
+    pub checkpoints: Checkpoints,
+    /// Finds wrong state.
+    pub digest_checker: DigestChecker,
+    /// Replaces wrong state.
+    pub(crate) repairs: Repairs,
+    node: Arc<RaftNode>,
+}
+
+/// What all state machines of a node use.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) node: Arc<RaftNode>,
+    pub(crate) status: Status,
+    pub(crate) leadership: LeadershipTransfer,
+    pub(crate) forward_pool: Arc<ForwardPool>,
+    /// How long the receiver of a snapshot may make no progress.
+    pub(crate) snapshot_deadline: Duration,
+    /// Held during an upload, whose pieces must follow each other.
+    pub(crate) uploads: Arc<Mutex<()>>,
+    /// Locked while a module is removed.
+    pub(crate) removals: Arc<RwLock<()>>,
+}
+
+impl MachineHandle {
+    /// The state machine `fsm`, which may be one of several.
+    pub(crate) fn new(shared: &Shared, fsm: FsmHandle) -> Self {
+        let Shared {
+            node,
+            status,
+            leadership,
+            snapshot_deadline,
+            ..
+        } = shared;
+        let commands = Commands::new(node.clone(), fsm.clone(), shared.forward_pool.clone());
+        node.tasks.spawn("ticks", commands.clone().send_ticks());
+        let checkpoints = Checkpoints {
+            node: node.clone(),
+            fsm: fsm.clone(),
+        };
+        let repairs = Repairs {
+            node: node.clone(),
+            fsm: fsm.clone(),
+            status: status.clone(),
+            checkpoints: checkpoints.clone(),
+            leadership: leadership.clone(),
+            snapshot_deadline: *snapshot_deadline,
+            progress: Arc::default(),
+        };
+        let reads = Reads::start(node, fsm.clone());
+        Self {
+            commands: commands.clone(),
+            node: node.clone(),
+            modules: Modules {
+                node: node.clone(),
+                fsm: fsm.clone(),
+                uploads: shared.uploads.clone(),
+                removals: shared.removals.clone(),
+            },
+            reads,
+            activations: Activations {
+                node: node.clone(),
+                fsm: fsm.clone(),
+                status: status.clone(),
+                commands,
+                checkpoints: checkpoints.clone(),
+                removals: shared.removals.clone(),
+            },
+            digest_checker: DigestChecker {
+                node: node.clone(),
+                fsm: fsm.clone(),
+                checkpoints: checkpoints.clone(),
+                repairs: repairs.clone(),
+            },
+            fsm,
+            checkpoints,
+            repairs,
+        }
+    }
+
+    /// Whether its view tells what it has. Right after a start or a join, it does not.
+    pub fn is_loaded(&self) -> bool {
+        self.node.has_joined() && !self.fsm.is_loading()
+    }
+
+    /// Waits until it is loaded, for as long as a request may take.
+    pub async fn wait_loaded(&self) -> Result<(), ReadError> {
+        let loaded = async {
+            self.node.wait_joined().await;
+            self.fsm.wait_loaded().await;
+        };
+        let loaded = tokio::time::timeout(self.node.request_timeout, loaded).await;
+        loaded.map_err(|_| ReadError::Loading)
+    }
+}

@@ -1,0 +1,241 @@
+//! The uploaded modules. Uploads and removals go through the log, so they need the leader.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tokio::sync::RwLock;
+
+use crate::base::ProposeError;
+use crate::node::RaftNode;
+use rkv_machine::{Candidate, DryRun, FsmError, FsmHandle};
+use rkv_types::{Description, Failure, Limits, ModuleId, NodeId};
+use rkv_wire::{MODULE_CHUNK_BYTES, Proposal, Reply};
+
+/// An uploaded module.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ModuleInfo {
+    /// Its sha256.
+    pub module: ModuleId,
+    /// Its size in bytes.
+    pub size: u64,
+    /// Its description of itself; `None` while this node compiles it.
+    pub description: Option<Description>,
+    /// Milliseconds that compiling and checking it took; `None` if this request did not compile it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compile_ms: Option<u64>,
+}
+
+/// Why a request about modules failed. Nothing was changed, unless the outcome is unknown.
+#[derive(Debug, thiserror::Error)]
+pub enum ModuleCallError {
+    /// The bytes are not a state machine.
+    #[error("{0}")]
+    Invalid(String),
+    /// No module has an id that begins like this.
+    #[error("no module was uploaded whose id begins with {0}")]
+    UnknownPrefix(String),
+    /// No such module.
+    #[error("module {0} was not uploaded")]
+    Unknown(ModuleId),
+    /// Too few voters are ready for the module, or one cannot run it.
+    #[error(
+        "nodes {0:?} are not ready for it: they are down, behind, still compiling, or cannot run it (see `rkv status`). Start a \
+         node that is down, and update or stop one that cannot run the module"
+    )]
+    NotReady(Vec<NodeId>),
+    /// The change contradicts the state of the cluster.
+    #[error("{0}")]
+    Conflict(String),
+    /// The new module refused the state of the old one. The old one stays active on every node.
+    #[error("the module refuses the state: {} (code {}){advice}", .failure.message, .failure.code)]
+    Refused {
+        /// What the module or the host has said.
+        failure: Failure,
+        /// What can be done, after a full stop. May be empty.
+        advice: &'static str,
+    },
+    /// This node failed, for example its disk.
+    #[error(transparent)]
+    Node(#[from] FsmError),
+    /// The change could not be proposed, or its outcome is unknown.
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+}
+
+/// Manages the uploaded modules, and tries them on one state machine.
+#[derive(Debug, Clone)]
+pub struct Modules {
+    pub(super) node: Arc<RaftNode>,
+    pub(super) fsm: FsmHandle,
+    /// Held during an upload, whose pieces must follow each other.
+    pub(super) uploads: Arc<tokio::sync::Mutex<()>>,
+    /// Locked while a module is removed.
+    pub(super) removals: Arc<RwLock<()>>,
+}
+
+impl Modules {
+    /// Checks on this node that `bytes` are a state machine.
+    pub async fn check(&self, bytes: Bytes) -> Result<ModuleInfo, ModuleCallError> {
+        let registry = self.fsm.registry().clone();
+        let started = Instant::now();
+        let checked = tokio::task::spawn_blocking(move || registry.check(&bytes)).await;
+        let checked = checked.map_err(|panic| ModuleCallError::Invalid(panic.to_string()))?;
+        let module = checked.map_err(|error| ModuleCallError::Invalid(error.to_string()))?;
+        Ok(ModuleInfo {
+            module: module.id(),
+            size: module.size() as u64,
+            description: Some(module.description().clone()),
+            compile_ms: Some(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX)),
+        })
+    }
+
+    /// Distributes a module to every node. Also returns whether it was new.
+    pub async fn upload(&self, bytes: Bytes) -> Result<(ModuleInfo, bool), ModuleCallError> {
+        self.node.expect_leader()?;
+        let _guard = self.uploads.lock().await;
+        let info = self.check(bytes.clone()).await?;
+        let module = info.module;
+        if self.node.cluster().modules.contains_key(&module) {
+            return Ok((info, false));
+        }
+        // One piece after the other, so that writes and heartbeats are not delayed.
+        let offsets = (0..).step_by(MODULE_CHUNK_BYTES);
+        for (piece, offset) in bytes.chunks(MODULE_CHUNK_BYTES).zip(offsets) {
+            let chunk = Proposal::ModuleChunk {
+                module,
+                offset,
+                bytes: bytes.slice_ref(piece),
+            };
+            carry_out(&self.node, chunk).await?;
+        }
+        let size = info.size;
+        carry_out(&self.node, Proposal::ModuleCommit { module, size }).await?;
+        Ok((info, true))
+    }
+
+    /// Tries a module on a copy of this node's state, and replays up to `commands` of the newest commands with it.
+    pub async fn dry_run(
+        &self,
+        module: ModuleId,
+        commands: u32,
+    ) -> Result<DryRun, ModuleCallError> {
+        self.expect_uploaded(module)?;
+        let active = self.fsm.active();
+        let limits = active.map_or(Limits::DEFAULT, |active| active.limits.clone());
+        let candidate = Candidate {
+            module,
+            limits,
+            log_version: self.node.log_version(),
+        };
+        let mut tried = self.fsm.dry_run(candidate.clone()).await?;
+        if tried.accepted && commands > 0 {
+            tried.replay = self.fsm.replay(candidate, commands).await?;
+        }
+        Ok(tried)
+    }
+
+    /// Removes a module from every node.
+    pub async fn remove(&self, module: ModuleId) -> Result<(), ModuleCallError> {
+        self.node.expect_leader()?;
+        self.expect_uploaded(module)?;
+        let _removal = self.removals.write().await;
+        for machine in self.node.machines.all() {
+            self.node.wait_for_machine(&machine).await?;
+            let (name, view) = (machine.name(), machine.view());
+            if view.needs(module) {
+                return Err(ModuleCallError::Conflict(format!(
+                    "module {module} is active, or needed for a rollback, in the state machine {name}"
+                )));
+            }
+            if view.quarantine().is_some() {
+                return Err(ModuleCallError::Conflict(format!(
+                    "the state machine {name} is quarantined on the leader, which cannot tell whether it needs \
+                     module {module}"
+                )));
+            }
+        }
+        carry_out(&self.node, Proposal::RemoveModule { module }).await?;
+        Ok(())
+    }
+
+    /// Deletes the state that was kept from before the last activation, on every node.
+    pub async fn drop_previous(&self) -> Result<(), ModuleCallError> {
+        self.node.expect_leader()?;
+        let proposal = self.fsm.addressed(Proposal::DropPrevious);
+        carry_out(&self.node, proposal).await?;
+        Ok(())
+    }
+
+    /// The uploaded modules.
+    pub fn list(&self) -> Vec<ModuleInfo> {
+        let registry = self.fsm.registry();
+        let info = |(&module, &size)| ModuleInfo {
+            module,
+            size,
+            description: registry.description(module),
+            compile_ms: None,
+        };
+        self.node.cluster().modules.iter().map(info).collect()
+    }
+
+    /// The uploaded modules whose ids begin with these lowercase digits.
+    pub fn beginning_with(&self, digits: &str) -> Vec<ModuleId> {
+        let cluster = self.node.cluster();
+        let modules = cluster.modules.keys().copied();
+        modules
+            .filter(|it| it.to_string().starts_with(digits))
+            .collect()
+    }
+
+    /// An uploaded module.
+    pub fn find(&self, module: ModuleId) -> Result<ModuleInfo, ModuleCallError> {
+        let mut modules = self.list().into_iter();
+        let found = modules.find(|info| info.module == module);
+        found.ok_or(ModuleCallError::Unknown(module))
+    }
+
+    /// Reads the bytes of a module from this node's disk.
+    pub async fn bytes(&self, module: ModuleId) -> Result<Bytes, ModuleCallError> {
+        // The file of one that was removed stays for a while.
+        self.expect_uploaded(module)?;
+        let registry = self.fsm.registry().clone();
+        let read = tokio::task::spawn_blocking(move || registry.bytes(module)).await;
+        let read = read.map_err(|panic| FsmError::Fault(panic.to_string()))?;
+        let bytes = read.map_err(FsmError::from)?;
+        bytes
+            .map(Bytes::from)
+            .ok_or(ModuleCallError::Unknown(module))
+    }
+
+    fn expect_uploaded(&self, module: ModuleId) -> Result<(), ModuleCallError> {
+        let is_uploaded = self.node.cluster().modules.contains_key(&module);
+        is_uploaded
+            .then_some(())
+            .ok_or(ModuleCallError::Unknown(module))
+    }
+}
+
+/// Proposes an entry about modules. Returns how many commands an activation dropped.
+pub(crate) async fn carry_out(node: &RaftNode, proposal: Proposal) -> Result<u64, ModuleCallError> {
+    match node.propose(proposal).await? {
+        Reply::Refused(failure) => Err(ModuleCallError::Refused {
+            failure,
+            advice: "",
+        }),
+        Reply::Rejected(reason) => Err(ModuleCallError::Conflict(reason)),
+        Reply::Unapplied(reason) => Err(ProposeError::Unknown(reason).into()),
+        Reply::Done => Ok(0),
+        Reply::Activated { dropped } => Ok(dropped),
+        Reply::Response(_)
+        | Reply::Trapped(_)
+        | Reply::NoModule
+        | Reply::AlreadyApplied { .. }
+        | Reply::KeyReused
+        | Reply::TooManyKeys
+        | Reply::RightsChanged => {
+            Err(ProposeError::Unknown("the entry got a reply of another kind".to_owned()).into())
+        }
+    }
+}

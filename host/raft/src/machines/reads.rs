@@ -1,0 +1,177 @@
+//! Queries of a state machine.
+//!
+//! A linearizable query needs a read index, and queries that wait together share one. A query never joins a
+//! request for a read index that began before it: the index could miss a write that was acknowledged in
+//! between.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::{mpsc, oneshot};
+
+use super::ticks::ahead_ms;
+use crate::base::receive_batch;
+use crate::node::{RaftNode, ReadError, ReadIndex};
+use rkv_machine::{FsmHandle, QueryError};
+
+/// Queries that may wait on this node, of each kind. More are refused: they would be answered too late.
+const MAX_WAITING: usize = 16_384;
+
+/// Queries that share a read index.
+const MAX_BATCH: usize = 256;
+
+/// Queries that share a call into the module. Commands wait for the end of a call, and each answer can have a
+/// megabyte.
+const MAX_CALL: usize = 32;
+
+/// A query that waits for its answer.
+#[derive(Debug)]
+struct Query {
+    caller: Option<Arc<str>>,
+    /// `None` to wait only.
+    query: Option<Bytes>,
+    answer: Client,
+}
+
+type Client = oneshot::Sender<Result<Bytes, ReadError>>;
+
+/// Answers queries of one state machine.
+#[derive(Debug, Clone)]
+pub struct Reads {
+    pub(crate) read_index: ReadIndex,
+    linearizable: mpsc::Sender<Query>,
+    stale: mpsc::Sender<Query>,
+}
+
+/// Answers the queries that wait.
+#[derive(Clone)]
+struct Reader {
+    read_index: ReadIndex,
+    fsm: FsmHandle,
+}
+
+/// What a query may miss.
+#[derive(Debug, Clone, Copy)]
+enum Consistency {
+    /// No write that was acknowledged before.
+    Linearizable,
+    /// The writes that this node has not applied yet.
+    Stale,
+}
+
+impl Reads {
+    /// Answers queries until the last clone is dropped, or the tasks of the node end.
+    pub(super) fn start(node: &Arc<RaftNode>, fsm: FsmHandle) -> Self {
+        let (linearizable, waiting) = mpsc::channel(MAX_WAITING);
+        let (stale, waiting_stale) = mpsc::channel(MAX_WAITING);
+        let reader = Reader {
+            read_index: ReadIndex::new(Arc::clone(node)),
+            fsm,
+        };
+        for (name, queue, consistency) in [
+            ("reads", waiting, Consistency::Linearizable),
+            ("stale reads", waiting_stale, Consistency::Stale),
+        ] {
+            node.tasks
+                .spawn(name, reader.clone().serve(queue, consistency));
+        }
+        Self {
+            read_index: reader.read_index,
+            linearizable,
+            stale,
+        }
+    }
+
+    /// Queries a state that contains every write acknowledged before this call. The module learns the `caller`.
+    pub async fn linearizable(
+        &self,
+        caller: Option<Arc<str>>,
+        query: Bytes,
+    ) -> Result<Bytes, ReadError> {
+        answer(&self.linearizable, caller, Some(query)).await
+    }
+
+    /// Queries the state of this node, which may be behind the leader's.
+    pub async fn stale(&self, caller: Option<Arc<str>>, query: Bytes) -> Result<Bytes, ReadError> {
+        answer(&self.stale, caller, Some(query)).await
+    }
+
+    /// Waits until the state of this node contains every write acknowledged before this call.
+    pub async fn catch_up(&self) -> Result<(), ReadError> {
+        answer(&self.linearizable, None, None).await.map(drop)
+    }
+}
+
+impl Reader {
+    async fn serve(self, mut waiting: mpsc::Receiver<Query>, consistency: Consistency) {
+        let mut batch = Vec::with_capacity(MAX_BATCH);
+        while receive_batch(&mut waiting, &mut batch, MAX_BATCH).await {
+            // The clients of closed channels have gone.
+            batch.retain(|query| !query.answer.is_closed());
+            if batch.is_empty() {
+                continue;
+            }
+            let caught_up = match consistency {
+                Consistency::Linearizable => {
+                    let applied = |index| self.fsm.wait_applied(index);
+                    self.read_index.reach(applied).await
+                }
+                Consistency::Stale => Ok(()),
+            };
+            for waiting in batch.extract_if(.., |query| query.query.is_none()) {
+                // The client may have gone.
+                let _ = waiting
+                    .answer
+                    .send(caught_up.clone().map(|()| Bytes::new()));
+            }
+            while let Some(first) = batch.first() {
+                let caller = first.caller.clone();
+                let same = batch.iter().take(MAX_CALL);
+                let same = same.take_while(|query| query.caller == caller).count();
+                let (queries, clients): (Vec<_>, Vec<_>) = batch
+                    .drain(..same)
+                    .map(|query| (query.query.unwrap_or_default(), query.answer))
+                    .unzip();
+                let answers = match &caught_up {
+                    Ok(()) => {
+                        let ahead_ms = ahead_ms(&self.fsm.view());
+                        let answers = self.fsm.query(caller.as_deref(), queries, ahead_ms).await;
+                        answers.map_err(ReadError::from)
+                    }
+                    Err(error) => Err(error.clone()),
+                };
+                reply(clients, answers);
+            }
+        }
+    }
+}
+
+/// Sends each client its answer, or the same error to all. Clients that have gone are ignored.
+fn reply(clients: Vec<Client>, answers: Result<Vec<Result<Bytes, QueryError>>, ReadError>) {
+    match answers {
+        Ok(answers) => {
+            for (client, answer) in clients.into_iter().zip(answers) {
+                let _ = client.send(answer.map_err(ReadError::from));
+            }
+        }
+        Err(error) => {
+            for client in clients {
+                let _ = client.send(Err(error.clone()));
+            }
+        }
+    }
+}
+
+async fn answer(
+    queue: &mpsc::Sender<Query>,
+    caller: Option<Arc<str>>,
+    query: Option<Bytes>,
+) -> Result<Bytes, ReadError> {
+    let (answer, answered) = oneshot::channel();
+    queue.try_send(Query {
+        caller,
+        query,
+        answer,
+    })?;
+    answered.await?
+}

@@ -1,0 +1,151 @@
+//! What the leader decides for an activation with `from=snapshot`: where the replay begins, and what it skips.
+//!
+//! "Voters" are those that are ready for the activation. Another node that lacks the snapshot takes the state of a peer.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use rkv_types::{LogIndex, NodeId};
+use rkv_wire::versions;
+
+use super::activation::{ActivateRequest, Activations};
+use super::activation_voters::{READY_POLL_INTERVAL, READY_TIMEOUT};
+use super::checkpoints::SnapshotTurn;
+use super::modules::ModuleCallError;
+use crate::base::{NodeStatus, ProposeError};
+
+/// Commands that an activation can list. A message has a limited number of fields.
+const MAX_SKIPPED: usize = 200_000;
+
+impl Activations {
+    /// The snapshot to start from: the newest that every voter has. They keep it for as long as `turn` lives. If there is
+    /// none, they are asked to take one, as the module may have failed to write one at the last checkpoint.
+    pub(crate) async fn base(
+        &self,
+        request: &ActivateRequest,
+        fingerprint: [u8; 32],
+        turn: &SnapshotTurn<'_>,
+    ) -> Result<LogIndex, ModuleCallError> {
+        let ask_voters = || self.voters_ready_for(request, fingerprint);
+        let mut voters = ask_voters().await?;
+        if self.common_snapshot(&voters).is_none() {
+            turn.ask().await?;
+        }
+        let deadline = Instant::now() + READY_TIMEOUT;
+        while !self.is_settled(&voters) && Instant::now() < deadline {
+            tokio::time::sleep(READY_POLL_INTERVAL).await;
+            voters = ask_voters().await?;
+        }
+        // A hold ends the snapshots that are being written, and the next request may need them.
+        self.choose(request, &voters).await?;
+
+        let held_at = Some(turn.hold().await?);
+        let deadline = Instant::now() + self.node.request_timeout;
+        loop {
+            let voters = ask_voters().await?.into_iter();
+            let behind = voters.filter(|voter| voter.applied_index < held_at);
+            let behind: Vec<NodeId> = behind.map(|voter| voter.id).collect();
+            if behind.is_empty() {
+                // Asked again: a status is not of one instant.
+                return self.choose(request, &ask_voters().await?).await;
+            }
+            if Instant::now() >= deadline {
+                return Err(ModuleCallError::NotReady(behind));
+            }
+            tokio::time::sleep(READY_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Whether all voters have the leader's newest snapshot. A node that joins gets that one, and would lack an older one.
+    fn is_settled(&self, voters: &[NodeStatus]) -> bool {
+        let (common, own) = (self.common_snapshot(voters), self.fsm.snapshots().pop());
+        let due = *self.node.machines.snapshots_due().borrow();
+        common.is_some() && common == own && due <= self.node.snapshots.indexes().pop()
+    }
+
+    async fn choose(
+        &self,
+        request: &ActivateRequest,
+        voters: &[NodeStatus],
+    ) -> Result<LogIndex, ModuleCallError> {
+        match self.common_snapshot(voters) {
+            Some(common) => Ok(common),
+            None if self.can_replay_all(voters).await => Ok(self.state_begin()),
+            None => self.own_snapshot(request),
+        }
+    }
+
+    /// The newest snapshot that every voter has and that the current state was built from.
+    fn common_snapshot(&self, voters: &[NodeStatus]) -> Option<LogIndex> {
+        let snapshots = |node: &NodeStatus| {
+            let fsm = node.machine(self.fsm.name());
+            fsm.iter()
+                .flat_map(|fsm| fsm.snapshots.iter().copied())
+                .collect::<BTreeSet<_>>()
+        };
+        let common = voters
+            .iter()
+            .map(snapshots)
+            .reduce(|left, right| &left & &right);
+        common?
+            .pop_last()
+            .filter(|index| *index >= self.state_begin())
+    }
+
+    /// Whether the state began empty, and no voter has saved it since. Then all have every command.
+    async fn can_replay_all(&self, voters: &[NodeStatus]) -> bool {
+        let since = self.state_begin();
+        let has_none = |node: &NodeStatus| {
+            let fsm = node.machine(self.fsm.name());
+            fsm.is_some_and(|fsm| fsm.snapshots.iter().all(|index| *index < since))
+        };
+        self.node.log_version() >= versions::HAS_PARTS
+            && voters.iter().all(has_none)
+            && self.fsm.left_out_after(since).await.is_ok()
+    }
+
+    /// The leader's own snapshot, by force. The nodes that lack it halt at the activation, and take the leader's state.
+    fn own_snapshot(&self, request: &ActivateRequest) -> Result<LogIndex, ModuleCallError> {
+        let (since, own) = (self.state_begin(), self.fsm.snapshots().pop());
+        let own = own.filter(|own| *own >= since && self.node.log_version() >= versions::HAS_PARTS);
+        let way_out = match own {
+            Some(own) if request.force => return Ok(own),
+            Some(_) => {
+                "force=true starts from that of the leader, and the other nodes then take its state"
+            }
+            None => "state=reset&force=true starts with an empty state and loses all writes",
+        };
+        Err(ModuleCallError::Conflict(format!(
+            "every voter must have a snapshot since log index {since}, where the current state began. There is none, \
+             and none could be taken now. {way_out}"
+        )))
+    }
+
+    /// The entry before which the commands do not belong to the present state.
+    fn state_begin(&self) -> LogIndex {
+        let view = self.fsm.view();
+        let first = view.history.first().or(view.active.as_deref());
+        view.state_since.max(first.map_or(0, |first| first.since))
+    }
+
+    /// The commands since `base` that had no effect. No further ones may be proposed until the activation is.
+    pub(crate) async fn left_out_after(
+        &self,
+        base: LogIndex,
+    ) -> Result<Vec<LogIndex>, ModuleCallError> {
+        let term = self.node.term();
+        // Follows every command in the log, also one whose client no longer waits.
+        self.checkpoints.propose(false).await?;
+        let skip = self.fsm.left_out_after(base).await?;
+        if self.node.term() != term {
+            // Another leader may have added commands.
+            return Err(ProposeError::NoLeader.into());
+        }
+        if skip.len() > MAX_SKIPPED {
+            return Err(ModuleCallError::Conflict(format!(
+                "more than {MAX_SKIPPED} commands have failed since the snapshot at log index {base}"
+            )));
+        }
+        Ok(skip)
+    }
+}

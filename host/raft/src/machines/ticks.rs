@@ -1,0 +1,134 @@
+//! Ticks: empty commands that the leader proposes when the state machine waits for a time and no client sends a
+//! command.
+
+use std::time::Duration;
+
+use super::commands::Commands;
+use super::steady_clock::MAX_STEP;
+use crate::base::ProposeError;
+use rkv_machine::View;
+use rkv_types::clock;
+use rkv_wire::Proposal;
+
+/// The pause between two looks at the clock, and between two ticks of a module that always wants to run.
+const INTERVAL: Duration = Duration::from_millis(50);
+
+/// How many ticks follow each other without that pause, while the module has more to do than fits into one.
+const MAX_BURST: u32 = 256;
+
+/// How long a state machine that waits for a time goes without a command. A new leader adds no more than [`MAX_STEP`] to
+/// the steady time of the last one, so its timers are late by the rest: at most this share of the time that they had left,
+/// and within these bounds.
+const SILENCE_SHARE: u64 = 20;
+const MIN_SILENCE_MS: u64 = MAX_STEP.as_millis() as u64;
+const MAX_SILENCE_MS: u64 = 60_000;
+
+/// The pause after a tick on which the module trapped, if its clock could not be held. Each node has to rebuild its
+/// state after that.
+const TRAP_PAUSE: Duration = Duration::from_secs(10);
+
+/// When the module wants to run next, unless its clock is held.
+fn wake_ms(view: &View) -> Option<u64> {
+    view.usage.wake_ms.filter(|_| view.held_ms.is_none())
+}
+
+/// The time from the last command to the next tick, unless a timer is due before.
+fn silence_ms(steady_ms: u64, wake_ms: u64) -> u64 {
+    (wake_ms.saturating_sub(steady_ms) / SILENCE_SHARE).clamp(MIN_SILENCE_MS, MAX_SILENCE_MS)
+}
+
+/// How far the clocks of a query are ahead of the last command. Without that, the time that a long lease has left would
+/// change only at ticks. It ends long before the next timer.
+pub(super) fn ahead_ms(view: &View) -> u64 {
+    let Some(wake_ms) = wake_ms(view) else {
+        return 0;
+    };
+    // The wall clock, as this node may have applied that command much later than the others.
+    let elapsed_ms = clock::now_ms().saturating_sub(view.wall_ms);
+    let elapsed_ms = elapsed_ms.min(silence_ms(view.steady_ms, wake_ms));
+    elapsed_ms.saturating_sub(MIN_SILENCE_MS)
+}
+
+/// Counts the ticks since the module last had nothing left to do.
+#[derive(Debug, Default)]
+struct Burst(u32);
+
+impl Burst {
+    /// Whether the next tick follows at once, given the view after a tick.
+    fn goes_on(&mut self, view: &View) -> bool {
+        let is_overdue = wake_ms(view).is_some_and(|ms| ms <= view.steady_ms);
+        self.0 = match is_overdue {
+            true => self.0.saturating_add(1),
+            false => 0,
+        };
+        (1..=MAX_BURST).contains(&self.0)
+    }
+}
+
+impl Commands {
+    /// Sends ticks for as long as this node runs and has the state machine.
+    pub(super) async fn send_ticks(self) {
+        let (mut burst, mut is_urgent) = (Burst::default(), false);
+        while self.fsm.is_alive() {
+            if !std::mem::take(&mut is_urgent) {
+                tokio::time::sleep(INTERVAL).await;
+            }
+            if self.node.expect_leader().is_err() || self.fsm.is_loading() {
+                continue;
+            }
+            let view = self.fsm.view();
+            let now_ms = self.steady_ms(view.steady_ms);
+            let Some(wake_ms) = wake_ms(&view) else {
+                continue;
+            };
+            let silence_ms = silence_ms(view.steady_ms, wake_ms);
+            if now_ms < wake_ms.min(view.steady_ms.saturating_add(silence_ms)) {
+                continue;
+            }
+            match self.tick().await {
+                Ok(()) => is_urgent = burst.goes_on(&self.fsm.view()),
+                Err(ProposeError::Trapped(kind)) => {
+                    tracing::error!(%kind, wake_ms, "the module failed when it had to do what is due");
+                    // Every command would fail on it, too. Needs all nodes to run a build that knows the entry.
+                    let steady_ms = wake_ms.saturating_sub(1);
+                    let hold = self.fsm.addressed(Proposal::HoldClock { steady_ms });
+                    let held = self.node.propose(hold).await;
+                    if let Err(error) = held {
+                        tracing::error!(%error, "the module's clock could not be held: its commands fail");
+                        tokio::time::sleep(TRAP_PAUSE).await;
+                    }
+                }
+                // Another leader sends ticks, or this one tries again.
+                Err(error) => tracing::debug!(%error, "a tick was not applied"),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_module_that_always_wants_to_run_gets_one_burst() {
+        let (mut burst, mut view) = (Burst::default(), View::default());
+        view.steady_ms = 1_000;
+        for (wake_ms, at_once) in [(1_000, MAX_BURST), (0, 0), (1_001, 0), (0, MAX_BURST)] {
+            view.usage.wake_ms = Some(wake_ms);
+            let ticks = (0..1_000).filter(|_| burst.goes_on(&view));
+            assert_eq!(ticks.count(), at_once as usize);
+        }
+    }
+
+    #[test]
+    fn far_timers_need_few_ticks() {
+        for (left_ms, silence) in [
+            (0, 500),
+            (10_000, 500),
+            (60_000, 3_000),
+            (86_400_000, 60_000),
+        ] {
+            assert_eq!(silence_ms(7_000, 7_000 + left_ms), silence);
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! How the nodes of a cluster get certificates for each other.
+//!
+//! The authorities are replicated state, and each node makes its own certificate with them. Until all have one, a node
+//! calls another without TLS if that has none. Then a log entry ends that, for good.
+//!
+//! A rotation replaces the authorities in steps. Nodes that are one step apart still accept each other, so a step that
+//! changes the signing CA or the trusted CAs waits until every member has taken the previous step.
+
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use rkv_auth::{AuthError, Authorities, Kind, Rotation, Stage};
+use rkv_net::authority::found_pair;
+use rkv_types::NodeId;
+use rkv_wire::{Proposal, Reply};
+
+use crate::base::{MembershipError, ProposeError};
+use crate::node::RaftNode;
+use crate::peers::Target;
+use crate::peers::dial::open_secure;
+
+/// How long members that answer may take for a step of a rotation.
+const STEP_TIMEOUT: Duration = Duration::from_secs(3);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+impl RaftNode {
+    /// Takes the rotation of the authorities to a stage, on the leader. Does nothing if it has got there.
+    ///
+    /// # Errors
+    /// If that is not the next stage, or a member has not reached the present one.
+    pub async fn rotate_to(&self, wanted: Stage) -> Result<(), ProposeError> {
+        let rejected = |reason: &str| ProposeError::Rejected(reason.to_owned());
+        // A node that joins meanwhile would not have been asked.
+        let _guard = self
+            .begin_change()
+            .await
+            .map_err(MembershipError::into_proposal)?;
+        let present = self.cluster().auth.authorities.clone();
+        let (Some(present), Some(cluster)) = (present, self.local.cluster()) else {
+            return Err(rejected(&AuthError::NoAuthorities.to_string()));
+        };
+        let next = match (present.stage(), wanted) {
+            (Stage::Steady, Stage::Prepared) => {
+                let next = found_pair(cluster, Some(&present));
+                Some(next.map_err(|error| rejected(&error.to_string()))?)
+            }
+            (Stage::Prepared, Stage::Switched) | (Stage::Switched, Stage::Steady) => {
+                let behind = self.members_behind(&present).await;
+                if !behind.is_empty() {
+                    return Err(rejected(&format!(
+                        "nodes {behind:?} do not answer, or have not taken the last step of the rotation. This one could \
+                         shut them out: start them, or remove them with `rkv node rm`"
+                    )));
+                }
+                None
+            }
+            (Stage::Steady, Stage::Switched) => {
+                return Err(rejected(
+                    "there is no new CA to switch to: `rkv ca prepare` makes one",
+                ));
+            }
+            (Stage::Prepared, Stage::Steady) => {
+                return Err(rejected(
+                    "the old CA still signs: run `rkv ca switch` first",
+                ));
+            }
+            _ => return Ok(()),
+        };
+        let after = present.steps;
+        self.change_authorities(Kind::Rotate(Rotation { after, next }))
+            .await
+    }
+
+    /// The members that do not use these authorities, or do not answer. Those that answer get some time.
+    pub async fn members_behind(&self, authorities: &Authorities) -> Vec<NodeId> {
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        loop {
+            let view = self.view();
+            let asked =
+                view.membership()
+                    .nodes()
+                    .map(async |(id, node)| match *id == self.local.id {
+                        true => (*id, Some(self.local.security.lock().steps)),
+                        false => (
+                            *id,
+                            self.peer_status(*id, node).await.ok().map(|it| it.ca_steps),
+                        ),
+                    });
+            let mut behind = join_all(asked).await;
+            behind.retain(|(_, steps)| steps.flatten() < Some(authorities.steps));
+            if behind.iter().all(|(_, answer)| answer.is_none()) || Instant::now() >= deadline {
+                return behind.into_iter().map(|(id, _)| id).collect();
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Proposes a change of the authorities, on the leader.
+    ///
+    /// # Errors
+    /// If the members cannot apply it, or the change is refused.
+    pub async fn change_authorities(&self, kind: Kind) -> Result<(), ProposeError> {
+        match self.propose(Proposal::Auth(kind.into())).await? {
+            Reply::Done => Ok(()),
+            Reply::Refused(failure) => Err(ProposeError::Refused(failure)),
+            _ => Err(ProposeError::Unknown("the reply was lost".to_owned())),
+        }
+    }
+
+    /// Whether every other member answers by TLS, with a certificate of this cluster.
+    pub async fn members_have_certificates(&self) -> bool {
+        let Some(cluster) = self.local.cluster() else {
+            return false;
+        };
+        let view = self.view();
+        let members = view.membership().nodes();
+        let others = members.filter(|(id, _)| **id != self.local.id);
+        let opened = others.map(async |(id, node)| {
+            let opened = open_secure(&self.local, &Target::of(*id, node), cluster).await;
+            opened.is_ok()
+        });
+        join_all(opened).await.into_iter().all(|is_open| is_open)
+    }
+}

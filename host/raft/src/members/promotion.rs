@@ -1,0 +1,151 @@
+//! When a learner may become a voter: once it has the whole state on its disk, and its reserve of disk space left.
+//!
+//! A voter counts towards the majority that must have room for new writes ([`crate::node::disk_space`]). So a voter without room can
+//! make a healthy cluster refuse writes.
+
+use std::collections::BTreeMap;
+
+use crate::base::NodeStatus;
+use crate::node::disk_space;
+use rkv_machine::FsmStatus;
+use rkv_types::{LogIndex, MachineName, NodeId};
+
+/// The flush that is running may have begun before the last cut. The one after it has that cut.
+const FLUSHES_TO_WAIT: u64 = 2;
+
+/// The message for an operator, on the learner and on the leader.
+pub(crate) fn stays_learner(id: NodeId, obstacle: &str) -> String {
+    format!("node {id} stays a learner for now, because {obstacle}")
+}
+
+/// Why a state machine keeps its node from voting, whatever entry it has reached.
+pub(crate) fn obstacle_in(name: &MachineName, fsm: &FsmStatus) -> Option<String> {
+    if fsm.map.as_ref().is_some_and(|map| map.waits_for_room) {
+        return Some(format!(
+            "its disk has no room for the state of the machine {name}: free some space there, or enlarge the disk"
+        ));
+    }
+    if let Some(reason) = &fsm.quarantine {
+        return Some(format!("its machine {name} is quarantined: {reason}"));
+    }
+    fsm.loading
+        .then(|| format!("it is loading the state of the machine {name}"))
+}
+
+/// Follows a learner, on the leader, until it has stored the state as of one log entry.
+#[derive(Debug)]
+pub(super) struct Promotion {
+    target: Option<LogIndex>,
+    /// The state machines that the learner must have.
+    machines: Vec<MachineName>,
+    /// For each map, the number of its flushes when its machine was first seen at the target.
+    flushes: BTreeMap<MachineName, u64>,
+}
+
+impl Promotion {
+    pub(super) fn new(target: Option<LogIndex>, machines: Vec<MachineName>) -> Self {
+        Self {
+            target,
+            machines,
+            flushes: BTreeMap::new(),
+        }
+    }
+
+    /// Why the learner cannot vote yet, given its latest status.
+    pub(super) fn obstacle(&mut self, learner: &NodeStatus) -> Option<String> {
+        let machines = self.machines.iter();
+        let machines = machines.filter_map(|name| Some((name, learner.machine(name)?)));
+        let machines: Vec<_> = machines.collect();
+        // Older builds report only the space that is free now, without the writes that wait for it.
+        let has_maps = machines.iter().any(|(_, fsm)| fsm.map.is_some());
+        let disk = learner.disk().filter(|_| has_maps);
+        let shortage = learner.disk_shortage.clone();
+        let obstacle = shortage
+            .or_else(|| disk_space::shortage(learner.id, disk?))
+            .or_else(|| {
+                machines
+                    .iter()
+                    .find_map(|(name, fsm)| obstacle_in(name, fsm))
+            });
+        if obstacle.is_some() {
+            return obstacle;
+        }
+        let is_behind = |fsm: &FsmStatus| fsm.digest.is_some_and(|it| Some(it.index) < self.target);
+        if learner.applied_index < self.target || machines.iter().any(|(_, fsm)| is_behind(fsm)) {
+            return Some("it is still catching up".to_owned());
+        }
+        let mut unflushed = None;
+        for (name, fsm) in machines {
+            let Some(map) = &fsm.map else { continue };
+            let first = *self.flushes.entry(name.clone()).or_insert(map.flushes);
+            // Under load some cut may always be waiting.
+            if map.unflushed_bytes > 0 && map.flushes < first + FLUSHES_TO_WAIT {
+                unflushed = Some(name);
+            }
+        }
+        unflushed
+            .map(|name| format!("it is still writing the state of the machine {name} to its disk"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rkv_machine::MapStatus;
+
+    use super::*;
+
+    fn learner(applied: LogIndex, map: MapStatus) -> NodeStatus {
+        NodeStatus {
+            applied_index: Some(applied),
+            fsm: FsmStatus {
+                map: Some(map),
+                ..FsmStatus::default()
+            },
+            ..NodeStatus::default()
+        }
+    }
+
+    fn flushing(flushes: u64) -> MapStatus {
+        MapStatus {
+            flushes,
+            unflushed_bytes: 1,
+            ..MapStatus::default()
+        }
+    }
+
+    fn promotion() -> Promotion {
+        Promotion::new(Some(10), vec![MachineName::main()])
+    }
+
+    #[test]
+    fn a_learner_votes_once_its_map_is_flushed_up_to_the_target() {
+        let mut promotion = promotion();
+        let mut obstacle = |applied, map| promotion.obstacle(&learner(applied, map));
+        assert!(
+            obstacle(9, MapStatus::default())
+                .unwrap()
+                .contains("catching up")
+        );
+        assert!(obstacle(10, flushing(5)).unwrap().contains("writing"));
+        assert!(obstacle(20, flushing(6)).unwrap().contains("writing"));
+        assert_eq!(obstacle(30, flushing(7)), None);
+        assert_eq!(obstacle(10, MapStatus::default()), None);
+    }
+
+    #[test]
+    fn a_learner_without_room_or_without_a_state_does_not_vote() {
+        let obstacle = |change: fn(&mut NodeStatus)| {
+            let mut status = learner(10, MapStatus::default());
+            change(&mut status);
+            promotion().obstacle(&status).unwrap()
+        };
+        assert_eq!(
+            obstacle(|it| it.disk_shortage = Some("short".to_owned())),
+            "short"
+        );
+        let waits = obstacle(|it| it.fsm.map.as_mut().unwrap().waits_for_room = true);
+        assert!(waits.contains("no room"), "{waits}");
+        assert!(obstacle(|it| it.fsm.loading = true).contains("loading"));
+        assert!(obstacle(|it| it.fsm.quarantine = Some("damaged".to_owned())).contains("damaged"));
+    }
+}

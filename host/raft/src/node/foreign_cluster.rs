@@ -1,0 +1,78 @@
+//! How a founder learns that it has lost its data: another cluster calls it as one of its members.
+//!
+//! It has founded a second cluster then, which must not serve. But callers prove nothing, and the old members also call a
+//! node that was restored or recovered on purpose. So a node stops only if its membership has not changed since it
+//! founded the cluster. Otherwise it warns.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use rkv_storage::Origin;
+use rkv_types::{ClusterId, NodeId};
+use tokio::sync::watch;
+
+use super::RaftNode;
+
+/// For this long after its founding, a cluster believes any caller.
+const YOUNG: Duration = Duration::from_secs(60 * 60);
+
+/// How long a call is warned of. Members call several times a second.
+const WARNED_FOR: Duration = Duration::from_secs(30);
+
+/// The calls of other clusters.
+#[derive(Debug, Default)]
+pub(super) struct Claims {
+    last: Mutex<Option<(ClusterId, Instant)>>,
+    believed: watch::Sender<Option<ClusterId>>,
+}
+
+impl RaftNode {
+    /// Notes that somebody asks for a node of a cluster here. `is_as_member` if it is known to take that for a member.
+    pub(crate) fn note_call(&self, node: NodeId, cluster: ClusterId, is_as_member: bool) {
+        let local = &self.local;
+        if node != local.id || local.cluster().is_none_or(|own| own == cluster) {
+            return;
+        }
+        *self.claims.last.lock() = Some((cluster, Instant::now()));
+        let changed_at = *self.view().metrics.membership_config.log_id();
+        let is_as_founded =
+            local.origin == Origin::Bootstrap && changed_at.is_none_or(|id| id.index == 0);
+        // Without peer TLS, a caller on the Raft port can already act as a member, so believing it adds no risk.
+        if is_as_founded && (is_as_member && !local.tls.is_required() || self.is_young()) {
+            self.claims.believed.send_replace(Some(cluster));
+        }
+    }
+
+    /// After a restart only the file system knows when the cluster was founded, and not every one records that.
+    fn is_young(&self) -> bool {
+        let of_folder = || {
+            let folder = fs::metadata(self.snapshots.path()).ok()?;
+            folder.created().ok()?.elapsed().ok()
+        };
+        let age = self.local.founded_at.get().map(Instant::elapsed);
+        age.or_else(of_folder).is_some_and(|age| age < YOUNG)
+    }
+
+    /// Waits until this node finds that it belongs to another cluster, and returns that.
+    pub async fn wait_claimed(&self) -> ClusterId {
+        let mut believed = self.claims.believed.subscribe();
+        loop {
+            if let Some(cluster) = *believed.borrow_and_update() {
+                return cluster;
+            }
+            // Fails only without a sender, which this node keeps.
+            let _ = believed.changed().await;
+        }
+    }
+
+    pub(crate) fn claim_warning(&self) -> Option<String> {
+        let last = *self.claims.last.lock();
+        let (cluster, _) = last.filter(|(_, at)| at.elapsed() < WARNED_FOR)?;
+        Some(format!(
+            "cluster: another cluster, {cluster}, calls node {} as its member. Clients that know nodes of both get \
+             different data: stop one of the two",
+            self.local.id
+        ))
+    }
+}

@@ -1,0 +1,370 @@
+//! This node's part in Raft: openraft's handle, proposals, read indexes, and what the node observes about itself.
+
+mod absence;
+mod catch_up;
+pub(crate) mod disk_space;
+mod foreign_cluster;
+mod log_version;
+mod proposals;
+mod proposer;
+mod read_index;
+mod relay;
+mod set_back;
+mod start;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use openraft::RaftMetrics;
+use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
+use tokio::sync::{MutexGuard, Semaphore, watch};
+
+use crate::base::{
+    ClusterView, Local, MembershipError, NodeStatus, ProposeError, Receiving, has_quorum,
+};
+use crate::peers::{CallError, Network};
+
+use rkv_machine::{Cluster, FsmHandle, Machines, StateMachine};
+use rkv_metrics::ConsensusMetrics;
+use rkv_net::tasks::Tasks;
+use rkv_storage::{LogStore, SnapshotStore};
+use rkv_types::config::RequestLimits;
+use rkv_types::{NodeId, NodeInfo};
+use rkv_wire::{LogId, TypeConfig};
+
+use absence::Absences;
+pub(crate) use absence::follow_absences;
+pub(crate) use catch_up::CatchUp;
+use foreign_cluster::Claims;
+use proposer::Proposer;
+pub use read_index::ReadError;
+pub(crate) use read_index::ReadIndex;
+use set_back::Directory;
+pub use start::start;
+
+/// How long another node may take to report its status.
+const STATUS_DEADLINE: Duration = Duration::from_secs(1);
+
+/// What a [`RaftNode`] is assembled from.
+#[derive(Debug)]
+pub struct NodeParts {
+    /// openraft's handle.
+    pub raft: openraft::Raft<TypeConfig, StateMachine>,
+    /// The identity and addresses of this node.
+    pub local: Arc<Local>,
+    /// The connections to the other nodes.
+    pub network: Network,
+    /// The state machines.
+    pub machines: Machines,
+    /// The log.
+    pub log: LogStore,
+    /// The snapshots.
+    pub snapshots: SnapshotStore,
+    /// Limits of requests.
+    pub limits: RequestLimits,
+    /// A leader that has not heard from a majority for this long refuses proposals.
+    pub quorum_deadline: Duration,
+    /// Runs background work.
+    pub tasks: Tasks,
+}
+
+/// This node as a member of the Raft cluster.
+#[derive(Debug)]
+pub struct RaftNode {
+    /// openraft's handle.
+    pub raft: openraft::Raft<TypeConfig, StateMachine>,
+    /// The identity and addresses of this node.
+    pub local: Arc<Local>,
+    /// The connections to the other nodes.
+    pub network: Network,
+    /// The cluster's state and the state machines of this node.
+    pub machines: Machines,
+    /// The log of this node.
+    pub log: LogStore,
+    /// The snapshots of this node.
+    pub snapshots: SnapshotStore,
+    /// Runs background work, and work that must outlive the request that started it.
+    pub tasks: Tasks,
+    /// Counts elections and failed proposals.
+    pub recorder: ConsensusMetrics,
+    pub(crate) request_timeout: Duration,
+    /// A leader that has not heard from a majority for this long refuses proposals.
+    pub(crate) quorum_deadline: Duration,
+    /// Whether enough voters refused this node for it to have been removed: see [`crate::members::removal`].
+    pub(crate) is_refused: AtomicBool,
+    claims: Claims,
+    /// See [`set_back`].
+    directory: watch::Sender<Directory>,
+    pub(crate) absences: Absences,
+    /// See [`disk_space`].
+    disk_shortage: Mutex<Option<String>>,
+    pub(crate) receiving: Mutex<Option<Receiving>>,
+    has_caught_up: AtomicBool,
+    has_joined: watch::Sender<bool>,
+    proposer: Proposer,
+    max_in_flight: usize,
+    in_flight: Semaphore,
+    last_leader_contact: Mutex<Instant>,
+    /// Held while the members, the leader or the log version are changed: openraft takes one change at
+    /// a time.
+    changes: tokio::sync::Mutex<()>,
+    /// See [`crate::machines::checkpoints::SnapshotTurn`].
+    pub(crate) snapshot_turn: tokio::sync::Mutex<()>,
+}
+
+impl RaftNode {
+    pub(crate) fn new(parts: NodeParts) -> Self {
+        let limit = parts.limits.max_in_flight;
+        let proposer = Proposer::start(parts.raft.clone(), limit, &parts.tasks);
+        Self {
+            raft: parts.raft,
+            local: parts.local,
+            network: parts.network,
+            log: parts.log,
+            snapshots: parts.snapshots,
+            tasks: parts.tasks,
+            recorder: ConsensusMetrics::default(),
+            request_timeout: parts.limits.request_timeout,
+            quorum_deadline: parts.quorum_deadline,
+            is_refused: AtomicBool::default(),
+            claims: Claims::default(),
+            directory: watch::Sender::default(),
+            absences: Absences::default(),
+            disk_shortage: Mutex::default(),
+            receiving: Mutex::default(),
+            has_caught_up: AtomicBool::default(),
+            has_joined: watch::Sender::new(parts.machines.dispatched().is_some()),
+            machines: parts.machines,
+            proposer,
+            max_in_flight: limit,
+            in_flight: Semaphore::new(limit),
+            last_leader_contact: Mutex::new(Instant::now()),
+            changes: tokio::sync::Mutex::default(),
+            snapshot_turn: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// What this node knows of its cluster now.
+    pub fn view(&self) -> ClusterView {
+        ClusterView {
+            metrics: self.raft.metrics().borrow_watched().clone(),
+            leader_contact_age: self.leader_contact_age(),
+            quorum_deadline: self.quorum_deadline,
+        }
+    }
+
+    /// Checks that this node leads, so that a request can be refused before its body is read.
+    pub fn expect_leader(&self) -> Result<(), ProposeError> {
+        {
+            // Without a copy of the metrics, because every write passes here.
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            if let Err(fatal) = &metrics.running_state {
+                return Err(ProposeError::Stopped(fatal.to_string()));
+            }
+            let membership = metrics.membership_config.membership();
+            if metrics.current_leader == Some(self.local.id)
+                && membership.get_node(&self.local.id).is_some()
+            {
+                return Ok(());
+            }
+        }
+        Err(self.not_leader())
+    }
+
+    /// The current term.
+    pub fn term(&self) -> u64 {
+        self.leading_term().0
+    }
+
+    /// The current term, and whether this node, if it leads, has heard from a majority lately.
+    pub(crate) fn leading_term(&self) -> (u64, bool) {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let has_quorum = has_quorum(&metrics, self.quorum_deadline);
+        (metrics.current_term, has_quorum)
+    }
+
+    /// Waits until `fsm` on this leader has applied everything that is in its log now. Then its view is a basis for
+    /// decisions.
+    pub(crate) async fn wait_for_machine(&self, fsm: &FsmHandle) -> Result<(), ProposeError> {
+        let applied = async {
+            self.wait_for_own_term().await;
+            let last = self.raft.metrics().borrow_watched().last_log_index;
+            fsm.wait_applied(last.max(self.machines.dispatched()).unwrap_or_default())
+                .await;
+        };
+        let applied = tokio::time::timeout(self.request_timeout, applied).await;
+        applied.map_err(|_| match self.leading_term().1 {
+            true => ProposeError::Loading,
+            false => ProposeError::NoQuorum,
+        })
+    }
+
+    /// Waits until the cluster's state on this leader has everything that was acknowledged before it led.
+    pub(crate) async fn wait_for_own_term(&self) {
+        let mut metrics = self.raft.metrics();
+        let is_there = |metrics: &RaftMetrics<TypeConfig>| {
+            let last = metrics.last_applied.as_ref();
+            let is_own = last.map(|id| **id.committed_leader_id()) == Some(metrics.current_term);
+            is_own || !metrics.state.is_leader()
+        };
+        while !is_there(&metrics.borrow_watched()) && metrics.changed().await.is_ok() {}
+    }
+
+    /// Notes when this process has applied, for the first time, all that a leader of the present term has committed.
+    pub(crate) async fn follow_start(self: Arc<Self>) {
+        let mut metrics = self.raft.metrics();
+        let committed = loop {
+            let committed = {
+                let metrics = metrics.borrow_watched();
+                let is_present = |id: &LogId| **id.committed_leader_id() == metrics.current_term;
+                metrics.cluster_committed.filter(is_present)
+            };
+            match committed {
+                Some(committed) => break committed,
+                None if metrics.changed().await.is_err() => return,
+                None => {}
+            }
+        };
+        self.machines.wait_dispatched(committed.index).await;
+        // The entries may still wait in the queue of a machine.
+        self.machines.mark_loading();
+        self.has_caught_up.store(true, Ordering::Relaxed);
+        self.has_joined.send_replace(true);
+    }
+
+    /// Whether this process has ever been up to date. Its log may have had more than it knew to be committed.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.has_caught_up.load(Ordering::Relaxed)
+    }
+
+    /// Whether it has ever been up to date. A new member could serve data before that which the next entries protect.
+    pub(crate) fn has_joined(&self) -> bool {
+        *self.has_joined.borrow()
+    }
+
+    pub(crate) async fn wait_joined(&self) {
+        // Fails only without a sender, which this node keeps.
+        let _ = self.has_joined.subscribe().wait_for(|it| *it).await;
+    }
+
+    /// Whether this node leads and `fsm` has applied all commands of earlier leaders. A new leader begins with one entry
+    /// that is not a command.
+    pub(crate) fn has_applied_log(&self, fsm: &FsmHandle) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let applied = metrics.last_applied.map_or(0, |id| id.index);
+        metrics.state.is_leader()
+            && metrics.last_log_index <= Some(applied + 1)
+            && fsm.applied() >= metrics.last_applied.map(|id| id.index)
+    }
+
+    /// The cluster's state, as far as this node has applied the log.
+    pub fn cluster(&self) -> Arc<Cluster> {
+        self.machines.cluster()
+    }
+
+    /// The error of a request that only a leader can serve, with the leader if one is known.
+    pub(crate) fn not_leader(&self) -> ProposeError {
+        match self.view().leader() {
+            // A leader that is transferring leadership, or was removed, still names itself.
+            Some((id, node)) if id != self.local.id => ProposeError::NotLeader {
+                id,
+                node: node.clone(),
+            },
+            _ => ProposeError::NoLeader,
+        }
+    }
+
+    /// Notes that a leader sent something.
+    pub(crate) fn note_leader_contact(&self) {
+        let mut last = self.last_leader_contact.lock();
+        if last.elapsed() > self.quorum_deadline {
+            self.absences.note_return();
+        }
+        *last = Instant::now();
+    }
+
+    /// Notes that this node leads with a quorum, so that the first call of its successor does not end an absence.
+    pub(crate) fn note_own_leadership(&self) {
+        *self.last_leader_contact.lock() = Instant::now();
+    }
+
+    /// Time since a leader last sent something to this node.
+    pub(crate) fn leader_contact_age(&self) -> Duration {
+        self.last_leader_contact.lock().elapsed()
+    }
+
+    /// The error that stopped this node, if one did.
+    pub fn stopped(&self) -> Option<String> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let error = metrics.running_state.as_ref().err();
+        let failure = || {
+            self.machines
+                .expect_running()
+                .err()
+                .map(|error| error.to_string())
+        };
+        error.map(ToString::to_string).or_else(failure)
+    }
+
+    /// Waits until an error stops this node, or it is shut down.
+    pub async fn wait_stopped(&self) {
+        // These metrics change rarely, and their channel closes when openraft's core ends.
+        let mut server = self.raft.server_metrics();
+        while self.stopped().is_none() {
+            tokio::select! {
+                changed = server.changed() => if changed.is_err() { return },
+                _ = self.machines.failed() => {}
+            }
+        }
+    }
+
+    /// Whether the node of this id was removed from the cluster.
+    pub fn is_retired(&self, id: NodeId) -> bool {
+        self.cluster().retired.contains(&id)
+    }
+
+    /// Why this node has no part in its cluster any more, and what to do, if it was removed.
+    pub fn removal(&self) -> Option<String> {
+        let id = self.local.id;
+        let is_refused = self.is_refused.load(Ordering::Relaxed)
+            && self.leader_contact_age() > self.quorum_deadline;
+        (self.is_retired(id) || is_refused).then(|| {
+            format!(
+                "node {id} was removed from its cluster: to add this machine again, start it with a new --id \
+                 and an empty --data-dir"
+            )
+        })
+    }
+
+    /// Asks another node for its status.
+    pub(crate) async fn peer_status(
+        &self,
+        id: NodeId,
+        node: &NodeInfo,
+    ) -> Result<NodeStatus, CallError> {
+        self.network.control(id, node).status(STATUS_DEADLINE).await
+    }
+
+    /// Waits for earlier changes of the members, the leader or the log version, and keeps later ones
+    /// waiting until the guard is dropped. Fails if this node does not lead.
+    pub(crate) async fn begin_change(&self) -> Result<MutexGuard<'_, ()>, MembershipError> {
+        let turn = tokio::time::timeout(self.request_timeout, self.changes.lock()).await;
+        let turn = turn.map_err(|_| MembershipError::Busy)?;
+        // Checked with the lock held: the change before this one may have been a leadership transfer.
+        if !self.view().is_leader() {
+            return Err(self.not_leader().into());
+        }
+        Ok(turn)
+    }
+
+    /// As [`Self::begin_change`], but gives up at once if another change is in progress.
+    pub(crate) fn try_begin_change(&self) -> Option<MutexGuard<'_, ()>> {
+        self.changes.try_lock().ok()
+    }
+}

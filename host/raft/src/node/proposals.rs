@@ -1,0 +1,118 @@
+//! Proposes entries, and limits how many proposals are in flight.
+
+use std::time::Duration;
+
+use openraft::errors::{ClientWriteError, RaftError};
+use rkv_types::LogIndex;
+use rkv_wire::versions::{HAS_LIFETIMES, log_version_of};
+use rkv_wire::{Content, Proposal, Reply, TypeConfig};
+
+use super::RaftNode;
+use super::proposer::Written;
+use crate::base::ProposeError;
+
+impl RaftNode {
+    /// Proposes an entry and waits until it is applied on this node.
+    pub(crate) async fn propose(&self, content: impl Into<Content>) -> Result<Reply, ProposeError> {
+        let proposed = self.propose_within(content, self.request_timeout).await;
+        proposed.map(|(_, reply)| reply)
+    }
+
+    /// As [`Self::propose`], with a timeout of its own. Also returns the index of the entry.
+    pub(crate) async fn propose_within(
+        &self,
+        content: impl Into<Content>,
+        timeout: Duration,
+    ) -> Result<(LogIndex, Reply), ProposeError> {
+        let content = content.into();
+        let version = log_version_of(content.proposal());
+        if version > self.log_version() {
+            if version >= HAS_LIFETIMES && !matches!(content.proposal(), Proposal::Unknown) {
+                let reason =
+                    "this needs the rules of the new version: run `rkv upgrade finish` first";
+                return Err(ProposeError::Rejected(reason.to_owned()));
+            }
+            // Boxed, or every write would have room for this future.
+            Box::pin(self.raise_log_version(version)).await?;
+        }
+        let proposed = self.write(content, timeout).await;
+        if let Err(error) = &proposed
+            && !matches!(error, ProposeError::NotLeader { .. })
+        {
+            self.recorder.failed_proposals.inc();
+        }
+        proposed
+    }
+
+    pub(crate) async fn write(
+        &self,
+        content: Content,
+        timeout: Duration,
+    ) -> Result<(LogIndex, Reply), ProposeError> {
+        let Ok(_permit) = self.in_flight.try_acquire() else {
+            let limit = self.max_in_flight;
+            return Err(ProposeError::Overloaded { limit });
+        };
+        if !self.leading_term().1 {
+            return Err(ProposeError::NoQuorum);
+        }
+        self.outcome(self.proposer.propose(content), timeout).await
+    }
+
+    /// Proposes an entry that is appended only if this node has led without interruption since `term`.
+    pub(crate) async fn propose_in_term(
+        &self,
+        proposal: Proposal,
+        term: u64,
+    ) -> Result<(), ProposeError> {
+        let proposed = self.proposer.propose_in_term(proposal.into(), term);
+        self.outcome(proposed, self.request_timeout).await.map(drop)
+    }
+
+    async fn outcome(
+        &self,
+        proposed: impl Future<Output = Written>,
+        timeout: Duration,
+    ) -> Result<(LogIndex, Reply), ProposeError> {
+        match tokio::time::timeout(timeout, proposed).await {
+            Ok(Ok(written)) => Ok((written.log_id.index, written.data)),
+            Ok(Err(error)) => Err(self.write_error(error)),
+            Err(_) => Err(ProposeError::Unknown(format!(
+                "not applied within {timeout:?}"
+            ))),
+        }
+    }
+
+    pub(crate) fn write_error(
+        &self,
+        error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
+    ) -> ProposeError {
+        match error {
+            RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => self.not_leader(),
+            RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => ProposeError::Unknown(
+                "the leader changed before the entry was committed".to_owned(),
+            ),
+            RaftError::APIError(
+                error @ (ClientWriteError::ChangeMembershipError(_)
+                | ClientWriteError::PreconditionFailed(_)),
+            ) => ProposeError::Rejected(error.to_string()),
+            // openraft stopped while it held the proposal, which may be in the log.
+            RaftError::Fatal(fatal) => ProposeError::Unknown(fatal.to_string()),
+        }
+    }
+
+    /// Proposals of this node that are in flight.
+    pub(crate) fn proposals_pending(&self) -> usize {
+        let permits = self.in_flight.available_permits();
+        self.max_in_flight.saturating_sub(permits)
+    }
+
+    /// Waits until no proposal is in flight, for at most `deadline`. New ones are refused from now on.
+    pub async fn finish_proposals(&self, deadline: Duration) {
+        let all = u32::try_from(self.max_in_flight).unwrap_or(u32::MAX);
+        match tokio::time::timeout(deadline, self.in_flight.acquire_many(all)).await {
+            Ok(Ok(permits)) => permits.forget(),
+            _ => tracing::warn!(?deadline, "proposals were still in flight at the end"),
+        }
+    }
+}

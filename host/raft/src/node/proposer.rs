@@ -1,0 +1,82 @@
+//! Hands proposals to openraft, in batches: each batch is written to the log and replicated as one.
+
+use openraft::Raft;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ClientWriteError, Fatal, RaftError};
+use openraft::impls::ProgressResponder;
+use openraft::raft::{ClientWriteResponse, ClientWriteResult};
+use openraft::type_config::alias::WriteResponderOf;
+use tokio::sync::mpsc;
+
+use crate::base::receive_batch;
+use rkv_machine::StateMachine;
+use rkv_net::tasks::Tasks;
+use rkv_wire::{Content, LogId, TypeConfig};
+
+/// Proposals in one batch.
+const MAX_BATCH: usize = 256;
+
+/// The content of an entry, and where openraft sends its result.
+type Queued = (Content, WriteResponderOf<TypeConfig>);
+
+/// The result of a proposal.
+pub(super) type Written =
+    Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
+
+/// Proposes entries.
+#[derive(Debug)]
+pub(super) struct Proposer {
+    raft: Raft<TypeConfig, StateMachine>,
+    queue: mpsc::Sender<Queued>,
+}
+
+impl Proposer {
+    /// Works for as long as `tasks` run. `limit` is the number of proposals that are expected at once.
+    pub(super) fn start(raft: Raft<TypeConfig, StateMachine>, limit: usize, tasks: &Tasks) -> Self {
+        let (queue, queued) = mpsc::channel(limit.max(1));
+        tasks.spawn("proposals", propose_all(raft.clone(), queued));
+        Self { raft, queue }
+    }
+
+    /// Proposes an entry and waits until it is applied.
+    pub(super) async fn propose(&self, content: Content) -> Written {
+        let (responder, applied) = ProgressResponder::complete_only();
+        // The future of `send` would hold a second copy of the content.
+        match self.queue.reserve().await {
+            Ok(place) => place.send((content, responder)),
+            // A dropped responder reports that openraft has stopped.
+            Err(_) => drop(responder),
+        }
+        self.written(applied.await)
+    }
+
+    /// As [`Self::propose`], but refused unless this node is the leader of `term`. May overtake other proposals.
+    pub(super) async fn propose_in_term(&self, content: Content, term: u64) -> Written {
+        let (responder, applied) = ProgressResponder::complete_only();
+        let leader = *LogId::new_term_index(term, 0).committed_leader_id();
+        let write = self.raft.write(content).with_leader(leader);
+        write.responder(responder).await.map_err(RaftError::Fatal)?;
+        self.written(applied.await)
+    }
+
+    /// The result that a responder has sent. It is dropped without one if openraft stops.
+    fn written<E>(&self, sent: Result<ClientWriteResult<TypeConfig>, E>) -> Written {
+        match sent {
+            Ok(result) => result.map_err(RaftError::APIError),
+            Err(_) => {
+                let state = self.raft.metrics().borrow_watched().running_state.clone();
+                Err(RaftError::Fatal(state.err().unwrap_or(Fatal::Stopped)))
+            }
+        }
+    }
+}
+
+async fn propose_all(raft: Raft<TypeConfig, StateMachine>, mut queue: mpsc::Receiver<Queued>) {
+    let mut batch = Vec::with_capacity(MAX_BATCH);
+    while receive_batch(&mut queue, &mut batch, MAX_BATCH).await {
+        for (content, responder) in batch.drain(..) {
+            // openraft's core merges what is in its queue. A dropped responder reports a failure.
+            let _ = raft.client_write_ff(content, Some(responder)).await;
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! Read indexes (Raft thesis, section 6.4).
+//!
+//! A read index is a log index such that a state which has applied it contains every write acknowledged
+//! before the index was requested. The leader uses its commit index, but must first confirm that no later
+//! leader has been elected. openraft does that with heartbeats to all voters. This module first tries a
+//! cheaper way, and leaves it to openraft if that fails: it asks just enough voters for a majority whether
+//! the newest vote on their disk is still the one for this leader.
+//!
+//! Why that is enough. The leader `L` of term `T`
+//!
+//! 1. reads its own committed vote for `T`,
+//! 2. gets an index `i` from openraft: its commit index, but at least that of `L`'s first entry in `T`,
+//! 3. then learns from enough voters for a majority with `L` that their newest vote is the one for `L` in `T`.
+//!
+//! The votes of a node only grow, and are on disk before they are given. So when step 3 began, no node of
+//! this majority had voted in a later term. A leader of a later term needs the vote of one of them, so there
+//! was none, and every write acknowledged until then was committed in term `T` or earlier. Writes of `T` that
+//! were acknowledged before step 2 were committed by `L`, at indexes up to `i`. Committed writes of earlier
+//! terms are in `L`'s log before its first entry in `T`, so also before `i`.
+//!
+//! - Step 1 comes first because `L` may lose its leadership and win a later term in between. Step 3 would
+//!   otherwise confirm the later term for an index of the earlier one.
+//! - Voters change one at a time, and a change begins after the one before it is committed. The majorities of
+//!   successive configurations overlap. In a joint configuration this way is not used.
+//! - A node that has lost its disk has forgotten its votes. Its data directory has another instance id, so
+//!   peers refuse the connection. A node whose directory was set back stops: see [`crate::node::set_back`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use openraft::errors::{ForwardToLeader, LinearizableReadError, RaftError};
+use openraft::{LinearizerOption, ReadPolicy};
+
+use super::RaftNode;
+use crate::peers::{CallError, ControlLane, ControlRequest, ControlResponse};
+use rkv_machine::QueryError;
+use rkv_types::failpoint;
+use rkv_types::{LogIndex, NodeId};
+use rkv_wire::{TypeConfig, Vote};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::oneshot::error::RecvError;
+
+/// How long the voters may take to confirm their votes. After that openraft asks all of them.
+const VOTES_DEADLINE: Duration = Duration::from_millis(20);
+
+/// Why a query was not answered. Queries change nothing and can always be repeated.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum ReadError {
+    /// No leader is known.
+    #[error("no leader is known to this node")]
+    NoLeader,
+    /// The leader could not confirm that it still leads.
+    #[error("{0}")]
+    NoQuorum(String),
+    /// Getting the read index, or applying the log up to it, took too long.
+    #[error("no confirmed read index within {0:?}")]
+    Deadline(Duration),
+    /// Too many queries wait on this node.
+    #[error("too many queries are waiting on this node")]
+    Overloaded,
+    /// This node was removed from its cluster.
+    #[error("{0}")]
+    Removed(String),
+    /// The node has stopped.
+    #[error("this node has stopped: {0}")]
+    Stopped(String),
+    /// The state of this node is wrong or missing. Other nodes may answer.
+    #[error("this node's state is quarantined: {0}")]
+    Quarantined(String),
+    /// No module is active yet.
+    #[error("no state machine module is active yet")]
+    NoModule,
+    /// The state machine restores its state, or applies the log again. Other nodes may answer.
+    #[error("the state machine is loading its state on this node")]
+    Loading,
+    /// The module refused the query.
+    #[error("the module refused the query: {} (code {})", .0.message, .0.code)]
+    Refused(rkv_types::Failure),
+    /// The query trapped. The state was not affected.
+    #[error("the query failed: {}", .0.explained())]
+    Trapped(rkv_types::TrapKind),
+}
+
+impl From<QueryError> for ReadError {
+    fn from(error: QueryError) -> Self {
+        match error {
+            QueryError::Stopped(reason) => Self::Stopped(reason),
+            QueryError::Quarantined(reason) => Self::Quarantined(reason),
+            QueryError::NoModule => Self::NoModule,
+            QueryError::Refused(failure) => Self::Refused(failure),
+            QueryError::Trapped(kind) => Self::Trapped(kind),
+        }
+    }
+}
+
+impl<T> From<TrySendError<T>> for ReadError {
+    fn from(error: TrySendError<T>) -> Self {
+        match error {
+            TrySendError::Full(_) => Self::Overloaded,
+            TrySendError::Closed(_) => Self::Stopped(SHUTTING_DOWN.to_owned()),
+        }
+    }
+}
+
+impl From<RecvError> for ReadError {
+    fn from(_: RecvError) -> Self {
+        Self::Stopped(SHUTTING_DOWN.to_owned())
+    }
+}
+
+/// Why a queue of requests has ended.
+const SHUTTING_DOWN: &str = "it is shutting down";
+
+/// Why a node has no read index of its own.
+#[derive(Debug, thiserror::Error)]
+enum LeaderError {
+    #[error("this node does not lead")]
+    NotLeader(Box<ForwardToLeader<TypeConfig>>),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}
+
+/// Gets read indexes: from this node if it leads, otherwise from the leader.
+#[derive(Debug, Clone)]
+pub(crate) struct ReadIndex {
+    node: Arc<RaftNode>,
+}
+
+impl ReadIndex {
+    pub(crate) fn new(node: Arc<RaftNode>) -> Self {
+        Self { node }
+    }
+
+    /// How long getting a read index may take, and then applying the log up to it.
+    pub(super) fn deadline(&self) -> Duration {
+        self.node.request_timeout
+    }
+
+    /// Gets a read index.
+    pub(crate) async fn get(&self) -> Result<LogIndex, ReadError> {
+        if let Some(removal) = self.node.removal() {
+            return Err(ReadError::Removed(removal));
+        }
+        let index = async {
+            match self.of_leader().await {
+                Err(LeaderError::NotLeader(forward)) => self.ask_leader(*forward).await,
+                Err(LeaderError::Read(error)) => Err(error),
+                Ok(index) => Ok(index),
+            }
+        };
+        let index = tokio::time::timeout(self.deadline(), index).await;
+        index.unwrap_or_else(|_| Err(ReadError::Deadline(self.deadline())))
+    }
+
+    /// Gets a read index, and waits until `applied` has reached it.
+    pub(crate) async fn reach<F: Future<Output = ()>>(
+        &self,
+        applied: impl FnOnce(LogIndex) -> F,
+    ) -> Result<(), ReadError> {
+        let applied = applied(self.get().await?);
+        let applied = tokio::time::timeout(self.deadline(), applied).await;
+        applied.map_err(|_| ReadError::Deadline(self.deadline()))
+    }
+
+    /// Gets a read index if this node leads.
+    pub(crate) async fn get_as_leader(&self) -> Result<LogIndex, ReadError> {
+        self.of_leader().await.map_err(|error| match error {
+            LeaderError::NotLeader(_) => ReadError::NoLeader,
+            LeaderError::Read(error) => error,
+        })
+    }
+
+    async fn of_leader(&self) -> Result<LogIndex, LeaderError> {
+        if failpoint::is_armed("read-not-confirmed") {
+            let view = self.node.view();
+            if let (true, Some(applied)) = (view.is_leader(), view.metrics.last_applied) {
+                return Ok(applied.index);
+            }
+        }
+        let own = self.node.log.vote();
+        let own =
+            own.filter(|vote| vote.committed && vote.leader_id.voted_for == self.node.local.id);
+        if let Some(vote) = own {
+            // Any index of this leader will do: the votes confirm it.
+            let recent = LinearizerOption::new(None, false).with_wait_timeout(Duration::ZERO);
+            if let Ok(index) = self.commit_index(recent).await
+                && self.is_confirmed(vote).await
+            {
+                return Ok(index);
+            }
+        }
+        self.commit_index(ReadPolicy::ReadIndex).await
+    }
+
+    /// The commit index, if openraft finds that this node leads. `option` tells how recently a majority
+    /// must have answered it.
+    async fn commit_index(
+        &self,
+        option: impl Into<LinearizerOption>,
+    ) -> Result<LogIndex, LeaderError> {
+        match self.node.raft.get_read_linearizer(option).await {
+            Ok(linearizer) => Ok(linearizer.read_log_id().index()),
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
+                Err(LeaderError::NotLeader(Box::new(forward)))
+            }
+            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(missing))) => {
+                let answering: Vec<NodeId> = missing.got.into_iter().collect();
+                Err(ReadError::NoQuorum(format!(
+                    "the leader cannot reach a quorum: only nodes {answering:?} answer"
+                ))
+                .into())
+            }
+            Err(RaftError::Fatal(fatal)) => Err(ReadError::Stopped(fatal.to_string()).into()),
+        }
+    }
+
+    /// Whether enough voters for a majority with this node say that `vote` is their newest.
+    async fn is_confirmed(&self, vote: Vote) -> bool {
+        let Some(voters) = self.smallest_majority() else {
+            return false;
+        };
+        let asked = voters
+            .iter()
+            .map(|voter| voter.call(ControlRequest::IsLatest(vote), VOTES_DEADLINE));
+        let confirms = |answer| matches!(answer, Ok(ControlResponse::IsLatest(true)));
+        join_all(asked).await.into_iter().all(confirms)
+    }
+
+    /// The voters that are a majority together with this node, the ones that answered last. `None` if
+    /// this node does not vote, or during a joint configuration.
+    fn smallest_majority(&self) -> Option<Vec<Arc<ControlLane>>> {
+        let view = self.node.view();
+        let membership = view.membership();
+        let [voters] = membership.get_joint_config().as_slice() else {
+            return None;
+        };
+        let own = self.node.local.id;
+        if !voters.contains(&own) {
+            return None;
+        }
+        let mut others: Vec<NodeId> = voters.iter().copied().filter(|id| *id != own).collect();
+        others.sort_by_key(|id| std::cmp::Reverse(view.acked(*id)));
+        others
+            .into_iter()
+            .take(voters.len() / 2)
+            .map(|id| Some(self.node.network.control(id, membership.get_node(&id)?)))
+            .collect()
+    }
+
+    async fn ask_leader(
+        &self,
+        forward: ForwardToLeader<TypeConfig>,
+    ) -> Result<LogIndex, ReadError> {
+        let (Some(id), Some(node)) = (forward.leader_id, forward.leader_node) else {
+            return Err(ReadError::NoLeader);
+        };
+        let leader = self.node.network.control(id, &node);
+        match leader
+            .call(ControlRequest::ReadIndex, self.deadline())
+            .await
+        {
+            Ok(ControlResponse::ReadIndex(index)) => Ok(index),
+            Ok(_) => Err(ReadError::NoQuorum(
+                "the leader sent an answer of the wrong kind".to_owned(),
+            )),
+            Err(CallError::Deadline { deadline, .. }) => Err(ReadError::Deadline(deadline)),
+            Err(error) => Err(ReadError::NoQuorum(format!(
+                "the leader does not answer, and if it is down, another one is elected soon: {error}"
+            ))),
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Connections on which a node passes requests of its clients on to the leader.
+
+use openraft::async_runtime::WatchReceiver;
+use rkv_net::stream::NetStream;
+use rkv_types::NodeId;
+
+use super::RaftNode;
+use crate::peers::{Lane, Target, dial};
+
+impl RaftNode {
+    /// Connects to the HTTP interface of the leader. `None` if this node leads, if there is no leader, or if it cannot be
+    /// reached or is of a version that does not serve such connections.
+    pub async fn connect_to_leader(&self) -> Option<(NodeId, NetStream)> {
+        let view = self.view();
+        let (leader, node) = view
+            .leader()
+            .filter(|(leader, _)| *leader != self.local.id)?;
+        let target = Target::of(leader, node);
+        match dial(&self.local, &target, Lane::Http).await {
+            // Nothing follows the welcome until the leader has got a request.
+            Ok((connection, _)) => Some((leader, connection.into_inner())),
+            Err(error) => {
+                tracing::debug!(leader, %error, "a request cannot be passed on");
+                None
+            }
+        }
+    }
+
+    /// Waits until the node that this one follows meets a condition, or this node is shut down.
+    pub async fn wait_for_leader(&self, condition: impl Fn(Option<NodeId>) -> bool) {
+        let mut metrics = self.raft.metrics();
+        while !condition(metrics.borrow_watched().current_leader) {
+            if metrics.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}

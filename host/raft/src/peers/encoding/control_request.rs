@@ -1,0 +1,257 @@
+//! The requests of the control lane.
+
+use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use prost::{Message, Oneof};
+
+use super::lanes::AppendMessage;
+use super::{id_of, message_of, vote_of};
+use crate::base::SetBack;
+use crate::peers::message::{Append, ControlRequest};
+use crate::peers::witness::Durable;
+use rkv_machine::Subject;
+use rkv_types::{MAIN_MACHINE, MachineName};
+use rkv_wire::TypeConfig;
+use rkv_wire::schema::{self, Nothing};
+use rkv_wire::{WireError, impl_wire};
+
+impl_wire! {
+    ControlRequest as ControlRequestMessage;
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ControlRequestMessage {
+    #[prost(oneof = "Question", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    question: Option<Question>,
+}
+
+#[derive(Clone, PartialEq, Oneof)]
+enum Question {
+    #[prost(message, tag = "1")]
+    Vote(VoteMessage),
+    #[prost(message, tag = "2")]
+    PreVote(VoteMessage),
+    #[prost(message, tag = "3")]
+    Heartbeat(AppendMessage),
+    #[prost(message, tag = "4")]
+    TransferLeader(TransferMessage),
+    #[prost(message, tag = "5")]
+    ReadIndex(Nothing),
+    #[prost(message, tag = "6")]
+    Status(Nothing),
+    #[prost(message, tag = "7")]
+    Digest(DigestMessage),
+    #[prost(message, tag = "8")]
+    Donate(DonateMessage),
+    #[prost(message, tag = "9")]
+    IsLatest(schema::Vote),
+    #[prost(message, tag = "10")]
+    Messages(MessagesMessage),
+    #[prost(message, tag = "11")]
+    Report(ReportMessage),
+}
+
+/// Also the answer to a report, without `set_back`.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(super) struct ReportMessage {
+    #[prost(uint64, tag = "1")]
+    term: u64,
+    #[prost(uint64, optional, tag = "2")]
+    index: Option<u64>,
+    /// 0: nobody, 1: the sender, 2: a majority.
+    #[prost(uint32, tag = "3")]
+    set_back: u32,
+}
+
+impl ReportMessage {
+    pub(super) fn new(Durable { term, index }: Durable, set_back: Option<SetBack>) -> Self {
+        Self {
+            term,
+            index,
+            set_back: match set_back {
+                None => 0,
+                Some(SetBack::Node) => 1,
+                Some(SetBack::Majority) => 2,
+            },
+        }
+    }
+
+    pub(super) fn durable(self) -> Durable {
+        let Self { term, index, .. } = self;
+        Durable { term, index }
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct MessagesMessage {
+    #[prost(string, tag = "1")]
+    machine: String,
+    #[prost(uint64, tag = "2")]
+    after: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct VoteMessage {
+    #[prost(message, optional, tag = "1")]
+    vote: Option<schema::Vote>,
+    #[prost(message, optional, tag = "2")]
+    last_log_id: Option<schema::LogId>,
+    #[prost(bool, tag = "3")]
+    leadership_transfer: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct TransferMessage {
+    #[prost(message, optional, tag = "1")]
+    from_leader: Option<schema::Vote>,
+    #[prost(uint64, tag = "2")]
+    to: u64,
+    #[prost(message, optional, tag = "3")]
+    last_log_id: Option<schema::LogId>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct DigestMessage {
+    /// 1: outcomes, 2: state.
+    #[prost(uint32, tag = "1")]
+    subject: u32,
+    #[prost(uint64, tag = "2")]
+    index: u64,
+    /// Missing for the main state machine.
+    #[prost(string, optional, tag = "3")]
+    machine: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct DonateMessage {
+    #[prost(uint64, tag = "1")]
+    to: u64,
+    #[prost(uint64, optional, tag = "2")]
+    least: Option<u64>,
+}
+
+impl From<&ControlRequest> for ControlRequestMessage {
+    fn from(request: &ControlRequest) -> Self {
+        let question = match request {
+            ControlRequest::Unknown => return Self::default(),
+            ControlRequest::Vote(request) => Question::Vote(request.into()),
+            ControlRequest::PreVote(request) => Question::PreVote(request.into()),
+            ControlRequest::Heartbeat(request) => {
+                Question::Heartbeat(AppendMessage::new(0, request))
+            }
+            ControlRequest::TransferLeader(request) => Question::TransferLeader(TransferMessage {
+                from_leader: Some(request.from_leader().into()),
+                to: *request.to_node_id(),
+                last_log_id: message_of(request.last_log_id()),
+            }),
+            ControlRequest::ReadIndex => Question::ReadIndex(Nothing {}),
+            ControlRequest::Status => Question::Status(Nothing {}),
+            ControlRequest::Digest {
+                subject,
+                index,
+                machine,
+            } => Question::Digest(DigestMessage {
+                subject: match subject {
+                    Subject::Outcomes => 1,
+                    Subject::State => 2,
+                },
+                index: *index,
+                machine: machine.as_ref().map(ToString::to_string),
+            }),
+            ControlRequest::Donate { to, least } => Question::Donate(DonateMessage {
+                to: *to,
+                least: *least,
+            }),
+            ControlRequest::Report { durable, set_back } => {
+                Question::Report(ReportMessage::new(*durable, *set_back))
+            }
+            ControlRequest::IsLatest(vote) => Question::IsLatest(vote.into()),
+            ControlRequest::Messages { machine, after } => Question::Messages(MessagesMessage {
+                machine: machine.to_string(),
+                after: *after,
+            }),
+        };
+        Self {
+            question: Some(question),
+        }
+    }
+}
+
+impl TryFrom<ControlRequestMessage> for ControlRequest {
+    type Error = WireError;
+
+    fn try_from(message: ControlRequestMessage) -> Result<Self, WireError> {
+        let Some(question) = message.question else {
+            return Ok(Self::Unknown);
+        };
+        Ok(match question {
+            Question::Vote(vote) => Self::Vote(vote.try_into()?),
+            Question::PreVote(vote) => Self::PreVote(vote.try_into()?),
+            Question::Heartbeat(append) => Self::Heartbeat(Append::try_from(append)?.request),
+            Question::TransferLeader(transfer) => Self::TransferLeader(TransferLeaderRequest::new(
+                vote_of(transfer.from_leader)?,
+                transfer.to,
+                id_of(transfer.last_log_id),
+            )),
+            Question::ReadIndex(Nothing {}) => Self::ReadIndex,
+            Question::Status(Nothing {}) => Self::Status,
+            Question::Digest(DigestMessage {
+                subject,
+                index,
+                machine,
+            }) => Self::Digest {
+                subject: match subject {
+                    1 => Subject::Outcomes,
+                    2 => Subject::State,
+                    _ => return Err(WireError::UnknownKind("the subject of a digest")),
+                },
+                index,
+                machine: match machine.map(|name| name.parse()).transpose() {
+                    Ok(machine) => machine,
+                    Err(_) => return Err(WireError::Malformed("the name of a state machine")),
+                },
+            },
+            Question::Donate(DonateMessage { to, least }) => Self::Donate { to, least },
+            Question::Report(report) => Self::Report {
+                durable: report.durable(),
+                set_back: match report.set_back {
+                    0 => None,
+                    1 => Some(SetBack::Node),
+                    2 => Some(SetBack::Majority),
+                    _ => return Err(WireError::UnknownKind("what was set back")),
+                },
+            },
+            Question::IsLatest(vote) => Self::IsLatest(vote.into()),
+            Question::Messages(MessagesMessage { machine, after }) => Self::Messages {
+                machine: match &machine[..] {
+                    MAIN_MACHINE => MachineName::main(),
+                    name => name
+                        .parse()
+                        .map_err(|_| WireError::Malformed("the name of a state machine"))?,
+                },
+                after,
+            },
+        })
+    }
+}
+
+impl From<&VoteRequest<TypeConfig>> for VoteMessage {
+    fn from(request: &VoteRequest<TypeConfig>) -> Self {
+        Self {
+            vote: Some((&request.vote).into()),
+            last_log_id: message_of(request.last_log_id.as_ref()),
+            leadership_transfer: request.leadership_transfer,
+        }
+    }
+}
+
+impl TryFrom<VoteMessage> for VoteRequest<TypeConfig> {
+    type Error = WireError;
+
+    fn try_from(message: VoteMessage) -> Result<Self, WireError> {
+        let request = Self::new(vote_of(message.vote)?, id_of(message.last_log_id));
+        Ok(Self {
+            leadership_transfer: message.leadership_transfer,
+            ..request
+        })
+    }
+}

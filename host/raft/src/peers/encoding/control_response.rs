@@ -1,0 +1,233 @@
+//! The responses of the control lane.
+
+use bytes::Bytes;
+use openraft::raft::{AppendEntriesResponse, TransferLeaderError, VoteResponse};
+use prost::{Message, Oneof};
+
+use super::control_request::ReportMessage;
+use super::{OptionalLogId, id_of, message_of, vote_of};
+use crate::peers::message::ControlResponse;
+use rkv_types::StateDigest;
+use rkv_wire::schema::{self, Nothing};
+use rkv_wire::{TypeConfig, WireError, array, impl_wire};
+
+impl_wire! {
+    ControlResponse as ControlResponseMessage;
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ControlResponseMessage {
+    #[prost(oneof = "Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    answer: Option<Answer>,
+}
+
+#[derive(Clone, PartialEq, Oneof)]
+enum Answer {
+    #[prost(message, tag = "1")]
+    Vote(VoteAnswerMessage),
+    #[prost(message, tag = "2")]
+    Heartbeat(HeartbeatAnswerMessage),
+    #[prost(message, tag = "3")]
+    TransferLeader(TransferAnswerMessage),
+    #[prost(uint64, tag = "4")]
+    ReadIndex(u64),
+    /// A `NodeStatus` as JSON.
+    #[prost(bytes = "bytes", tag = "5")]
+    Status(Bytes),
+    #[prost(string, tag = "6")]
+    Failed(String),
+    /// Empty if the digest is not known.
+    #[prost(bytes = "bytes", tag = "7")]
+    Digest(Bytes),
+    #[prost(message, tag = "8")]
+    Donating(Nothing),
+    #[prost(bool, tag = "9")]
+    IsLatest(bool),
+    #[prost(bytes = "bytes", tag = "10")]
+    Messages(Bytes),
+    #[prost(message, tag = "11")]
+    Seen(ReportMessage),
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct VoteAnswerMessage {
+    #[prost(message, optional, tag = "1")]
+    vote: Option<schema::Vote>,
+    #[prost(bool, tag = "2")]
+    granted: bool,
+    #[prost(message, optional, tag = "3")]
+    last_log_id: Option<schema::LogId>,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct HeartbeatAnswerMessage {
+    #[prost(oneof = "HeartbeatAnswer", tags = "1, 2, 3, 4")]
+    answer: Option<HeartbeatAnswer>,
+}
+
+#[derive(Clone, Copy, PartialEq, Oneof)]
+enum HeartbeatAnswer {
+    #[prost(message, tag = "1")]
+    Success(Nothing),
+    #[prost(message, tag = "2")]
+    PartialSuccess(OptionalLogId),
+    #[prost(message, tag = "3")]
+    Conflict(Nothing),
+    #[prost(message, tag = "4")]
+    HigherVote(schema::Vote),
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct TransferAnswerMessage {
+    #[prost(oneof = "TransferAnswer", tags = "1, 2, 3")]
+    answer: Option<TransferAnswer>,
+}
+
+#[derive(Clone, Copy, PartialEq, Oneof)]
+enum TransferAnswer {
+    #[prost(message, tag = "1")]
+    Accepted(Nothing),
+    #[prost(message, tag = "2")]
+    VoteChanged(VotesMessage),
+    #[prost(message, tag = "3")]
+    LogNotFlushed(LogIdsMessage),
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct VotesMessage {
+    #[prost(message, optional, tag = "1")]
+    expected: Option<schema::Vote>,
+    #[prost(message, optional, tag = "2")]
+    actual: Option<schema::Vote>,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct LogIdsMessage {
+    #[prost(message, optional, tag = "1")]
+    expected: Option<schema::LogId>,
+    #[prost(message, optional, tag = "2")]
+    actual: Option<schema::LogId>,
+}
+
+impl From<&ControlResponse> for ControlResponseMessage {
+    fn from(response: &ControlResponse) -> Self {
+        let answer = match response {
+            ControlResponse::Vote(response) => Answer::Vote(VoteAnswerMessage {
+                vote: Some((&response.vote).into()),
+                granted: response.vote_granted,
+                last_log_id: message_of(response.last_log_id.as_ref()),
+            }),
+            ControlResponse::Heartbeat(response) => Answer::Heartbeat(response.into()),
+            ControlResponse::TransferLeader(response) => {
+                let answer = match response {
+                    Ok(()) => TransferAnswer::Accepted(Nothing {}),
+                    Err(TransferLeaderError::VoteChanged { expected, actual }) => {
+                        TransferAnswer::VoteChanged(VotesMessage {
+                            expected: Some(expected.into()),
+                            actual: Some(actual.into()),
+                        })
+                    }
+                    Err(TransferLeaderError::LogNotFlushed { expected, actual }) => {
+                        TransferAnswer::LogNotFlushed(LogIdsMessage {
+                            expected: message_of(expected.as_ref()),
+                            actual: message_of(actual.as_ref()),
+                        })
+                    }
+                };
+                let answer = Some(answer);
+                Answer::TransferLeader(TransferAnswerMessage { answer })
+            }
+            ControlResponse::ReadIndex(index) => Answer::ReadIndex(*index),
+            // Plain data: encoding it cannot fail.
+            ControlResponse::Status(status) => {
+                Answer::Status(serde_json::to_vec(status).unwrap_or_default().into())
+            }
+            ControlResponse::Failed(reason) => Answer::Failed(reason.clone()),
+            ControlResponse::Digest(digest) => {
+                let digest = digest.as_ref();
+                let bytes = digest.map(|digest| Bytes::copy_from_slice(&digest.0));
+                Answer::Digest(bytes.unwrap_or_default())
+            }
+            ControlResponse::Donating => Answer::Donating(Nothing {}),
+            ControlResponse::IsLatest(is_latest) => Answer::IsLatest(*is_latest),
+            ControlResponse::Messages(json) => Answer::Messages(json.clone()),
+            ControlResponse::Seen(seen) => Answer::Seen(ReportMessage::new(*seen, None)),
+        };
+        Self {
+            answer: Some(answer),
+        }
+    }
+}
+
+impl TryFrom<ControlResponseMessage> for ControlResponse {
+    type Error = WireError;
+
+    fn try_from(message: ControlResponseMessage) -> Result<Self, WireError> {
+        let answer = message.answer;
+        Ok(match answer.ok_or(WireError::UnknownKind("an answer"))? {
+            Answer::Vote(answer) => Self::Vote(VoteResponse {
+                vote: vote_of(answer.vote)?,
+                vote_granted: answer.granted,
+                last_log_id: id_of(answer.last_log_id),
+            }),
+            Answer::Heartbeat(answer) => Self::Heartbeat(answer.try_into()?),
+            Answer::TransferLeader(TransferAnswerMessage { answer }) => {
+                let answer = answer.ok_or(WireError::UnknownKind("an answer"))?;
+                Self::TransferLeader(match answer {
+                    TransferAnswer::Accepted(Nothing {}) => Ok(()),
+                    TransferAnswer::VoteChanged(votes) => Err(TransferLeaderError::VoteChanged {
+                        expected: vote_of(votes.expected)?,
+                        actual: vote_of(votes.actual)?,
+                    }),
+                    TransferAnswer::LogNotFlushed(ids) => Err(TransferLeaderError::LogNotFlushed {
+                        expected: id_of(ids.expected),
+                        actual: id_of(ids.actual),
+                    }),
+                })
+            }
+            Answer::ReadIndex(index) => Self::ReadIndex(index),
+            Answer::Status(json) => {
+                let status = serde_json::from_slice(&json);
+                Self::Status(status.map_err(|_| WireError::Malformed("a node's status"))?)
+            }
+            Answer::Failed(reason) => Self::Failed(reason),
+            Answer::Digest(digest) if digest.is_empty() => Self::Digest(None),
+            Answer::Digest(digest) => Self::Digest(Some(StateDigest(array(&digest, "a digest")?))),
+            Answer::Donating(Nothing {}) => Self::Donating,
+            Answer::IsLatest(is_latest) => Self::IsLatest(is_latest),
+            Answer::Messages(json) => Self::Messages(json),
+            Answer::Seen(seen) => Self::Seen(seen.durable()),
+        })
+    }
+}
+
+impl From<&AppendEntriesResponse<TypeConfig>> for HeartbeatAnswerMessage {
+    fn from(response: &AppendEntriesResponse<TypeConfig>) -> Self {
+        let answer = match response {
+            AppendEntriesResponse::Success => HeartbeatAnswer::Success(Nothing {}),
+            AppendEntriesResponse::PartialSuccess(id) => {
+                let log_id = message_of(id.as_ref());
+                HeartbeatAnswer::PartialSuccess(OptionalLogId { log_id })
+            }
+            AppendEntriesResponse::Conflict => HeartbeatAnswer::Conflict(Nothing {}),
+            AppendEntriesResponse::HigherVote(vote) => HeartbeatAnswer::HigherVote(vote.into()),
+        };
+        Self {
+            answer: Some(answer),
+        }
+    }
+}
+
+impl TryFrom<HeartbeatAnswerMessage> for AppendEntriesResponse<TypeConfig> {
+    type Error = WireError;
+
+    fn try_from(message: HeartbeatAnswerMessage) -> Result<Self, WireError> {
+        let answer = message.answer;
+        Ok(match answer.ok_or(WireError::UnknownKind("an answer"))? {
+            HeartbeatAnswer::Success(Nothing {}) => Self::Success,
+            HeartbeatAnswer::PartialSuccess(id) => Self::PartialSuccess(id_of(id.log_id)),
+            HeartbeatAnswer::Conflict(Nothing {}) => Self::Conflict,
+            HeartbeatAnswer::HigherVote(vote) => Self::HigherVote(vote.into()),
+        })
+    }
+}

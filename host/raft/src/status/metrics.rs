@@ -1,0 +1,312 @@
+//! The metrics of a node below its HTTP server.
+
+use std::time::Duration;
+
+use openraft::Instant as _;
+
+use crate::base::{ClusterView, NodeStatus, Role};
+use crate::node::RaftNode;
+use rkv_machine::{FsmHandle, FsmStatus, MapStatus};
+use rkv_metrics::Page;
+use rkv_storage::LogStore;
+use rkv_types::{LogIndex, NodeId};
+
+/// A peer as its leader sees it.
+struct Follower {
+    id: NodeId,
+    /// Entries that it lacks, as far as the leader knows.
+    lag: u64,
+    /// Time since it last answered.
+    contact_age: Option<Duration>,
+}
+
+/// Writes the metrics of a node.
+pub(super) fn write(node: &RaftNode, fsm: &FsmHandle, status: &NodeStatus, page: &mut Page) {
+    write_raft(node, status, page);
+    write_log(&node.log, page);
+    write_fsm(fsm, status, page);
+    write_snapshots(node, fsm, page);
+}
+
+fn write_raft(node: &RaftNode, status: &NodeStatus, page: &mut Page) {
+    page.gauge("rkv_raft_term", "The term.", status.term as f64);
+    page.flag(
+        "rkv_raft_is_leader",
+        "Whether this node leads.",
+        status.state == Role::Leader,
+    );
+    page.flag(
+        "rkv_raft_has_leader",
+        "Whether this node knows a leader.",
+        status.leader.is_some(),
+    );
+    page.flag(
+        "rkv_raft_is_voter",
+        "Whether this node votes.",
+        status.voters.contains(&status.id),
+    );
+    page.gauge(
+        "rkv_raft_voters",
+        "Members that vote.",
+        status.voters.len() as f64,
+    );
+    page.gauge(
+        "rkv_raft_learners",
+        "Members that do not vote.",
+        status.learners.len() as f64,
+    );
+    page.flag(
+        "rkv_raft_stopped",
+        "Whether an error has stopped this node.",
+        status.stopped.is_some(),
+    );
+    for (name, help, index) in [
+        (
+            "rkv_raft_last_log_index",
+            "The last entry in the log.",
+            status.last_log_index,
+        ),
+        (
+            "rkv_raft_committed_index",
+            "The last entry known to be committed.",
+            status.committed_index,
+        ),
+        (
+            "rkv_raft_applied_index",
+            "The last entry applied.",
+            status.applied_index,
+        ),
+        (
+            "rkv_raft_snapshot_index",
+            "The last entry that the newest snapshot covers.",
+            status.snapshot_index,
+        ),
+        (
+            "rkv_raft_purged_index",
+            "The last entry purged from the log.",
+            status.purged_index,
+        ),
+    ] {
+        page.index(name, help, index);
+    }
+    write_followers(node, page);
+    page.gauge(
+        "rkv_raft_proposals_pending",
+        "Proposals of this node in flight.",
+        node.proposals_pending() as f64,
+    );
+    node.recorder.write(page);
+}
+
+fn write_followers(node: &RaftNode, page: &mut Page) {
+    let followers = followers(&node.view());
+    let labels: Vec<_> = followers
+        .iter()
+        .map(|follower| follower.id.to_string())
+        .collect();
+    let labels: Vec<_> = labels.iter().map(|id| [("peer", id.as_str())]).collect();
+    let rows = || labels.iter().map(|label| &label[..]).zip(&followers);
+    page.gauges(
+        "rkv_raft_peer_lag_entries",
+        "Entries that a peer lacks, reported by the leader.",
+        rows().map(|(label, follower)| (label, follower.lag as f64)),
+    );
+    page.gauges(
+        "rkv_raft_peer_silence_seconds",
+        "Time since a peer last answered, reported by the leader.",
+        rows().filter_map(|(label, follower)| Some((label, follower.contact_age?.as_secs_f64()))),
+    );
+    let ids: Vec<NodeId> = followers.iter().map(|follower| follower.id).collect();
+    node.network.metrics().write_round_trips(&ids, page);
+}
+
+/// The members that this node replicates to, if it leads.
+fn followers(view: &ClusterView) -> Vec<Follower> {
+    let Some(replication) = &view.metrics.replication else {
+        return Vec::new();
+    };
+    let others = replication.keys().filter(|id| **id != view.metrics.id);
+    let follower = |id: &NodeId| Follower {
+        id: *id,
+        lag: lag(view.metrics.last_log_index, view.matched(*id)),
+        contact_age: view.acked(*id).map(|sent| sent.elapsed()),
+    };
+    others.map(follower).collect()
+}
+
+fn write_log(log: &LogStore, page: &mut Page) {
+    log.metrics().write(page);
+    let running = log.running().unwrap_or_default();
+    page.gauge(
+        "rkv_log_running_commit_seconds",
+        "Duration of the running commit so far.",
+        running.as_secs_f64(),
+    );
+    page.flag(
+        "rkv_log_failed",
+        "Whether a write to the log has failed. No further write is tried.",
+        log.failure().is_some(),
+    );
+}
+
+/// The figures of all state machines. Those beside the main one have a label with their name.
+fn write_fsm(handle: &FsmHandle, status: &NodeStatus, page: &mut Page) {
+    handle.metrics().write(page);
+    let names = status.machines.keys();
+    let labels: Vec<_> = names.map(|name| [("machine", name.as_str())]).collect();
+    let others = labels.iter().map(|labels| &labels[..]);
+    let machines: Vec<Labelled<'_>> = std::iter::once((&[][..], &status.fsm))
+        .chain(others.zip(status.machines.values()))
+        .collect();
+    let each = |figure: fn(&FsmStatus) -> f64| {
+        let row = move |(labels, fsm): &(_, &FsmStatus)| (*labels, figure(fsm));
+        machines.iter().map(row)
+    };
+    page.counters(
+        "rkv_fsm_commands_total",
+        "Commands applied.",
+        each(|fsm| fsm.commands as f64),
+    );
+    page.counters(
+        "rkv_fsm_queries_total",
+        "Queries answered.",
+        each(|fsm| fsm.queries as f64),
+    );
+    page.counters(
+        "rkv_fsm_traps_total",
+        "Commands that trapped.",
+        each(|fsm| fsm.traps as f64),
+    );
+    page.counters(
+        "rkv_fsm_repairs_total",
+        "Repairs that replaced this node's state by a peer's snapshot.",
+        each(|fsm| fsm.repairs as f64),
+    );
+    page.gauges(
+        "rkv_fsm_memory_bytes",
+        "Linear memory of the module.",
+        each(|fsm| fsm.memory_bytes as f64),
+    );
+    page.gauges(
+        "rkv_fsm_memory_limit_bytes",
+        "Limit of the module's linear memory. Commands are refused above 90 % of it.",
+        each(|fsm| fsm.memory_limit_bytes as f64),
+    );
+    page.gauges(
+        "rkv_fsm_quarantined",
+        "Whether this node's state is wrong or missing.",
+        each(|fsm| f64::from(u8::from(fsm.quarantine.is_some()))),
+    );
+    page.gauges(
+        "rkv_fsm_warnings",
+        "Warnings about the state machine, which /readyz lists.",
+        each(|fsm| fsm.warnings.len() as f64),
+    );
+    write_maps(&machines, page);
+    let modules: Vec<_> = machines
+        .iter()
+        .filter_map(|(labels, fsm)| Some((labels, fsm, fsm.module?.to_string())))
+        .collect();
+    let modules: Vec<Vec<(&'static str, &str)>> = modules
+        .iter()
+        .map(|(labels, fsm, sha256)| {
+            let module = [
+                ("name", fsm.name.as_deref().unwrap_or_default()),
+                ("version", fsm.version.as_deref().unwrap_or_default()),
+                ("sha256", sha256.as_str()),
+            ];
+            [labels, &module[..]].concat()
+        })
+        .collect();
+    page.gauges(
+        "rkv_fsm_module_info",
+        "The active module.",
+        modules.iter().map(|labels| (&labels[..], 1.0)),
+    );
+}
+
+/// A state machine with its labels.
+type Labelled<'a> = (&'a [(&'static str, &'a str)], &'a FsmStatus);
+
+/// The figures of the stored machines among these.
+fn write_maps(machines: &[Labelled<'_>], page: &mut Page) {
+    let each = |figure: fn(&MapStatus) -> u64| {
+        let row = move |(labels, fsm): &(_, &FsmStatus)| {
+            Some((*labels, figure(fsm.map.as_ref()?) as f64))
+        };
+        machines.iter().filter_map(row)
+    };
+    page.gauges("rkv_map_pairs", "Pairs in the map.", each(|map| map.pairs));
+    page.gauges(
+        "rkv_map_used_bytes",
+        "What the map counts as for its quota.",
+        each(|map| map.used_bytes),
+    );
+    page.gauges(
+        "rkv_map_quota_bytes",
+        "The quota of the map.",
+        each(|map| map.quota_bytes),
+    );
+    page.gauges(
+        "rkv_map_file_bytes",
+        "What the file of the map takes of the disk.",
+        each(|map| map.file_bytes),
+    );
+    page.gauges(
+        "rkv_map_unflushed_bytes",
+        "Memory of the cuts that are not in the file yet. Commands wait above 128 MiB.",
+        each(|map| map.unflushed_bytes),
+    );
+    page.gauges(
+        "rkv_map_waiting_for_disk",
+        "Whether a flush waits for room on the disk.",
+        each(|map| map.waits_for_room.into()),
+    );
+    page.counters(
+        "rkv_map_flushes_total",
+        "Flushes of the map.",
+        each(|map| map.flushes),
+    );
+    page.counters(
+        "rkv_map_scrubs_total",
+        "Scrubs of the map that have found nothing.",
+        each(|map| map.scrubs),
+    );
+}
+
+fn write_snapshots(node: &RaftNode, fsm: &FsmHandle, page: &mut Page) {
+    fsm.metrics().write_snapshots(page);
+    node.network.metrics().write_snapshots(page);
+    let sizes = node.snapshots.sizes();
+    page.gauge(
+        "rkv_snapshots_kept",
+        "Snapshots on disk.",
+        sizes.len() as f64,
+    );
+    if let Some(newest) = sizes.last() {
+        page.gauge(
+            "rkv_snapshot_bytes",
+            "Size of the newest snapshot.",
+            *newest as f64,
+        );
+    }
+}
+
+/// The number of entries after `reached`, up to `last`.
+pub(super) fn lag(last: Option<LogIndex>, reached: Option<LogIndex>) -> u64 {
+    let count = |index: Option<LogIndex>| index.map_or(0, |index| index + 1);
+    count(last).saturating_sub(count(reached))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lag_counts_entries_from_the_first_on() {
+        assert_eq!(lag(None, None), 0);
+        assert_eq!(lag(Some(0), None), 1);
+        assert_eq!(lag(Some(7), Some(5)), 2);
+        assert_eq!(lag(Some(5), Some(7)), 0);
+    }
+}

@@ -1,0 +1,335 @@
+//! The status and health of this node and of the cluster.
+
+mod contacts;
+mod health;
+mod metrics;
+
+use std::fmt::Debug;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures::future::join_all;
+
+use crate::base::{ClusterStatus, ClusterView, NodeStatus, ServerStatus, Serving, set_back_reason};
+use crate::members::promotion;
+use crate::node::{RaftNode, disk_space};
+use rkv_machine::{FsmHandle, FsmStatus};
+use rkv_metrics::{Page, Resources};
+use rkv_types::{NodeId, NodeInfo, clock};
+use rkv_wire::LogId;
+use rkv_wire::versions;
+
+use contacts::Contacts;
+pub use health::Check;
+use metrics::lag;
+
+/// Committed entries that may wait to be applied. etcd refuses requests above the same number.
+const MAX_APPLY_LAG: u64 = 5_000;
+
+/// How long a commit of the log may take before a restart is worth trying. A restart does not help a slow
+/// disk, and the node would have to read its state from it again.
+const STUCK_AFTER: Duration = Duration::from_secs(30);
+
+/// A call of the main state machine that takes longer is stuck. It leaves room for loading a large state.
+const LONGEST_CALL: Duration = Duration::from_secs(10 * 60);
+
+/// How long a peer may take to tell its time. A login waits for it.
+const TIME_DEADLINE: Duration = Duration::from_millis(300);
+
+/// Reports the status of this node and of the cluster.
+#[derive(Debug, Clone)]
+pub struct Status {
+    pub(crate) node: Arc<RaftNode>,
+    pub(crate) contacts: Arc<Contacts>,
+    pub(crate) server: Arc<OnceLock<Box<dyn ServerReport>>>,
+}
+
+/// The HTTP server, which is a layer above, as the status of its node asks it.
+pub trait ServerReport: Debug + Send + Sync {
+    /// Its part of the status.
+    fn report(&self) -> Serving;
+}
+
+impl Status {
+    /// Adds the server to the status from now on. A node has one.
+    pub fn include(&self, server: Box<dyn ServerReport>) {
+        self.server.get_or_init(|| server);
+    }
+
+    /// The status of this node.
+    pub fn node(&self) -> NodeStatus {
+        let view = self.node.view();
+        let metrics = &view.metrics;
+        let index = |id: &Option<LogId>| id.as_ref().map(|id| id.index);
+        let cluster = self.node.cluster();
+        let ca_steps = self.node.local.security.lock().steps;
+        let others = cluster.machines.iter().filter(|(name, _)| !name.is_main());
+        NodeStatus {
+            id: metrics.id,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            time_ms: Some(clock::now_ms()),
+            log_version: self.node.log_version(),
+            newest_log_version: versions::newest_log(),
+            state: view.role(),
+            term: metrics.current_term,
+            leader: view.leader().map(|(id, _)| id),
+            last_log_index: metrics.last_log_index,
+            committed_index: index(&metrics.local_committed),
+            applied_index: self.main().applied(),
+            snapshot_index: index(&metrics.snapshot),
+            purged_index: index(&metrics.purged),
+            voters: view.voters(),
+            learners: view.membership().learner_ids().collect(),
+            stopped: self.node.stopped(),
+            fsm: FsmStatus::of(self.main()),
+            machines: others
+                .map(|(name, fsm)| (name.clone(), FsmStatus::of(fsm)))
+                .collect(),
+            ca_steps,
+            warnings: self.warnings(),
+            log: self.node.log.stats().into(),
+            checks: Check::READY
+                .iter()
+                .map(|it| (it.name().to_owned(), self.check(*it).err()))
+                .collect(),
+            snapshot_bytes: self.node.snapshots.sizes().pop(),
+            receiving: *self.node.receiving.lock(),
+            resources: Some(Resources::of(self.node.snapshots.path())),
+            disk_shortage: self.disk_shortage(),
+            replaceable_bytes: Some(
+                self.node.machines.replaceable_bytes() + self.node.snapshots.partial_bytes(),
+            ),
+            server: self.server.get().map(|server| server.report()),
+        }
+    }
+
+    fn main(&self) -> &FsmHandle {
+        self.node.machines.main()
+    }
+
+    /// What is wrong with this node as a whole, although it serves requests.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = self.node.local.security.lock().warnings.clone();
+        warnings.extend_from_slice(&self.node.local.lost_files.lock());
+        warnings.extend(
+            self.memory_warning()
+                .into_iter()
+                .chain(self.node.claim_warning()),
+        );
+        warnings.extend(self.node.disk_warnings());
+        warnings.extend(self.node.set_back_warnings());
+        let learner = self.why_learner(&self.node.view());
+        warnings.extend(learner.map(|reason| format!("members: {reason}")));
+        warnings
+    }
+
+    fn disk_shortage(&self) -> Option<String> {
+        let disk = self.node.disk().filter(|_| self.node.has_maps());
+        disk_space::shortage(self.node.local.id, disk?)
+    }
+
+    /// What keeps this node from becoming a voter, if it is a learner and knows a reason.
+    fn why_learner(&self, view: &ClusterView) -> Option<String> {
+        let id = self.node.local.id;
+        view.membership().learner_ids().find(|it| *it == id)?;
+        let machines = self.node.machines.all();
+        let of_machine = |fsm: &FsmHandle| promotion::obstacle_in(fsm.name(), &FsmStatus::of(fsm));
+        let shortage = self.disk_shortage();
+        let obstacle = shortage.or_else(|| machines.iter().find_map(of_machine))?;
+        Some(promotion::stays_learner(id, &obstacle))
+    }
+
+    /// A warning, if the state machines may together use more memory than this node has.
+    pub fn memory_warning(&self) -> Option<String> {
+        let all = self.node.machines.all();
+        let limits = all
+            .iter()
+            .filter_map(|fsm| Some(fsm.active()?.limits.memory_bytes));
+        let (sum, total) = (limits.sum::<u64>(), self.main().registry().memory().total);
+        (sum > total).then(|| {
+            format!(
+                "memory: the limits of the state machines add up to {} MiB, and node {} has {} MiB for them. If they \
+                 grow that far, the system ends the process: activate some with a lower memory_mb",
+                sum >> 20,
+                self.node.local.id,
+                total >> 20
+            )
+        })
+    }
+
+    /// The status of every member.
+    pub async fn cluster(&self) -> Vec<ClusterStatus> {
+        let view = self.node.view();
+        let members = view.membership().nodes();
+        let ask = members.map(async |(id, node)| {
+            let stats = if *id == self.node.local.id {
+                Some(self.node())
+            } else {
+                self.node.peer_status(*id, node).await.ok()
+            };
+            ClusterStatus {
+                id: *id,
+                reachable: stats.is_some(),
+                stats,
+            }
+        });
+        join_all(ask).await
+    }
+
+    /// The time that the wall clocks of most voters have reached, in ms since 1970. `None` if too few tell theirs.
+    pub async fn time_of_majority(&self) -> Option<u64> {
+        let view = self.node.view();
+        let voters = view.voters();
+        let ask = voters.iter().map(async |id| {
+            if *id == self.node.local.id {
+                return Some(clock::now_ms());
+            }
+            let asked = self.node.peer_status(*id, view.membership().get_node(id)?);
+            tokio::time::timeout(TIME_DEADLINE, asked)
+                .await
+                .ok()?
+                .ok()?
+                .time_ms
+        });
+        let mut times = join_all(ask).await;
+        times.sort_unstable();
+        times.into_iter().rev().nth(voters.len() / 2)?
+    }
+
+    /// Every member, and whether it answers this node.
+    pub async fn servers(&self) -> Vec<ServerStatus> {
+        let view = self.node.view();
+        let contacts = self.contacts.get(&self.node, &view).await;
+        let voters = view.voters();
+        let leader = view.leader().map(|(id, _)| id);
+        let server = |(id, node): (&NodeId, &NodeInfo)| {
+            let contact = contacts.get(id);
+            let is_voter = voters.contains(id);
+            ServerStatus {
+                id: *id,
+                addr: node.raft_addr.clone(),
+                http_addr: node.http_addr.clone(),
+                role: if is_voter { "voter" } else { "learner" }.to_owned(),
+                leader: leader == Some(*id),
+                reachable: contact.is_some_and(|contact| contact.is_reachable),
+                last_contact_ms: contact
+                    .and_then(|contact| contact.age)
+                    .map(|age| age.as_millis() as u64),
+            }
+        };
+        view.membership().nodes().map(server).collect()
+    }
+
+    /// Writes the metrics of this node below its HTTP server. Reads the sizes of the snapshots from disk.
+    pub fn write_metrics(&self, page: &mut Page) {
+        metrics::write(&self.node, self.main(), &self.node(), page);
+    }
+
+    /// Checks a condition. It uses only what this node knows already, neither the disk nor a peer, because
+    /// probes are frequent.
+    ///
+    /// # Errors
+    /// Why the condition does not hold, in one line.
+    pub fn check(&self, check: Check) -> Result<(), String> {
+        match check {
+            Check::Running => self.node.stopped().map_or(Ok(()), Err),
+            Check::FsmThread if self.main().busy_for() > LONGEST_CALL => Err(format!(
+                "a call of the state machine has not ended within {} minutes",
+                LONGEST_CALL.as_secs() / 60
+            )),
+            Check::FsmThread if self.main().is_alive() => Ok(()),
+            Check::FsmThread => Err("the state machine has shut down".to_owned()),
+            Check::LogWriter => self.expect_commits_within(STUCK_AFTER),
+            Check::Leader => match self.node.view().leader() {
+                Some(_) => Ok(()),
+                None => Err("no leader is known".to_owned()),
+            },
+            Check::Quorum => self.expect_contact(&self.node.view()),
+            Check::Applied => self.expect_applied(&self.node.view()),
+            Check::Disk => match self.node.log.failure() {
+                Some(first) => Err(format!("the log cannot be written any more: {first}")),
+                None => self.expect_commits_within(self.node.quorum_deadline),
+            },
+            Check::Module => self.expect_modules(),
+            Check::Digest => match self.main().quarantine() {
+                Some(quarantine) => Err(quarantine.reason),
+                None => Ok(()),
+            },
+            Check::Voter => self.expect_vote(&self.node.view()),
+        }
+    }
+
+    fn expect_modules(&self) -> Result<(), String> {
+        // First: the entries that it then has may have added a machine. Without a leader, another check fails.
+        let is_behind = !self.node.has_caught_up() && self.node.view().leader().is_some();
+        if let Some(loading) = self.node.machines.all().iter().find(|fsm| fsm.is_loading()) {
+            return Err(format!(
+                "the state machine {} is loading its state",
+                loading.name()
+            ));
+        }
+        match self.main().active() {
+            Some(_) if !is_behind => Ok(()),
+            Some(_) => Err("this node has not caught up with its cluster yet".to_owned()),
+            None => Err(
+                "no module is active yet, which takes some seconds at the first start".to_owned(),
+            ),
+        }
+    }
+
+    fn expect_commits_within(&self, limit: Duration) -> Result<(), String> {
+        match self.node.log.running() {
+            Some(running) if running > limit => Err(format!(
+                "a commit of the log has been waiting for the disk for {} ms",
+                running.as_millis()
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    fn expect_contact(&self, view: &ClusterView) -> Result<(), String> {
+        if view.is_leader() {
+            return match view.has_quorum() {
+                true => Ok(()),
+                false => Err("this node leads and no quorum answers it".to_owned()),
+            };
+        }
+        let age = self.node.leader_contact_age();
+        if age <= self.node.quorum_deadline {
+            return Ok(());
+        }
+        let ms = age.as_millis();
+        Err(format!("no leader has been heard of for {ms} ms"))
+    }
+
+    fn expect_applied(&self, view: &ClusterView) -> Result<(), String> {
+        let committed = view
+            .metrics
+            .cluster_committed
+            .max(view.metrics.local_committed);
+        let lag = lag(committed.map(|id| id.index), self.main().applied());
+        if lag > MAX_APPLY_LAG {
+            return Err(format!("{lag} committed entries are not applied here yet"));
+        }
+        if self.node.absences.is_catching_up() {
+            return Err(
+                "this node has lost contact with its leader for a while, and is catching up"
+                    .to_owned(),
+            );
+        }
+        Ok(())
+    }
+
+    fn expect_vote(&self, view: &ClusterView) -> Result<(), String> {
+        if let Some(reason) = self.node.removal() {
+            return Err(reason);
+        }
+        if self.node.is_set_back() {
+            return Err(set_back_reason(self.node.local.id));
+        }
+        if view.voters().contains(&self.node.local.id) {
+            return Ok(());
+        }
+        Err("this node does not vote: it was not promoted yet, or is no member".to_owned())
+    }
+}
