@@ -18,8 +18,8 @@ use rkv_storage::{Database, Identity, LogStore, Origin, SnapshotFile, StorageErr
 use rkv_types::{InstanceId, LogIndex, NodeId, NodeInfo};
 use rkv_wire::LogId;
 
+use crate::apply::head_of_map;
 use crate::catalog::{Contents, Stores};
-use crate::machine::head_of_map;
 
 const REPLACE_NODE: &str = "remove this node from its cluster and replace it by a new one, with a new --id and an \
                             empty --data-dir";

@@ -1,8 +1,8 @@
 //! Snapshot files for the fuzzer.
 
 use crate::catalog::{Contents, Kind, Label};
-use crate::head::{FsmState, Header};
-use crate::log::{ClusterState, Step};
+use crate::cluster::{ClusterState, Step};
+use crate::meta::{FsmState, Header};
 use crate::snapshot::Backup;
 use rkv_storage::{MAX_CHUNK_BYTES, SnapshotFile};
 use rkv_wire::Wire;

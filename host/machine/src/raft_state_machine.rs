@@ -9,9 +9,9 @@ use openraft::type_config::alias::SnapshotOf;
 use rkv_storage::SnapshotFile;
 use rkv_wire::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
+use crate::dispatch::{Machines, command_of};
 use crate::error::FsmError;
-use crate::machines::{Machines, command_of};
-use crate::queue::Responder;
+use crate::handle::Responder;
 use crate::snapshot::Purpose;
 
 /// Entries and command bytes that are passed on at once.

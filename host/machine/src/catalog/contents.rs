@@ -11,8 +11,8 @@ use rkv_types::{Description, LogIndex, ModuleId};
 use rkv_wire::{LogId, Wire};
 
 use super::{Kind, Label, MapName, TailReader};
-use crate::head::{FsmState, Header};
-use crate::log::{ClusterState, MAIN};
+use crate::cluster::{ClusterState, MAIN};
+use crate::meta::{FsmState, Header};
 use crate::registry::Registry;
 
 /// A snapshot file, and where its sections are. Cheap to clone.

@@ -6,7 +6,7 @@ use rkv_types::LogIndex;
 
 use super::Contents;
 use crate::error::FsmError;
-use crate::head::FsmState;
+use crate::meta::FsmState;
 
 /// A map of this node, whose file has a cut or a later one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,18 +4,18 @@
 //! is its last good one, with the steps since then as a tail. So is that of a stored machine between two cuts.
 
 mod contents;
+mod entry_reader;
 mod hold;
+mod log_suffix;
 mod map_name;
-mod script;
 mod section;
-mod shelf;
-mod tail;
+mod snapshot_catalog;
 
 pub(crate) use contents::{Contents, Part};
+pub(crate) use entry_reader::Script;
 pub(crate) use hold::Hold;
+pub(crate) use log_suffix::{TailReader, TailWriter};
 pub use map_name::{MapName, maps_of};
-pub(crate) use script::Script;
 pub(crate) use section::{Kind, Label};
-pub(crate) use shelf::Shelf;
-pub use shelf::Stores;
-pub(crate) use tail::{TailReader, TailWriter};
+pub(crate) use snapshot_catalog::Shelf;
+pub use snapshot_catalog::Stores;

@@ -8,7 +8,7 @@ use rkv_wire::Reply;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use crate::head::Handled;
+use crate::meta::Handled;
 
 /// Differences that are described. The others are counted.
 const MAX_DESCRIBED: usize = 10;
@@ -223,7 +223,7 @@ mod tests {
     use rkv_wire::LogId;
 
     use super::*;
-    use crate::head::FsmState;
+    use crate::meta::FsmState;
 
     fn record(index: LogIndex, reply: Reply, events: &[(&str, &str)]) -> Record {
         let event = |(key, data): &(&str, &str)| Event {

@@ -15,10 +15,10 @@ use rkv_wasm::Context;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
+use crate::apply::Place;
+use crate::cluster::rules_of;
 use crate::error::{FsmError, on_thread};
 use crate::handle::FsmHandle;
-use crate::log::rules_of;
-use crate::machine::Place;
 pub use comparison::{Comparison, Difference, Differing};
 
 /// A module as it would be activated.

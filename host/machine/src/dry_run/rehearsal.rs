@@ -9,9 +9,9 @@ use rkv_wire::{Proposal, Reply};
 
 use super::start::Start;
 use super::stop::{Deadline, MAX_TRAPS, Stop};
-use crate::head::{Executor, Handled};
-use crate::log::{Step, rules_of};
-use crate::machine::REPLAY_RUN;
+use crate::apply::REPLAY_RUN;
+use crate::cluster::{Step, rules_of};
+use crate::meta::{Executor, Handled};
 
 /// A module with a copy of an earlier state. Its traps are recorded nowhere.
 pub(super) struct Rehearsal {

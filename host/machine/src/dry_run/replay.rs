@@ -15,7 +15,7 @@ use super::stop::{Deadline, Stop};
 use super::{Candidate, differ, in_ms};
 use crate::error::{FsmError, on_thread};
 use crate::handle::FsmHandle;
-use crate::head::Handled;
+use crate::meta::Handled;
 
 impl FsmHandle {
     /// Applies up to `commands` of the newest commands on copies of an earlier state, with the active module and with

@@ -10,9 +10,9 @@ use rkv_wire::{Proposal, StateSource};
 
 use super::rehearsal::Rehearsal;
 use super::stop::{Deadline, Stop};
+use crate::apply::{Cuts, Machine, Place};
 use crate::catalog::{Contents, Part, Script};
-use crate::head::{ActiveModule, FsmState};
-use crate::machine::{Cuts, Machine, Place};
+use crate::meta::{ActiveModule, FsmState};
 
 /// What a replay needs of a live state machine, as of one moment.
 pub(super) struct Source {

@@ -3,6 +3,9 @@
 mod counters;
 mod published;
 mod pulse;
+mod queue;
+mod status;
+mod view;
 mod work;
 
 use std::pin::pin;
@@ -19,15 +22,18 @@ use tokio::sync::{Mutex, watch};
 
 use published::Published;
 use pulse::Pulse;
+pub(crate) use queue::Batch;
+use queue::Queue;
+pub use queue::Responder;
+pub use status::{FsmStatus, MapStatus};
+pub use view::{Divergence, Subject, View};
 pub(crate) use work::Neighbourhood;
 
+use crate::apply::{Answers, Machine, Place, Quarantine, QueryError, left_out_after};
 use crate::error::FsmError;
 use crate::events::Events;
-use crate::head::ActiveModule;
-use crate::machine::{Answers, Machine, Place, QueryError, left_out_after};
-use crate::queue::Queue;
+use crate::meta::ActiveModule;
 use crate::registry::Registry;
-use crate::view::{Divergence, Quarantine, View};
 
 /// The keys and values of one page of [`FsmHandle::pairs`], in bytes.
 const MAX_PAGE_BYTES: usize = 4 << 20;

@@ -6,9 +6,9 @@ use rkv_metrics::FsmMetrics;
 use tokio::sync::watch;
 
 use super::counters::Counters;
+use super::view::{Divergence, Subject, View};
+use crate::apply::{LeaderDigest, Machine};
 use crate::events::Events;
-use crate::machine::{LeaderDigest, Machine};
-use crate::view::{Divergence, Subject, View};
 
 /// Where the results of calls are published.
 #[derive(Debug, Default)]

@@ -16,9 +16,9 @@ use tokio::sync::{MutexGuard, watch};
 use tokio::task::block_in_place;
 
 use super::FsmHandle;
+use super::queue::{Batch, Dispatched, Responder, Work};
+use crate::apply::{Answers, Machine};
 use crate::error::{FsmError, with_module_stack};
-use crate::machine::{Answers, Machine};
-use crate::queue::{Batch, Dispatched, Responder, Work};
 
 /// What the state machines of a node know of each other.
 #[derive(Debug, Default)]

@@ -10,9 +10,9 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 
 use crate::catalog::{Contents, Kind, MapName, TailWriter};
+use crate::cluster::{ClusterState, MAIN, Step};
 use crate::error::FsmError;
-use crate::head::{FsmState, Header};
-use crate::log::{ClusterState, MAIN, Step};
+use crate::meta::{FsmState, Header};
 use rkv_map::{ImportCheck, MapError};
 use rkv_storage::{SnapshotFile, SnapshotStore, SnapshotWriter, StorageError};
 use rkv_types::{ClusterId, LogIndex, MachineName, NodeId, NodeInfo};

@@ -3,7 +3,7 @@
 //! 1. Five times a second, the daemon has [`upkeep`] observe the node, and [`policy`] decides whether a snapshot is due.
 //! 2. If one is due, the leader proposes a checkpoint. At that entry, each node's dispatcher freezes all state machines.
 //! 3. The policy sees the request and triggers openraft, which calls [`write`](mod@write).
-//! 4. For each machine, [`plan`] decides what the file gets. [`part`] and [`behind`] write that, a chunk at a time.
+//! 4. For each machine, [`plan`] decides what the file gets. [`part`] and [`log_suffix`] write that, a chunk at a time.
 //! 5. The file becomes part of the [`catalog`](crate::catalog). Unused maps are deleted, and the log is purged up to the
 //!    snapshot before.
 //!
@@ -11,7 +11,7 @@
 //! checks such a file, and founds a cluster from it.
 
 mod backup;
-mod behind;
+mod log_suffix;
 mod part;
 mod plan;
 mod policy;

@@ -12,15 +12,15 @@ use rkv_types::{LogIndex, Mark, ModuleId, StateDigest, failpoint};
 use rkv_wire::Wire;
 use sha2::{Digest, Sha256};
 
-use super::behind::Behind;
+use super::log_suffix::Behind;
 use super::plan::{Condition, Content, Plan, Purpose, Refusal, SinceCut, Suffix, plan};
 use super::write::Output;
+use crate::apply::{Fresh, FrozenMachine};
 use crate::catalog::{Contents, Kind, Label, MapName};
+use crate::cluster::MAIN;
 use crate::error::FsmError;
 use crate::handle::FsmHandle;
-use crate::head::FsmState;
-use crate::log::MAIN;
-use crate::machine::{Fresh, FrozenMachine};
+use crate::meta::FsmState;
 
 /// States that take no more memory than this are always read back: about a second of work. A larger one is read back once
 /// for each activation.

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use rkv_map::{Export, MapId, Operation, Reservation, Shortage};
 
 use super::plan::Purpose;
+use crate::dispatch::Machines;
 use crate::handle::FsmHandle;
-use crate::machines::Machines;
 
 /// What a file reserves at a time once it has outgrown its estimate, in bytes.
 const STEP_BYTES: u64 = 1 << 20;

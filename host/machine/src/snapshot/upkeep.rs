@@ -6,8 +6,8 @@ use rkv_types::LogIndex;
 use rkv_types::config::SnapshotPolicy;
 
 use super::policy::{Observed, Policy};
+use crate::dispatch::Machines;
 use crate::handle::FsmHandle;
-use crate::machines::Machines;
 
 /// Stands for a file system that reports no size.
 const UNLIMITED: Space = Space {

@@ -12,10 +12,10 @@ use super::part::{PartWriter, Stepped};
 use super::plan::Purpose;
 use super::space::Reserved;
 use crate::catalog::{Kind, Label};
+use crate::cluster::ClusterState;
+use crate::dispatch::Machines;
 use crate::error::{FsmError, on_thread, with_module_stack};
-use crate::head::{FsmState, Header};
-use crate::log::ClusterState;
-use crate::machines::Machines;
+use crate::meta::{FsmState, Header};
 use crate::registry::Registry;
 
 /// Attempts to write a snapshot. One fails if the states are replaced by those of another snapshot in the meantime.

@@ -6,10 +6,10 @@ use std::time::Instant;
 use rkv_map::{MapError, MapFile};
 use rkv_schema::{CATALOG_KEY, TIMERS_KEY};
 use rkv_state::Usage;
-use rkv_types::{Crash, LogIndex, Mark, ModuleId, StateDigest};
+use rkv_types::{LogIndex, Mark, ModuleId, StateDigest};
 
-use crate::head::{ActiveModule, Previous};
-use crate::machine::Machine;
+use crate::apply::{Machine, Quarantine};
+use crate::meta::{ActiveModule, Previous};
 
 /// Commands are refused above this share of the module's memory limit, or of its quota. The rest is for entries that are already
 /// in the log.
@@ -17,17 +17,6 @@ const SOFT_PERCENT: u64 = 90;
 
 /// Number of snapshots whose digest is remembered.
 const MAX_SNAPSHOT_DIGESTS: usize = 4;
-
-/// Why the state of a node must not be used.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Quarantine {
-    /// One line for people.
-    pub reason: String,
-    /// Whether a peer's snapshot can help.
-    pub repairable: bool,
-    /// The entry at which the process crashed twice, if that is the reason.
-    pub crash: Option<Crash>,
-}
 
 /// What two nodes compare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use rkv_wire::Wire;
 
 use super::contents::{Section, damaged};
 use super::{Kind, Label};
-use crate::log::Step;
+use crate::cluster::Step;
 
 const SIZE_BYTES: usize = 4;
 

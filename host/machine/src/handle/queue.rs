@@ -9,9 +9,9 @@ use rkv_types::LogIndex;
 use rkv_wire::{LogId, Reply};
 use tokio::sync::{Notify, oneshot};
 
+use crate::apply::FrozenMachine;
 use crate::catalog::Contents;
-use crate::log::Step;
-use crate::machine::FrozenMachine;
+use crate::cluster::Step;
 
 /// Steps that are applied in one call. Queries and snapshots run between calls.
 const MAX_BATCH_STEPS: usize = 1_024;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::fsm_state::{ActiveModule, FsmState, Previous};
+use super::machine_meta::{ActiveModule, FsmState, Previous};
 use super::replies::KnownReplies;
-use crate::log::{ClusterState, MAIN};
+use crate::cluster::{ClusterState, MAIN};
 use rkv_auth::Auth;
 use rkv_types::clock::Time;
 use rkv_types::{Description, LogIndex, MachineName, Mark, ModuleId, StateDigest, UnknownFields};

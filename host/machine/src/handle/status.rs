@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rkv_types::{Crash, LogIndex, Mark, ModuleId};
 use serde::{Deserialize, Serialize};
 
-use crate::handle::FsmHandle;
-use crate::view::View;
+use super::FsmHandle;
+use super::view::View;
 
 /// Figures of the state machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

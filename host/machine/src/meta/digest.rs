@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use super::fsm_state::FsmState;
+use super::machine_meta::FsmState;
 use rkv_types::{LogIndex, Mark, ModuleId, StateDigest, TrapKind};
 use rkv_wasm::Event;
 use rkv_wire::Reply;

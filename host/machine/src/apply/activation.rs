@@ -8,9 +8,9 @@ use rkv_wasm::Context;
 use rkv_wire::{Activation, Reply, StateSource};
 
 use super::Machine;
+use crate::cluster::Step;
 use crate::error::FsmError;
-use crate::head::{ActiveModule, KnownReplies, Previous};
-use crate::log::Step;
+use crate::meta::{ActiveModule, KnownReplies, Previous};
 
 /// A state that is ready to become the active one.
 #[derive(Default)]

@@ -13,9 +13,9 @@ use rkv_wire::{Activation, Proposal, Reply, StateSource};
 use super::activation::{Next, NoSwitch};
 use super::{Machine, Place};
 use crate::catalog::{Part, Script};
+use crate::cluster::Step;
 use crate::error::FsmError;
-use crate::head::{Executor, FsmState, Handled};
-use crate::log::Step;
+use crate::meta::{Executor, FsmState, Handled};
 
 /// Commands in one call of a replay. Few enough for the fuel of one entry to suffice.
 pub(crate) const REPLAY_RUN: usize = 256;

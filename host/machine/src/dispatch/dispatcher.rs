@@ -12,10 +12,9 @@ use rkv_wire::{Checkpoint, Entry, Proposal, Reply, proposal_of};
 use tokio::task::block_in_place;
 
 use super::{Dispatch, Machines, Pace, Shared, start};
+use crate::cluster::ClusterState;
 use crate::error::FsmError;
-use crate::handle::FsmHandle;
-use crate::log::ClusterState;
-use crate::queue::{Batch, Responder};
+use crate::handle::{Batch, FsmHandle, Responder};
 
 /// What entries have led to, before it is passed on.
 #[derive(Default)]

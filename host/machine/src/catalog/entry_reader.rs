@@ -4,8 +4,8 @@ use rkv_types::LogIndex;
 use rkv_wire::LogId;
 
 use super::{Contents, Shelf, TailReader};
+use crate::cluster::{ClusterState, Router, Step};
 use crate::error::FsmError;
-use crate::log::{ClusterState, Router, Step};
 
 /// The steps of a state machine up to an entry. A clone continues at the same place.
 #[derive(Debug, Clone)]

@@ -12,7 +12,7 @@ use rkv_types::LogIndex;
 use rkv_wire::LogId;
 
 use super::{Contents, Kind};
-use crate::log::{ClusterState, Router, Seeds};
+use crate::cluster::{ClusterState, Router, Seeds};
 use crate::registry::Registry;
 
 /// What all state machines of a node share.

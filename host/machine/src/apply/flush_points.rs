@@ -14,9 +14,9 @@ use rkv_types::{LogIndex, failpoint};
 use rkv_wire::{LogId, Proposal, Wire, WireError, put, take, versions};
 
 use super::Machine;
+use crate::cluster::Step;
 use crate::error::FsmError;
-use crate::head::FsmState;
-use crate::log::Step;
+use crate::meta::FsmState;
 
 /// What is kept for dry runs, of the writes before the last cut.
 const MAX_EARLIER_BYTES: usize = 32 << 20;

@@ -9,10 +9,10 @@ use rkv_wire::{Proposal, Reply, StateSource, Wire, versions};
 use super::part::Stepped;
 use super::plan::LastGoodMap;
 use super::write::Output;
+use crate::apply::{Place, head_of_map};
 use crate::catalog::{Contents, Kind, Label, Script, TailWriter};
 use crate::error::FsmError;
-use crate::head::FsmState;
-use crate::machine::{Place, head_of_map};
+use crate::meta::FsmState;
 
 /// Writes such a part.
 pub(super) struct Behind<'a> {

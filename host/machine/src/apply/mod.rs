@@ -3,7 +3,7 @@
 //! After an error that is specific to this node it goes on without a state ([`halt`]).
 
 mod activation;
-mod cuts;
+mod flush_points;
 mod frozen;
 mod halt;
 mod load;
@@ -18,18 +18,19 @@ use rkv_storage::{ANY_MODULE, CrashRecord, StorageError, TrapLedger};
 use rkv_types::{Limits, LogIndex, MachineName, Mark, ModuleId, TrapKind, failpoint};
 use rkv_wire::{Checkpoint, LogId, Proposal, Reply, versions};
 
-pub(crate) use cuts::Cuts;
-pub use cuts::head_of_map;
+pub(crate) use flush_points::Cuts;
+pub use flush_points::head_of_map;
 pub(crate) use frozen::{Fresh, FrozenMachine};
 use halt::Halt;
+pub use halt::Quarantine;
 pub use queries::{Answers, QueryError};
 pub(crate) use replay::{REPLAY_RUN, left_out_after};
 
 use crate::catalog::Shelf;
+use crate::cluster::{Seeds, Step};
 use crate::error::FsmError;
 use crate::events::EmittedEvent;
-use crate::head::{ActiveModule, Executor, FsmState};
-use crate::log::{Seeds, Step};
+use crate::meta::{ActiveModule, Executor, FsmState};
 
 /// Which state machine it is, and what it has of the node.
 #[derive(Debug, Clone)]

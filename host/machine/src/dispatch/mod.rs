@@ -1,6 +1,6 @@
 //! The cluster's state and the state machines of a node, as the rest of the node sees them.
 
-mod dispatch;
+mod dispatcher;
 mod log_room;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,14 +13,14 @@ use rkv_types::{LogIndex, MachineName, ModuleId, NodeId};
 use rkv_wire::{LogId, StoredMembership};
 use tokio::sync::{Mutex, oneshot, watch};
 
-pub(crate) use dispatch::command_of;
+pub(crate) use dispatcher::command_of;
 pub use log_room::LogRoom;
 
+use crate::apply::{FrozenMachine, Place};
 use crate::catalog::{Hold, Shelf, Stores};
+use crate::cluster::{ClusterState, MAIN, Router};
 use crate::error::FsmError;
 use crate::handle::{FsmHandle, Neighbourhood};
-use crate::log::{ClusterState, MAIN, Router};
-use crate::machine::{FrozenMachine, Place};
 
 /// Who does the work of the state machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use rkv_types::{LogIndex, TrapKind};
 
 use super::Machine;
 use crate::error::FsmError;
-use crate::head::FsmState;
+use crate::meta::FsmState;
 
 /// A state machine as it was after one entry.
 #[derive(Debug)]

@@ -3,12 +3,23 @@
 //!
 //! It runs no commands or queries. Its head moves on, except for the effects of activations, whose outcome is unknown here.
 
+use rkv_types::Crash;
 use rkv_wire::{Activation, Proposal, Reply, StateSource};
 
 use super::Machine;
+use crate::cluster::Step;
 use crate::error::FsmError;
-use crate::log::Step;
-use crate::view::Quarantine;
+
+/// Why the state of a node must not be used.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Quarantine {
+    /// One line for people.
+    pub reason: String,
+    /// Whether a peer's snapshot can help.
+    pub repairable: bool,
+    /// The entry at which the process crashed twice, if that is the reason.
+    pub crash: Option<Crash>,
+}
 
 /// Why there is no state.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use rkv_wasm::{Context, Event};
 use rkv_wire::{LogId, Reply, versions};
 
 use super::FsmState;
-use crate::log::Step;
+use crate::cluster::Step;
 
 /// Applies commands, as [`State::apply`] does.
 pub(crate) trait Executor {
@@ -203,7 +203,7 @@ mod tests {
     use rkv_wire::Proposal;
 
     use super::*;
-    use crate::head::replies::KEPT_MS;
+    use crate::meta::replies::KEPT_MS;
 
     struct Done;
 

@@ -4,11 +4,11 @@ mod admission;
 mod bare_keys;
 mod digest;
 mod encoding;
-mod fsm_state;
+mod machine_meta;
 mod replies;
 
 pub(crate) use admission::{Executor, Handled};
 pub use encoding::Header;
-pub use fsm_state::{ActiveModule, FsmState, Previous};
+pub use machine_meta::{ActiveModule, FsmState, Previous};
 pub(crate) use replies::KnownReplies;
 pub use replies::MAX_KEYS;
