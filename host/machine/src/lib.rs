@@ -11,6 +11,7 @@
 //! catalog/             reads the snapshots of a node, and the log after them
 //! meta/                what the host keeps for a machine: which commands its module gets, replies, the digest
 //! cluster/             the cluster's state, and which machine gets what of an entry
+//! compat/              the rules of earlier log versions, and what only memory machines need
 //! ```
 //!
 //! Each line uses only those below it. Modules and the recovery from their traps are in `rkv-state`. With [`Pace::ByHand`]
@@ -19,6 +20,7 @@
 mod apply;
 mod catalog;
 mod cluster;
+mod compat;
 mod consistency;
 mod dispatch;
 mod dry_run;

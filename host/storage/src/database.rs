@@ -14,14 +14,14 @@ use super::files::{Files, OsFiles, sync_parent};
 use super::identity::random_bytes;
 use super::new_database::NewDatabase;
 use super::schema::{
-    AUTHORITIES, IDENTITY, LOG, META, NEW_PASSWORD, SCHEMA, SCHEMA_OF_FORMAT_3, SCHEMA_OF_FORMAT_5,
-    SCHEMA_OF_FORMAT_6, SCHEMA_OF_FORMAT_7, SCHEMA_VERSION, decode_value, encode_value,
+    AUTHORITIES, IDENTITY, LOG, META, NEW_PASSWORD, SCHEMA, SCHEMA_OF_FORMAT_7, SCHEMA_VERSION,
+    decode_value, encode_value,
 };
-use super::{Identity, Origin, StorageError};
+use super::{Identity, Origin, StorageError, compat};
 use rkv_auth::{Authorities, NewUser};
 use rkv_types::{ClusterId, InstanceId, NodeId};
 use rkv_wal::FileId;
-use rkv_wire::{Wire, versions};
+use rkv_wire::Wire;
 
 const NO_NODE_ID: &str = "this data directory has no node id yet";
 
@@ -125,12 +125,8 @@ impl Database {
     /// Makes builds refuse this data directory that cannot read the snapshots of this log version. They would find no
     /// module in it, and a founder would activate an empty store.
     pub fn shut_out_older_builds(&self, log_version: u32) -> Result<(), StorageError> {
-        let schema = match log_version {
-            versions::HAS_BOUNDS.. => SCHEMA_OF_FORMAT_7,
-            versions::HAS_COMMAND_RIGHTS.. => SCHEMA_OF_FORMAT_6,
-            versions::HAS_MAPS.. => SCHEMA_OF_FORMAT_5,
-            versions::HAS_PARTS.. => SCHEMA_OF_FORMAT_3,
-            _ => return Ok(()),
+        let Some(schema) = compat::schema_for(log_version) else {
+            return Ok(());
         };
         let transaction = self.begin_write()?;
         {

@@ -11,10 +11,11 @@ use bytes::Bytes;
 use prost::Message;
 use rkv_map::{Cut, Head, Undo};
 use rkv_types::{LogIndex, failpoint};
-use rkv_wire::{LogId, Proposal, Wire, WireError, put, take, versions};
+use rkv_wire::{LogId, Proposal, Wire, WireError, put, take};
 
 use super::Machine;
 use crate::cluster::Step;
+use crate::compat;
 use crate::error::FsmError;
 use crate::meta::FsmState;
 
@@ -108,10 +109,10 @@ impl Machine {
     }
 
     /// Cuts after a step that asks for it. A checkpoint leaves the file of an idle machine alone: the map and the instance
-    /// are as they were at the last cut, and snapshots have the newer head. Builds before log version 10 would ignore that head.
+    /// are as they were at the last cut, and snapshots have the newer head.
     pub(super) fn cut_after(&mut self, step: &Step) -> Result<(), FsmError> {
         let may_skip = matches!(step.proposal, Some(Proposal::Checkpoint(_)))
-            && step.log_version >= versions::HAS_BOUNDS;
+            && compat::skips_idle_flushes(step.log_version);
         match &mut self.cuts {
             Some(cuts) if may_skip && cuts.last.commands == self.fsm.commands => {
                 cuts.last = self.fsm.clone();

@@ -3,12 +3,12 @@
 //! After an error that is specific to this node it goes on without a state ([`halt`]).
 
 mod activation;
+pub(crate) mod compat;
 mod flush_points;
 mod frozen;
 mod halt;
 mod load;
 mod queries;
-mod replay;
 
 use std::sync::Arc;
 
@@ -24,13 +24,15 @@ pub(crate) use frozen::{Fresh, FrozenMachine};
 use halt::Halt;
 pub use halt::Quarantine;
 pub use queries::{Answers, QueryError};
-pub(crate) use replay::{REPLAY_RUN, left_out_after};
 
 use crate::catalog::Shelf;
 use crate::cluster::{Seeds, Step};
 use crate::error::FsmError;
 use crate::events::EmittedEvent;
 use crate::meta::{ActiveModule, Executor, FsmState};
+
+/// Commands in one call of a replay. Few enough for the fuel of one entry to suffice.
+pub(crate) const REPLAY_RUN: usize = 256;
 
 /// Which state machine it is, and what it has of the node.
 #[derive(Debug, Clone)]

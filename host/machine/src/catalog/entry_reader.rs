@@ -91,9 +91,7 @@ impl Script {
         let mut steps = Vec::new();
         for entry in entries {
             let index = entry.log_id.index;
-            // The main machine may have needed it, and a later activation of it must not be rejected then.
-            let is_needed = self.router.removal_in_doubt(&entry).is_some();
-            let routed = self.router.route(entry, is_needed)?;
+            let routed = self.router.route(entry)?;
             if let Some(module) = &routed.upload {
                 stores.registry.store(module, index)?;
             }

@@ -5,7 +5,6 @@
 
 mod contents;
 mod entry_reader;
-mod hold;
 mod log_suffix;
 mod map_name;
 mod section;
@@ -13,7 +12,6 @@ mod snapshot_catalog;
 
 pub(crate) use contents::{Contents, Part};
 pub(crate) use entry_reader::Script;
-pub(crate) use hold::Hold;
 pub(crate) use log_suffix::{TailReader, TailWriter};
 pub use map_name::{MapName, maps_of};
 pub(crate) use section::{Kind, Label};

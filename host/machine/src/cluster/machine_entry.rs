@@ -3,7 +3,9 @@
 use prost::{Message, Oneof};
 use rkv_state::Rules;
 use rkv_types::{Failure, LogIndex};
-use rkv_wire::{Command, LogId, Proposal, Reply, WireError, impl_wire, schema, versions};
+use rkv_wire::{Command, LogId, Proposal, Reply, WireError, impl_wire, schema};
+
+use crate::compat::rules_of;
 
 /// An entry as one state machine gets it. Applying it needs neither the cluster's state nor its id, so a snapshot can carry
 /// it to another node, and a backup to another cluster.
@@ -23,15 +25,6 @@ pub(crate) struct Step {
     pub(crate) verdict: Option<Reply>,
     /// For a command, and for `adopt` at an activation.
     pub(crate) seed: u64,
-}
-
-/// The rules for limits at a log version.
-pub(crate) fn rules_of(log_version: u32) -> Rules {
-    match log_version {
-        versions::HAS_BOUNDS.. => Rules::Bounded,
-        versions::HAS_PARTS.. => Rules::Roomy,
-        _ => Rules::Tight,
-    }
 }
 
 impl Step {

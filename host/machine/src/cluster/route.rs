@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use openraft::EntryPayload;
 use rkv_auth::Change;
-use rkv_types::{Failure, LogIndex, ModuleId, failpoint};
+use rkv_types::{Failure, LogIndex, failpoint};
 use rkv_wire::{Checkpoint, Entry, LogId, Proposal, Reply, StoredMembership, versions};
 
 use super::{ClusterState, MAIN, Seeds, Step};
+use crate::compat::{self, v5};
 use crate::error::FsmError;
 
 /// The cluster's state, and what it needs to apply entries.
@@ -76,19 +77,8 @@ impl Routed {
 }
 
 impl Router {
-    /// The module that `entry` removes unless the main state machine needs it. From log version 6 the leader alone
-    /// decides that, and no entry of the cluster depends on a machine.
-    pub(crate) fn removal_in_doubt(&self, entry: &Entry) -> Option<ModuleId> {
-        match rkv_wire::proposal_of(entry) {
-            Some(Proposal::RemoveModule { module }) => {
-                (self.cluster.log_version < versions::HAS_PARTS).then_some(*module)
-            }
-            _ => None,
-        }
-    }
-
-    /// Applies the next entry. `is_needed` is the answer to [`Self::removal_in_doubt`].
-    pub(crate) fn route(&mut self, entry: Entry, is_needed: bool) -> Result<Routed, FsmError> {
+    /// Applies the next entry.
+    pub(crate) fn route(&mut self, entry: Entry) -> Result<Routed, FsmError> {
         let id = entry.log_id;
         self.cluster.applied = Some(id);
         let proposal = match entry.payload {
@@ -142,13 +132,13 @@ impl Router {
                 }
                 Err(reason) => (To::One(MAIN), Reply::Rejected(reason)),
             },
+            // The dispatcher has removed the module unless the main machine needs it. A replay cannot tell, and keeps the
+            // module so that no later activation is rejected.
+            Proposal::RemoveModule { .. } if v5::applies_to(cluster.log_version) => {
+                return self.for_machine(id, MAIN, proposal);
+            }
             Proposal::RemoveModule { module } => {
-                if !is_needed {
-                    Arc::make_mut(&mut cluster.modules).remove(&module);
-                }
-                if cluster.log_version < versions::HAS_PARTS {
-                    return self.for_machine(id, MAIN, proposal);
-                }
+                Arc::make_mut(&mut cluster.modules).remove(&module);
                 (To::One(MAIN), Reply::Done)
             }
             Proposal::RaiseVersion(version) => {
@@ -188,7 +178,7 @@ impl Router {
                 let reason = format!("module {} was not uploaded", activation.module);
                 step.verdict = Some(Reply::Rejected(reason));
             }
-            Proposal::Activate(_) if cluster.log_version >= versions::HAS_MAPS => {
+            Proposal::Activate(_) if compat::seeds_activations(cluster.log_version) => {
                 step.seed = self.seeds.at(id.index)?;
             }
             // In tests this build can stand for the next one, which knows the entry.

@@ -13,6 +13,7 @@ use tokio::task::block_in_place;
 
 use super::{Dispatch, Machines, Pace, Shared, start};
 use crate::cluster::ClusterState;
+use crate::compat::v5;
 use crate::error::FsmError;
 use crate::handle::{Batch, FsmHandle, Responder};
 
@@ -41,18 +42,16 @@ impl Machines {
         }
         let mut unsent = Unsent::default();
         for (entry, responder) in entries {
-            let mut is_needed = false;
-            if let Some(module) = dispatch.router.removal_in_doubt(&entry) {
-                self.send(dispatch, std::mem::take(&mut unsent));
-                self.main().work_until(self.dispatched()).await;
-                is_needed = self.main().view().needs(module);
-            }
             if is_command(&entry) {
-                self.route(dispatch, &mut unsent, (entry, responder), is_needed)?;
+                self.route(dispatch, &mut unsent, (entry, responder))?;
                 continue;
             }
+            if let Some(module) = dispatch.v5_removal(&entry) {
+                self.send(dispatch, std::mem::take(&mut unsent));
+                self.remove_unless_main_needs(dispatch, module).await;
+            }
             unsent.has_news = true;
-            let route = || self.route_other(dispatch, &mut unsent, (entry, responder), is_needed);
+            let route = || self.route_other(dispatch, &mut unsent, (entry, responder));
             block_in_place(route)?;
         }
         self.send(dispatch, unsent);
@@ -70,10 +69,9 @@ impl Machines {
         dispatch: &mut Dispatch,
         unsent: &mut Unsent,
         (entry, mut responder): (Entry, Option<Responder>),
-        is_needed: bool,
     ) -> Result<bool, FsmError> {
         let index = entry.log_id.index;
-        let mut routed = dispatch.router.route(entry, is_needed)?;
+        let mut routed = dispatch.router.route(entry)?;
         if let Some(bytes) = routed.upload.take() {
             self.store(dispatch, bytes, index)?;
         }
@@ -106,8 +104,8 @@ impl Machines {
         dispatch: &mut Dispatch,
         unsent: &mut Unsent,
         applicable: (Entry, Option<Responder>),
-        is_needed: bool,
     ) -> Result<(), FsmError> {
+        let log_version = dispatch.router.cluster.log_version;
         let removed = match proposal_of(&applicable.0) {
             Some(Proposal::ModuleChunk { .. }) => {
                 failpoint::crash_at("module-chunk");
@@ -118,12 +116,13 @@ impl Machines {
                 dispatch.due = None;
                 None
             }
-            Some(Proposal::RemoveModule { module }) if !is_needed => Some(*module),
+            Some(Proposal::RemoveModule { module }) if !v5::applies_to(log_version) => {
+                Some(*module)
+            }
             _ => None,
         };
         let machines = Arc::clone(&dispatch.router.cluster.machines);
-        let log_version = dispatch.router.cluster.log_version;
-        let asks_for_snapshot = self.route(dispatch, unsent, applicable, is_needed)?;
+        let asks_for_snapshot = self.route(dispatch, unsent, applicable)?;
         if log_version != dispatch.router.cluster.log_version {
             self.note_version(&dispatch.router.cluster)?;
         }
@@ -158,11 +157,6 @@ impl Machines {
         failpoint::crash_at("module-after-store");
         self.prepare(module);
         Ok(())
-    }
-
-    fn end_hold(&self, dispatch: &Dispatch) {
-        let applied = dispatch.router.cluster.applied;
-        self.0.hold.end(applied.map_or(0, |id| id.index));
     }
 
     fn note_version(&self, cluster: &ClusterState) -> Result<(), StorageError> {

@@ -1,5 +1,6 @@
 //! The cluster's state and the state machines of a node, as the rest of the node sees them.
 
+mod compat;
 mod dispatcher;
 mod log_room;
 
@@ -17,8 +18,9 @@ pub(crate) use dispatcher::command_of;
 pub use log_room::LogRoom;
 
 use crate::apply::{FrozenMachine, Place};
-use crate::catalog::{Hold, Shelf, Stores};
+use crate::catalog::{Shelf, Stores};
 use crate::cluster::{ClusterState, MAIN, Router};
+use crate::compat::Hold;
 use crate::error::FsmError;
 use crate::handle::{FsmHandle, Neighbourhood};
 
@@ -168,21 +170,12 @@ impl Machines {
         self.maps().budget()
     }
 
-    /// Whether this node adds no snapshot until a checkpoint asks for one.
-    pub fn holds_snapshots(&self) -> bool {
-        self.0.hold.is_held()
-    }
-
     /// Deletes the maps that neither a snapshot nor a machine needs. Each snapshot does that too, but one may be in use
     /// for a moment longer. Blocks on the disk.
     pub fn delete_unused_maps(&self) {
         if self.maps().has_idle() {
             self.shelf().retain_maps();
         }
-    }
-
-    pub(crate) fn hold(&self) -> &Hold {
-        &self.0.hold
     }
 
     /// Waits until a state machine cannot go on, so that the node must stop. Returns why.

@@ -16,7 +16,7 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::apply::Place;
-use crate::cluster::rules_of;
+use crate::compat::rules_of;
 use crate::error::{FsmError, on_thread};
 use crate::handle::FsmHandle;
 pub use comparison::{Comparison, Difference, Differing};

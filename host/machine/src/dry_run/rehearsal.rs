@@ -10,7 +10,8 @@ use rkv_wire::{Proposal, Reply};
 use super::start::Start;
 use super::stop::{Deadline, MAX_TRAPS, Stop};
 use crate::apply::REPLAY_RUN;
-use crate::cluster::{Step, rules_of};
+use crate::cluster::Step;
+use crate::compat::rules_of;
 use crate::meta::{Executor, Handled};
 
 /// A module with a copy of an earlier state. Its traps are recorded nowhere.

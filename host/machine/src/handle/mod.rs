@@ -29,7 +29,8 @@ pub use status::{FsmStatus, MapStatus};
 pub use view::{Divergence, Subject, View};
 pub(crate) use work::Neighbourhood;
 
-use crate::apply::{Answers, Machine, Place, Quarantine, QueryError, left_out_after};
+use crate::apply::compat::left_out_after;
+use crate::apply::{Answers, Machine, Place, Quarantine, QueryError};
 use crate::error::FsmError;
 use crate::events::Events;
 use crate::meta::ActiveModule;

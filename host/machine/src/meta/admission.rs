@@ -8,10 +8,11 @@ use rkv_state::{Command, Failed, Outcome, Rules, State, StateError};
 use rkv_types::clock::Time;
 use rkv_types::failpoint;
 use rkv_wasm::{Context, Event};
-use rkv_wire::{LogId, Reply, versions};
+use rkv_wire::{LogId, Reply};
 
 use super::FsmState;
 use crate::cluster::Step;
+use crate::compat;
 
 /// Applies commands, as [`State::apply`] does.
 pub(crate) trait Executor {
@@ -92,7 +93,7 @@ impl FsmState {
                 self.replies.add(key, bytes, at, &reply, rules);
             }
             // Every flush writes all keys, so commands without a key drop the expired ones too.
-            if step.log_version >= versions::HAS_BOUNDS {
+            if compat::expires_keys_at_every_command(step.log_version) {
                 self.replies.age(planned.key_ms, rules);
             }
             let has_trapped = was_executed && matches!(reply, Reply::Trapped(_));
@@ -123,8 +124,7 @@ impl FsmState {
         for (step, command) in steps.iter().map_while(|it| Some((it, it.command()?))) {
             time.advance(command.time());
             let context = self.context(step.id, time, step.seed);
-            // By a held clock, new keys would all be old at the moment when it goes on.
-            let key_ms = match step.log_version >= versions::HAS_COMMAND_RIGHTS {
+            let key_ms = match compat::ages_keys_by_cluster_time(step.log_version) {
                 true => time.steady_ms,
                 false => context.time.steady_ms,
             };
@@ -247,23 +247,20 @@ mod tests {
 
     #[test]
     fn a_command_without_a_key_drops_expired_keys_except_in_older_logs() {
-        for version in [versions::HAS_BOUNDS, versions::HAS_COMMAND_RIGHTS] {
+        for version in [10, 9] {
             let mut fsm = FsmState::default();
             send(&mut fsm, 1, version, 0, Some("key"));
             send(&mut fsm, 2, version, KEPT_MS - 1, None);
             assert!(!send(&mut fsm, 3, version, KEPT_MS - 1, Some("key")));
             send(&mut fsm, 4, version, KEPT_MS, None);
             let is_dropped = fsm.replies.to_messages().is_empty();
-            assert_eq!(is_dropped, version == versions::HAS_BOUNDS);
+            assert_eq!(is_dropped, version == 10);
         }
     }
 
     #[test]
     fn a_key_outlasts_the_end_of_a_long_hold_except_in_older_logs() {
-        for (version, twice) in [
-            (versions::HAS_COMMAND_RIGHTS, false),
-            (versions::HAS_MAPS, true),
-        ] {
+        for (version, twice) in [(9, false), (8, true)] {
             let mut fsm = FsmState {
                 held_ms: Some(0),
                 ..FsmState::default()

@@ -123,15 +123,6 @@ impl FsmState {
         active.is_some_and(|active| active.description.speaks(rkv_schema::PROTOCOL))
     }
 
-    /// The first entry whose snapshot a replay can start from: none from before the present state, or of a stored machine.
-    pub(crate) fn first_base(&self) -> LogIndex {
-        let active = self.active.as_deref();
-        let successors = self.history.iter().skip(1).chain(active);
-        let after_stored = self.history.iter().zip(successors);
-        let after_stored = after_stored.filter(|(before, _)| before.description.stored);
-        after_stored.fold(self.state_since, |first, (_, next)| first.max(next.since))
-    }
-
     /// The context of an activation that is only tried.
     pub(crate) fn now(&self) -> Context {
         let id = self.applied.unwrap_or(LogId::new_term_index(0, 0));

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use rkv_state::{Piece, frozen_map};
 use rkv_types::{LogIndex, ModuleId, TrapKind};
-use rkv_wire::{Proposal, Reply, StateSource, Wire, versions};
+use rkv_wire::{Proposal, Reply, Wire, versions};
 
+use super::compat::base_of_replay;
 use super::part::Stepped;
 use super::plan::LastGoodMap;
 use super::write::Output;
@@ -125,23 +126,4 @@ impl Behind<'_> {
         }
         Ok(Stepped::Done)
     }
-}
-
-/// The snapshot from which an activation after `newest` starts, if the node has it. The part has to begin there.
-fn base_of_replay(
-    place: &Place,
-    newest: Option<&Contents>,
-    end: LogIndex,
-) -> Result<Option<Contents>, FsmError> {
-    let mut script = Script::open(&place.shelf, place.since, newest, end)?;
-    while let Some(steps) = script.next()? {
-        for step in steps {
-            if let Some(Proposal::Activate(activation)) = step.proposal
-                && let StateSource::Snapshot(base) = activation.state
-            {
-                return Ok(place.shelf.with_part_at(place.since, base)?);
-            }
-        }
-    }
-    Ok(None)
 }

@@ -11,6 +11,7 @@
 //! checks such a file, and founds a cluster from it.
 
 mod backup;
+mod compat;
 mod log_suffix;
 mod part;
 mod plan;

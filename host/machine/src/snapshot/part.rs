@@ -35,8 +35,8 @@ pub(super) enum Stepped {
 /// The part of one state machine.
 #[derive(Debug)]
 pub(super) struct PartWriter {
-    machine: FsmHandle,
-    frozen: FrozenMachine,
+    pub(super) machine: FsmHandle,
+    pub(super) frozen: FrozenMachine,
     purpose: Purpose,
     plan: Plan,
     /// For [`Content::MapRef`]: the last cut that goes to the file of the map, and its entry.
@@ -98,14 +98,6 @@ impl PartWriter {
             cut,
             writing: None,
         })
-    }
-
-    /// The head, for the header of a file in which no machine can lag.
-    pub(super) fn head(&mut self) -> Result<FsmState, FsmError> {
-        match &self.frozen.fresh {
-            Ok(fresh) => Ok(fresh.fsm.clone()),
-            Err(error) => Err(self.blocks_all(error)),
-        }
     }
 
     /// Whether its state has been replaced, or found to be wrong, since it was frozen.
@@ -294,23 +286,6 @@ impl PartWriter {
         self.machine.change_view(|view| {
             (view.snapshot_fault, view.proven_since) = (Some(warning), None);
         });
-    }
-
-    /// The error of a file in which no machine can lag.
-    fn blocks_all(&self, error: &FsmError) -> FsmError {
-        let Some(name) = self.machine.name().beside_main() else {
-            return match error {
-                FsmError::Quarantined(reason) => FsmError::Quarantined(reason.clone()),
-                error => FsmError::Unsaved(error.to_string()),
-            };
-        };
-        let reason = format!(
-            "state machine {name}: {error}. It blocks the snapshots of the others until `rkv upgrade finish`"
-        );
-        match error {
-            FsmError::Quarantined(_) => FsmError::Quarantined(reason),
-            _ => FsmError::Unsaved(reason),
-        }
     }
 }
 

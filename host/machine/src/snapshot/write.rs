@@ -65,11 +65,6 @@ pub(super) struct Output {
 }
 
 impl Output {
-    /// Whether a machine that cannot write its state may lag.
-    pub(super) fn has_parts(&self) -> bool {
-        self.cluster.log_version >= versions::HAS_PARTS
-    }
-
     pub(super) fn writer(&mut self) -> Result<&mut SnapshotWriter, FsmError> {
         self.writer.as_mut().ok_or(FsmError::Ended)
     }

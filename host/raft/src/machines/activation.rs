@@ -14,7 +14,7 @@ use crate::status::Status;
 use rkv_machine::{Candidate, FsmHandle};
 use rkv_types::clock;
 use rkv_types::{Failure, Limits, LogIndex, ModuleId, TrapKind};
-use rkv_wire::{Activation, Proposal, StateSource, versions};
+use rkv_wire::{Activation, Proposal, StateSource};
 
 /// The state that a module starts with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -143,7 +143,7 @@ impl Activations {
             // A quarantined leader has no state to keep.
             keep_previous: fsm.quarantine().is_none() && !matches!(state, StateSource::Snapshot(_)),
             skip,
-            only_first: is_first && self.node.log_version() >= versions::HAS_PARTS,
+            only_first: is_first && self.node.can_activate_only_first(),
         };
         let can_give_up = matches!(state, StateSource::Reset | StateSource::Previous);
         let mut is_kept = activation.keep_previous;
@@ -221,9 +221,8 @@ impl Activations {
             .previous
             .as_ref()
             .is_some_and(|it| it.active.module == request.module);
-        let is_upgrading = self.node.log_version() < versions::HAS_PARTS;
         match request.start {
-            _ if is_upgrading
+            _ if self.node.has_legacy_limits()
                 && (is_due_to(TrapKind::OutOfFuel) || is_due_to(TrapKind::OutOfMemory)) =>
             {
                 ". After `rkv upgrade finish`, a state gets more fuel and memory to be written and read"

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use rkv_machine::Space;
 use rkv_types::Limits;
-use rkv_wire::versions;
 
 use super::activation::{ActivateRequest, Activations};
 use super::modules::ModuleCallError;
@@ -82,7 +81,7 @@ impl Activations {
             (false, Some(_)) => {
                 refuse("quota_mb is for stored machines, and this module keeps its state in memory")
             }
-            (true, _) if self.node.log_version() < versions::HAS_MAPS => refuse(
+            (true, _) if !self.node.allows_stored_machines() => refuse(
                 "a stored machine needs log version 8: update all nodes, and run `rkv upgrade finish`",
             ),
             (true, Some(wanted)) => Ok(wanted),

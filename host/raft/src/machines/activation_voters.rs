@@ -9,7 +9,6 @@ use super::activation::{ActivateRequest, Activations, StartWith};
 use super::modules::ModuleCallError;
 use crate::base::NodeStatus;
 use rkv_types::{LogIndex, ModuleId, NodeId};
-use rkv_wire::versions;
 
 /// How long an activation waits for voters that answer but are behind.
 pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -110,8 +109,7 @@ impl Activations {
 
     fn needs_every_voter(&self, request: &ActivateRequest) -> bool {
         match request.start {
-            // Older rules have no way back for a node that lacks the snapshot.
-            StartWith::Snapshot => self.node.log_version() < versions::HAS_PARTS,
+            StartWith::Snapshot => !self.node.can_repair_missing_base(),
             // A leader without a state keeps none for a rollback, and a missing voter may have the last copy.
             StartWith::Nothing => !request.force && self.fsm.quarantine().is_some(),
             StartWith::State | StartWith::First | StartWith::Previous => false,

@@ -7,7 +7,7 @@ use tokio::sync::MutexGuard;
 use crate::base::ProposeError;
 use crate::node::RaftNode;
 use rkv_machine::FsmHandle;
-use rkv_types::{LogIndex, failpoint};
+use rkv_types::failpoint;
 use rkv_wire::versions;
 use rkv_wire::{Checkpoint, Proposal};
 
@@ -20,7 +20,7 @@ pub struct Checkpoints {
 
 /// The sole right on this node to ask for snapshots, which also ends a hold.
 pub(super) struct SnapshotTurn<'a> {
-    checkpoints: &'a Checkpoints,
+    pub(super) checkpoints: &'a Checkpoints,
     _turn: MutexGuard<'a, ()>,
 }
 
@@ -28,17 +28,6 @@ impl SnapshotTurn<'_> {
     /// Has every node take a snapshot at the same entry.
     pub(super) async fn ask(&self) -> Result<(), ProposeError> {
         self.checkpoints.append(true).await
-    }
-
-    /// Has every node keep the snapshots that it has at the returned entry.
-    pub(super) async fn hold(&self) -> Result<LogIndex, ProposeError> {
-        let node = &self.checkpoints.node;
-        let hold = Proposal::Checkpoint(Checkpoint {
-            hold: true,
-            ..Checkpoint::default()
-        });
-        let (index, _) = node.propose_within(hold, node.request_timeout).await?;
-        Ok(index)
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod absence;
 mod catch_up;
+mod compat;
 pub(crate) mod disk_space;
 mod foreign_cluster;
 mod log_version;

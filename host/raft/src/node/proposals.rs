@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use openraft::errors::{ClientWriteError, RaftError};
 use rkv_types::LogIndex;
-use rkv_wire::versions::{HAS_LIFETIMES, log_version_of};
+use rkv_wire::versions::log_version_of;
 use rkv_wire::{Content, Proposal, Reply, TypeConfig};
 
-use super::RaftNode;
 use super::proposer::Written;
+use super::{RaftNode, compat};
 use crate::base::ProposeError;
 
 impl RaftNode {
@@ -27,7 +27,9 @@ impl RaftNode {
         let content = content.into();
         let version = log_version_of(content.proposal());
         if version > self.log_version() {
-            if version >= HAS_LIFETIMES && !matches!(content.proposal(), Proposal::Unknown) {
+            if compat::needs_finished_upgrade(version)
+                && !matches!(content.proposal(), Proposal::Unknown)
+            {
                 let reason =
                     "this needs the rules of the new version: run `rkv upgrade finish` first";
                 return Err(ProposeError::Rejected(reason.to_owned()));

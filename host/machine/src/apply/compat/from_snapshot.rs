@@ -10,15 +10,12 @@ use rkv_state::{Command, Opening, Outcome, Rules, Setup, StateError};
 use rkv_types::{LogIndex, TrapKind, failpoint};
 use rkv_wire::{Activation, Proposal, Reply, StateSource};
 
-use super::activation::{Next, NoSwitch};
-use super::{Machine, Place};
+use crate::apply::activation::{Next, NoSwitch};
+use crate::apply::{Machine, Place, REPLAY_RUN};
 use crate::catalog::{Part, Script};
 use crate::cluster::Step;
 use crate::error::FsmError;
 use crate::meta::{Executor, FsmState, Handled};
-
-/// Commands in one call of a replay. Few enough for the fuel of one entry to suffice.
-pub(crate) const REPLAY_RUN: usize = 256;
 
 /// The state of a machine after the entry `base`, and its steps from there to before `end`. `live` is its present head.
 fn open(
@@ -77,10 +74,21 @@ fn for_each_run(
     Ok(())
 }
 
+impl FsmState {
+    /// The first entry whose snapshot a replay can start from: none from before the present state, or of a stored machine.
+    pub(in crate::apply) fn first_base(&self) -> LogIndex {
+        let active = self.active.as_deref();
+        let successors = self.history.iter().skip(1).chain(active);
+        let after_stored = self.history.iter().zip(successors);
+        let after_stored = after_stored.filter(|(before, _)| before.description.stored);
+        after_stored.fold(self.state_since, |first, (_, next)| first.max(next.since))
+    }
+}
+
 impl Machine {
     /// Restores the snapshot at `base` and applies the commands after it again. Clients keep the responses that they got;
     /// only the state is computed anew.
-    pub(super) fn replay_from(
+    pub(in crate::apply) fn replay_from(
         &self,
         base: LogIndex,
         activation: &Activation,

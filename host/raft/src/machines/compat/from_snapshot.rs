@@ -6,21 +6,34 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use rkv_types::{LogIndex, NodeId};
-use rkv_wire::versions;
+use rkv_wire::{Checkpoint, Proposal};
 
-use super::activation::{ActivateRequest, Activations};
-use super::activation_voters::{READY_POLL_INTERVAL, READY_TIMEOUT};
-use super::checkpoints::SnapshotTurn;
-use super::modules::ModuleCallError;
 use crate::base::{NodeStatus, ProposeError};
+use crate::machines::activation::{ActivateRequest, Activations};
+use crate::machines::activation_voters::{READY_POLL_INTERVAL, READY_TIMEOUT};
+use crate::machines::checkpoints::SnapshotTurn;
+use crate::machines::modules::ModuleCallError;
 
 /// Commands that an activation can list. A message has a limited number of fields.
 const MAX_SKIPPED: usize = 200_000;
 
+impl SnapshotTurn<'_> {
+    /// Has every node keep the snapshots that it has at the returned entry.
+    async fn hold(&self) -> Result<LogIndex, ProposeError> {
+        let node = &self.checkpoints.node;
+        let hold = Proposal::Checkpoint(Checkpoint {
+            hold: true,
+            ..Checkpoint::default()
+        });
+        let (index, _) = node.propose_within(hold, node.request_timeout).await?;
+        Ok(index)
+    }
+}
+
 impl Activations {
     /// The snapshot to start from: the newest that every voter has. They keep it for as long as `turn` lives. If there is
     /// none, they are asked to take one, as the module may have failed to write one at the last checkpoint.
-    pub(crate) async fn base(
+    pub(in crate::machines) async fn base(
         &self,
         request: &ActivateRequest,
         fingerprint: [u8; 32],
@@ -99,7 +112,7 @@ impl Activations {
             let fsm = node.machine(self.fsm.name());
             fsm.is_some_and(|fsm| fsm.snapshots.iter().all(|index| *index < since))
         };
-        self.node.log_version() >= versions::HAS_PARTS
+        self.node.can_replay_from_reset()
             && voters.iter().all(has_none)
             && self.fsm.left_out_after(since).await.is_ok()
     }
@@ -107,7 +120,7 @@ impl Activations {
     /// The leader's own snapshot, by force. The nodes that lack it halt at the activation, and take the leader's state.
     fn own_snapshot(&self, request: &ActivateRequest) -> Result<LogIndex, ModuleCallError> {
         let (since, own) = (self.state_begin(), self.fsm.snapshots().pop());
-        let own = own.filter(|own| *own >= since && self.node.log_version() >= versions::HAS_PARTS);
+        let own = own.filter(|own| *own >= since && self.node.can_repair_missing_base());
         let way_out = match own {
             Some(own) if request.force => return Ok(own),
             Some(_) => {
@@ -129,7 +142,7 @@ impl Activations {
     }
 
     /// The commands since `base` that had no effect. No further ones may be proposed until the activation is.
-    pub(crate) async fn left_out_after(
+    pub(in crate::machines) async fn left_out_after(
         &self,
         base: LogIndex,
     ) -> Result<Vec<LogIndex>, ModuleCallError> {

@@ -1,0 +1,35 @@
+//! The rules for applying entries that differ between log versions.
+
+use rkv_state::Rules;
+use rkv_wire::versions;
+
+/// The rules for limits at a log version.
+pub(crate) fn rules_of(log_version: u32) -> Rules {
+    match log_version {
+        versions::HAS_BOUNDS.. => Rules::Bounded,
+        versions::HAS_PARTS.. => Rules::Roomy,
+        _ => Rules::Tight,
+    }
+}
+
+/// Whether an activation gets a seed, which the `adopt` of a stored machine can read.
+pub(crate) fn seeds_activations(log_version: u32) -> bool {
+    log_version >= versions::HAS_MAPS
+}
+
+/// Whether idempotency keys age by the cluster's time. In earlier versions they age by the machine's clock, so all keys
+/// expire at once when a paused clock resumes.
+pub(crate) fn ages_keys_by_cluster_time(log_version: u32) -> bool {
+    log_version >= versions::HAS_COMMAND_RIGHTS
+}
+
+/// Whether a command without an idempotency key also drops the expired keys.
+pub(crate) fn expires_keys_at_every_command(log_version: u32) -> bool {
+    log_version >= versions::HAS_BOUNDS
+}
+
+/// Whether a checkpoint may skip the flush of an idle stored machine. The snapshot then has newer metadata than the map's
+/// file, which earlier builds would ignore.
+pub(crate) fn skips_idle_flushes(log_version: u32) -> bool {
+    log_version >= versions::HAS_BOUNDS
+}

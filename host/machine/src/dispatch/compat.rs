@@ -1,0 +1,47 @@
+//! The dispatcher's share of [`crate::compat`]: pinned snapshots, and the removal of modules before log version 6.
+
+use std::sync::Arc;
+
+use rkv_types::ModuleId;
+use rkv_wire::{Entry, Proposal, proposal_of};
+use tokio::task::block_in_place;
+
+use super::{Dispatch, Machines};
+use crate::compat::{Hold, v5};
+
+impl Dispatch {
+    /// The module that `entry` removes, if the main machine has a say in that.
+    pub(super) fn v5_removal(&self, entry: &Entry) -> Option<ModuleId> {
+        match proposal_of(entry) {
+            Some(Proposal::RemoveModule { module }) => {
+                v5::applies_to(self.router.cluster.log_version).then_some(*module)
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Machines {
+    /// Whether this node adds no snapshot until a checkpoint asks for one.
+    pub fn holds_snapshots(&self) -> bool {
+        self.0.hold.is_held()
+    }
+
+    pub(crate) fn hold(&self) -> &Hold {
+        &self.0.hold
+    }
+
+    pub(super) fn end_hold(&self, dispatch: &Dispatch) {
+        let applied = dispatch.router.cluster.applied;
+        self.0.hold.end(applied.map_or(0, |id| id.index));
+    }
+
+    /// Waits until the main machine has applied all dispatched entries, then removes `module` unless that machine needs it.
+    pub(super) async fn remove_unless_main_needs(&self, dispatch: &mut Dispatch, module: ModuleId) {
+        self.main().work_until(self.dispatched()).await;
+        if !self.main().view().needs(module) {
+            Arc::make_mut(&mut dispatch.router.cluster.modules).remove(&module);
+            block_in_place(|| self.0.shelf.stores.registry.forget(module));
+        }
+    }
+}

@@ -1,0 +1,3 @@
+//! What only memory machines need. A stored machine hands its map to the next module, and is never replayed.
+
+mod from_snapshot;

@@ -1,0 +1,42 @@
+//! What a leader may propose at the log version of its cluster. The rest of the crate does not use `versions::HAS_*`.
+
+use rkv_wire::versions;
+
+use super::RaftNode;
+
+/// Whether only `rkv upgrade finish` may raise a cluster to `log_version`, because that changes the rules for results.
+pub(super) fn needs_finished_upgrade(log_version: u32) -> bool {
+    log_version >= versions::HAS_LIFETIMES
+}
+
+impl RaftNode {
+    /// Whether a state has to be written and read within the fuel and memory limits of its module.
+    pub(crate) fn has_legacy_limits(&self) -> bool {
+        self.log_version() < versions::HAS_PARTS
+    }
+
+    /// Whether an activation can require that its machine has no module yet.
+    pub(crate) fn can_activate_only_first(&self) -> bool {
+        self.log_version() >= versions::HAS_PARTS
+    }
+
+    /// Whether `from=snapshot` can start at the activation that emptied the state, if there is no snapshot since.
+    pub(crate) fn can_replay_from_reset(&self) -> bool {
+        self.log_version() >= versions::HAS_PARTS
+    }
+
+    /// Whether a node that lacks the base of `from=snapshot` can take a peer's state after the activation.
+    pub(crate) fn can_repair_missing_base(&self) -> bool {
+        self.log_version() >= versions::HAS_PARTS
+    }
+
+    /// Whether authorities can be rotated, certificates are revoked with their users, and logins are extended by use.
+    pub fn has_lifetimes(&self) -> bool {
+        self.log_version() >= versions::HAS_LIFETIMES
+    }
+
+    /// Whether a stored machine can be activated.
+    pub(crate) fn allows_stored_machines(&self) -> bool {
+        self.log_version() >= versions::HAS_MAPS
+    }
+}
