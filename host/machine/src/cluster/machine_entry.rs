@@ -67,12 +67,12 @@ struct StepMessage {
     proposal: Option<schema::Proposal>,
     #[prost(fixed64, tag = "5")]
     seed: u64,
-    #[prost(oneof = "Verdict", tags = "6, 7, 8, 9, 10")]
-    verdict: Option<Verdict>,
+    #[prost(oneof = "ClusterReply", tags = "6, 7, 8, 9, 10")]
+    verdict: Option<ClusterReply>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
-enum Verdict {
+enum ClusterReply {
     #[prost(message, tag = "6")]
     Done(schema::Nothing),
     #[prost(string, tag = "7")]
@@ -90,14 +90,14 @@ impl_wire! { Step as StepMessage; }
 impl From<&Step> for StepMessage {
     fn from(step: &Step) -> Self {
         let verdict = step.verdict.clone().map(|reply| match reply {
-            Reply::Rejected(reason) => Verdict::Rejected(reason),
+            Reply::Rejected(reason) => ClusterReply::Rejected(reason),
             Reply::Refused(Failure { code, message }) => {
-                Verdict::Refused(schema::FailureMessage { code, message })
+                ClusterReply::Refused(schema::FailureMessage { code, message })
             }
-            Reply::RightsChanged => Verdict::RightsChanged(schema::Nothing {}),
-            Reply::Trapped(kind) => Verdict::Trapped((&kind).into()),
+            Reply::RightsChanged => ClusterReply::RightsChanged(schema::Nothing {}),
+            Reply::Trapped(kind) => ClusterReply::Trapped((&kind).into()),
             // The others are replies of a machine.
-            _ => Verdict::Done(schema::Nothing {}),
+            _ => ClusterReply::Done(schema::Nothing {}),
         });
         Self {
             term: **step.id.committed_leader_id(),
@@ -116,13 +116,13 @@ impl TryFrom<StepMessage> for Step {
     fn try_from(message: StepMessage) -> Result<Self, WireError> {
         let reply = |verdict| {
             Ok::<_, WireError>(match verdict {
-                Verdict::Done(_) => Reply::Done,
-                Verdict::Rejected(reason) => Reply::Rejected(reason),
-                Verdict::Refused(schema::FailureMessage { code, message }) => {
+                ClusterReply::Done(_) => Reply::Done,
+                ClusterReply::Rejected(reason) => Reply::Rejected(reason),
+                ClusterReply::Refused(schema::FailureMessage { code, message }) => {
                     Reply::Refused(Failure { code, message })
                 }
-                Verdict::RightsChanged(_) => Reply::RightsChanged,
-                Verdict::Trapped(trap) => Reply::Trapped(trap.try_into()?),
+                ClusterReply::RightsChanged(_) => Reply::RightsChanged,
+                ClusterReply::Trapped(trap) => Reply::Trapped(trap.try_into()?),
             })
         };
         Ok(Self {

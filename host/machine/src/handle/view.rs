@@ -203,9 +203,9 @@ impl View {
 
     /// What is wrong with the module although commands can be served, in one line each.
     pub fn warnings(&self) -> Vec<String> {
-        let timers = self.held_ms.map(|held_ms| {
+        let timers = self.held_ms.map(|paused_ms| {
             format!(
-                "timers: the module fails on what is due after the steady time of {held_ms} ms, so its clock stands \
+                "timers: the module fails on what is due after the steady time of {paused_ms} ms, so its clock stands \
                  still there: nothing ends or begins by time until a module is activated. For the bundled store, run \
                  `rkv upgrade store`"
             )

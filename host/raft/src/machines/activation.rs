@@ -199,8 +199,8 @@ impl Activations {
             return Ok(());
         };
         let has_state = |voter: &&NodeStatus| {
-            let fsm = voter.machine(self.fsm.name());
-            fsm.is_some_and(|fsm| fsm.quarantine.is_none() && fsm.module.is_some())
+            let machine = voter.machine(self.fsm.name());
+            machine.is_some_and(|machine| machine.quarantine.is_none() && machine.module.is_some())
         };
         match voters.iter().find(has_state) {
             None => Ok(()),

@@ -66,15 +66,15 @@ impl Activations {
         };
         let (module, uploaded) = (request.module, self.node.machines.dispatched());
         let readiness_of = |node: &NodeStatus| {
-            let (fsm, machine) = (&node.fsm, node.machine(self.fsm.name()));
+            let (main, machine) = (&node.fsm, node.machine(self.fsm.name()));
             let has_state = previous.is_none() || machine.and_then(|it| it.previous) == previous;
-            match fsm.ready.contains(&module) {
-                _ if fsm.fingerprint != ModuleId(fingerprint) => Readiness::Unable,
+            match main.ready.contains(&module) {
+                _ if main.fingerprint != ModuleId(fingerprint) => Readiness::Unable,
                 true if has_state => Readiness::Ready,
                 true => Readiness::Behind,
-                false if fsm.failed.contains_key(&module) => Readiness::Unable,
+                false if main.failed.contains_key(&module) => Readiness::Unable,
                 // Older builds do not list what they compile.
-                false if fsm.compiling.contains(&module) || node.applied_index >= uploaded => {
+                false if main.compiling.contains(&module) || node.applied_index >= uploaded => {
                     Readiness::Compiling
                 }
                 false => Readiness::Behind,

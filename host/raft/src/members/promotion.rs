@@ -19,16 +19,17 @@ pub(crate) fn stays_learner(id: NodeId, obstacle: &str) -> String {
 }
 
 /// Why a state machine keeps its node from voting, whatever entry it has reached.
-pub(crate) fn obstacle_in(name: &MachineName, fsm: &FsmStatus) -> Option<String> {
-    if fsm.map.as_ref().is_some_and(|map| map.waits_for_room) {
+pub(crate) fn obstacle_in(name: &MachineName, machine: &FsmStatus) -> Option<String> {
+    if machine.map.as_ref().is_some_and(|map| map.waits_for_room) {
         return Some(format!(
             "its disk has no room for the state of the machine {name}: free some space there, or enlarge the disk"
         ));
     }
-    if let Some(reason) = &fsm.quarantine {
+    if let Some(reason) = &machine.quarantine {
         return Some(format!("its machine {name} is quarantined: {reason}"));
     }
-    fsm.loading
+    machine
+        .loading
         .then(|| format!("it is loading the state of the machine {name}"))
 }
 
@@ -57,7 +58,7 @@ impl Promotion {
         let machines = machines.filter_map(|name| Some((name, learner.machine(name)?)));
         let machines: Vec<_> = machines.collect();
         // Older builds report only the space that is free now, without the writes that wait for it.
-        let has_maps = machines.iter().any(|(_, fsm)| fsm.map.is_some());
+        let has_maps = machines.iter().any(|(_, machine)| machine.map.is_some());
         let disk = learner.disk().filter(|_| has_maps);
         let shortage = learner.disk_shortage.clone();
         let obstacle = shortage
@@ -65,18 +66,24 @@ impl Promotion {
             .or_else(|| {
                 machines
                     .iter()
-                    .find_map(|(name, fsm)| obstacle_in(name, fsm))
+                    .find_map(|(name, machine)| obstacle_in(name, machine))
             });
         if obstacle.is_some() {
             return obstacle;
         }
-        let is_behind = |fsm: &FsmStatus| fsm.digest.is_some_and(|it| Some(it.index) < self.target);
-        if learner.applied_index < self.target || machines.iter().any(|(_, fsm)| is_behind(fsm)) {
+        let is_behind = |machine: &FsmStatus| {
+            machine
+                .digest
+                .is_some_and(|it| Some(it.index) < self.target)
+        };
+        if learner.applied_index < self.target
+            || machines.iter().any(|(_, machine)| is_behind(machine))
+        {
             return Some("it is still catching up".to_owned());
         }
         let mut unflushed = None;
-        for (name, fsm) in machines {
-            let Some(map) = &fsm.map else { continue };
+        for (name, machine) in machines {
+            let Some(map) = &machine.map else { continue };
             let first = *self.flushes.entry(name.clone()).or_insert(map.flushes);
             // Under load some cut may always be waiting.
             if map.unflushed_bytes > 0 && map.flushes < first + FLUSHES_TO_WAIT {

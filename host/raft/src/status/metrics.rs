@@ -159,60 +159,60 @@ fn write_fsm(handle: &FsmHandle, status: &NodeStatus, page: &mut Page) {
         .chain(others.zip(status.machines.values()))
         .collect();
     let each = |figure: fn(&FsmStatus) -> f64| {
-        let row = move |(labels, fsm): &(_, &FsmStatus)| (*labels, figure(fsm));
+        let row = move |(labels, machine): &(_, &FsmStatus)| (*labels, figure(machine));
         machines.iter().map(row)
     };
     page.counters(
         "rkv_fsm_commands_total",
         "Commands applied.",
-        each(|fsm| fsm.commands as f64),
+        each(|machine| machine.commands as f64),
     );
     page.counters(
         "rkv_fsm_queries_total",
         "Queries answered.",
-        each(|fsm| fsm.queries as f64),
+        each(|machine| machine.queries as f64),
     );
     page.counters(
         "rkv_fsm_traps_total",
         "Commands that trapped.",
-        each(|fsm| fsm.traps as f64),
+        each(|machine| machine.traps as f64),
     );
     page.counters(
         "rkv_fsm_repairs_total",
         "Repairs that replaced this node's state by a peer's snapshot.",
-        each(|fsm| fsm.repairs as f64),
+        each(|machine| machine.repairs as f64),
     );
     page.gauges(
         "rkv_fsm_memory_bytes",
         "Linear memory of the module.",
-        each(|fsm| fsm.memory_bytes as f64),
+        each(|machine| machine.memory_bytes as f64),
     );
     page.gauges(
         "rkv_fsm_memory_limit_bytes",
         "Limit of the module's linear memory. Commands are refused above 90 % of it.",
-        each(|fsm| fsm.memory_limit_bytes as f64),
+        each(|machine| machine.memory_limit_bytes as f64),
     );
     page.gauges(
         "rkv_fsm_quarantined",
         "Whether this node's state is wrong or missing.",
-        each(|fsm| f64::from(u8::from(fsm.quarantine.is_some()))),
+        each(|machine| f64::from(u8::from(machine.quarantine.is_some()))),
     );
     page.gauges(
         "rkv_fsm_warnings",
         "Warnings about the state machine, which /readyz lists.",
-        each(|fsm| fsm.warnings.len() as f64),
+        each(|machine| machine.warnings.len() as f64),
     );
     write_maps(&machines, page);
     let modules: Vec<_> = machines
         .iter()
-        .filter_map(|(labels, fsm)| Some((labels, fsm, fsm.module?.to_string())))
+        .filter_map(|(labels, machine)| Some((labels, machine, machine.module?.to_string())))
         .collect();
     let modules: Vec<Vec<(&'static str, &str)>> = modules
         .iter()
-        .map(|(labels, fsm, sha256)| {
+        .map(|(labels, machine, sha256)| {
             let module = [
-                ("name", fsm.name.as_deref().unwrap_or_default()),
-                ("version", fsm.version.as_deref().unwrap_or_default()),
+                ("name", machine.name.as_deref().unwrap_or_default()),
+                ("version", machine.version.as_deref().unwrap_or_default()),
                 ("sha256", sha256.as_str()),
             ];
             [labels, &module[..]].concat()
@@ -231,8 +231,8 @@ type Labelled<'a> = (&'a [(&'static str, &'a str)], &'a FsmStatus);
 /// The figures of the stored machines among these.
 fn write_maps(machines: &[Labelled<'_>], page: &mut Page) {
     let each = |figure: fn(&MapStatus) -> u64| {
-        let row = move |(labels, fsm): &(_, &FsmStatus)| {
-            Some((*labels, figure(fsm.map.as_ref()?) as f64))
+        let row = move |(labels, machine): &(_, &FsmStatus)| {
+            Some((*labels, figure(machine.map.as_ref()?) as f64))
         };
         machines.iter().filter_map(row)
     };

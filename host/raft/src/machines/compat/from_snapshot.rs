@@ -91,9 +91,10 @@ impl Activations {
     /// The newest snapshot that every voter has and that the current state was built from.
     fn common_snapshot(&self, voters: &[NodeStatus]) -> Option<LogIndex> {
         let snapshots = |node: &NodeStatus| {
-            let fsm = node.machine(self.fsm.name());
-            fsm.iter()
-                .flat_map(|fsm| fsm.snapshots.iter().copied())
+            let machine = node.machine(self.fsm.name());
+            machine
+                .iter()
+                .flat_map(|machine| machine.snapshots.iter().copied())
                 .collect::<BTreeSet<_>>()
         };
         let common = voters
@@ -109,8 +110,8 @@ impl Activations {
     async fn can_replay_all(&self, voters: &[NodeStatus]) -> bool {
         let since = self.state_begin();
         let has_none = |node: &NodeStatus| {
-            let fsm = node.machine(self.fsm.name());
-            fsm.is_some_and(|fsm| fsm.snapshots.iter().all(|index| *index < since))
+            let machine = node.machine(self.fsm.name());
+            machine.is_some_and(|machine| machine.snapshots.iter().all(|index| *index < since))
         };
         self.node.can_replay_from_reset()
             && voters.iter().all(has_none)
