@@ -114,7 +114,7 @@ impl Commands {
     }
 
     /// Proposes a command if this node leads.
-    pub(super) async fn propose_here(
+    pub(crate) async fn propose_here(
         &self,
         command: &ClientCommand,
     ) -> Result<Bytes, ProposeError> {

@@ -92,7 +92,7 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     use openraft::{EntryPayload, Membership};
 
     use super::message::Purpose;
-    use crate::propose_error::ProposeError;
+    use crate::base::ProposeError;
     use rkv_storage::SnapshotId;
     use rkv_types::{ClusterId, InstanceId, Mark, ModuleId, NodeInfo, StateDigest};
     use rkv_wire::{Checkpoint, Command, Entry, LogId, Proposal, Vote};
