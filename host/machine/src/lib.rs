@@ -38,7 +38,7 @@ pub use apply::{Answers, Quarantine, QueryError, head_of_map};
 pub use catalog::{MapName, Stores, maps_of};
 pub use cluster::ClusterState;
 pub use consistency::{Mismatch, NodeFiles};
-pub use dispatch::{Cluster, LogRoom, Machines, Pace};
+pub use dispatch::{Cluster, Machines, Pace};
 pub use dry_run::{Candidate, Comparison, Difference, Differing, DryRun};
 pub use error::FsmError;
 pub use events::{

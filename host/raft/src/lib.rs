@@ -5,10 +5,10 @@
 //! ```text
 //! serve/      answers other nodes
 //! consensus   the assembled parts; with backup and module_log
-//! machines/   what each state machine has: commands, reads, modules, activations, checkpoints, repairs
+//! machines/   what each state machine has: commands, reads, modules, activations, repairs
 //! status/     status, health and metrics
 //! members/    adding and removing members, elections, leadership, certificates
-//! node/       openraft's handle, proposals, read indexes, checks of the disk and the data directory
+//! node/       openraft's handle, proposals, checkpoints, read indexes, checks of the disk and the data directory
 //! peers/      calls to other nodes
 //! base/       requests, errors and other plain types
 //! ```
@@ -31,12 +31,12 @@ pub use base::{
 };
 pub use consensus::Consensus;
 pub use machines::{
-    ActivateRequest, Activations, Checkpoints, Commands, DigestChecker, MachineHandle,
-    ModuleCallError, ModuleInfo, Modules, Reads, StartWith, Switched,
+    ActivateRequest, Activations, Commands, DigestChecker, MachineHandle, ModuleCallError,
+    ModuleInfo, Modules, Reads, StartWith, Switched,
 };
 pub use members::{Elections, LeadershipTransfer, Members, watch_for_removal};
 pub use module_log::LogError;
-pub use node::{NodeParts, RaftNode, ReadError, start};
+pub use node::{Checkpoints, NodeParts, RaftNode, ReadError, start};
 pub use peers::Network;
 #[doc(hidden)]
 pub use peers::fuzz;

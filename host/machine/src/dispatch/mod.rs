@@ -2,7 +2,6 @@
 
 mod compat;
 mod dispatcher;
-mod log_room;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +14,6 @@ use rkv_wire::{LogId, StoredMembership};
 use tokio::sync::{Mutex, oneshot, watch};
 
 pub(crate) use dispatcher::command_of;
-pub use log_room::LogRoom;
 
 use crate::apply::{FrozenMachine, Place};
 use crate::catalog::{Shelf, Stores};
@@ -65,7 +63,6 @@ struct Shared {
     /// The last checkpoint that asked for a snapshot.
     snapshots_due: watch::Sender<Option<LogIndex>>,
     hold: Hold,
-    log_room: LogRoom,
 }
 
 #[derive(Debug)]
@@ -117,7 +114,6 @@ impl Machines {
             applied: watch::Sender::default(),
             snapshots_due: watch::Sender::default(),
             hold: Hold::default(),
-            log_room: LogRoom::default(),
         })))
     }
 
@@ -158,11 +154,6 @@ impl Machines {
     /// Changes when a checkpoint asks for a snapshot.
     pub fn snapshots_due(&self) -> watch::Receiver<Option<LogIndex>> {
         self.0.snapshots_due.subscribe()
-    }
-
-    /// The room that the log has for commands.
-    pub fn log_room(&self) -> &LogRoom {
-        &self.0.log_room
     }
 
     /// The budget of this node's disk.

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use serde::Serialize;
 use tokio::sync::RwLock;
 
-use super::checkpoints::Checkpoints;
 use super::commands::Commands;
 use super::modules::{ModuleCallError, carry_out};
 use crate::base::{NodeStatus, ProposeError};
-use crate::node::RaftNode;
+use crate::node::{Checkpoints, RaftNode};
 use crate::status::Status;
 use rkv_machine::{Candidate, FsmHandle};
 use rkv_types::clock;

@@ -9,9 +9,7 @@ use rkv_types::Limits;
 use super::activation::{ActivateRequest, Activations};
 use super::modules::ModuleCallError;
 use crate::base::NodeStatus;
-
-/// Earlier releases gave a new stored machine this share of the smallest disk.
-const EARLIER_DISK_SHARE: u64 = 4;
+use crate::node::EARLIER_DISK_SHARE;
 
 /// The quota if no node knows its disk, in bytes.
 const FALLBACK_QUOTA_BYTES: u64 = 8 << 30;

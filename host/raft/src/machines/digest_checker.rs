@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::checkpoints::Checkpoints;
 use super::divergence_count::Differences;
 use super::repairs::Repairs;
-use crate::node::RaftNode;
+use crate::node::{Checkpoints, RaftNode};
 use crate::peers::{ControlRequest, ControlResponse};
 use rkv_machine::{Divergence, FsmHandle, Quarantine, Subject};
 use rkv_types::{LogIndex, MachineName, NodeId, StateDigest};

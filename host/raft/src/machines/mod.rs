@@ -3,7 +3,6 @@
 mod activation;
 mod activation_limits;
 mod activation_voters;
-mod checkpoints;
 mod commands;
 mod compat;
 mod digest_checker;
@@ -19,14 +18,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::members::LeadershipTransfer;
-use crate::node::{RaftNode, ReadError};
+use crate::node::{Checkpoints, RaftNode, ReadError};
 use crate::peers::ForwardPool;
 use crate::status::Status;
 use rkv_machine::FsmHandle;
 use tokio::sync::{Mutex, RwLock};
 
 pub use activation::{ActivateRequest, Activations, StartWith, Switched};
-pub use checkpoints::Checkpoints;
 pub use commands::Commands;
 pub use digest_checker::DigestChecker;
 pub(crate) use modules::carry_out;

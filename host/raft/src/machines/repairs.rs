@@ -7,10 +7,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::checkpoints::Checkpoints;
 use crate::base::NodeStatus;
 use crate::members::LeadershipTransfer;
-use crate::node::RaftNode;
+use crate::node::{Checkpoints, RaftNode};
 use crate::peers::{ControlRequest, ControlResponse};
 use crate::status::Status;
 use rkv_machine::{FsmError, FsmHandle, Quarantine};

@@ -39,4 +39,9 @@ impl RaftNode {
     pub(crate) fn allows_stored_machines(&self) -> bool {
         self.log_version() >= versions::HAS_MAPS
     }
+
+    /// Whether every member honours [`Command::is_disk_short`](rkv_wire::Command::is_disk_short).
+    pub(crate) fn knows_disk_shortages(&self) -> bool {
+        self.log_version() >= versions::HAS_BOUNDS
+    }
 }

@@ -1,9 +1,11 @@
 //! This node's part in Raft: openraft's handle, proposals, read indexes, and what the node observes about itself.
 
 mod absence;
+mod allowance;
 mod catch_up;
+mod checkpoints;
 mod compat;
-pub(crate) mod disk_space;
+mod disk_space;
 mod foreign_cluster;
 mod log_version;
 mod proposals;
@@ -38,6 +40,10 @@ use rkv_wire::{LogId, TypeConfig};
 use absence::Absences;
 pub(crate) use absence::follow_absences;
 pub(crate) use catch_up::CatchUp;
+pub use checkpoints::Checkpoints;
+pub(crate) use checkpoints::SnapshotTurn;
+use disk_space::Disks;
+pub(crate) use disk_space::{Disk, EARLIER_DISK_SHARE, Shortage};
 use foreign_cluster::Claims;
 use proposer::Proposer;
 pub use read_index::ReadError;
@@ -99,8 +105,7 @@ pub struct RaftNode {
     /// See [`set_back`].
     directory: watch::Sender<Directory>,
     pub(crate) absences: Absences,
-    /// See [`disk_space`].
-    disk_shortage: Mutex<Option<String>>,
+    pub(crate) disks: Disks,
     pub(crate) receiving: Mutex<Option<Receiving>>,
     has_caught_up: AtomicBool,
     has_joined: watch::Sender<bool>,
@@ -111,8 +116,8 @@ pub struct RaftNode {
     /// Held while the members, the leader or the log version are changed: openraft takes one change at
     /// a time.
     changes: tokio::sync::Mutex<()>,
-    /// See [`crate::machines::checkpoints::SnapshotTurn`].
-    pub(crate) snapshot_turn: tokio::sync::Mutex<()>,
+    /// See [`SnapshotTurn`].
+    snapshot_turn: tokio::sync::Mutex<()>,
 }
 
 impl RaftNode {
@@ -133,7 +138,7 @@ impl RaftNode {
             claims: Claims::default(),
             directory: watch::Sender::default(),
             absences: Absences::default(),
-            disk_shortage: Mutex::default(),
+            disks: Disks::default(),
             receiving: Mutex::default(),
             has_caught_up: AtomicBool::default(),
             has_joined: watch::Sender::new(parts.machines.dispatched().is_some()),

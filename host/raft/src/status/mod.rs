@@ -12,7 +12,7 @@ use futures::future::join_all;
 
 use crate::base::{ClusterStatus, ClusterView, NodeStatus, ServerStatus, Serving, set_back_reason};
 use crate::members::promotion;
-use crate::node::{RaftNode, disk_space};
+use crate::node::{Disk, RaftNode};
 use rkv_machine::{FsmHandle, FsmStatus};
 use rkv_metrics::{Page, Resources};
 use rkv_types::{NodeId, NodeInfo, clock};
@@ -95,7 +95,7 @@ impl Status {
             snapshot_bytes: self.node.snapshots.sizes().pop(),
             receiving: *self.node.receiving.lock(),
             resources: Some(Resources::of(self.node.snapshots.path())),
-            disk_shortage: self.disk_shortage(),
+            disk_room_bytes: self.node.disk().map(|disk| disk.room),
             replaceable_bytes: Some(
                 self.node.machines.replaceable_bytes() + self.node.snapshots.partial_bytes(),
             ),
@@ -123,18 +123,13 @@ impl Status {
         warnings
     }
 
-    fn disk_shortage(&self) -> Option<String> {
-        let disk = self.node.disk().filter(|_| self.node.has_maps());
-        disk_space::shortage(self.node.local.id, disk?)
-    }
-
     /// What keeps this node from becoming a voter, if it is a learner and knows a reason.
     fn why_learner(&self, view: &ClusterView) -> Option<String> {
         let id = self.node.local.id;
         view.membership().learner_ids().find(|it| *it == id)?;
         let machines = self.node.machines.all();
         let of_machine = |fsm: &FsmHandle| promotion::obstacle_in(fsm.name(), &FsmStatus::of(fsm));
-        let shortage = self.disk_shortage();
+        let shortage = self.node.disk().and_then(Disk::shortage);
         let obstacle = shortage.or_else(|| machines.iter().find_map(of_machine))?;
         Some(promotion::stays_learner(id, &obstacle))
     }

@@ -11,8 +11,8 @@ use rkv_wire::{Checkpoint, Proposal};
 use crate::base::{NodeStatus, ProposeError};
 use crate::machines::activation::{ActivateRequest, Activations};
 use crate::machines::activation_voters::{READY_POLL_INTERVAL, READY_TIMEOUT};
-use crate::machines::checkpoints::SnapshotTurn;
 use crate::machines::modules::ModuleCallError;
+use crate::node::SnapshotTurn;
 
 /// Commands that an activation can list. A message has a limited number of fields.
 const MAX_SKIPPED: usize = 200_000;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tokio::sync::MutexGuard;
 
+use super::RaftNode;
 use crate::base::ProposeError;
-use crate::node::RaftNode;
 use rkv_machine::FsmHandle;
 use rkv_types::failpoint;
 use rkv_wire::versions;
@@ -14,19 +14,19 @@ use rkv_wire::{Checkpoint, Proposal};
 /// Proposes checkpoints.
 #[derive(Debug, Clone)]
 pub struct Checkpoints {
-    pub(super) node: Arc<RaftNode>,
-    pub(super) fsm: FsmHandle,
+    pub(crate) node: Arc<RaftNode>,
+    pub(crate) fsm: FsmHandle,
 }
 
 /// The sole right on this node to ask for snapshots, which also ends a hold.
-pub(super) struct SnapshotTurn<'a> {
-    pub(super) checkpoints: &'a Checkpoints,
+pub(crate) struct SnapshotTurn<'a> {
+    pub(crate) checkpoints: &'a Checkpoints,
     _turn: MutexGuard<'a, ()>,
 }
 
 impl SnapshotTurn<'_> {
     /// Has every node take a snapshot at the same entry.
-    pub(super) async fn ask(&self) -> Result<(), ProposeError> {
+    pub(crate) async fn ask(&self) -> Result<(), ProposeError> {
         self.checkpoints.append(true).await
     }
 }
@@ -41,7 +41,7 @@ impl Checkpoints {
         }
     }
 
-    pub(super) async fn snapshot_turn(&self) -> SnapshotTurn<'_> {
+    pub(crate) async fn snapshot_turn(&self) -> SnapshotTurn<'_> {
         SnapshotTurn {
             checkpoints: self,
             _turn: self.node.snapshot_turn.lock().await,
