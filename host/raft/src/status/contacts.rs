@@ -19,7 +19,7 @@ const ASK_DEADLINE: Duration = Duration::from_millis(500);
 
 /// The answers of the peers to a follower.
 #[derive(Debug, Default)]
-pub(super) struct Contacts {
+pub(crate) struct Contacts {
     answers: tokio::sync::Mutex<Answers>,
 }
 
