@@ -5,8 +5,8 @@ use rkv_storage::{PurgeFloor, StorageError};
 use rkv_types::LogIndex;
 
 use super::policy::{Observed, Policy};
+use crate::dispatch::Machines;
 use crate::handle::FsmHandle;
-use crate::machines::Machines;
 
 impl Machines {
     /// Lets the log be purged up to the older snapshot. Must follow each new snapshot.

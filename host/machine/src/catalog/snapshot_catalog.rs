@@ -1,0 +1,221 @@
+//! What the state machines of a node are built from: its snapshots, its log and its modules.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use rkv_map::{MapId, Maps};
+use rkv_storage::{
+    Database, LogStore, MachineFolders, PurgeFloor, SnapshotFile, SnapshotStore, StorageError,
+};
+use rkv_types::LogIndex;
+use rkv_wire::LogId;
+
+use super::{Contents, Kind};
+use crate::cluster::{ClusterState, Router, Seeds};
+use crate::registry::Registry;
+
+/// What all state machines of a node share.
+#[derive(Debug, Clone)]
+pub struct Stores {
+    /// The uploaded modules.
+    pub registry: Registry,
+    /// The snapshots.
+    pub snapshots: SnapshotStore,
+    /// The maps of stored machines.
+    pub maps: Maps,
+    /// The log.
+    pub log: LogStore,
+    /// Has the id of the cluster, from which seeds are derived, and the commands that trapped.
+    pub database: Database,
+    /// The crash records.
+    pub folders: MachineFolders,
+}
+
+/// The stores, with the contents of the snapshots. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct Shelf {
+    pub(crate) stores: Stores,
+    /// Every request for the status asks for them.
+    known: Arc<Mutex<Vec<Contents>>>,
+}
+
+impl Shelf {
+    pub(crate) fn new(stores: Stores) -> Self {
+        let known = Arc::default();
+        Self { stores, known }
+    }
+
+    /// The same for a state machine, whose modules have a log of their own.
+    pub(crate) fn for_machine(&self) -> Self {
+        let mut shelf = self.clone();
+        shelf.stores.registry = self.stores.registry.for_another_machine();
+        shelf
+    }
+
+    /// Applies entries to a state of the cluster.
+    pub(crate) fn router(&self, cluster: ClusterState) -> Router {
+        Router {
+            cluster,
+            seeds: Seeds::new(self.stores.database.clone()),
+            max_module_bytes: self.stores.registry.max_bytes(),
+        }
+    }
+
+    /// The contents of one of the node's snapshots.
+    pub(crate) fn contents(&self, file: SnapshotFile) -> Result<Contents, StorageError> {
+        let kept = self.stores.snapshots.unverified();
+        let mut known = self.known.lock();
+        // An open file would keep its place on the disk.
+        known.retain(|known| kept.iter().any(|file| file.id() == known.file.id()));
+        if let Some(known) = known.iter().find(|known| known.file.id() == file.id()) {
+            return Ok(known.clone());
+        }
+        let contents = Contents::of(file)?;
+        known.push(contents.clone());
+        Ok(contents)
+    }
+
+    /// The newest snapshot that is not damaged.
+    pub(crate) fn newest(&self) -> Result<Option<Contents>, StorageError> {
+        let newest = self.stores.snapshots.newest_good()?;
+        newest.map(|file| self.contents(file)).transpose()
+    }
+
+    /// The snapshots that are not damaged, newest first.
+    pub(crate) fn all(&self) -> impl Iterator<Item = Result<Contents, StorageError>> {
+        let snapshots = &self.stores.snapshots;
+        let newest_first = snapshots.indexes().into_iter().rev();
+        newest_first.filter_map(|index| match snapshots.at(index) {
+            Ok(file) => Some(self.contents(file?)),
+            Err(StorageError::Damaged { .. }) => None,
+            Err(error) => Some(Err(error)),
+        })
+    }
+
+    /// The snapshot in which the state of a machine is that after the entry at `index`.
+    pub(crate) fn with_part_at(
+        &self,
+        since: LogIndex,
+        index: LogIndex,
+    ) -> Result<Option<Contents>, StorageError> {
+        for contents in self.all() {
+            let contents = contents?;
+            if self.is_base(&contents)
+                && contents.part_at(since)?.is_some_and(|id| id.index == index)
+            {
+                return Ok(Some(contents));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Where the steps of a machine after the entry `after` can be read: from a snapshot on, or from the beginning of the
+    /// log. `None` if they are gone.
+    pub(crate) fn base_for(
+        &self,
+        since: LogIndex,
+        after: Option<LogId>,
+    ) -> Result<Option<Option<Contents>>, StorageError> {
+        for contents in self.all() {
+            let contents = contents?;
+            if self.is_base(&contents) && contents.last_step(since)? <= after.map(|id| id.index) {
+                return Ok(Some(Some(contents)));
+            }
+        }
+        Ok(self.stores.log.continues(None).then_some(None))
+    }
+
+    /// The entries after which the snapshots have the state of a machine, oldest first.
+    pub(crate) fn parts_of(&self, since: LogIndex) -> Vec<LogIndex> {
+        let part_at = |contents: Contents| Some(contents.part_at(since).ok()??.index);
+        let bases = self.unverified().filter(|it| self.is_base(it));
+        let mut indexes: Vec<LogIndex> = bases.filter_map(part_at).collect();
+        indexes.sort_unstable();
+        indexes.dedup();
+        indexes
+    }
+
+    /// Whether a replay can begin at a snapshot. One from the leader leaves a gap in the log after the node's own.
+    fn is_base(&self, contents: &Contents) -> bool {
+        self.stores.log.continues(contents.covered())
+    }
+
+    /// The last entry that no machine of this node will ever apply again.
+    pub(crate) fn never_again(&self) -> Option<LogIndex> {
+        let PurgeFloor::Upto(floor) = self.stores.snapshots.purge_floor() else {
+            return None;
+        };
+        let mut lowest = floor.index;
+        for contents in self.unverified() {
+            for behind in contents
+                .sections()
+                .filter(|it| it.label.kind == Kind::Behind)
+            {
+                lowest = lowest.min(contents.part_at(behind.label.machine?).ok()??.index);
+            }
+        }
+        Some(lowest)
+    }
+
+    /// The machines of which the snapshots have something, by the entries that added them. With repetitions.
+    pub(crate) fn machines(&self) -> impl Iterator<Item = LogIndex> {
+        self.unverified().flat_map(|contents| {
+            let machines = contents.sections().filter_map(|it| it.label.machine);
+            machines.collect::<Vec<_>>()
+        })
+    }
+
+    /// Deletes the maps that neither a snapshot nor a machine needs.
+    pub(crate) fn retain_maps(&self) {
+        if let Err(error) = self.stores.maps.retain(|| Ok(self.named_maps()?)) {
+            tracing::warn!(%error, "cannot delete the maps that are no longer needed");
+        }
+    }
+
+    /// The maps that the snapshots refer to.
+    pub(crate) fn named_maps(&self) -> Result<BTreeSet<MapId>, StorageError> {
+        let mut named = BTreeSet::new();
+        for file in self.stores.snapshots.unverified() {
+            named.extend(self.contents(file)?.maps()?.iter().map(|name| name.id));
+        }
+        Ok(named)
+    }
+
+    /// The size of the largest copy of a machine's state in the snapshots, in bytes.
+    pub(crate) fn state_bytes(&self, since: LogIndex) -> u64 {
+        let states = self.unverified();
+        let states = states.filter_map(|it| it.section(since, Kind::State));
+        states.map(|state| state.bytes).max().unwrap_or_default()
+    }
+
+    /// Deletes the snapshots before `newest`, unless the log leads from them to `newest`. Their maps can then be deleted
+    /// before new ones are filled, so that the disk never needs room for both.
+    pub(crate) fn discard_unreachable(&self, newest: &Contents) -> Result<(), StorageError> {
+        let Some(covered) = newest.covered() else {
+            return Ok(());
+        };
+        let entries = self
+            .stores
+            .log
+            .read_blocking(covered.index, covered.index + 1)?;
+        if entries.first().map(|entry| entry.log_id) != Some(covered) {
+            self.stores.snapshots.delete_before(covered)?;
+            self.retain_maps();
+        }
+        Ok(())
+    }
+
+    /// Whether all snapshots of the node, and at least one, name this map for a machine or have no state of it.
+    pub(crate) fn is_named(&self, since: LogIndex, id: MapId) -> bool {
+        let names = |it: &Contents| it.maps().is_ok_and(|all| all.iter().any(|it| it.id == id));
+        let snapshots: Vec<Contents> = self.unverified().collect();
+        let has_state = |it: &Contents| it.section(since, Kind::State).is_some();
+        snapshots.last().is_some_and(names) && !snapshots.iter().any(has_state)
+    }
+
+    fn unverified(&self) -> impl Iterator<Item = Contents> {
+        let files = self.stores.snapshots.unverified().into_iter();
+        files.filter_map(|file| self.contents(file).ok())
+    }
+}

@@ -1,0 +1,298 @@
+//! The dispatcher: applies each entry to the cluster's state, and gives the state machines their steps.
+//!
+//! It waits for no machine, unless too much waits for one. Each has a queue and a task, so that its troubles delay no other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use rkv_storage::{SnapshotFile, StorageError};
+use rkv_types::{LogIndex, ModuleId, failpoint};
+use rkv_wire::{Checkpoint, Entry, Proposal, Reply, proposal_of};
+use tokio::task::block_in_place;
+
+use super::{Dispatch, Machines, Pace, Shared, start};
+use crate::cluster::ClusterState;
+use crate::compat::v5;
+use crate::error::FsmError;
+use crate::handle::{Batch, FsmHandle, Responder};
+
+/// What entries have led to, before it is passed on.
+#[derive(Default)]
+struct Unsent {
+    batches: BTreeMap<LogIndex, Batch>,
+    replies: Vec<(Responder, Reply)>,
+    /// Whether there was anything but commands.
+    has_news: bool,
+}
+
+impl Machines {
+    /// Applies the next entries to the cluster's state, and passes them on. Each machine answers for its own.
+    ///
+    /// # Errors
+    /// Why the node must stop.
+    pub async fn apply(&self, entries: Vec<(Entry, Option<Responder>)>) -> Result<(), FsmError> {
+        let dispatch = &mut *self.0.dispatch.lock().await;
+        for (module, index) in std::mem::take(&mut dispatch.late) {
+            self.0.shelf.stores.registry.store(&module, index)?;
+        }
+        if entries.iter().any(|(entry, _)| must_outlast_restart(entry)) {
+            // After a restart the node applies what it knows to be committed, and then serves.
+            self.0.shelf.stores.log.flush_committed().await?;
+        }
+        let mut unsent = Unsent::default();
+        for (entry, responder) in entries {
+            if is_command(&entry) {
+                self.route(dispatch, &mut unsent, (entry, responder))?;
+                continue;
+            }
+            if let Some(module) = dispatch.v5_removal(&entry) {
+                self.send(dispatch, std::mem::take(&mut unsent));
+                self.remove_unless_main_needs(dispatch, module).await;
+            }
+            unsent.has_news = true;
+            let route = || self.route_other(dispatch, &mut unsent, (entry, responder));
+            block_in_place(route)?;
+        }
+        self.send(dispatch, unsent);
+        while let Some(since) = dispatch.full.pop_first() {
+            if let Some(machine) = dispatch.machines.get(&since) {
+                while machine.0.queue.is_full() && machine.work().await {}
+            }
+        }
+        self.expect_running()
+    }
+
+    /// Returns whether the entry asks for a snapshot.
+    fn route(
+        &self,
+        dispatch: &mut Dispatch,
+        unsent: &mut Unsent,
+        (entry, mut responder): (Entry, Option<Responder>),
+    ) -> Result<bool, FsmError> {
+        let index = entry.log_id.index;
+        let mut routed = dispatch.router.route(entry)?;
+        if let Some(bytes) = routed.upload.take() {
+            self.store(dispatch, bytes, index)?;
+        }
+        if let Some(reply) = routed.reply.take() {
+            unsent
+                .replies
+                .extend(responder.take().map(|it| (it, reply)));
+        }
+        let asks_for_snapshot = routed.asks_for_snapshot();
+        let mut push = |since, step, responder| {
+            let batch: &mut Batch = unsent.batches.entry(since).or_default();
+            batch.push(step, responder);
+        };
+        match routed.addressee() {
+            Some(since) => push(since, routed.into_step(), responder),
+            None => {
+                for since in dispatch.machines.keys() {
+                    if let Some(step) = routed.step_of(*since) {
+                        push(*since, step, None);
+                    }
+                }
+            }
+        }
+        Ok(asks_for_snapshot)
+    }
+
+    /// Routes an entry that may need the disk.
+    fn route_other(
+        &self,
+        dispatch: &mut Dispatch,
+        unsent: &mut Unsent,
+        applicable: (Entry, Option<Responder>),
+    ) -> Result<(), FsmError> {
+        let log_version = dispatch.router.cluster.log_version;
+        let removed = match proposal_of(&applicable.0) {
+            Some(Proposal::ModuleChunk { .. }) => {
+                failpoint::crash_at("module-chunk");
+                None
+            }
+            Some(Proposal::Checkpoint(Checkpoint { hold: true, .. })) => {
+                self.0.hold.begin();
+                dispatch.due = None;
+                None
+            }
+            Some(Proposal::RemoveModule { module }) if !v5::applies_to(log_version) => {
+                Some(*module)
+            }
+            _ => None,
+        };
+        let machines = Arc::clone(&dispatch.router.cluster.machines);
+        let asks_for_snapshot = self.route(dispatch, unsent, applicable)?;
+        if log_version != dispatch.router.cluster.log_version {
+            self.note_version(&dispatch.router.cluster)?;
+        }
+        if let Some(module) = removed {
+            self.0.shelf.stores.registry.forget(module);
+        }
+        if machines != dispatch.router.cluster.machines {
+            self.follow_machines(dispatch, &mut unsent.batches)?;
+        }
+        if asks_for_snapshot {
+            self.send(dispatch, std::mem::take(unsent));
+            dispatch.due = Some(dispatch.freeze());
+            self.end_hold(dispatch);
+            self.0.snapshots_due.send_replace(self.dispatched());
+        }
+        Ok(())
+    }
+
+    fn store(
+        &self,
+        dispatch: &mut Dispatch,
+        bytes: Vec<u8>,
+        index: LogIndex,
+    ) -> Result<(), FsmError> {
+        if failpoint::is_armed("activation-overtakes-upload") {
+            dispatch.late.push((bytes, index));
+            return Ok(());
+        }
+        let registry = &self.0.shelf.stores.registry;
+        failpoint::crash_at("module-before-store");
+        let module = registry.store(&bytes, index)?;
+        failpoint::crash_at("module-after-store");
+        self.prepare(module);
+        Ok(())
+    }
+
+    fn note_version(&self, cluster: &ClusterState) -> Result<(), StorageError> {
+        let database = &self.0.shelf.stores.database;
+        database.shut_out_older_builds(cluster.log_version)
+    }
+
+    /// Compiles a module ahead of its activation.
+    fn prepare(&self, module: ModuleId) {
+        if self.0.pace == Pace::Tasks {
+            self.0.shelf.stores.registry.prepare(module);
+        }
+    }
+
+    /// Starts the machines that the cluster has gained, and ends those that it has lost, after their last steps.
+    fn follow_machines(
+        &self,
+        dispatch: &mut Dispatch,
+        batches: &mut BTreeMap<LogIndex, Batch>,
+    ) -> Result<(), FsmError> {
+        let Shared {
+            shelf,
+            pace,
+            neighbourhood,
+            ..
+        } = &*self.0;
+        let cluster = &dispatch.router.cluster;
+        let present: BTreeSet<LogIndex> = cluster.machines.values().copied().collect();
+        let is_removed = |since: &LogIndex, _: &mut FsmHandle| !present.contains(since);
+        for (since, removed) in dispatch.machines.extract_if(.., is_removed) {
+            if let Some(last) = batches.remove(&since) {
+                removed.0.queue.pass(last, cluster.applied);
+            }
+            removed.0.queue.end(cluster.applied);
+            if *pace == Pace::ByHand {
+                dispatch.removed.push(removed);
+            }
+        }
+        for (name, since) in cluster.machines.iter() {
+            if !dispatch.machines.contains_key(since) {
+                let added = start(shelf, *pace, neighbourhood, (name.clone(), *since))?;
+                dispatch.machines.insert(*since, added);
+            }
+        }
+        let has_several = present.len() > 1;
+        neighbourhood
+            .has_several
+            .store(has_several, Ordering::Relaxed);
+        let upto = cluster.applied.map_or(0, |id| id.index);
+        if let Err(error) = shelf.stores.folders.retain(&present, upto) {
+            tracing::warn!(%error, "cannot delete what a removed state machine has left");
+        }
+        Ok(())
+    }
+
+    /// Publishes the cluster's state, gives the machines their steps, and answers for the cluster.
+    fn send(&self, dispatch: &mut Dispatch, unsent: Unsent) {
+        let upto = dispatch.router.cluster.applied;
+        if unsent.has_news {
+            // First: what a machine answers is checked against rights that are at least as new.
+            self.0.cluster.send_replace(dispatch.published());
+        }
+        let has_skipped = unsent.batches.len() < dispatch.machines.len();
+        for (since, batch) in unsent.batches {
+            let Some(machine) = dispatch.machines.get(&since) else {
+                continue;
+            };
+            machine.0.queue.pass(batch, upto);
+            if machine.0.queue.is_full() {
+                dispatch.full.insert(since);
+            }
+            if self.0.pace == Pace::Tasks {
+                machine.work_if_short();
+            }
+        }
+        let dispatched = &self.0.neighbourhood.dispatched;
+        dispatched.advance(upto);
+        if has_skipped {
+            dispatched.skipped.notify_waiters();
+        }
+        self.0.applied.send_replace(upto.map(|id| id.index));
+        for (responder, reply) in unsent.replies {
+            responder(reply);
+        }
+    }
+
+    /// Stores a snapshot, and takes the cluster's state from it. Each machine then loads its part.
+    ///
+    /// # Errors
+    /// Why the node must stop.
+    pub async fn install(&self, file: SnapshotFile) -> Result<(), FsmError> {
+        let dispatch = &mut *self.0.dispatch.lock().await;
+        let shelf = &self.0.shelf;
+        block_in_place(|| {
+            // The file has to be durable before the state is replaced: openraft then purges the log before it.
+            let contents = shelf.contents(shelf.stores.snapshots.keep(file)?)?;
+            shelf.discard_unreachable(&contents)?;
+            contents.store_modules(&shelf.stores.registry)?;
+            dispatch.router.cluster = contents.cluster()?;
+            self.note_version(&dispatch.router.cluster)?;
+            dispatch.due = None;
+            self.end_hold(dispatch);
+            self.follow_machines(dispatch, &mut BTreeMap::new())?;
+            for machine in dispatch.machines.values() {
+                machine.0.queue.install(contents.clone());
+            }
+            Ok::<_, FsmError>(())
+        })?;
+        let unsent = Unsent {
+            has_news: true,
+            ..Unsent::default()
+        };
+        self.send(dispatch, unsent);
+        for module in dispatch.router.cluster.modules.keys() {
+            self.prepare(*module);
+        }
+        self.expect_running()
+    }
+}
+
+/// The command of an entry, whichever machine it is for.
+pub(crate) fn command_of(entry: &Entry) -> Option<&rkv_wire::Command> {
+    match proposal_of(entry)? {
+        Proposal::Machine { content, .. } => content.proposal().command(),
+        proposal => proposal.command(),
+    }
+}
+
+fn is_command(entry: &Entry) -> bool {
+    command_of(entry).is_some()
+}
+
+/// Whether a node that has applied the entry must not come back from a restart without it.
+fn must_outlast_restart(entry: &Entry) -> bool {
+    matches!(
+        proposal_of(entry),
+        Some(Proposal::Auth(_) | Proposal::Checkpoint(Checkpoint { hold: true, .. }))
+    )
+}

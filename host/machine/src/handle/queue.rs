@@ -1,0 +1,276 @@
+//! What waits for one state machine while others go on.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use rkv_types::LogIndex;
+use rkv_wire::{LogId, Reply};
+use tokio::sync::{Notify, oneshot};
+
+use crate::apply::FrozenMachine;
+use crate::catalog::Contents;
+use crate::cluster::Step;
+
+/// Steps that are applied in one call. Queries and snapshots run between calls.
+const MAX_BATCH_STEPS: usize = 1_024;
+
+/// Bytes above which batches are not joined.
+const MAX_BATCH_BYTES: usize = 4 << 20;
+
+/// Commands of one machine that wait in memory, in bytes. Above that, all machines wait for it.
+const MAX_WAITING_BYTES: usize = 256 << 20;
+
+/// Gets the reply to an entry. Dropped without a call if this node cannot tell it.
+pub type Responder = Box<dyn FnOnce(Reply) + Send>;
+
+/// Steps of a machine, each with its responder if somebody waits for it.
+#[derive(Default)]
+pub(crate) struct Batch {
+    pub(crate) steps: Vec<Step>,
+    pub(crate) responders: Vec<Option<Responder>>,
+    bytes: usize,
+}
+
+impl Batch {
+    pub(crate) fn push(&mut self, step: Step, responder: Option<Responder>) {
+        self.bytes += step.weight();
+        self.steps.push(step);
+        self.responders.push(responder);
+    }
+
+    /// Whether it has nothing but commands.
+    pub(crate) fn has_only_commands(&self) -> bool {
+        self.steps.iter().all(|step| step.command().is_some())
+    }
+}
+
+pub(crate) enum Work {
+    Apply(Batch),
+    /// Take the state of a snapshot.
+    Install(Contents),
+    /// Freeze the state after all entries before.
+    Freeze(oneshot::Sender<FrozenMachine>),
+    /// The machine was removed.
+    End,
+}
+
+/// How far the dispatcher is. All queues share it, so that an entry costs nothing for the machines that do not get it.
+#[derive(Debug, Default)]
+pub(crate) struct Dispatched {
+    /// The index after the last entry that was passed on.
+    next: AtomicU64,
+    /// Notified when entries were passed on of which some machine got none.
+    pub(crate) skipped: Notify,
+}
+
+impl Dispatched {
+    /// Must be called after all steps up to the entry `upto` are in their queues.
+    pub(crate) fn advance(&self, upto: Option<LogId>) {
+        let next = upto.map_or(0, |id| id.index + 1);
+        self.next.store(next, Ordering::SeqCst);
+    }
+
+    fn last(&self) -> Option<LogIndex> {
+        self.next.load(Ordering::SeqCst).checked_sub(1)
+    }
+}
+
+#[derive(Default)]
+struct Waiting {
+    dispatched: Arc<Dispatched>,
+    /// Each with the last entry of the log that is done after it, whichever machine that is for.
+    work: VecDeque<(Work, Option<LogId>)>,
+    bytes: usize,
+    is_busy: bool,
+    /// The last entry that needs nothing more, as of the last work that has ended or was added.
+    done: Option<LogIndex>,
+    /// Until this entry is done, the machine has no state or one that is older than it had before.
+    loads_until: Option<LogIndex>,
+}
+
+impl Waiting {
+    fn is_idle(&self) -> bool {
+        self.work.is_empty() && !self.is_busy
+    }
+
+    /// The last entry of the log after which the machine has done everything. Never goes back.
+    fn done(&self) -> Option<LogIndex> {
+        match self.is_idle() {
+            true => self.dispatched.last().max(self.done),
+            false => self.done,
+        }
+    }
+
+    fn add(&mut self, work: Work, upto: Option<LogId>) {
+        self.done = self.done();
+        self.work.push_back((work, upto));
+    }
+}
+
+/// The work of a state machine. Only who holds the machine takes from it.
+pub(crate) struct Queue {
+    waiting: Mutex<Waiting>,
+    /// Wakes the task of the machine.
+    pub(crate) more: Notify,
+    /// Notified when work was done. See also [`Dispatched::skipped`].
+    pub(crate) progress: Notify,
+}
+
+impl std::fmt::Debug for Queue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let waiting = self.waiting.lock();
+        f.debug_struct("Queue")
+            .field("waiting", &waiting.work.len())
+            .field("done", &waiting.done())
+            .finish()
+    }
+}
+
+impl Queue {
+    pub(crate) fn new(dispatched: &Arc<Dispatched>) -> Self {
+        let waiting = Waiting {
+            dispatched: Arc::clone(dispatched),
+            ..Waiting::default()
+        };
+        Self {
+            waiting: Mutex::new(waiting),
+            more: Notify::new(),
+            progress: Notify::new(),
+        }
+    }
+
+    /// Passes the machine its steps among the entries up to `upto`.
+    pub(crate) fn pass(&self, batch: Batch, upto: Option<LogId>) {
+        let mut waiting = self.waiting.lock();
+        waiting.bytes += batch.bytes;
+        waiting.add(Work::Apply(batch), upto);
+    }
+
+    /// Replaces what waits by a snapshot.
+    pub(crate) fn install(&self, contents: Contents) {
+        let covered = contents.covered();
+        let mut waiting = self.waiting.lock();
+        waiting.add(Work::Install(contents), covered);
+        let older = waiting.work.len() - 1;
+        waiting.work.drain(..older);
+        waiting.bytes = 0;
+        waiting.loads_until = covered.map(|id| id.index);
+        self.more.notify_one();
+    }
+
+    /// Freezes the state after the entry `upto`. Without an answer if a snapshot is installed before.
+    pub(crate) fn freeze(&self, upto: Option<LogId>) -> oneshot::Receiver<FrozenMachine> {
+        let (answer, frozen) = oneshot::channel();
+        self.add(Work::Freeze(answer), upto);
+        frozen
+    }
+
+    /// Ends the machine after the entry `upto`.
+    pub(crate) fn end(&self, upto: Option<LogId>) {
+        self.add(Work::End, upto);
+    }
+
+    fn add(&self, work: Work, upto: Option<LogId>) {
+        self.waiting.lock().add(work, upto);
+        self.more.notify_one();
+    }
+
+    /// Lets the machine count as loading until everything passed so far is done.
+    pub(crate) fn mark_loading(&self) {
+        let mut waiting = self.waiting.lock();
+        waiting.loads_until = waiting.dispatched.last();
+    }
+
+    /// Whether the machine has not got to where this node or its cluster was at the start.
+    pub(crate) fn is_loading(&self) -> bool {
+        let waiting = self.waiting.lock();
+        waiting.done() < waiting.loads_until
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.waiting.lock().is_idle()
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.waiting.lock().bytes > MAX_WAITING_BYTES
+    }
+
+    /// The last entry of the log after which the machine is known to have done everything.
+    pub(crate) fn done(&self) -> Option<LogIndex> {
+        self.waiting.lock().done()
+    }
+
+    /// Whether there is one batch, of commands.
+    pub(crate) fn has_only_commands(&self) -> bool {
+        let waiting = self.waiting.lock();
+        let first = waiting.work.front().filter(|_| waiting.work.len() == 1);
+        matches!(first, Some((Work::Apply(batch), _)) if batch.has_only_commands())
+    }
+
+    /// The next work, with all steps that fit into one call. [`Self::finish`] must follow, unless the machine has ended.
+    pub(crate) fn next(&self) -> Option<(Work, Option<LogId>)> {
+        let mut waiting = self.waiting.lock();
+        let (mut next, mut upto) = waiting.work.pop_front()?;
+        waiting.is_busy = true;
+        if let Work::Apply(batch) = &mut next {
+            while let Some((Work::Apply(more), _)) = waiting.work.front()
+                && batch.steps.len() + more.steps.len() <= MAX_BATCH_STEPS
+                && batch.bytes + more.bytes <= MAX_BATCH_BYTES
+                && let Some((Work::Apply(more), later)) = waiting.work.pop_front()
+            {
+                batch.steps.extend(more.steps);
+                batch.responders.extend(more.responders);
+                batch.bytes += more.bytes;
+                upto = later;
+            }
+            waiting.bytes = waiting.bytes.saturating_sub(batch.bytes);
+        }
+        Some((next, upto))
+    }
+
+    /// The work of [`Self::next`] is done.
+    pub(crate) fn finish(&self, upto: Option<LogId>) {
+        let mut waiting = self.waiting.lock();
+        waiting.done = waiting.done.max(upto.map(|id| id.index));
+        waiting.is_busy = false;
+        drop(waiting);
+        self.progress.notify_waiters();
+    }
+
+    /// Drops what waits for a machine that has ended. Nothing more counts as done.
+    pub(crate) fn abandon(&self) {
+        let mut waiting = self.waiting.lock();
+        waiting.done = waiting.done();
+        waiting.is_busy = true;
+        waiting.work.clear();
+        waiting.bytes = 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_of_other_machines_are_done_once_nothing_waits() {
+        let id = |index| Some(LogId::new_term_index(1, index));
+        let dispatched = Arc::default();
+        let queue = Queue::new(&dispatched);
+        assert_eq!(queue.done(), None);
+        dispatched.advance(id(7));
+        assert_eq!(queue.done(), Some(7));
+        let _frozen = queue.freeze(id(7));
+        dispatched.advance(id(12));
+        queue.mark_loading();
+        assert_eq!((queue.done(), queue.is_loading()), (Some(7), true));
+        let (_, upto) = queue.next().unwrap();
+        assert_eq!((upto, queue.done()), (id(7), Some(7)));
+        queue.finish(upto);
+        assert_eq!((queue.done(), queue.is_loading()), (Some(12), false));
+        queue.abandon();
+        dispatched.advance(id(13));
+        assert_eq!(queue.done(), Some(12));
+    }
+}

@@ -1,0 +1,156 @@
+//! Figures of the state machine for `/stats`. Also sent to peers.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use rkv_types::{Crash, LogIndex, Mark, ModuleId};
+use serde::{Deserialize, Serialize};
+
+use super::FsmHandle;
+use super::view::View;
+
+/// Figures of the state machine.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FsmStatus {
+    /// The active module.
+    pub module: Option<ModuleId>,
+    /// Its name.
+    pub name: Option<String>,
+    /// Its version.
+    pub version: Option<String>,
+    /// The log index of its activation.
+    pub since: Option<LogIndex>,
+    /// Linear memory that it uses, in bytes.
+    pub memory_bytes: u64,
+    /// Its memory limit in bytes.
+    pub memory_limit_bytes: u64,
+    /// Memory that this node has for a module, in bytes.
+    pub memory_available_bytes: u64,
+    /// The map, if it is a stored machine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub map: Option<MapStatus>,
+    /// Whether it restores its state, and serves nothing yet.
+    pub loading: bool,
+    /// Commands applied since this process started.
+    pub commands: u64,
+    /// Batches of entries applied since this process started.
+    pub batches: u64,
+    /// Commands that trapped since this process started.
+    pub traps: u64,
+    /// Queries answered since this process started.
+    pub queries: u64,
+    /// The digest of all outcomes at the last entry applied. That may be one of another machine, so that nodes at rest
+    /// name the same entry however they have cut the log into batches.
+    pub digest: Option<Mark>,
+    /// The sha256 of the module's part of the newest snapshot, if this process wrote it.
+    pub state_digest: Option<Mark>,
+    /// Why this node serves no queries and commands, if that is so.
+    pub quarantine: Option<String>,
+    /// The entry that this node skips because its process crashed there twice.
+    pub crashed_at: Option<Crash>,
+    /// What is wrong with the module although commands can be served.
+    pub warnings: Vec<String>,
+    /// How often this node's state was replaced by a snapshot of a peer.
+    pub repairs: u64,
+    /// The entries after which this node's snapshots have its state.
+    pub snapshots: Vec<LogIndex>,
+    /// The activation that this node can roll back.
+    pub previous: Option<LogIndex>,
+    /// The modules that are compiled.
+    pub ready: Vec<ModuleId>,
+    /// Those that are being compiled.
+    pub compiling: Vec<ModuleId>,
+    /// Those that this node could not compile, with the reason.
+    pub failed: BTreeMap<ModuleId, String>,
+    /// Identifies everything in this node's engine that results depend on.
+    pub fingerprint: ModuleId,
+}
+
+/// Figures of the map of a stored machine.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MapStatus {
+    /// The number of its pairs.
+    pub pairs: u64,
+    /// What they count as for the quota, in bytes.
+    pub used_bytes: u64,
+    /// The quota in bytes.
+    pub quota_bytes: u64,
+    /// What the state from before the last activation takes, if the map has that.
+    pub previous_bytes: Option<u64>,
+    /// What its file takes of this node's disk.
+    pub file_bytes: u64,
+    /// Memory of the cuts that are not in the file yet.
+    pub unflushed_bytes: u64,
+    /// Whether a flush waits for room on the disk.
+    pub waits_for_room: bool,
+    /// Flushes since this process opened the file.
+    pub flushes: u64,
+    /// Scrubs that have found nothing since then.
+    pub scrubs: u64,
+}
+
+impl MapStatus {
+    /// `None` for a memory machine.
+    pub fn of(view: &View) -> Option<Self> {
+        let map = view.usage.map?;
+        let file = view.file.as_ref().map(|it| it.usage()).unwrap_or_default();
+        Some(Self {
+            pairs: map.pairs,
+            used_bytes: map.used_bytes,
+            quota_bytes: view.room().1,
+            previous_bytes: map.former_bytes,
+            file_bytes: file.file_bytes,
+            unflushed_bytes: file.waiting_bytes,
+            waits_for_room: file.waits_for_room,
+            flushes: file.flushes,
+            scrubs: file.scrubs,
+        })
+    }
+}
+
+impl FsmStatus {
+    /// The present figures of a state machine.
+    pub fn of(fsm: &FsmHandle) -> Self {
+        // Before the view, which then has all entries of this machine up to there.
+        let (completed, loading) = (fsm.applied(), fsm.is_loading());
+        let (view, counters) = (fsm.view(), &fsm.0.published.counters);
+        let registry = fsm.registry();
+        let (compiling, failed) = registry.unready();
+        let active = view.active.as_deref();
+        let quarantine = view.quarantine();
+        let previous = view.previous.as_ref().filter(|_| view.has_previous);
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        Self {
+            module: active.map(|active| active.module),
+            name: active.map(|active| active.description.name.clone()),
+            version: active.map(|active| active.description.version.clone()),
+            since: active.map(|active| active.since),
+            memory_bytes: view.usage.memory_bytes,
+            memory_limit_bytes: active.map_or(0, |active| active.limits.memory_bytes),
+            memory_available_bytes: registry.memory().each,
+            map: MapStatus::of(&view),
+            loading,
+            commands: count(&counters.commands),
+            batches: count(&counters.batches),
+            traps: count(&counters.traps),
+            queries: count(&counters.queries),
+            digest: completed.max(view.applied).map(|index| Mark {
+                index,
+                digest: view.digest,
+            }),
+            state_digest: view.newest_snapshot(),
+            quarantine: quarantine.map(|quarantine| quarantine.reason.clone()),
+            crashed_at: quarantine.and_then(|quarantine| quarantine.crash),
+            warnings: view.warnings(),
+            repairs: count(&counters.repairs),
+            snapshots: fsm.snapshots(),
+            previous: previous.map(|previous| previous.until),
+            ready: registry.ready(),
+            compiling,
+            failed,
+            fingerprint: ModuleId(registry.fingerprint()),
+        }
+    }
+}

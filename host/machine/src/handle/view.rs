@@ -1,0 +1,278 @@
+//! The published state of a state machine: what the rest of the node may know without waiting for it.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use rkv_map::{MapError, MapFile};
+use rkv_schema::{CATALOG_KEY, TIMERS_KEY};
+use rkv_state::Usage;
+use rkv_types::{LogIndex, Mark, ModuleId, StateDigest};
+
+use crate::apply::{Machine, Quarantine};
+use crate::meta::{ActiveModule, Previous};
+
+/// Commands are refused above this share of the module's memory limit, or of its quota. The rest is for entries that are already
+/// in the log.
+const SOFT_PERCENT: u64 = 90;
+
+/// Number of snapshots whose digest is remembered.
+const MAX_SNAPSHOT_DIGESTS: usize = 4;
+
+/// What two nodes compare.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Subject {
+    /// The digest of all outcomes up to a checkpoint.
+    Outcomes,
+    /// The digest of the module's part of a snapshot.
+    State,
+}
+
+/// A difference between this node and the leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Divergence {
+    /// What was compared.
+    pub subject: Subject,
+    /// The log index of the checkpoint or snapshot.
+    pub index: LogIndex,
+}
+
+/// The state machine of this node after some batch of entries.
+#[derive(Debug, Clone, Default)]
+pub struct View {
+    /// The last entry applied.
+    pub applied: Option<LogIndex>,
+    /// The active module.
+    pub active: Option<Arc<ActiveModule>>,
+    /// The modules that were active before, the latest last.
+    pub history: Arc<Vec<ActiveModule>>,
+    /// The state that was kept from before the last activation.
+    pub previous: Option<Arc<Previous>>,
+    /// Whether this node has its bytes.
+    pub has_previous: bool,
+    /// The last activation that did not migrate the state.
+    pub state_since: LogIndex,
+    /// Number of commands since the cluster was founded.
+    pub commands: u64,
+    /// When this node applied the last of them.
+    pub last_command_at: Option<Instant>,
+    /// The digest of all outcomes at the last entry applied.
+    pub digest: StateDigest,
+    /// The digests of all outcomes at the last checkpoints, the latest last.
+    pub checkpoints: Arc<Vec<Mark>>,
+    /// The steady time of the last entry applied.
+    pub steady_ms: u64,
+    /// The wall clock of that entry, in ms since 1970.
+    pub wall_ms: u64,
+    /// The steady time at which the module's clock stands still, because it traps on what is due after it.
+    pub held_ms: Option<u64>,
+    /// A warning, if the module could not write its last snapshot or read that back.
+    pub(crate) snapshot_fault: Option<String>,
+    /// Warnings about the timers and jobs of a module with tables.
+    of_tables: Vec<String>,
+    /// The activation of which this process has read back a large snapshot.
+    pub(crate) proven_since: Option<LogIndex>,
+    /// What the module uses, and when it wants to run next.
+    pub usage: Usage,
+    /// The file of a stored machine.
+    pub file: Option<Arc<MapFile>>,
+    /// Incremented whenever the state is replaced by that of a snapshot.
+    pub(crate) loads: u64,
+    /// The modules that are active, or needed for a rollback.
+    needed: [Option<ModuleId>; 3],
+    /// Why there is no state.
+    halted: Option<Quarantine>,
+    /// Why the state differs from that of the majority.
+    diverged: Option<Quarantine>,
+    /// The digests of the module's part of the last snapshots that this process wrote, the latest last.
+    snapshots: Arc<Vec<Mark>>,
+}
+
+impl View {
+    /// Whether it has everything of `machine` that others care about.
+    pub(crate) fn is_current(&self, machine: &Machine) -> bool {
+        let usage = machine.usage();
+        self.applied == machine.fsm.applied.map(|id| id.index)
+            && self.loads == machine.loads
+            && (self.usage.rebuilds, self.usage.memory_bytes)
+                == (usage.rebuilds, usage.memory_bytes)
+            && self.halted.as_ref() == machine.halted()
+    }
+
+    /// The next view, of the present state of `machine`.
+    pub(crate) fn next(&self, machine: &Machine) -> Self {
+        let fsm = &machine.fsm;
+        let (applied, usage) = (fsm.applied.map(|id| id.index), machine.usage());
+        // Timers and jobs change in a wake, and the last wake of a series asks for another time.
+        let has_same_tables = (self.usage.wake_ms, self.loads) == (usage.wake_ms, machine.loads)
+            && self.active.as_ref().map_or(0, |it| it.since) == fsm.active_since();
+        Self {
+            applied,
+            active: fsm.active.clone(),
+            history: Arc::clone(&fsm.history),
+            previous: fsm.previous.clone(),
+            has_previous: machine.has_previous(),
+            state_since: fsm.state_since,
+            commands: fsm.commands,
+            last_command_at: if fsm.commands == self.commands {
+                self.last_command_at
+            } else {
+                Some(Instant::now())
+            },
+            digest: fsm.digest,
+            checkpoints: Arc::clone(&fsm.marks),
+            steady_ms: fsm.time.steady_ms,
+            wall_ms: fsm.time.wall_ms,
+            held_ms: fsm.held_ms,
+            snapshot_fault: self.snapshot_fault.clone(),
+            of_tables: match has_same_tables {
+                true => self.of_tables.clone(),
+                // Damage is reported by the module's next call, which reads the catalog too.
+                false => warnings_of_tables(machine).unwrap_or_default(),
+            },
+            proven_since: self.proven_since,
+            usage,
+            file: machine.map().and_then(|map| map.file().cloned()),
+            loads: machine.loads,
+            needed: fsm.needed_modules(),
+            halted: machine.halted().cloned(),
+            diverged: self.diverged.clone(),
+            snapshots: Arc::clone(&self.snapshots),
+        }
+    }
+
+    pub(crate) fn diverged(&self) -> Option<&Quarantine> {
+        self.diverged.as_ref()
+    }
+
+    /// Why the state must not be used, if that is so.
+    pub fn quarantine(&self) -> Option<&Quarantine> {
+        self.halted.as_ref().or(self.diverged.as_ref())
+    }
+
+    /// Whether this node has no state.
+    pub fn is_halted(&self) -> bool {
+        self.halted.is_some()
+    }
+
+    /// The log index of the last activation that replaced another module.
+    pub fn last_switch(&self) -> Option<LogIndex> {
+        let active = self.active.as_ref().filter(|_| !self.history.is_empty());
+        active.map(|active| active.since)
+    }
+
+    /// Whether the active module supports a protocol. `None` without a module.
+    pub fn speaks(&self, protocol: &str) -> Option<bool> {
+        Some(self.active.as_ref()?.description.speaks(protocol))
+    }
+
+    /// Whether a module is active, or needed for a rollback.
+    pub fn needs(&self, module: ModuleId) -> bool {
+        self.needed.contains(&Some(module))
+    }
+
+    /// Whether the active module is a stored machine.
+    pub fn is_stored(&self) -> bool {
+        let active = self.active.as_ref();
+        active.is_some_and(|active| active.description.stored)
+    }
+
+    /// What the state uses and its limit, in bytes: of the quota for a stored machine, or else of memory.
+    pub fn room(&self) -> (u64, u64) {
+        match (&self.active, self.usage.map) {
+            (None, _) => (0, u64::MAX),
+            (Some(active), Some(map)) => (map.used_bytes, active.limits.quota_bytes),
+            (Some(active), None) => (self.usage.memory_bytes, active.limits.memory_bytes),
+        }
+    }
+
+    /// The use above which commands should be refused, in bytes.
+    pub fn soft_limit(&self) -> u64 {
+        self.room().1 / 100 * SOFT_PERCENT
+    }
+
+    /// Whether commands that may need more room are refused.
+    pub fn is_full(&self) -> bool {
+        self.room().0 > self.soft_limit()
+    }
+
+    /// Whether the kept state has effects of commands that the present one lacks.
+    pub fn is_previous_the_last_copy(&self) -> bool {
+        let previous = self.previous.as_deref();
+        previous.is_some_and(|kept| kept.until == self.state_since && kept.commands > 0)
+    }
+
+    /// What is wrong with the module although commands can be served, in one line each.
+    pub fn warnings(&self) -> Vec<String> {
+        let timers = self.held_ms.map(|paused_ms| {
+            format!(
+                "timers: the module fails on what is due after the steady time of {paused_ms} ms, so its clock stands \
+                 still there: nothing ends or begins by time until a module is activated. For the bundled store, run \
+                 `rkv upgrade store`"
+            )
+        });
+        let (used, limit) = (self.room().0 >> 20, self.room().1 >> 20);
+        let full = self.is_full().then(|| match self.is_stored() {
+            true => format!(
+                "quota: the state has {used} of {limit} MiB, so puts of keys and all that exceeds the quota are \
+                 refused: delete data (for keys, then run `rkv compact`), or activate the module again with a higher \
+                 quota_mb"
+            ),
+            false => format!(
+                "memory: the module uses {used} of {limit} MiB, so commands are refused, except deletes of keys: \
+                 activate it again with a higher memory_mb"
+            ),
+        });
+        let file = self.file.as_ref();
+        let damage = file.and_then(|file| Some(format!("disk: {}", file.warning()?)));
+        let warnings = [timers, self.snapshot_fault.clone(), full, damage];
+        let warnings = warnings.into_iter().flatten();
+        warnings.chain(self.of_tables.clone()).collect()
+    }
+
+    /// The digest of all outcomes at the checkpoint at `index`, if it is remembered.
+    pub fn checkpoint_digest(&self, index: LogIndex) -> Option<StateDigest> {
+        digest_at(&self.checkpoints, index)
+    }
+
+    /// The last checkpoint, with the digest of all outcomes.
+    pub fn newest_checkpoint(&self) -> Option<Mark> {
+        self.checkpoints.last().copied()
+    }
+
+    /// The last snapshot that this process wrote, with the digest of the module's part.
+    pub fn newest_snapshot(&self) -> Option<Mark> {
+        self.snapshots.last().copied()
+    }
+
+    /// The digest of the module's part of the snapshot at `index`, if this process wrote that lately.
+    pub fn snapshot_digest(&self, index: LogIndex) -> Option<StateDigest> {
+        digest_at(&self.snapshots, index)
+    }
+
+    pub(crate) fn add_snapshot(&mut self, mark: Mark) {
+        let snapshots = Arc::make_mut(&mut self.snapshots);
+        snapshots.push(mark);
+        let surplus = snapshots.len().saturating_sub(MAX_SNAPSHOT_DIGESTS);
+        snapshots.drain(..surplus);
+    }
+
+    /// Sets why the state differs from that of the majority. Forgets the digests of snapshots, which may be of
+    /// another state.
+    pub(crate) fn set_diverged(&mut self, diverged: Option<Quarantine>) {
+        self.diverged = diverged;
+        self.snapshots = Arc::default();
+    }
+}
+
+fn warnings_of_tables(machine: &Machine) -> Result<Vec<String>, MapError> {
+    let Some(map) = machine.map().filter(|_| machine.fsm.has_tables()) else {
+        return Ok(Vec::new());
+    };
+    let (catalog, timers) = (map.peek(CATALOG_KEY)?, map.peek(TIMERS_KEY)?);
+    Ok(rkv_schema::warnings(catalog.as_deref(), timers.as_deref()))
+}
+
+fn digest_at(marks: &[Mark], index: LogIndex) -> Option<StateDigest> {
+    let mark = marks.iter().find(|mark| mark.index == index);
+    mark.map(|mark| mark.digest)
+}

@@ -1,0 +1,277 @@
+//! Which commands a module gets, and with which context. Nodes, replays for an activation and dry runs all come here.
+
+use std::borrow::Cow;
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use rkv_state::{Command, DiskPressure, Failed, Outcome, Rules, State, StateError};
+use rkv_types::clock::Time;
+use rkv_types::failpoint;
+use rkv_wasm::{Context, Event};
+use rkv_wire::{LogId, Reply};
+
+use super::FsmState;
+use crate::cluster::Step;
+use crate::compat;
+
+/// Applies commands, as [`State::apply`] does.
+pub(crate) trait Executor {
+    fn execute(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError>;
+}
+
+/// If a test has armed `poisoned-command`, a command with this ending crashes the process.
+const POISON: &[u8] = b" poison";
+
+impl Executor for Box<dyn State> {
+    fn execute(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError> {
+        if cfg!(feature = "failpoints") && run.iter().any(|it| it.bytes.ends_with(POISON)) {
+            failpoint::crash_at("poisoned-command");
+        }
+        self.apply(run, rules)
+    }
+}
+
+/// What has become of a command.
+#[derive(Debug)]
+pub(crate) struct Handled {
+    pub(crate) context: Context,
+    pub(crate) reply: Reply,
+    pub(crate) events: Vec<Event>,
+    /// Whether the module got it.
+    pub(crate) was_executed: bool,
+}
+
+/// A command before the module is called.
+struct Planned<'a> {
+    command: &'a rkv_wire::Command,
+    context: Context,
+    time: Time,
+    /// The steady time by which its key ages.
+    key_ms: u64,
+    /// Its key, if the reply is to be remembered.
+    key: Option<Cow<'a, str>>,
+    /// `None` if the module gets it.
+    reply: Option<Reply>,
+}
+
+impl FsmState {
+    /// Handles the commands at the beginning of `steps`: at least one, and none after one that traps. `left_out` has the
+    /// reply to a command that must not reach the module. After an error nothing has changed here.
+    pub(crate) fn admit(
+        &mut self,
+        steps: &[Step],
+        rules: Rules,
+        executor: Option<&mut dyn Executor>,
+        left_out: impl Fn(&Step) -> Option<Reply>,
+    ) -> Result<Vec<Handled>, StateError> {
+        let plan = match executor {
+            Some(_) => self.plan(steps, left_out),
+            None => self.plan(steps, |_| Some(Reply::NoModule)),
+        };
+        let admitted = plan.iter().filter(|planned| planned.reply.is_none());
+        let run: Vec<Command> = admitted.map(Planned::for_module).collect();
+        let outcomes = match executor {
+            Some(executor) if !run.is_empty() => executor.execute(&run, rules)?,
+            _ => Vec::new(),
+        };
+        let mut outcomes = outcomes.into_iter();
+        let mut handled = Vec::with_capacity(plan.len());
+        for (planned, step) in plan.into_iter().zip(steps) {
+            let was_executed = planned.reply.is_none();
+            let (reply, events) = match planned.reply {
+                Some(reply) => (reply, Vec::new()),
+                None => match outcomes.next() {
+                    Some(outcome) => (reply_of(outcome.response), outcome.events),
+                    None => break,
+                },
+            };
+            self.time = planned.time;
+            self.commands += 1;
+            let context = planned.context;
+            if let Some(key) = &planned.key {
+                let (bytes, at) = (&planned.command.bytes, (context.index, planned.key_ms));
+                self.replies.add(key, bytes, at, &reply, rules);
+            }
+            // Every flush writes all keys, so commands without a key drop the expired ones too.
+            if compat::expires_keys_at_every_command(step.log_version) {
+                self.replies.age(planned.key_ms, rules);
+            }
+            let has_trapped = was_executed && matches!(reply, Reply::Trapped(_));
+            handled.push(Handled {
+                context,
+                reply,
+                events,
+                was_executed,
+            });
+            // A cut may be due now, and must not move with the length of a batch.
+            let may_cut = was_executed && outcomes.len() == 0 && self.is_stored();
+            if has_trapped || may_cut {
+                break;
+            }
+        }
+        Ok(handled)
+    }
+
+    /// The commands that can be handled with one call. A key whose fate depends on the commands before it begins a run.
+    fn plan<'a>(
+        &self,
+        steps: &'a [Step],
+        left_out: impl Fn(&Step) -> Option<Reply>,
+    ) -> Vec<Planned<'a>> {
+        let mut plan = Vec::with_capacity(steps.len());
+        let mut keys = HashSet::new();
+        let mut time = self.time;
+        for (step, command) in steps.iter().map_while(|it| Some((it, it.command()?))) {
+            time.advance(command.time());
+            let context = self.context(step.id, time, step.seed);
+            let key_ms = match compat::ages_keys_by_cluster_time(step.log_version) {
+                true => time.steady_ms,
+                false => context.time.steady_ms,
+            };
+            let mut key = key_of(command);
+            let mut reply = left_out(step);
+            if let (Some(own), Some(given)) = (&key, &command.idempotency_key) {
+                let known = self.replies.find(own, &command.bytes, key_ms);
+                let is_independent =
+                    known.is_none() && keys.insert(given) && self.replies.has_room_for(keys.len());
+                if !is_independent && !plan.is_empty() {
+                    break;
+                }
+                if known.is_some() {
+                    (key, reply) = (None, known);
+                } else if reply.is_none() && self.replies.is_full(key_ms) {
+                    reply = Some(Reply::TooManyKeys);
+                }
+            }
+            plan.push(Planned {
+                command,
+                context,
+                time,
+                key_ms,
+                key,
+                reply,
+            });
+        }
+        plan
+    }
+
+    /// The context of a command or query at the entry `id`.
+    pub(crate) fn context(&self, id: LogId, mut time: Time, seed: u64) -> Context {
+        time.steady_ms = time.steady_ms.min(self.held_ms.unwrap_or(u64::MAX));
+        Context {
+            index: id.index,
+            term: **id.committed_leader_id(),
+            time,
+            state_since: self.set_back_at,
+            seed,
+        }
+    }
+}
+
+impl Planned<'_> {
+    fn for_module(&self) -> Command {
+        Command {
+            context: self.context,
+            caller: self.command.caller.clone(),
+            bytes: match failpoint::is_armed("command-garbled") {
+                true => Bytes::new(),
+                false => self.command.bytes.clone(),
+            },
+            pressure: match (self.command.must_not_grow, self.command.disk_room) {
+                (true, _) => DiskPressure::NoGrowth,
+                (false, room) => room.map_or(DiskPressure::None, DiskPressure::Room),
+            },
+        }
+    }
+}
+
+/// What one user was told is not for another one who knows the key.
+fn key_of(command: &rkv_wire::Command) -> Option<Cow<'_, str>> {
+    let key = command.idempotency_key.as_deref()?;
+    Some(match &command.caller {
+        Some(caller) => format!("{caller}\0{key}").into(),
+        None => key.into(),
+    })
+}
+
+fn reply_of(response: rkv_state::Response) -> Reply {
+    match response {
+        Ok(response) => Reply::Response(response.into()),
+        Err(Failed::Refused(failure)) => Reply::Refused(failure),
+        Err(Failed::Trapped(kind)) => Reply::Trapped(kind),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rkv_wire::Proposal;
+
+    use super::*;
+    use crate::meta::replies::KEPT_MS;
+
+    struct Done;
+
+    impl Executor for Done {
+        fn execute(&mut self, run: &[Command], _: Rules) -> Result<Vec<Outcome>, StateError> {
+            let done = |_| Outcome {
+                response: Ok(Vec::new()),
+                events: Vec::new(),
+            };
+            Ok(run.iter().map(done).collect())
+        }
+    }
+
+    fn is_executed(fsm: &mut FsmState, index: u64, log_version: u32) -> bool {
+        send(fsm, index, log_version, 3_600_000, Some("key"))
+    }
+
+    /// Returns whether the module got the command.
+    fn send(
+        fsm: &mut FsmState,
+        index: u64,
+        log_version: u32,
+        steady_ms: u64,
+        key: Option<&str>,
+    ) -> bool {
+        let command = rkv_wire::Command {
+            steady_ms,
+            idempotency_key: key.map(str::to_owned),
+            ..Default::default()
+        };
+        let step = Step {
+            id: LogId::new_term_index(1, index),
+            log_version,
+            proposal: Some(Proposal::Command(command)),
+            verdict: None,
+            seed: 0,
+        };
+        let handled = fsm.admit(&[step], Rules::Roomy, Some(&mut Done), |_| None);
+        handled.unwrap()[0].was_executed
+    }
+
+    #[test]
+    fn a_command_without_a_key_drops_expired_keys_except_in_older_logs() {
+        for version in [10, 9] {
+            let mut fsm = FsmState::default();
+            send(&mut fsm, 1, version, 0, Some("key"));
+            send(&mut fsm, 2, version, KEPT_MS - 1, None);
+            assert!(!send(&mut fsm, 3, version, KEPT_MS - 1, Some("key")));
+            send(&mut fsm, 4, version, KEPT_MS, None);
+            let is_dropped = fsm.replies.to_messages().is_empty();
+            assert_eq!(is_dropped, version == 10);
+        }
+    }
+
+    #[test]
+    fn a_key_outlasts_the_end_of_a_long_hold_except_in_older_logs() {
+        for (version, twice) in [(9, false), (8, true)] {
+            let mut fsm = FsmState {
+                held_ms: Some(0),
+                ..FsmState::default()
+            };
+            assert!(is_executed(&mut fsm, 1, version));
+            fsm.held_ms = None;
+            assert_eq!(is_executed(&mut fsm, 2, version), twice);
+        }
+    }
+}
