@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 use rkv_auth::{Auth, Kind, Prolongation};
 use rkv_raft::{ClientCommand, Consensus};
 use rkv_types::clock;
-use rkv_wire::versions;
 use tokio::sync::Notify;
 
 /// How long a token from a login is valid after its last use, in ms.
@@ -64,7 +63,7 @@ impl Logins {
                 self.news.notified().await;
                 continue;
             }
-            if consensus.node.log_version() >= versions::HAS_LIFETIMES {
+            if consensus.node.has_lifetimes() {
                 let expires_ms = expiry(clock::now_ms());
                 let proposed = consensus.main.commands.propose(ClientCommand {
                     change: Some(

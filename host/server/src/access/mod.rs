@@ -20,7 +20,6 @@ use rkv_net::tls::Shown;
 use rkv_raft::{ClientCommand, Consensus, ProposeError};
 use rkv_types::clock;
 use rkv_types::config::is_loopback;
-use rkv_wire::versions;
 use sha2::{Digest, Sha256};
 
 use crate::audit::{self, Notes};
@@ -274,7 +273,7 @@ impl Access {
         client: ClientCommand,
     ) -> Result<(), AccessError> {
         let mut user = NewUser::new(name, password);
-        if self.has_lifetimes() {
+        if self.consensus.node.has_lifetimes() {
             user.generation = new_generation();
         }
         self.change(Kind::AddUser(user), client).await
@@ -292,10 +291,6 @@ impl Access {
             client,
         )
         .await
-    }
-
-    fn has_lifetimes(&self) -> bool {
-        self.consensus.node.log_version() >= versions::HAS_LIFETIMES
     }
 
     /// Hashes a new password. An empty password is rejected.
