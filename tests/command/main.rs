@@ -258,7 +258,7 @@ async fn a_new_folder_is_built_and_shipped() {
     // The versions of this workspace need no download.
     let lock = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.lock");
     fs::copy(lock, format!("{folder}/Cargo.lock")).expect("a copy");
-    fs::create_dir_all(&kept).expect("a folder");
+    rkv_tests::share_macros(&kept);
     symlink(&kept, format!("{folder}/target")).expect("a link");
     let mut ship = command(&nodes, &["fsm", "ship", "errands", "--reset"]);
     ship.current_dir(&place);
@@ -292,6 +292,7 @@ async fn a_new_folder_is_built_and_shipped() {
         test.args(["test", "--quiet", "--manifest-path"])
             .arg(place.join("errands/Cargo.toml"))
             .env("CARGO_TARGET_DIR", &kept);
+        rkv_tests::use_shared_macros(&mut test);
         let tested = run_program(test).await;
         assert!(tested.contains("test result: ok"), "{tested}");
     };

@@ -1,4 +1,4 @@
-//! Versions of the guests `fsm-guest/rows` and `fsm-guest/rows-stored`, and an engine that has their native code.
+//! Versions of the guests `tests/guests/rows` and `tests/guests/rows-stored`, and an engine that has their native code.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,4 +1,4 @@
-//! The model of the guest `fsm-guest/rows`, and of its stored twin.
+//! The model of the guest `tests/guests/rows`, and of its stored twin.
 
 use std::collections::{BTreeMap, VecDeque};
 

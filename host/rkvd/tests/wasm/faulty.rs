@@ -1,4 +1,4 @@
-//! The faulty state machine (`fsm-guest/faulty`), as the Rust compiler makes it: `faults.rs` has
+//! The faulty state machine (`tests/guests/faulty`), as the Rust compiler makes it: `faults.rs` has
 //! the same and more in hand-written code.
 
 use std::sync::OnceLock;

@@ -11,6 +11,6 @@ macro_rules! guests {
 guests! {
     faulty: "rkv-faulty",
     lock: "rkv-example-lock",
-    quota: "rkv-quota",
+    quota: "rkv-quota-memory",
     rate_limiter: "rkv-example-rate-limiter",
 }

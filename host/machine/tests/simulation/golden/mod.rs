@@ -4,7 +4,7 @@
 //! tests fails for a released log version, the change would quarantine nodes during a rolling upgrade. Put the change
 //! behind a new log version.
 //!
-//! The two modules are builds of `fsm-guest/rows` and `fsm-guest/rows-stored` from commit 0b9493d. They are never
+//! The two modules are builds of `tests/guests/rows` and `tests/guests/rows-stored` from commit 0b9493d. They are never
 //! rebuilt: snapshots contain their bytes, and another compiler would change their fuel.
 
 mod log;
