@@ -9,7 +9,7 @@ source hack/lib/results.sh
 # shellcheck source=lib/tested.sh
 source hack/lib/tested.sh
 
-# The commits whose clusters must be able to upgrade to this one. docs/upgrades.md names their formats.
+# The commits whose clusters must be able to upgrade to this one. docs/reference/formats.md names their formats.
 readonly RELEASED=(bfa9e47 ab93f48 0b9493d)
 readonly SEED=1
 readonly JUNIT=target/nextest/default/junit.xml

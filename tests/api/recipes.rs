@@ -1,4 +1,4 @@
-//! The scripts in `docs/recipes` run unmodified, also several at once.
+//! The scripts in `docs/start/recipes` run unmodified, also several at once.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -16,7 +16,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 const DEADLINE: Duration = Duration::from_secs(120);
 
 fn script(recipe: &str) -> String {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/recipes");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/start/recipes");
     let page = std::fs::read_to_string(folder.join(recipe)).expect("a page");
     let (_, script) = page.split_once("```bash\n").expect("a script");
     let (script, _) = script.split_once("```\n").expect("its end");

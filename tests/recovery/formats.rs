@@ -1,4 +1,4 @@
-//! Data that earlier versions have written. `docs/upgrades.md` names the commit of each format.
+//! Data that earlier versions have written. `docs/reference/formats.md` lists the formats.
 //!
 //! To add one, run the daemon of that commit with `--snapshot-entries 5`, write the keys below through it, take a backup
 //! into its data directory, stop it with SIGTERM, and pack the directory without `cache`. From format 2 on there is also a state

@@ -1,4 +1,4 @@
-//! A replicated service from tables and functions. `docs/tables.md` of rkv is the manual.
+//! A replicated service from tables and functions. `docs/services/tables.md` of rkv is the manual.
 //!
 //! ```
 //! use rkv_tables::prelude::*;

@@ -20,7 +20,7 @@ struct Template {
     place: &'static str,
 }
 
-/// The service of `docs/first-state-machine.md`.
+/// The service of `docs/services/tutorial.md`.
 const TABLES: Template = Template {
     manifest: include_str!("../template/tables/manifest.toml"),
     source: include_str!("../template/tables/lib.rs"),
@@ -29,7 +29,7 @@ const TABLES: Template = Template {
     place: "path = \"sdk/tables\"",
 };
 
-/// The state machine of `docs/memory-machines.md`.
+/// The state machine of `docs/services/memory-machines.md`.
 const MEMORY: Template = Template {
     manifest: include_str!("../template/memory/manifest.toml"),
     source: include_str!("../template/memory/lib.rs"),
@@ -229,8 +229,11 @@ mod tests {
     #[test]
     fn the_code_of_the_pages_is_that_of_the_templates() {
         for (page, template) in [
-            (include_str!("../../../docs/first-state-machine.md"), TABLES),
-            (include_str!("../../../docs/memory-machines.md"), MEMORY),
+            (include_str!("../../../docs/services/tutorial.md"), TABLES),
+            (
+                include_str!("../../../docs/services/memory-machines.md"),
+                MEMORY,
+            ),
         ] {
             let blocks = page.split("```").skip(1).step_by(2);
             let code = blocks.filter_map(|block| {

@@ -8,7 +8,7 @@
 //! work      WORK_FACTOR times the data, for the largest operation
 //! ```
 //!
-//! The default quota is the amount of data for which all five fit. `docs/sizing.md` has a table of the results.
+//! The default quota is the amount of data for which all five fit. `docs/operating/sizing.md` has a table of the results.
 
 use std::fmt;
 use std::sync::Arc;

@@ -85,7 +85,7 @@ pub enum TlsError {
     Encrypted(PathBuf),
     /// The certificate is invalid, or does not match the key.
     #[error(
-        "cannot use the certificate {} with the key {}: {source}. docs/tls.md shows how to make one that every client \
+        "cannot use the certificate {} with the key {}: {source}. docs/operating/tls.md shows how to make one that every client \
          accepts", .certificate.display(), .key.display()
     )]
     Unusable {

@@ -1,4 +1,4 @@
-//! What `docs/locks.md` promises.
+//! What `docs/start/locks.md` and `docs/reference/client.md` promise.
 
 mod client;
 mod contenders;

@@ -37,7 +37,7 @@ fn every_operation_fits_beside_the_default_quota_and_a_full_log() {
 
 #[test]
 fn the_table_in_the_manual_is_right() {
-    let page = include_str!("../../../../docs/sizing.md").replace(',', "");
+    let page = include_str!("../../../../docs/operating/sizing.md").replace(',', "");
     for (name, total_mib) in [
         ("128 MiB", 128),
         ("512 MiB", 512),
