@@ -1,38 +1,375 @@
-//! Settings from flags, environment variables and a file, the systemd unit, and several state machines with `rkv`.
+//! `rkv`, as people and scripts use it.
 
-mod config;
+mod answers;
+mod browse;
+mod documents;
+mod flags;
+mod fsm;
+mod machine_verbs;
 mod machines;
-mod package;
-mod systemd;
+mod promises;
+mod secrets;
+mod switches;
+mod tools;
+mod transfer;
+mod unix;
+mod users;
 
-use std::ffi::OsStr;
-use std::path::{Path, PathBuf};
+use std::io::Write;
+use std::net::SocketAddr;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+use std::{env, fs};
 
-use rkv_tests::wait::TIMEOUT;
-use rkv_tests::{Exit, NodeSpec, Process};
+use rkv_tests::command_line::{addresses, command, run, said, warned};
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Cluster, Process, guest, rkvd, run_program};
+use serde_json::Value;
 use tempfile::TempDir;
 
-/// Runs `rkvd` with additional environment variables until it exits.
-async fn rkvd<A: AsRef<OsStr>>(arguments: &[A], environment: &[(&str, &OsStr)]) -> Exit {
+/// The flags for root, in the folder `client` of a secure node.
+const ROOT_FILES: [&str; 6] = [
+    "--cacert", "ca.crt", "--cert", "root.crt", "--key", "root.key",
+];
+
+/// A command of the example `ledger`.
+const OPEN: &str = r#"{"open":{"account":"alice"}}"#;
+
+/// Writes the component of a package to a file, and returns the file's path.
+fn component(cluster: &Cluster, package: &str) -> String {
+    let file = cluster.folder().join(format!("{package}.wasm"));
+    fs::write(&file, guest(package)).expect("writes");
+    file.to_str().expect("a path").to_owned()
+}
+
+/// Runs a command that streams until its output contains `text`. Calls `cause` before each look at the output.
+async fn streams(command: Command, text: &str, cause: impl AsyncFn()) {
     let folder = TempDir::new().expect("a folder");
-    let mut command = NodeSpec::bare_command();
-    command
-        .args(arguments)
-        .envs(environment.iter().copied())
-        .current_dir(folder.path());
-    let mut process = Process::spawn(command, &folder.path().join("output")).expect("it starts");
-    process.exit(TIMEOUT).await
+    let process = Process::spawn(command, &folder.path().join("log")).expect("it starts");
+    until("the text is printed", TIMEOUT, async || {
+        cause().await;
+        check(process.log().contains(text), || process.log())
+    })
+    .await;
 }
 
-/// Returns what `rkvd config` prints for a valid file.
-async fn described(file: &Path) -> String {
-    let exit = rkvd(&["config".as_ref(), "--config".as_ref(), file], &[]).await;
+/// Runs `dev` until its node is ready, and then terminates it.
+async fn develops(dev: Command) {
+    let folder = TempDir::new().expect("a folder");
+    let mut process = Process::spawn(dev, &folder.path().join("log")).expect("it starts");
+    until("the node is ready", TIMEOUT, async || {
+        check(process.log().contains("RKV_ENDPOINTS="), || process.log())
+    })
+    .await;
+    process.terminate();
+    let exit = process.exit(TIMEOUT).await;
     assert!(exit.status.success(), "{}", exit.log);
-    exit.log
 }
 
-fn hack(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../hack")
-        .join(file)
+/// Standard output and error. Fails unless the program has ended with this code.
+fn texts(output: Output, code: i32) -> (String, String) {
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    let text = |bytes| String::from_utf8(bytes).expect("text");
+    (text(output.stdout), text(output.stderr))
+}
+
+/// A script that finds `rkv` and `rkvd`, and ends at the first failure. `rkv` keeps its own files in the folder.
+fn shell(nodes: &[SocketAddr], script: &str, folder: &Path) -> Command {
+    let programs = rkvd().parent().expect("a folder").display().to_string();
+    let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    let mut shell = Command::new("bash");
+    shell
+        .args(["-e", "-o", "pipefail", "-c", script])
+        .current_dir(folder)
+        .env(
+            "PATH",
+            format!("{programs}:{}", env::var("PATH").expect("a path")),
+        )
+        .env("RKV_ENDPOINTS", nodes.join(","))
+        .env("XDG_CONFIG_HOME", folder)
+        .env("XDG_STATE_HOME", folder)
+        // Turns off line editing, which could discard input that arrives early.
+        .env("TERM", "dumb");
+    shell
+}
+
+#[tokio::test]
+async fn keys_and_values_are_bytes() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let value = b"\xff\0 line\nbreak";
+    for key in ["a", "a/b c", "ü\n", "-dash", "%2F?&#"] {
+        let put = run(&nodes, &["put", "--", key], value).await;
+        assert!(put.status.success(), "{put:?}");
+        let got = run(&nodes, &["get", "--", key], b"").await;
+        assert_eq!(got.stdout, value, "{key:?}");
+        assert!(said(&nodes, &["del", "--", key], 0).await.starts_with('1'));
+        said(&nodes, &["get", "--", key], 3).await;
+    }
+    said(&nodes, &["put", "ü\n", "x"], 0).await;
+    assert_eq!(said(&nodes, &["ls"], 0).await, "ü\\n\n");
+}
+
+#[tokio::test]
+async fn conditions_and_counters_have_their_own_codes() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let revision = said(&nodes, &["put", "a", "1", "--if-absent"], 0).await;
+    said(&nodes, &["put", "a", "2", "--if-absent"], 4).await;
+    let revision = revision.trim();
+    said(&nodes, &["put", "a", "2", "--if-revision", revision], 0).await;
+    said(&nodes, &["put", "a", "3", "--if-revision", revision], 4).await;
+    assert_eq!(said(&nodes, &["incr", "a", "5"], 0).await, "7\n");
+    let json = said(&nodes, &["get", "a", "-o", "json"], 0).await;
+    let json: Value = serde_json::from_str(&json).expect("JSON");
+    assert_eq!((&json["value"], &json["version"]), (&"7".into(), &3.into()));
+    let failed = run(
+        &nodes,
+        &["incr", "a", "9223372036854775807", "-o", "json"],
+        b"",
+    )
+    .await;
+    assert_eq!(failed.status.code(), Some(1), "{failed:?}");
+    let error: Value = serde_json::from_slice(&failed.stderr).expect("JSON");
+    assert!(error["error"].is_string(), "{error}");
+    said(&nodes, &["get"], 2).await;
+}
+
+#[tokio::test]
+async fn keys_move_as_lines_and_are_deleted_by_prefix() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    run(&nodes, &["put", "from/a"], b"\xff").await;
+    said(&nodes, &["put", "from/b", "2"], 0).await;
+    let lines = said(&nodes, &["export", "from/"], 0).await;
+    assert_eq!(lines.lines().count(), 2, "{lines}");
+    // Without a terminal, the deletion cannot be confirmed.
+    said(&nodes, &["del", "--prefix", "from/"], 1).await;
+    assert_eq!(
+        said(&nodes, &["del", "--prefix", "from/", "--yes"], 0).await,
+        "2\n"
+    );
+    let wrong = run(&nodes, &["import"], format!("{lines}nonsense\n").as_bytes()).await;
+    assert_eq!(wrong.status.code(), Some(1), "{wrong:?}");
+    assert_eq!(
+        said(&nodes, &["ls"], 0).await,
+        "",
+        "nothing of a wrong file is written"
+    );
+    let imported = run(&nodes, &["import"], lines.as_bytes()).await;
+    assert!(imported.status.success(), "{imported:?}");
+    assert_eq!(run(&nodes, &["get", "from/a"], b"").await.stdout, b"\xff");
+}
+
+/// Requests and watches fail over to the next node.
+#[tokio::test]
+async fn the_loss_of_the_leader_is_not_noticed() {
+    let mut cluster = Cluster::start(3).await;
+    let nodes = addresses(&cluster);
+    let folder = TempDir::new().expect("a folder");
+    let watching = command(&nodes, &["watch", "a"]);
+    let watching = Process::spawn(watching, &folder.path().join("watch")).expect("it starts");
+    said(&nodes, &["put", "a1", "x"], 0).await;
+    let wait_for = async |line: &str| {
+        until("the watch prints the change", TIMEOUT, async || {
+            let log = watching.log();
+            check(log.lines().any(|it| it == line), || log)
+        })
+        .await;
+    };
+    wait_for("put\ta1\tx").await;
+    let leader = cluster.leader().await;
+    cluster.node_mut(leader).kill9();
+    said(&nodes, &["put", "a2", "y"], 0).await;
+    wait_for("put\ta2\ty").await;
+    let status = said(&nodes, &["status"], 0).await;
+    assert!(
+        status.contains("silent") && status.contains("state machine: kv"),
+        "{status}"
+    );
+}
+
+#[tokio::test]
+async fn one_program_at_a_time_holds_a_lock() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let folder = TempDir::new().expect("a folder");
+    let log = folder.path().join("log");
+    let script = format!(
+        "echo begin >> {0}; sleep 0.3; echo end >> {0}; echo $RKV_FENCING_TOKEN",
+        log.display()
+    );
+    let arguments = ["lock", "job", "--", "sh", "-c", &script];
+    let runs = futures::future::join_all((0..3).map(|_| said(&nodes, &arguments, 0))).await;
+    let text = fs::read_to_string(&log).expect("a log");
+    assert_eq!(text, "begin\nend\n".repeat(3));
+    let mut tokens: Vec<u64> = runs
+        .iter()
+        .map(|it| it.trim().parse().expect("a number"))
+        .collect();
+    tokens.sort_unstable();
+    tokens.dedup();
+    assert_eq!(tokens.len(), 3, "each owner has a token of its own");
+    said(&nodes, &["lock", "job", "--", "sh", "-c", "exit 7"], 7).await;
+}
+
+#[tokio::test]
+async fn a_state_machine_is_shipped_and_taken_back() {
+    let mut cluster = Cluster::start(3).await;
+    let nodes = addresses(&cluster);
+    said(&nodes, &["put", "kept", "1"], 0).await;
+    let folder = TempDir::new().expect("a folder");
+    let file = folder.path().join("ledger.wasm");
+    fs::write(&file, guest("rkv-example-ledger")).expect("writes");
+    let file = file.to_str().expect("a path");
+    let refused = run(&nodes, &["fsm", "ship", file, "--machine", "main"], b"").await;
+    assert_eq!(refused.status.code(), Some(1), "{refused:?}");
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("--reset"),
+        "{refused:?}"
+    );
+    said(&nodes, &["fsm", "ship", file, "--reset"], 0).await;
+    let open = r#"{"open":{"account":"alice"}}"#;
+    assert_eq!(
+        said(&nodes, &["fsm", "call", open], 0).await,
+        r#"{"alice":0}"#
+    );
+    assert_eq!(said(&nodes, &["fsm", "query", "\"total\""], 0).await, "0");
+    said(&nodes, &["fsm", "rollback", "--previous"], 0).await;
+    assert_eq!(said(&nodes, &["get", "kept"], 0).await, "1");
+    cluster.assert_equal_digests().await;
+}
+
+#[tokio::test]
+async fn a_new_folder_is_built_and_shipped() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    // Use a fixed path, because cargo reuses its build cache only for the same path.
+    let place = Path::new(env!("CARGO_TARGET_TMPDIR")).join("new-folder");
+    let (folder, kept) = (place.join("errands"), place.join("target"));
+    if folder.exists() {
+        fs::remove_dir_all(&folder).expect("the folder of the last run is removed");
+    }
+    let folder = folder.to_str().expect("a path");
+    said(&nodes, &["fsm", "new", folder, "--memory"], 0).await;
+    said(&nodes, &["fsm", "new", folder], 1).await;
+    let manifest = fs::read_to_string(format!("{folder}/Cargo.toml")).expect("a manifest");
+    assert!(manifest.contains("{ path = \"sdk\","), "{manifest}");
+    // The versions of this workspace need no download.
+    let lock = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.lock");
+    fs::copy(lock, format!("{folder}/Cargo.lock")).expect("a copy");
+    rkv_tests::share_macros(&kept);
+    symlink(&kept, format!("{folder}/target")).expect("a link");
+    let mut ship = command(&nodes, &["fsm", "ship", "errands", "--reset"]);
+    ship.current_dir(&place);
+    run_program(ship).await;
+    let add = r#"{"add":{"task":"sweep"}}"#;
+    assert_eq!(said(&nodes, &["fsm", "call", add], 0).await, "1");
+    let status = said(&nodes, &["status"], 0).await;
+    assert!(status.contains("state machine: errands 1.0.0"), "{status}");
+
+    // The file that cargo has built is wrapped into the same component.
+    let core = format!("{folder}/target/wasm32-unknown-unknown/release/errands.wasm");
+    let id = said(
+        &nodes,
+        &["fsm", "upload", &format!("{folder}/errands.wasm")],
+        0,
+    )
+    .await;
+    assert_eq!(said(&nodes, &["fsm", "upload", &core], 0).await, id);
+    for add in [
+        &["machine", "add", "one", &core][..],
+        &["fsm", "ship", &core, "--machine", "two"],
+    ] {
+        assert_eq!(
+            said(&nodes, add, 0).await,
+            format!("{} is active\n", id.trim())
+        );
+    }
+
+    let test = async || {
+        let mut test = Command::new("cargo");
+        test.args(["test", "--quiet", "--manifest-path"])
+            .arg(place.join("errands/Cargo.toml"))
+            .env("CARGO_TARGET_DIR", &kept);
+        rkv_tests::use_shared_macros(&mut test);
+        let tested = run_program(test).await;
+        assert!(tested.contains("test result: ok"), "{tested}");
+    };
+    test().await;
+    let folder_of = |file: &str| place.join("errands").join(file);
+    let first = fs::read_to_string(folder_of("src/lib.rs")).expect("a first version");
+    let second = fs::read_to_string(folder_of("version-2.rs")).expect("a second version");
+    // A common mistake: the module cannot read its own schema, so a restart would fail.
+    let slip = second.replace("vec![1, 2]", "vec![1]");
+    fs::write(folder_of("src/lib.rs"), slip).expect("writes");
+    for (ship, reason) in [
+        (&["fsm", "ship", folder][..], "refuses its own snapshot"),
+        (
+            &["fsm", "ship", folder, "--unchecked"],
+            "cannot read the snapshot",
+        ),
+    ] {
+        let refused = run(&nodes, ship, b"").await;
+        assert_eq!(refused.status.code(), Some(1), "{refused:?}");
+        let said = String::from_utf8_lossy(&refused.stderr);
+        assert!(said.contains(reason), "{said}");
+    }
+    fs::write(folder_of("src/lib.rs"), "fn broken(").expect("writes");
+    let refused = run(&nodes, &["fsm", "ship", folder], b"").await;
+    let errors = String::from_utf8_lossy(&refused.stderr);
+    assert_eq!(refused.status.code(), Some(1), "{errors}");
+    assert!(errors.contains("\n1 | fn broken(\n"), "{errors}");
+
+    fs::write(folder_of("src/lib.rs"), second).expect("writes");
+    // A new version makes the lock file out of date.
+    let manifest = fs::read_to_string(folder_of("Cargo.toml")).expect("a manifest");
+    fs::write(folder_of("Cargo.toml"), manifest.replace("1.0.0", "2.0.0")).expect("writes");
+    said(&nodes, &["fsm", "build", folder], 0).await;
+    test().await;
+    said(&nodes, &["fsm", "ship", folder], 0).await;
+    let query = async |query| said(&nodes, &["fsm", "query", query], 0).await;
+    assert_eq!(query("\"open\"").await, r#"{"1":"sweep"}"#);
+    said(&nodes, &["fsm", "call", r#"{"finish":{"id":1}}"#], 0).await;
+    assert_eq!(query("\"finished\"").await, "1");
+    slips_are_found_with_the_log(&nodes, folder, &first).await;
+}
+
+/// These mistakes show only with real commands from the log, because random bytes are not valid commands. The machines
+/// `one` and `two` run the `first` version. Part of the test above, which has compiled the dependencies.
+async fn slips_are_found_with_the_log(nodes: &[SocketAddr], folder: &str, first: &str) {
+    let signed = first
+        .replace("last: u64", "last: i64")
+        .replace("(self.last", "(self.last as u64");
+    let careless = first.replace(
+        "remove(&id)",
+        "remove(&id).or_else(|| { self.last += 1; None })",
+    );
+    let mut told = Vec::new();
+    for (machine, source) in [("one", signed), ("two", careless)] {
+        for (command, code) in [
+            (r#"{"add":{"task":"a"}}"#, 0),
+            (r#"{"finish":{"id":7}}"#, 1),
+        ] {
+            said(nodes, &["fsm", "call", "--machine", machine, command], code).await;
+        }
+        fs::write(format!("{folder}/src/lib.rs"), source).expect("writes");
+        let ship = ["fsm", "ship", folder, "--unchecked", "--machine", machine];
+        told.push(warned(nodes, &ship, 0).await);
+    }
+    assert!(told[0].contains("lead to another state"), "{told:?}");
+    assert!(told[1].contains("refuses change its state"), "{told:?}");
+}
+
+#[tokio::test]
+async fn a_backup_is_complete() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let folder = TempDir::new().expect("a folder");
+    let file = folder.path().join("backup.rkv");
+    said(&nodes, &["backup", file.to_str().expect("a path")], 0).await;
+    assert!(fs::metadata(&file).expect("a file").len() > 1_000);
+    let nobody = ["127.0.0.1:1".parse().expect("an address")];
+    said(&nobody, &["get", "a", "--timeout", "1s"], 1).await;
 }

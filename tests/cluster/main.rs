@@ -1,4 +1,4 @@
-//! Clusters whose nodes join, leave, crash, restart or lose their disks.
+//! Clusters whose nodes join, leave, crash, restart, are upgraded or lose their disks.
 
 mod addresses;
 mod clocks;
@@ -22,4 +22,5 @@ mod set_back;
 mod shutdown;
 mod snapshots;
 mod start;
+mod upgrades;
 mod wiped;

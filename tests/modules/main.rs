@@ -1,7 +1,6 @@
-//! Upgrades of the state machine and of the daemon in a running cluster.
+//! Modules in a running cluster: upload, activation, rollback, and modules that fail.
 
 mod activate;
-mod builds;
 mod callers;
 mod check;
 mod compaction;
