@@ -63,7 +63,7 @@ impl Client {
     /// # Errors
     /// See [`Error`]. While waiting, the call fails only after an outage of twenty times the client's timeout.
     pub async fn lock(&self, name: &str, value: &str, ttl: Duration) -> Result<Lock, Error> {
-        let patience = self.timeout.saturating_mul(OUTAGE_TIMEOUTS);
+        let outage_timeout = self.timeout.saturating_mul(OUTAGE_TIMEOUTS);
         let (mut owner, mut answered) = (None, None);
         loop {
             let error = match self.contend(name, value, ttl, &mut owner).await {
@@ -82,7 +82,7 @@ impl Client {
                 }
                 _ => None,
             };
-            if self.is_single_round || since.is_none_or(|since| since.elapsed() >= patience) {
+            if self.is_single_round || since.is_none_or(|since| since.elapsed() >= outage_timeout) {
                 return Err(error);
             }
             sleep(PAUSE).await;

@@ -18,7 +18,7 @@ use crate::transport::{Call, Node};
 use crate::{Client, Error};
 
 /// The timeout for a node's cluster id. During an election, the node waits for up to 2 s.
-const PATIENCE: Duration = Duration::from_millis(2_500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// How long to wait for the remaining nodes once a majority has answered. A hanging node delays each new client by this
 /// much.
@@ -148,7 +148,9 @@ impl Client {
         // Every response of etcd's API has the cluster id, and this route needs no authentication.
         let call = Call::post("/v3/auth/status", "{}");
         let transport = &self.shared.transport;
-        let answer = transport.send(&node, &call, limit.at_most(PATIENCE)).await;
+        let answer = transport
+            .send(&node, &call, limit.at_most(PROBE_TIMEOUT))
+            .await;
         let id = |answer: &Answer| {
             let status: Value = answer.json().ok()?;
             let id = status["header"]["cluster_id"].as_str()?.parse().ok();

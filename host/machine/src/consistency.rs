@@ -18,7 +18,7 @@ use rkv_storage::{Database, Identity, LogStore, Origin, SnapshotFile, StorageErr
 use rkv_types::{InstanceId, LogIndex, NodeId, NodeInfo};
 use rkv_wire::LogId;
 
-use crate::apply::head_of_map;
+use crate::apply::meta_of_map;
 use crate::catalog::{Contents, Stores};
 
 const REPLACE_NODE: &str = "remove this node from its cluster and replace it by a new one, with a new --id and an \
@@ -86,14 +86,14 @@ pub struct NodeFiles<'a> {
 }
 
 impl NodeFiles<'_> {
-    /// Compares the files with each other. `head_of` reads the head of a map, unless that is damaged. Returns the last
+    /// Compares the files with each other. `meta_of` reads the head of a map, unless that is damaged. Returns the last
     /// entry that a map has beyond the snapshot. Changes nothing.
     ///
     /// # Errors
     /// The first mismatch.
     pub fn check(
         &self,
-        head_of: impl FnMut(MapId) -> Option<Vec<u8>>,
+        meta_of: impl FnMut(MapId) -> Option<Vec<u8>>,
     ) -> Result<Option<LogId>, Mismatch> {
         let own_log = self.database.log_file_id()?;
         if own_log.is_some_and(|id| id != self.log.file_id()) {
@@ -129,7 +129,7 @@ impl NodeFiles<'_> {
         if Some(covered.index) <= index(self.log.committed()).max(index(self.log.purged())) {
             self.compare_entry(snapshot_name(file), covered)?;
         }
-        let flushed = self.check_maps(&contents, covered, head_of)?;
+        let flushed = self.check_maps(&contents, covered, meta_of)?;
         // A node stores a leader's term before it accepts anything from that leader.
         let voted = self.log.vote().map(|vote| vote.leader_id().term);
         if voted < Some(term(covered)) {
@@ -197,11 +197,12 @@ impl NodeFiles<'_> {
         &self,
         snapshot: &Contents,
         covered: LogId,
-        mut head_of: impl FnMut(MapId) -> Option<Vec<u8>>,
+        mut meta_of: impl FnMut(MapId) -> Option<Vec<u8>>,
     ) -> Result<Option<LogId>, Mismatch> {
         let mut furthest: Option<(LogId, String)> = None;
         for name in snapshot.maps()? {
-            let applied = head_of(name.id).and_then(|head| head_of_map(head).ok()?.applied);
+            let applied =
+                meta_of(name.id).and_then(|stored_meta| meta_of_map(stored_meta).ok()?.applied);
             let Some(applied) = applied.filter(|applied| applied.index > covered.index) else {
                 continue;
             };

@@ -11,7 +11,7 @@ use rkv_wire::versions;
 
 /// Why this node cannot run the state machine.
 #[derive(Debug, thiserror::Error)]
-pub enum FsmError {
+pub enum MachineError {
     /// The cluster runs the module on another engine.
     #[error(
         "module {module} was activated for another engine than the one in this build: run the version \
@@ -105,7 +105,7 @@ pub enum FsmError {
 
     /// No snapshot may be added at present.
     #[error("snapshots are held for an activation that starts from one")]
-    Held,
+    Pinned,
     /// This node's state must not be used, or does not exist.
     #[error("{0}")]
     Quarantined(String),
@@ -117,7 +117,7 @@ pub enum FsmError {
     Stopped(String),
 }
 
-impl FsmError {
+impl MachineError {
     /// Whether the node has to stop. After any other error it can follow the log without a state, until it
     /// gets one from a peer, a snapshot or an activation.
     pub(crate) fn is_fatal(&self) -> bool {
@@ -141,14 +141,14 @@ impl FsmError {
             | Self::NoPrevious(_)
             | Self::NoSnapshot(_)
             | Self::NoRoom(_)
-            | Self::Held
+            | Self::Pinned
             | Self::Quarantined(_)
             | Self::Snapshot(_) => false,
         }
     }
 }
 
-impl From<StateError> for FsmError {
+impl From<StateError> for MachineError {
     fn from(error: StateError) -> Self {
         match error {
             StateError::Disk(error) => Self::Disk(error),
@@ -159,7 +159,7 @@ impl From<StateError> for FsmError {
     }
 }
 
-impl From<MapError> for FsmError {
+impl From<MapError> for MachineError {
     fn from(error: MapError) -> Self {
         match error {
             MapError::Damaged(reason) => Self::Damaged(reason),
@@ -170,16 +170,16 @@ impl From<MapError> for FsmError {
 
 /// Runs `work`, which calls a module, where there is enough stack for that.
 pub(crate) fn with_module_stack<T: Send>(
-    work: impl FnOnce() -> Result<T, FsmError> + Send,
-) -> Result<T, FsmError> {
+    work: impl FnOnce() -> Result<T, MachineError> + Send,
+) -> Result<T, MachineError> {
     let done = rkv_wasm::on_guest_stack(work);
-    done.map_err(|error| FsmError::Fault(format!("cannot start a thread: {error}")))?
+    done.map_err(|error| MachineError::Fault(format!("cannot start a thread: {error}")))?
 }
 
 /// Runs `work`, which calls a module and may take long, on another thread.
 pub(crate) async fn on_thread<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, FsmError> + Send + 'static,
-) -> Result<T, FsmError> {
+    work: impl FnOnce() -> Result<T, MachineError> + Send + 'static,
+) -> Result<T, MachineError> {
     let done = tokio::task::spawn_blocking(|| with_module_stack(work)).await;
-    done.map_err(|panic| FsmError::Fault(panic.to_string()))?
+    done.map_err(|panic| MachineError::Fault(panic.to_string()))?
 }

@@ -1,8 +1,8 @@
 //! Snapshot files for the fuzzer.
 
 use crate::catalog::{Contents, Kind, Label};
-use crate::cluster::{ClusterState, Step};
-use crate::meta::{FsmState, Header};
+use crate::cluster::{ClusterState, MachineEntry};
+use crate::meta::{Header, MachineMeta};
 use crate::snapshot::Backup;
 use rkv_storage::{MAX_CHUNK_BYTES, SnapshotFile};
 use rkv_wire::Wire;
@@ -17,8 +17,8 @@ pub fn read(file: &SnapshotFile) {
     if let Ok(contents) = Contents::of(file.clone()) {
         for since in contents.sections().filter_map(|it| it.label.machine) {
             let _ = contents.part(since);
-            let mut tail = contents.tail(since);
-            while tail.next().is_ok_and(|steps| !steps.is_empty()) {}
+            let mut log_suffix = contents.log_suffix(since);
+            while log_suffix.next().is_ok_and(|entries| !entries.is_empty()) {}
         }
     }
     let _ = Backup::verify(file.clone(), drop);
@@ -54,7 +54,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
             modules: Arc::new([(module, 4)].into()),
             ..ClusterState::default()
         },
-        main: FsmState {
+        main: MachineMeta {
             time: Time {
                 wall_ms: 1 << 40,
                 steady_ms: 300,
@@ -64,7 +64,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
                 index: 9,
                 digest: StateDigest([1; 32]),
             }]),
-            ..FsmState::default()
+            ..MachineMeta::default()
         },
     };
     let nodes: BTreeMap<u64, NodeInfo> = (1..4).map(|id| (id, NodeInfo::default())).collect();
@@ -74,23 +74,23 @@ pub fn seeds() -> Vec<Vec<u8>> {
         last_log_id: Some(id),
         last_membership: StoredMembership::new(Some(id), membership),
     };
-    let step = Step {
+    let entry = MachineEntry {
         id,
         log_version: 6,
         proposal: Some(Proposal::Command(Command::default())),
-        verdict: Some(Reply::RightsChanged),
+        cluster_reply: Some(Reply::RightsChanged),
         seed: 5,
     };
-    let step = step.to_wire();
-    let tail = [&(step.len() as u32).to_le_bytes()[..], &step].concat();
+    let entry = entry.to_wire();
+    let log_suffix = [&(entry.len() as u32).to_le_bytes()[..], &entry].concat();
     let sections = [
         (None, Kind::Module(module), b"\0asm".to_vec()),
         (None, Kind::Upload(module), b"half".to_vec()),
         (None, Kind::Previous, b"old".to_vec()),
         (None, Kind::State, b"new".to_vec()),
-        (Some(7), Kind::Head, header.main.to_wire()),
-        (Some(7), Kind::Behind, id.to_wire()),
-        (Some(7), Kind::Tail, tail),
+        (Some(7), Kind::Meta, header.main.to_wire()),
+        (Some(7), Kind::SuffixStart, id.to_wire()),
+        (Some(7), Kind::LogSuffix, log_suffix),
     ];
     let chunks = sections.map(|(machine, kind, bytes)| Label { machine, kind }.encode(&bytes));
     let header = rkv_storage::encode_header(meta, header.to_wire());

@@ -34,19 +34,21 @@ mod raft_state_machine;
 mod registry;
 mod snapshot;
 
-pub use apply::{Answers, Quarantine, QueryError, head_of_map};
+pub use apply::{Answers, Quarantine, QueryError, meta_of_map};
 pub use catalog::{MapName, Stores, maps_of};
 pub use cluster::ClusterState;
 pub use consistency::{Mismatch, NodeFiles};
 pub use dispatch::{Cluster, Machines, Pace};
 pub use dry_run::{Candidate, Comparison, Difference, Differing, DryRun};
-pub use error::FsmError;
+pub use error::MachineError;
 pub use events::{
     EmittedEvent, EventId, EventNews, EventReader, Events, EventsGone, InvalidEventId, KeyRange,
     RangeMap, Subscription,
 };
-pub use handle::{Divergence, FsmHandle, FsmStatus, MapStatus, Pairs, Responder, Subject, View};
-pub use meta::{ActiveModule, FsmState, Header, MAX_KEYS, Previous};
+pub use handle::{
+    Divergence, MachineHandle, MachineStatus, MapStatus, Pairs, Responder, Subject, View,
+};
+pub use meta::{ActiveModule, Header, MAX_KEYS, MachineMeta, Previous};
 pub use raft_state_machine::StateMachine;
 pub use registry::{NodeMemory, Registry};
 pub use snapshot::{

@@ -10,7 +10,7 @@ use rkv_storage::SnapshotFile;
 use rkv_wire::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
 use crate::dispatch::{Machines, command_of};
-use crate::error::FsmError;
+use crate::error::MachineError;
 use crate::handle::Responder;
 use crate::snapshot::Purpose;
 
@@ -23,7 +23,7 @@ const APPLY_BATCH_BYTES: usize = 4 << 20;
 pub struct StateMachine(pub Machines);
 
 /// openraft stops the node after any error of its state machine.
-fn stop(error: FsmError) -> io::Error {
+fn stop(error: MachineError) -> io::Error {
     tracing::error!(%error, "the state machine stops this node");
     io::Error::other(error)
 }
@@ -83,7 +83,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_current_snapshot(
         &mut self,
     ) -> io::Result<Option<SnapshotOf<TypeConfig, Self::SnapshotData>>> {
-        let store = self.0.shelf().stores.snapshots.clone();
+        let store = self.0.catalog().stores.snapshots.clone();
         let newest = tokio::task::spawn_blocking(move || store.newest_good()).await?;
         Ok(newest.map_err(|error| stop(error.into()))?.map(snapshot))
     }
@@ -107,7 +107,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
             // An error would stop the node. openraft ignores a snapshot without an index, as it has newer ones,
             // and does not purge the log.
             Err(error) => {
-                if !matches!(error, FsmError::Held) {
+                if !matches!(error, MachineError::Pinned) {
                     tracing::error!(%error, "cannot take a snapshot: the log is not purged");
                 }
                 Ok(Snapshot {

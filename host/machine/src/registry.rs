@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::error::FsmError;
+use crate::error::MachineError;
 use rkv_storage::{ModuleStore, StorageError};
 use rkv_types::failpoint;
 use rkv_types::{Description, LogIndex, ModuleId};
@@ -119,13 +119,15 @@ impl Registry {
     }
 
     /// The compiled module. Compiles it if that has not been done.
-    pub(crate) fn load(&self, module: ModuleId) -> Result<Module, FsmError> {
+    pub(crate) fn load(&self, module: ModuleId) -> Result<Module, MachineError> {
         if let Some(compiled) = self.shared.compiled.lock().get(&module) {
             return Ok(compiled.logging_with(&self.engine));
         }
-        let bytes = self.bytes(module)?.ok_or(FsmError::NoModule { module })?;
+        let bytes = self
+            .bytes(module)?
+            .ok_or(MachineError::NoModule { module })?;
         let loaded = self.check(&bytes);
-        let loaded = loaded.map_err(|source| FsmError::Module { module, source })?;
+        let loaded = loaded.map_err(|source| MachineError::Module { module, source })?;
         self.shared.compiled.lock().insert(module, loaded.clone());
         self.shared.unready.lock().remove(&module);
         Ok(loaded)

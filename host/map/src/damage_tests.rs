@@ -88,7 +88,7 @@ impl Sample {
             assert!(found == expected, "a scan is wrong");
         }
         map.set(b"later", Some(b"value"))?;
-        map.cut(Some(Box::new(|| Ok(vec![0]))))?;
+        map.add_flush_point(Some(Box::new(|| Ok(vec![0]))))?;
         let file = Arc::clone(map.file().unwrap());
         file.scrub();
         while file.work()? {}

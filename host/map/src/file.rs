@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::accounts::{FORMER, former_key};
 use crate::maps::Home;
+use crate::stats::{ROLLBACK, rollback_key};
 use crate::tree::{Reader, Tree};
 use crate::view::{Layer, merged};
 use crate::walk::Walk;
-use crate::{Accounts, MapError, MapId, MapSizes, View};
+use crate::{MapError, MapId, MapSizes, Stats, View};
 
 /// Writes wait while more than this is not flushed, in bytes of memory.
 const MAX_WAITING_BYTES: u64 = 128 << 20;
@@ -37,18 +37,18 @@ const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Returns what says how far a map is. Called by the flush, and may wait until all is durable that a restart from there
 /// needs.
-pub type Head = Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send>;
+pub type EncodeMeta = Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send>;
 
 /// A cut of a file, flushed or not.
 #[derive(Debug, Clone)]
-pub struct Cut {
+pub struct FlushPoint {
     /// The map at that cut.
     pub view: View,
     file: Arc<MapFile>,
     number: u64,
 }
 
-impl Cut {
+impl FlushPoint {
     /// Waits until the file has this cut or a later one, and returns the name of the map.
     pub fn flushed(&self) -> Result<Option<MapId>, MapError> {
         self.file.flush_upto(self.number)?;
@@ -83,7 +83,7 @@ pub struct MapFile {
     /// Whether its name no longer refers to the open file.
     is_lost: AtomicBool,
     /// The memory of the writes since the last cut.
-    pub(crate) uncut_bytes: AtomicU64,
+    pub(crate) unfrozen_bytes: AtomicU64,
     /// Wakes the thread, if there is one.
     more: OnceLock<SyncSender<()>>,
 }
@@ -91,7 +91,7 @@ pub struct MapFile {
 struct Queue {
     /// At the last cut. Has a layer for each that waits.
     view: Arc<View>,
-    heads: VecDeque<Option<Head>>,
+    metas: VecDeque<Option<EncodeMeta>>,
     /// The number of cuts in the file.
     flushed: u64,
     usage: FileUsage,
@@ -100,7 +100,7 @@ struct Queue {
 struct Writing {
     tree: Tree,
     /// Those of the last flush.
-    accounts: Accounts,
+    stats: Stats,
     may_have_garbage: bool,
     walk: Option<Walk>,
     next_scrub: Instant,
@@ -109,23 +109,23 @@ struct Writing {
 impl MapFile {
     pub(crate) fn new(tree: Tree, home: Option<Home>) -> Result<Arc<Self>, MapError> {
         let reader = tree.read()?;
-        let (accounts, _) = reader.head()?.unwrap_or_default();
+        let (stats, _) = reader.meta()?.unwrap_or_default();
         let view = View {
             tree: Some(Arc::new(reader)),
             layers: Vec::new(),
-            accounts,
+            stats,
         };
         Ok(Arc::new(Self {
             home,
             queue: Mutex::new(Queue {
                 view: Arc::new(view),
-                heads: VecDeque::new(),
+                metas: VecDeque::new(),
                 flushed: 0,
                 usage: FileUsage::default(),
             }),
             writing: Mutex::new(Writing {
                 tree,
-                accounts,
+                stats,
                 may_have_garbage: true,
                 walk: None,
                 next_scrub: Instant::now() + FIRST_SCRUB,
@@ -133,7 +133,7 @@ impl MapFile {
             failure: OnceLock::new(),
             wants_scrub: AtomicBool::new(false),
             is_lost: AtomicBool::new(false),
-            uncut_bytes: AtomicU64::new(0),
+            unfrozen_bytes: AtomicU64::new(0),
             more: OnceLock::new(),
         }))
     }
@@ -170,7 +170,7 @@ impl MapFile {
     /// What it takes.
     pub fn usage(&self) -> FileUsage {
         let usage = self.queue.lock().usage;
-        let is_waiting = |home: &Home| home.patience.is_waiting.load(Ordering::Relaxed);
+        let is_waiting = |home: &Home| home.wait_for_space.is_waiting.load(Ordering::Relaxed);
         FileUsage {
             file_bytes: self.home.as_ref().map_or(0, Home::allocated),
             waits_for_room: self.home.as_ref().is_some_and(is_waiting),
@@ -182,8 +182,8 @@ impl MapFile {
         let usage = self.usage();
         MapSizes {
             file: usage.file_bytes,
-            data: self.view().accounts.data_bytes(),
-            unflushed: usage.waiting_bytes + self.uncut_bytes.load(Ordering::Relaxed),
+            data: self.view().stats.data_bytes(),
+            unflushed: usage.waiting_bytes + self.unfrozen_bytes.load(Ordering::Relaxed),
         }
     }
 
@@ -209,7 +209,7 @@ impl MapFile {
     /// Lets a flush fail that waits for room, now or later.
     pub fn stop_waiting(&self) {
         if let Some(home) = &self.home {
-            home.patience.waits.store(false, Ordering::Relaxed);
+            home.wait_for_space.waits.store(false, Ordering::Relaxed);
         }
     }
 
@@ -222,18 +222,18 @@ impl MapFile {
         Arc::clone(&self.queue.lock().view)
     }
 
-    pub(crate) fn last_cut(self: &Arc<Self>) -> Cut {
+    pub(crate) fn last_flush_point(self: &Arc<Self>) -> FlushPoint {
         let queue = self.queue.lock();
-        Cut {
+        FlushPoint {
             view: View::clone(&queue.view),
             file: Arc::clone(self),
-            number: queue.flushed + queue.heads.len() as u64,
+            number: queue.flushed + queue.metas.len() as u64,
         }
     }
 
     /// Flushes all cuts so far, and returns the map and the head that the file has then.
     pub(crate) fn settled(self: &Arc<Self>) -> Result<(View, Vec<u8>), MapError> {
-        self.last_cut().flushed()?;
+        self.last_flush_point().flushed()?;
         let reader = self.writing.lock().tree.read()?;
         view_of(reader)
     }
@@ -241,18 +241,18 @@ impl MapFile {
     pub(crate) fn add(
         &self,
         layer: Layer,
-        accounts: Accounts,
-        head: Option<Head>,
+        stats: Stats,
+        meta: Option<EncodeMeta>,
     ) -> Result<(), MapError> {
         let (is_behind, oldest) = {
             let queue = &mut *self.queue.lock();
             let is_slow = self.is_slow_to_replay(queue);
             queue.usage.waiting_bytes += layer.bytes;
-            self.uncut_bytes.store(0, Ordering::Relaxed);
-            queue.heads.push_back(head);
+            self.unfrozen_bytes.store(0, Ordering::Relaxed);
+            queue.metas.push_back(meta);
             let view = Arc::make_mut(&mut queue.view);
             view.layers.push(Arc::new(layer));
-            view.accounts = accounts;
+            view.stats = stats;
             let is_behind = is_slow || queue.usage.waiting_bytes > MAX_WAITING_BYTES;
             (is_behind, queue.flushed + 1)
         };
@@ -300,14 +300,14 @@ impl MapFile {
 
     /// Writes all cuts that wait, in one transaction. Returns whether there were any.
     fn flush(&self, writing: &mut Writing) -> Result<bool, MapError> {
-        let (view, head) = {
+        let (view, meta) = {
             let mut queue = self.queue.lock();
-            let Some(head) = queue.heads.back_mut().map(Option::take) else {
+            let Some(meta) = queue.metas.back_mut().map(Option::take) else {
                 return Ok(false);
             };
-            (Arc::clone(&queue.view), head)
+            (Arc::clone(&queue.view), meta)
         };
-        let head = head.map(|head| head()).transpose()?;
+        let meta = meta.map(|meta| meta()).transpose()?;
         let writes = || {
             let layers = view.layers.iter().map(|layer| &**layer);
             merged(layers, (Unbounded, Unbounded), false)
@@ -317,13 +317,13 @@ impl MapFile {
         }
         writing.tree.commit(|writer| {
             writes().try_for_each(|(key, value)| writer.write(key, value))?;
-            writer.set_head(head.as_deref().map(|head| (&view.accounts, head)))
+            writer.set_meta(meta.as_deref().map(|meta| (&view.stats, meta)))
         })?;
-        let since = |accounts: &Accounts| accounts.former.map(|former| former.since);
+        let since = |stats: &Stats| stats.rollback.map(|rollback| rollback.since);
         // A former state may also have come and gone between two flushes.
         writing.may_have_garbage |=
-            since(&writing.accounts) != since(&view.accounts) || view.accounts.former.is_none();
-        writing.accounts = view.accounts;
+            since(&writing.stats) != since(&view.stats) || view.stats.rollback.is_none();
+        writing.stats = view.stats;
         self.publish(writing, view.layers.len())?;
         Ok(true)
     }
@@ -337,13 +337,13 @@ impl MapFile {
             let view = View {
                 tree,
                 layers: queue.view.layers[layers..].to_vec(),
-                accounts: queue.view.accounts,
+                stats: queue.view.stats,
             };
             queue.usage.waiting_bytes = view.layers.iter().map(|layer| layer.bytes).sum();
             queue.usage.flushes += u64::from(layers > 0);
             queue.flushed += layers as u64;
-            let heads: Vec<_> = queue.heads.drain(..layers).collect();
-            (heads, std::mem::replace(&mut queue.view, Arc::new(view)))
+            let metas: Vec<_> = queue.metas.drain(..layers).collect();
+            (metas, std::mem::replace(&mut queue.view, Arc::new(view)))
         };
         Ok(())
     }
@@ -353,9 +353,11 @@ impl MapFile {
         if !writing.may_have_garbage {
             return Ok(false);
         }
-        let kept = writing.accounts.former;
-        let end = kept.map_or(vec![FORMER + 1], |former| former_key(former.since, &[]));
-        let (mut keys, bounds) = (Vec::new(), (Included(&[FORMER][..]), Excluded(&end[..])));
+        let kept = writing.stats.rollback;
+        let end = kept.map_or(vec![ROLLBACK + 1], |rollback| {
+            rollback_key(rollback.since, &[])
+        });
+        let (mut keys, bounds) = (Vec::new(), (Included(&[ROLLBACK][..]), Excluded(&end[..])));
         let reader = writing.tree.read()?;
         writing.may_have_garbage = !reader.scan(bounds, false, |key, _| {
             keys.push(key.to_vec());
@@ -387,7 +389,7 @@ impl MapFile {
         if writing.walk.is_none() {
             let is_due = self.wants_scrub.swap(false, Ordering::Relaxed)
                 || Instant::now() >= writing.next_scrub;
-            let copying = Walk::copying(home, &writing.accounts, is_lost);
+            let copying = Walk::copying(home, &writing.stats, is_lost);
             writing.walk = copying.or_else(|| is_due.then(Walk::default));
         }
         let Some(walk) = &mut writing.walk else {
@@ -397,7 +399,7 @@ impl MapFile {
         if !walk.step(&reader)?
             && let Some(walk) = writing.walk.take()
         {
-            if let Some(copy) = walk.finish(&reader, &writing.accounts)? {
+            if let Some(copy) = walk.finish(&reader, &writing.stats)? {
                 writing.tree = copy;
                 self.publish(writing, 0)?;
             }
@@ -411,13 +413,13 @@ impl MapFile {
 /// The map and the head of a commit.
 pub(crate) fn view_of(reader: Reader) -> Result<(View, Vec<u8>), MapError> {
     let unfinished = || MapError::damaged("it was never filled to its end");
-    let (accounts, head) = reader.head()?.ok_or_else(unfinished)?;
+    let (stats, meta) = reader.meta()?.ok_or_else(unfinished)?;
     let view = View {
         tree: Some(Arc::new(reader)),
         layers: Vec::new(),
-        accounts,
+        stats,
     };
-    Ok((view, head))
+    Ok((view, meta))
 }
 
 fn serve(file: &Weak<MapFile>, news: &Receiver<()>) {

@@ -163,15 +163,15 @@ impl StorageBackend for OsFile {
 
 /// Whether a write that finds no room waits for it.
 #[derive(Debug, Default)]
-pub(crate) struct Patience {
+pub(crate) struct WaitForSpace {
     pub(crate) waits: AtomicBool,
     pub(crate) is_waiting: AtomicBool,
     /// Set while the copy that shrinks the file is written. That gives up instead, so that it delays no flush.
     pub(crate) is_copying: AtomicBool,
 }
 
-impl Patience {
-    fn has_some(&self) -> bool {
+impl WaitForSpace {
+    fn may_wait(&self) -> bool {
         self.waits.load(Ordering::Relaxed) && !self.is_copying.load(Ordering::Relaxed)
     }
 
@@ -186,7 +186,7 @@ impl Patience {
 
 /// A file whose writes wait while the disk is full. redb would refuse reads, too, after an error.
 #[derive(Debug)]
-pub(crate) struct Patient {
+pub(crate) struct WaitingFile {
     file: Box<dyn StorageBackend>,
     home: Home,
     unsynced: AtomicU64,
@@ -194,7 +194,7 @@ pub(crate) struct Patient {
     allocated: AtomicU64,
 }
 
-impl Patient {
+impl WaitingFile {
     pub(crate) fn new(file: Box<dyn StorageBackend>, home: &Home) -> Self {
         Self {
             file,
@@ -205,10 +205,13 @@ impl Patient {
     }
 
     fn with_room(&self, attempt: impl Fn() -> io::Result<()>) -> io::Result<()> {
-        let (patience, is_waiting) = (&self.home.patience, &self.home.patience.is_waiting);
+        let (wait_for_space, is_waiting) = (
+            &self.home.wait_for_space,
+            &self.home.wait_for_space.is_waiting,
+        );
         let is_full = |error: &io::Error| {
             use io::ErrorKind::{QuotaExceeded, StorageFull};
-            matches!(error.kind(), StorageFull | QuotaExceeded) && patience.has_some()
+            matches!(error.kind(), StorageFull | QuotaExceeded) && wait_for_space.may_wait()
         };
         let mut result = attempt();
         if result.as_ref().is_err_and(is_full) {
@@ -239,7 +242,7 @@ impl Patient {
     }
 }
 
-impl StorageBackend for Patient {
+impl StorageBackend for WaitingFile {
     fn len(&self) -> io::Result<u64> {
         self.file.len()
     }

@@ -18,7 +18,6 @@
 //! Writes go to a layer in memory. A *cut* freezes that layer, and a flush writes it in one transaction, together with a
 //! *head* that says how far the map is. So a file always has the state of some cut, and the log is its write-ahead log.
 
-mod accounts;
 mod budget;
 mod damage;
 #[cfg(test)]
@@ -29,6 +28,7 @@ mod folder;
 mod map;
 mod maps;
 mod pages;
+mod stats;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -37,13 +37,13 @@ mod undo;
 mod view;
 mod walk;
 
-pub use accounts::{Accounts, Former, MAX_FORMER_BYTES, Tally};
 pub use budget::{Budget, MapSizes, Operation, Reservation, Shortage};
 pub use error::MapError;
-pub use file::{Cut, FileUsage, Head, MapFile};
+pub use file::{EncodeMeta, FileUsage, FlushPoint, MapFile};
 pub use folder::{Folder, OsFolder, Space};
 pub use map::{Map, Mark};
 pub use maps::{Flushing, MapId, Maps, inspect};
+pub use stats::{MAX_ROLLBACK_BYTES, RollbackState, Stats, Tally};
 pub use stream::{Export, Import, ImportCheck};
 pub use tree::is_catching_panics;
 pub use undo::Undo;

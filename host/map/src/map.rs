@@ -14,12 +14,14 @@ use std::time::Duration;
 use gaps::Gaps;
 use journal::Journal;
 
-use crate::accounts::{FORMER, MAX_FORMER_BYTES, MAX_FORMER_PAIRS, former_key, live_key};
+use crate::stats::{MAX_ROLLBACK_BYTES, MAX_ROLLBACK_PAIRS, ROLLBACK, live_key, rollback_key};
 use crate::view::{Layer, memory_of};
-use crate::{Accounts, Cut, Data, Former, Head, MapError, MapFile, Span, Undo, View};
+use crate::{
+    Data, EncodeMeta, FlushPoint, MapError, MapFile, RollbackState, Span, Stats, Undo, View,
+};
 
 /// The memory of writes from which a cut is due. Results depend on where cuts are, so a change needs a log version.
-const CUT_BYTES: u64 = 32 << 20;
+const FLUSH_POINT_BYTES: u64 = 32 << 20;
 
 /// A map with one writer. Without a file, its writes stay in memory.
 #[derive(Debug, Default)]
@@ -33,7 +35,7 @@ pub struct Map {
     undo: Undo,
     /// Takes back those since the last mark.
     journal: Option<Journal>,
-    accounts: Accounts,
+    stats: Stats,
     gaps: Gaps,
     replaced_bytes: u64,
     is_bounded: bool,
@@ -67,27 +69,27 @@ impl fmt::Debug for Note {
 #[derive(Debug, Clone, Copy)]
 pub struct Mark {
     notes: usize,
-    accounts: Accounts,
+    stats: Stats,
 }
 
 impl From<View> for Map {
     /// A map of its own that begins as this view.
     fn from(view: View) -> Self {
-        Self::above(view.accounts, Below::Fixed(Arc::new(view)))
+        Self::above(view.stats, Below::Fixed(Arc::new(view)))
     }
 }
 
 impl Map {
     /// Continues after the last cut of a file. No other map may write that.
     pub(crate) fn of(file: Arc<MapFile>) -> Self {
-        Self::above(file.view().accounts, Below::File(file))
+        Self::above(file.view().stats, Below::File(file))
     }
 
-    fn above(accounts: Accounts, below: Below) -> Self {
+    fn above(stats: Stats, below: Below) -> Self {
         Self {
             below,
-            accounts,
-            undo: Undo::after(accounts),
+            stats,
+            undo: Undo::after(stats),
             ..Self::default()
         }
     }
@@ -101,13 +103,13 @@ impl Map {
     }
 
     /// What it has beside its pairs.
-    pub fn accounts(&self) -> &Accounts {
-        &self.accounts
+    pub fn stats(&self) -> &Stats {
+        &self.stats
     }
 
     /// Whether so much was written since the last cut that the next one is due. The same for the same writes.
-    pub fn needs_cut(&self) -> bool {
-        self.written_bytes >= CUT_BYTES
+    pub fn needs_flush_point(&self) -> bool {
+        self.written_bytes >= FLUSH_POINT_BYTES
     }
 
     /// Notes the time that commands have taken. It limits how far flushes may fall behind, and decides no result.
@@ -183,8 +185,8 @@ impl Map {
     pub fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Option<Data>, MapError> {
         let old = self.write(&live_key(key), value)?;
         self.replaced_bytes += old.as_ref().map_or(0, |old| old.len() as u64);
-        if let Some(former) = self.accounts.former.filter(|_| old.as_deref() != value) {
-            let key = former_key(former.since, key);
+        if let Some(rollback) = self.stats.rollback.filter(|_| old.as_deref() != value) {
+            let key = rollback_key(rollback.since, key);
             let first = self.read(&key)?;
             self.replaced_bytes += first.as_ref().map_or(0, |first| first.len() as u64);
             match &first {
@@ -195,9 +197,9 @@ impl Map {
             };
             // A former state that had more keys before the map was bounded is not given up for that.
             let is_one_too_many =
-                self.is_bounded && first.is_none() && former.tally.pairs == MAX_FORMER_PAIRS;
-            let is_large = |it: &mut Former| it.tally.used_bytes() > MAX_FORMER_BYTES;
-            (self.accounts.former).take_if(|it| is_one_too_many || is_large(it));
+                self.is_bounded && first.is_none() && rollback.tally.pairs == MAX_ROLLBACK_PAIRS;
+            let is_large = |it: &mut RollbackState| it.tally.used_bytes() > MAX_ROLLBACK_BYTES;
+            (self.stats.rollback).take_if(|it| is_one_too_many || is_large(it));
         }
         Ok(old)
     }
@@ -210,7 +212,7 @@ impl Map {
     ) -> Result<Option<Data>, MapError> {
         let old = self.read(key)?;
         if old.as_deref() != value {
-            if let Some(tally) = self.accounts.tally_of(key) {
+            if let Some(tally) = self.stats.tally_of(key) {
                 tally.replace(key, old.as_deref(), value);
             }
             self.undo.note(key, old.as_deref());
@@ -224,29 +226,29 @@ impl Map {
                 Some(journal) => journal.write(&mut self.top, key, old.as_deref(), value),
                 None => drop(self.top.write(key, value.map(Data::from))),
             }
-            self.publish_uncut_bytes();
+            self.publish_unfrozen_bytes();
         }
         Ok(old)
     }
 
-    fn publish_uncut_bytes(&self) {
+    fn publish_unfrozen_bytes(&self) {
         if let Some(file) = self.file() {
-            file.uncut_bytes.store(self.top.bytes, Ordering::Relaxed);
+            file.unfrozen_bytes.store(self.top.bytes, Ordering::Relaxed);
         }
     }
 
     /// Sets when the module wants to run next.
     pub fn wake_at(&mut self, steady_ms: Option<u64>) {
-        self.accounts.wake_ms = steady_ms;
+        self.stats.wake_ms = steady_ms;
     }
 
     /// Sets the time at which the module's clock stands still.
-    pub fn hold_clock(&mut self, steady_ms: Option<u64>) {
-        self.accounts.held_ms = steady_ms;
+    pub fn pause_clock(&mut self, steady_ms: Option<u64>) {
+        self.stats.paused_ms = steady_ms;
     }
 
-    pub(crate) fn set_accounts(&mut self, accounts: Accounts) {
-        self.accounts = accounts;
+    pub(crate) fn set_stats(&mut self, stats: Stats) {
+        self.stats = stats;
     }
 
     /// Begins a transaction, which lasts until the next mark or cut.
@@ -254,7 +256,7 @@ impl Map {
         self.journal = Some(Journal::default());
         Mark {
             notes: self.undo.count(),
-            accounts: self.accounts,
+            stats: self.stats,
         }
     }
 
@@ -263,9 +265,9 @@ impl Map {
         let journal = self.journal.take().expect("a transaction has begun");
         self.written_bytes += journal.undo_bytes;
         journal.undo(&mut self.top, |key| self.gaps.fill(key));
-        self.publish_uncut_bytes();
+        self.publish_unfrozen_bytes();
         self.undo.truncate(mark.notes);
-        (self.accounts, self.last_read) = (mark.accounts, None);
+        (self.stats, self.last_read) = (mark.stats, None);
     }
 
     /// Takes back the writes between the last two cuts.
@@ -274,44 +276,44 @@ impl Map {
             self.top.write(key.into(), old.map(Data::from));
         }
         self.gaps.clear();
-        (self.accounts, self.last_read) = (undo.before, None);
+        (self.stats, self.last_read) = (undo.before, None);
     }
 
     /// From now on keeps the present state as the former one, for the activation at the log index `since`.
-    pub fn keep_former(&mut self, since: u64) {
-        self.accounts.former = Some(Former {
+    pub fn keep_rollback_state(&mut self, since: u64) {
+        self.stats.rollback = Some(RollbackState {
             since,
-            wake_ms: self.accounts.wake_ms,
-            ..Former::default()
+            wake_ms: self.stats.wake_ms,
+            ..RollbackState::default()
         });
     }
 
     /// Gives up the former state once `max_ms` have passed since the first call of this.
-    pub fn age_former(&mut self, steady_ms: u64, max_ms: u64) {
-        self.accounts.former.take_if(|former| {
-            let first_ms = *former.steady_ms.get_or_insert(steady_ms);
+    pub fn age_rollback_state(&mut self, steady_ms: u64, max_ms: u64) {
+        self.stats.rollback.take_if(|rollback| {
+            let first_ms = *rollback.steady_ms.get_or_insert(steady_ms);
             steady_ms.saturating_sub(first_ms) >= max_ms
         });
     }
 
     /// Gives up the former state. The file deletes it in the background.
-    pub fn drop_former(&mut self) {
-        self.accounts.former = None;
+    pub fn drop_rollback_state(&mut self) {
+        self.stats.rollback = None;
     }
 
     /// Returns to a former state that this map had until just now.
-    pub fn go_back(&mut self, former: Former) -> Result<(), MapError> {
-        let (start, mut result) = (former_key(former.since, &[]), Ok(None));
-        let end = match former.since.checked_add(1) {
-            Some(next) => former_key(next, &[]),
-            None => vec![FORMER + 1],
+    pub fn go_back(&mut self, rollback: RollbackState) -> Result<(), MapError> {
+        let (start, mut result) = (rollback_key(rollback.since, &[]), Ok(None));
+        let end = match rollback.since.checked_add(1) {
+            Some(next) => rollback_key(next, &[]),
+            None => vec![ROLLBACK + 1],
         };
         let bounds = (Included(&start[..]), Excluded(&end[..]));
         self.view().scan_file(None, bounds, false, |key, first| {
             result = self.set(&key[start.len()..], untagged(first));
             result.is_ok()
         })?;
-        self.accounts.wake_ms = former.wake_ms;
+        self.stats.wake_ms = rollback.wake_ms;
         result.map(drop)
     }
 
@@ -321,25 +323,25 @@ impl Map {
         if !self.top.writes.is_empty() {
             view.layers.push(Arc::new(self.top.clone()));
         }
-        view.accounts = self.accounts;
+        view.stats = self.stats;
         view
     }
 
     /// The file's last cut, if there is a file.
-    pub fn last_cut(&self) -> Option<Cut> {
-        self.file().map(MapFile::last_cut)
+    pub fn last_flush_point(&self) -> Option<FlushPoint> {
+        self.file().map(MapFile::last_flush_point)
     }
 
     /// Hands the writes since the last cut to the file. Without a head, the file cannot be opened again until a later cut
     /// has one. Waits only if too much is not flushed yet.
     ///
     /// Returns what takes the writes back, unless they have replaced too much to keep that in memory.
-    pub fn cut(&mut self, head: Option<Head>) -> Result<Option<Undo>, MapError> {
-        let undo = std::mem::replace(&mut self.undo, Undo::after(self.accounts));
+    pub fn add_flush_point(&mut self, meta: Option<EncodeMeta>) -> Result<Option<Undo>, MapError> {
+        let undo = std::mem::replace(&mut self.undo, Undo::after(self.stats));
         (self.written_bytes, self.journal) = (0, None);
         self.gaps.clear();
         if let Below::File(file) = &self.below {
-            file.add(std::mem::take(&mut self.top), self.accounts, head)?;
+            file.add(std::mem::take(&mut self.top), self.stats, meta)?;
         }
         Ok(undo.is_complete().then_some(undo))
     }

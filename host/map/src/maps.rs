@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use crate::file::view_of;
-use crate::folder::{OsFile, Patience, Patient, Untouched};
+use crate::folder::{OsFile, Untouched, WaitForSpace, WaitingFile};
 use crate::tree::{Check, Tree};
 use crate::walk::scrub;
 use crate::{Budget, Export, Folder, Map, MapError, MapFile, MapSizes, View};
@@ -69,7 +69,7 @@ pub enum Flushing {
 pub(crate) struct Home {
     pub(crate) folder: Arc<dyn Folder>,
     pub(crate) id: MapId,
-    pub(crate) patience: Arc<Patience>,
+    pub(crate) wait_for_space: Arc<WaitForSpace>,
     last_shrink: Arc<Mutex<Option<Instant>>>,
     /// Of the open file.
     inode: Arc<AtomicU64>,
@@ -91,16 +91,16 @@ impl Home {
 
     /// What the file that is being written takes of the disk: the map's own, or its copy.
     pub(crate) fn allocated_by_writer(&self) -> u64 {
-        let name = match self.patience.is_copying.load(Ordering::Relaxed) {
+        let name = match self.wait_for_space.is_copying.load(Ordering::Relaxed) {
             true => self.name_of_copy(),
             false => self.name(),
         };
         self.folder.allocated(&name).unwrap_or_default()
     }
 
-    pub(crate) fn create_copy(&self) -> io::Result<Patient> {
+    pub(crate) fn create_copy(&self) -> io::Result<WaitingFile> {
         let file = self.folder.create(&self.name_of_copy())?;
-        Ok(Patient::new(file, self))
+        Ok(WaitingFile::new(file, self))
     }
 
     /// Notes that the name refers to the open file at present.
@@ -128,7 +128,7 @@ impl Home {
     /// Opens the file. After damage was recorded, all of it must pass a check first.
     fn open(&self) -> Result<Tree, MapError> {
         let file = self.folder.open(&self.name()).map_err(missing(self.id))?;
-        let (file, marker) = (Patient::new(file, self), self.id.marker_name());
+        let (file, marker) = (WaitingFile::new(file, self), self.id.marker_name());
         let check = match self.folder.allocated(&marker) {
             Ok(_) => Check::AllPages,
             Err(_) => Check::OnDemand,
@@ -196,10 +196,10 @@ impl Maps {
     /// A map at its last cut, and the head of that. Its previous writer must have been dropped.
     pub fn resume(&self, id: MapId) -> Result<(Map, Vec<u8>), MapError> {
         let file = self.start(id, false)?;
-        let (view, head) = file.settled()?;
+        let (view, meta) = file.settled()?;
         match self.flushing {
-            Flushing::OnlyNew => Ok((view.into(), head)),
-            Flushing::Threads | Flushing::ByHand => Ok((Map::of(file), head)),
+            Flushing::OnlyNew => Ok((view.into(), meta)),
+            Flushing::Threads | Flushing::ByHand => Ok((Map::of(file), meta)),
         }
     }
 
@@ -213,17 +213,17 @@ impl Maps {
         if let Some(file) = open.get(&id) {
             return Ok(Arc::clone(file));
         }
-        let patience = Arc::<Patience>::default();
+        let wait_for_space = Arc::<WaitForSpace>::default();
         let home = Home {
             folder: Arc::clone(&self.folder),
             id,
-            patience: Arc::clone(&patience),
+            wait_for_space: Arc::clone(&wait_for_space),
             last_shrink: Arc::default(),
             inode: Arc::default(),
             budget: self.budget.clone(),
         };
         let tree = if is_new {
-            let file = Patient::new(self.folder.create(&home.name())?, &home);
+            let file = WaitingFile::new(self.folder.create(&home.name())?, &home);
             Tree::create(file, Some(&home))?
         } else {
             home.open()?
@@ -231,7 +231,7 @@ impl Maps {
         home.note_inode();
         let file = MapFile::new(tree, Some(home))?;
         if self.flushing == Flushing::Threads {
-            patience.waits.store(true, Ordering::Relaxed);
+            wait_for_space.waits.store(true, Ordering::Relaxed);
             file.work_in_background()?;
         }
         open.insert(id, Arc::clone(&file));
@@ -310,8 +310,8 @@ fn missing(id: MapId) -> impl Fn(io::Error) -> MapError {
 /// Checks all pairs of the last commit, as a scrub and a backup would.
 fn check_pairs(tree: &Tree) -> Result<(), MapError> {
     let (view, _) = view_of(tree.read()?)?;
-    scrub(&tree.read()?, &view.accounts)?;
-    if view.accounts.former.is_some() {
+    scrub(&tree.read()?, &view.stats)?;
+    if view.stats.rollback.is_some() {
         let mut export = Export::new(view);
         while export.read(1 << 20)?.is_some() {}
     }

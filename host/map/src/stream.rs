@@ -7,24 +7,26 @@
 
 use std::ops::Bound::{Included, Unbounded};
 
-use crate::accounts::{FORMER, PAIR_BYTES, former_key};
-use crate::{Accounts, Former, Map, MapError, Tally, View};
+use crate::stats::{PAIR_BYTES, ROLLBACK, rollback_key};
+use crate::{Map, MapError, RollbackState, Stats, Tally, View};
 
 const FORMAT: u8 = 1;
-const HEADER_BYTES: usize = 1 + Accounts::BYTES;
+const HEADER_BYTES: usize = 1 + Stats::BYTES;
 const SIZES_BYTES: usize = 8;
 
 /// The accounts of a map that has all but the pairs.
-fn without_pairs(accounts: Accounts) -> Accounts {
+fn without_pairs(stats: Stats) -> Stats {
     let tally = Tally::default();
-    Accounts {
+    Stats {
         live: tally,
-        former: accounts.former.map(|former| Former { tally, ..former }),
-        ..accounts
+        rollback: stats
+            .rollback
+            .map(|rollback| RollbackState { tally, ..rollback }),
+        ..stats
     }
 }
 
-fn compare(found: &Accounts, written: &Accounts) -> Result<(), MapError> {
+fn compare(found: &Stats, written: &Stats) -> Result<(), MapError> {
     match found == written {
         true => Ok(()),
         false => Err(MapError::damaged(format!(
@@ -41,16 +43,16 @@ pub struct Export {
     unread: Vec<u8>,
     /// The first key that was not read yet. `None` at the end.
     next: Option<Vec<u8>>,
-    found: Accounts,
+    found: Stats,
 }
 
 impl Export {
     /// Begins at the first byte.
     pub fn new(view: View) -> Self {
         Self {
-            unread: [&[FORMAT], &view.accounts.encode()[..]].concat(),
+            unread: [&[FORMAT], &view.stats.encode()[..]].concat(),
             next: Some(Vec::new()),
-            found: without_pairs(view.accounts),
+            found: without_pairs(view.stats),
             view,
         }
     }
@@ -61,9 +63,9 @@ impl Export {
     }
 
     /// The number of all bytes of a map with these accounts.
-    pub fn bytes_of(accounts: &Accounts) -> u64 {
+    pub fn bytes_of(stats: &Stats) -> u64 {
         let bytes = |tally: &Tally| tally.bytes + SIZES_BYTES as u64 * tally.pairs;
-        HEADER_BYTES as u64 + accounts.tallies().iter().map(bytes).sum::<u64>()
+        HEADER_BYTES as u64 + stats.tallies().iter().map(bytes).sum::<u64>()
     }
 
     /// The number of bytes for so many pairs, which count as `used_bytes` for a quota.
@@ -79,7 +81,7 @@ impl Export {
         {
             self.read_from(&start, max_bytes)?;
             if self.next.is_none() {
-                compare(&self.found, &self.view.accounts).map_err(|error| self.blame(error))?;
+                compare(&self.found, &self.view.stats).map_err(|error| self.blame(error))?;
             }
         }
         let rest = self.unread.split_off(max_bytes.min(self.unread.len()));
@@ -96,13 +98,13 @@ impl Export {
     }
 
     fn read_from(&mut self, start: &[u8], max_bytes: usize) -> Result<(), MapError> {
-        let former = self.found.former.map(|it| former_key(it.since, &[]));
+        let rollback = self.found.rollback.map(|it| rollback_key(it.since, &[]));
         let bounds = (Included(start), Unbounded);
         self.view.scan_file(None, bounds, false, |key, value| {
             let Some(tally) = self.found.tally_of(key) else {
                 // What is left of earlier former states.
-                let is_ahead = |first: &Vec<u8>| key.starts_with(&[FORMER]) && key < &first[..];
-                self.next = former.clone().filter(is_ahead);
+                let is_ahead = |first: &Vec<u8>| key.starts_with(&[ROLLBACK]) && key < &first[..];
+                self.next = rollback.clone().filter(is_ahead);
                 return false;
             };
             if self.unread.len() >= max_bytes {
@@ -123,7 +125,7 @@ impl Export {
 /// What the bytes of an [`Export`] contain.
 enum Item<'a> {
     /// The accounts of the map before its first pair.
-    Start(Accounts),
+    Start(Stats),
     Pair(&'a [u8], &'a [u8]),
 }
 
@@ -131,7 +133,7 @@ enum Item<'a> {
 #[derive(Debug, Default)]
 struct Parser {
     unread: Vec<u8>,
-    written: Option<Accounts>,
+    written: Option<Stats>,
     /// No key of a file is empty.
     last_key: Vec<u8>,
 }
@@ -145,14 +147,14 @@ impl Parser {
         self.unread.extend_from_slice(chunk);
         let mut rest = &self.unread[..];
         if self.written.is_none() {
-            let Some(([format, accounts @ ..], pairs)) = rest.split_first_chunk::<HEADER_BYTES>()
+            let Some(([format, stats @ ..], pairs)) = rest.split_first_chunk::<HEADER_BYTES>()
             else {
                 return Ok(());
             };
             if *format != FORMAT {
                 return Err(MapError::damaged("a copy has an unknown format"));
             }
-            let written = *self.written.insert(Accounts::decode(accounts));
+            let written = *self.written.insert(Stats::decode(stats));
             take(Item::Start(without_pairs(written)))?;
             rest = pairs;
         }
@@ -170,7 +172,7 @@ impl Parser {
     }
 
     /// Fails unless the bytes were complete, and announced the accounts that were `found`.
-    fn finish(self, found: &Accounts) -> Result<(), MapError> {
+    fn finish(self, found: &Stats) -> Result<(), MapError> {
         let written = self.written.filter(|_| self.unread.is_empty());
         let written = written.ok_or_else(|| MapError::damaged("a copy is cut short"))?;
         compare(found, &written)
@@ -195,20 +197,20 @@ impl Import {
     pub fn write(&mut self, chunk: &[u8]) -> Result<(), MapError> {
         self.parser.write(chunk, |item| {
             match item {
-                Item::Start(accounts) => self.map.set_accounts(accounts),
+                Item::Start(stats) => self.map.set_stats(stats),
                 Item::Pair(key, value) => drop(self.map.write(key, Some(value))?),
             }
             Ok(())
         })?;
-        if self.map.needs_cut() {
-            self.map.cut(None)?;
+        if self.map.needs_flush_point() {
+            self.map.add_flush_point(None)?;
         }
         Ok(())
     }
 
     /// The map, if the bytes were complete and match their sum.
     pub fn finish(self) -> Result<Map, MapError> {
-        self.parser.finish(self.map.accounts())?;
+        self.parser.finish(self.map.stats())?;
         Ok(self.map)
     }
 }
@@ -216,7 +218,7 @@ impl Import {
 /// Accepts the same bytes as an [`Import`], and keeps none of them.
 #[derive(Debug, Default)]
 pub struct ImportCheck {
-    found: Accounts,
+    found: Stats,
     parser: Parser,
 }
 
@@ -225,7 +227,7 @@ impl ImportCheck {
     pub fn write(&mut self, chunk: &[u8]) -> Result<(), MapError> {
         self.parser.write(chunk, |item| {
             match item {
-                Item::Start(accounts) => self.found = accounts,
+                Item::Start(stats) => self.found = stats,
                 Item::Pair(key, value) => {
                     if let Some(tally) = self.found.tally_of(key) {
                         tally.replace(key, None, Some(value));

@@ -19,7 +19,7 @@ pub(super) fn maps_in(folder: &TempDir, flushing: Flushing) -> Maps {
     Maps::new(Arc::new(OsFolder(folder.path().into())), flushing)
 }
 
-fn head(byte: u8) -> Option<Head> {
+fn meta(byte: u8) -> Option<EncodeMeta> {
     Some(Box::new(move || Ok(vec![byte])))
 }
 
@@ -28,8 +28,8 @@ pub(super) fn id_of(map: &Map) -> MapId {
 }
 
 pub(super) fn flush(map: &mut Map) {
-    map.cut(head(0)).unwrap();
-    map.last_cut().unwrap().flushed().unwrap();
+    map.add_flush_point(meta(0)).unwrap();
+    map.last_flush_point().unwrap().flushed().unwrap();
 }
 
 pub(super) fn pairs_of(map: &Map) -> Pairs {
@@ -40,7 +40,7 @@ pub(super) fn pairs_of(map: &Map) -> Pairs {
 }
 
 pub(super) fn copy_of(view: View, chunk_bytes: usize) -> Result<Map, MapError> {
-    let expected = Export::bytes_of(view.accounts());
+    let expected = Export::bytes_of(view.stats());
     let (mut export, mut import, mut bytes) = (Export::new(view), Import::new(Map::default()), 0);
     while let Some(chunk) = export.read(chunk_bytes)? {
         bytes += chunk.len() as u64;
@@ -100,7 +100,7 @@ fn a_map_behaves_as_a_btree_map_through_undos_cuts_flushes_scrubs_and_restarts()
         let (rng, folder) = (&mut Rng::with_seed(seed), TempDir::new().unwrap());
         let mut maps = maps_in(&folder, Flushing::ByHand);
         let (mut map, mut model) = (maps.create().unwrap(), Pairs::new());
-        let (mut former, mut scrubs): (Option<Pairs>, _) = (None, 0);
+        let (mut rollback, mut scrubs): (Option<Pairs>, _) = (None, 0);
         for step in 1..1_500 {
             match rng.u8(..100) {
                 0..55 => write(rng, &mut map, &mut model),
@@ -109,34 +109,34 @@ fn a_map_behaves_as_a_btree_map_through_undos_cuts_flushes_scrubs_and_restarts()
                     let probed = key(rng);
                     let peeked = map.peek(&probed).unwrap();
                     assert_eq!(peeked.as_deref(), model.get(&probed).map(|it| &it[..]));
-                    let (mark, accounts, mut undone) = (map.mark(), *map.accounts(), model.clone());
+                    let (mark, stats, mut undone) = (map.mark(), *map.stats(), model.clone());
                     (0..5).for_each(|_| write(rng, &mut map, &mut undone));
                     map.wake_at(Some(step));
                     map.undo(mark);
-                    assert_eq!(*map.accounts(), accounts);
+                    assert_eq!(*map.stats(), stats);
                 }
-                78..86 => drop(map.cut(head(0)).unwrap()),
+                78..86 => drop(map.add_flush_point(meta(0)).unwrap()),
                 86..93 => {
                     map.file().unwrap().scrub();
                     map.file().unwrap().work().unwrap();
                 }
                 93..95 => {
-                    map.keep_former(step);
-                    former = Some(model.clone());
+                    map.keep_rollback_state(step);
+                    rollback = Some(model.clone());
                 }
                 95..97 => {
-                    let Some(kept) = map.accounts().former else {
+                    let Some(kept) = map.stats().rollback else {
                         continue;
                     };
-                    map.keep_former(step);
+                    map.keep_rollback_state(step);
                     map.go_back(kept).unwrap();
-                    model = former.replace(model).unwrap();
+                    model = rollback.replace(model).unwrap();
                 }
                 97..99 => {
                     let copy = copy_of(map.view(), rng.usize(1..300)).unwrap();
                     assert_eq!(
-                        (pairs_of(&copy), copy.accounts()),
-                        (model.clone(), map.accounts())
+                        (pairs_of(&copy), copy.stats()),
+                        (model.clone(), map.stats())
                     );
                 }
                 _ => {
@@ -163,12 +163,12 @@ fn the_hash_depends_on_the_pairs_and_not_on_their_history() {
     for (key, value) in [(b"b", b"3"), (b"c", b"4"), (b"a", b"1"), (b"b", b"2")] {
         other.set(key, Some(value)).unwrap();
     }
-    assert_ne!(one.accounts().live, other.accounts().live);
+    assert_ne!(one.stats().live, other.stats().live);
     other.set(b"c", None).unwrap();
-    assert_eq!(one.accounts().live, other.accounts().live);
+    assert_eq!(one.stats().live, other.stats().live);
     // Nodes of different releases compare it.
     assert_eq!(
-        one.accounts().live.hash,
+        one.stats().live.hash,
         146_759_231_996_270_902_630_999_656_364_705_832_834
     );
 }
@@ -178,7 +178,7 @@ fn a_former_state_ends_with_its_time_and_is_deleted_from_the_file() {
     let folder = TempDir::new().unwrap();
     let maps = maps_in(&folder, Flushing::ByHand);
     let mut map = maps.create().unwrap();
-    map.keep_former(7);
+    map.keep_rollback_state(7);
     map.set(b"key", Some(b"new")).unwrap();
     flush(&mut map);
     let keys_in_file = |map: &Map| {
@@ -192,17 +192,17 @@ fn a_former_state_ends_with_its_time_and_is_deleted_from_the_file() {
             .unwrap();
         keys
     };
-    map.age_former(5_000, 100);
-    map.age_former(5_099, 100);
+    map.age_rollback_state(5_000, 100);
+    map.age_rollback_state(5_099, 100);
     while maps.work() {}
     assert_eq!(
-        (map.accounts().former.is_some(), keys_in_file(&map)),
+        (map.stats().rollback.is_some(), keys_in_file(&map)),
         (true, 2)
     );
-    map.age_former(5_100, 100);
+    map.age_rollback_state(5_100, 100);
     flush(&mut map);
     while maps.work() {}
-    assert_eq!((map.accounts().former, keys_in_file(&map)), (None, 1));
+    assert_eq!((map.stats().rollback, keys_in_file(&map)), (None, 1));
 }
 
 /// A closed file with a thousand pairs.
@@ -255,8 +255,13 @@ fn a_file_that_is_missing_empty_cut_short_or_unfinished_is_damaged() {
     assert!(is_damaged(id));
     let mut unfinished = maps_in(&folder, Flushing::ByHand).create().unwrap();
     flush(&mut unfinished);
-    unfinished.cut(None).unwrap();
-    let id = unfinished.last_cut().unwrap().flushed().unwrap().unwrap();
+    unfinished.add_flush_point(None).unwrap();
+    let id = unfinished
+        .last_flush_point()
+        .unwrap()
+        .flushed()
+        .unwrap()
+        .unwrap();
     drop(unfinished);
     assert!(is_damaged(id));
 }
@@ -315,12 +320,12 @@ fn entries_that_may_not_be_committed_do_not_reach_a_file() {
     let maps = maps_in(&folder, Flushing::OnlyNew);
     let (mut map, _) = maps.resume(id).unwrap();
     map.set(b"later", Some(b"")).unwrap();
-    map.cut(head(9)).unwrap();
+    map.add_flush_point(meta(9)).unwrap();
     while maps.work() {}
     assert!(map.get(b"later").unwrap().is_some());
     drop((map, maps));
-    let (view, head) = inspect(&path, true).unwrap();
-    assert_eq!((view.accounts().live.pairs, head), (1_000, vec![0]));
+    let (view, meta) = inspect(&path, true).unwrap();
+    assert_eq!((view.stats().live.pairs, meta), (1_000, vec![0]));
 }
 
 /// A folder whose files find no room while a flag is set.
@@ -383,7 +388,7 @@ fn a_flush_waits_for_room_while_the_map_is_read_and_written() {
     for stops in [false, true] {
         is_full.store(true, Ordering::Relaxed);
         map.set(b"waits", Some(&[stops.into()])).unwrap();
-        map.cut(head(1)).unwrap();
+        map.add_flush_point(meta(1)).unwrap();
         while !map.file().unwrap().usage().waits_for_room {
             std::thread::yield_now();
         }
@@ -393,6 +398,6 @@ fn a_flush_waits_for_room_while_the_map_is_read_and_written() {
             true => maps.stop_waiting(),
             false => is_full.store(false, Ordering::Relaxed),
         }
-        assert_eq!(map.last_cut().unwrap().flushed().is_err(), stops);
+        assert_eq!(map.last_flush_point().unwrap().flushed().is_err(), stops);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! table  key              value
-//! pairs  see `accounts`   the value, then 4 bytes of the hash of the pair
+//! pairs  see `stats`   the value, then 4 bytes of the hash of the pair
 //! head   0, 1, 2...       pieces of: FORMAT, the accounts, the head, then 4 bytes of the hash of these
 //! name   0                the id of the map. Earlier releases ignore this table, and do not write it
 //! ```
@@ -21,23 +21,23 @@ use redb::{
     Table, TableDefinition, TableError,
 };
 
-use crate::accounts::hash;
 use crate::damage::Damage;
 use crate::maps::Home;
 use crate::pages::Verified;
-use crate::{Accounts, Data, MapError, MapId};
+use crate::stats::hash;
+use crate::{Data, MapError, MapId, Stats};
 
 type Bytes = &'static [u8];
 
 const PAIRS: TableDefinition<'_, Bytes, Bytes> = TableDefinition::new("pairs");
-const HEAD: TableDefinition<'_, u32, Bytes> = TableDefinition::new("head");
+const META: TableDefinition<'_, u32, Bytes> = TableDefinition::new("head");
 
 const NAME: TableDefinition<'_, u8, u64> = TableDefinition::new("name");
 
 const FORMAT: u8 = 1;
 
 /// redb rounds a large value up to a power of two.
-const HEAD_PIECE_BYTES: usize = (256 << 10) - 128;
+const META_PIECE_BYTES: usize = (256 << 10) - 128;
 
 /// redb's cache for one map, in bytes. The system's page cache does the rest.
 const CACHE_BYTES: usize = if cfg!(test) { 32 << 10 } else { 64 << 20 };
@@ -95,7 +95,7 @@ impl Tree {
     /// Makes a database in an empty file. Damage is recorded in `home`.
     pub(crate) fn create(file: impl StorageBackend, home: Option<&Home>) -> Result<Self, MapError> {
         let tree = Self::with(file, home, Check::OnDemand)?;
-        tree.commit(|writer| writer.set_head(None))?;
+        tree.commit(|writer| writer.set_meta(None))?;
         Ok(tree)
     }
 
@@ -156,7 +156,7 @@ impl Tree {
             let transaction = self.database.begin_read().map_err(MapError::damaged)?;
             Ok(Reader {
                 pairs: transaction.open_table(PAIRS).map_err(MapError::damaged)?,
-                head: transaction.open_table(HEAD).map_err(MapError::damaged)?,
+                meta: transaction.open_table(META).map_err(MapError::damaged)?,
                 tree: self.clone(),
             })
         })
@@ -179,7 +179,7 @@ impl Tree {
             }
             write(&mut Writer {
                 pairs: transaction.open_table(PAIRS).map_err(MapError::writing)?,
-                head: transaction.open_table(HEAD).map_err(MapError::writing)?,
+                meta: transaction.open_table(META).map_err(MapError::writing)?,
                 buffer: Vec::new(),
             })?;
             transaction.commit().map_err(MapError::writing)
@@ -190,7 +190,7 @@ impl Tree {
 /// One commit of a tree.
 pub(crate) struct Reader {
     pairs: ReadOnlyTable<Bytes, Bytes>,
-    head: ReadOnlyTable<u32, Bytes>,
+    meta: ReadOnlyTable<u32, Bytes>,
     /// Reads fail once the database is closed.
     tree: Tree,
 }
@@ -246,10 +246,10 @@ impl Reader {
     }
 
     /// What the last flush has said of the pairs. `None` while the map is being filled.
-    pub(crate) fn head(&self) -> Result<Option<(Accounts, Vec<u8>)>, MapError> {
+    pub(crate) fn meta(&self) -> Result<Option<(Stats, Vec<u8>)>, MapError> {
         let mut stored = Vec::new();
         guarded(self.damage(), || {
-            for piece in self.head.iter().map_err(MapError::damaged)? {
+            for piece in self.meta.iter().map_err(MapError::damaged)? {
                 stored.extend_from_slice(piece.map_err(MapError::damaged)?.1.value());
             }
             Ok(())
@@ -259,15 +259,15 @@ impl Reader {
         }
         let whole = checked(&[], &stored)?.strip_prefix(&[FORMAT]);
         let parts = whole.and_then(<[u8]>::split_first_chunk);
-        let (accounts, head) = parts.ok_or_else(|| MapError::damaged("its format is unknown"))?;
-        Ok(Some((Accounts::decode(accounts), head.to_vec())))
+        let (stats, meta) = parts.ok_or_else(|| MapError::damaged("its format is unknown"))?;
+        Ok(Some((Stats::decode(stats), meta.to_vec())))
     }
 }
 
 /// A commit in the making.
 pub(crate) struct Writer<'a> {
     pairs: Table<'a, Bytes, Bytes>,
-    head: Table<'a, u32, Bytes>,
+    meta: Table<'a, u32, Bytes>,
     buffer: Vec<u8>,
 }
 
@@ -286,16 +286,16 @@ impl Writer<'_> {
         written.map(drop).map_err(MapError::writing)
     }
 
-    pub(crate) fn set_head(&mut self, head: Option<(&Accounts, &[u8])>) -> Result<(), MapError> {
-        let cleared = self.head.retain(|_, _| false);
+    pub(crate) fn set_meta(&mut self, meta: Option<(&Stats, &[u8])>) -> Result<(), MapError> {
+        let cleared = self.meta.retain(|_, _| false);
         cleared.map_err(MapError::writing)?;
-        let Some((accounts, head)) = head else {
+        let Some((stats, meta)) = meta else {
             return Ok(());
         };
-        let mut stored = [&[FORMAT], &accounts.encode()[..], head].concat();
+        let mut stored = [&[FORMAT], &stats.encode()[..], meta].concat();
         stored.extend(checksum(&[], &stored));
-        for (number, piece) in (0..).zip(stored.chunks(HEAD_PIECE_BYTES)) {
-            let written = self.head.insert(number, piece);
+        for (number, piece) in (0..).zip(stored.chunks(META_PIECE_BYTES)) {
+            let written = self.meta.insert(number, piece);
             written.map_err(MapError::writing)?;
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::Accounts;
+use crate::Stats;
 use crate::view::Write;
 
 /// What a note takes beside its key and its value once it is taken back, in bytes.
@@ -19,7 +19,7 @@ const MAX_BYTES: usize = 32 << 20;
 /// Notes share blocks: commands wait while this is dropped, and to free each note by itself takes up to 100 ms.
 #[derive(Default)]
 pub struct Undo {
-    pub(crate) before: Accounts,
+    pub(crate) before: Stats,
     /// None is without notes.
     blocks: Vec<Block>,
     count: usize,
@@ -49,7 +49,7 @@ impl Block {
 
 impl Undo {
     /// Without writes.
-    pub(crate) fn after(before: Accounts) -> Self {
+    pub(crate) fn after(before: Stats) -> Self {
         Self {
             before,
             ..Self::default()

@@ -6,9 +6,9 @@ use std::ops::Bound::{Excluded, Included};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::accounts::{FORMER, live_key};
+use crate::stats::{ROLLBACK, live_key};
 use crate::tree::{Bounds, Reader};
-use crate::{Accounts, Data, MapError};
+use crate::{Data, MapError, Stats};
 
 /// What a write takes in a layer beside its key and its value, in bytes.
 const WRITE_BYTES: u64 = 100;
@@ -29,7 +29,7 @@ impl Span<'_> {
     pub(crate) fn file_keys(&self) -> (Vec<u8>, Vec<u8>) {
         (
             live_key(self.start),
-            self.end.map_or(vec![FORMER], live_key),
+            self.end.map_or(vec![ROLLBACK], live_key),
         )
     }
 }
@@ -91,19 +91,19 @@ pub struct View {
     pub(crate) tree: Option<Arc<Reader>>,
     /// The oldest first.
     pub(crate) layers: Vec<Arc<Layer>>,
-    pub(crate) accounts: Accounts,
+    pub(crate) stats: Stats,
 }
 
 impl View {
     /// What it has beside its pairs.
-    pub fn accounts(&self) -> &Accounts {
-        &self.accounts
+    pub fn stats(&self) -> &Stats {
+        &self.stats
     }
 
     /// The same without the state from before the last activation.
     #[must_use]
-    pub fn without_former(mut self) -> Self {
-        self.accounts.former = None;
+    pub fn without_rollback_state(mut self) -> Self {
+        self.stats.rollback = None;
         self
     }
 

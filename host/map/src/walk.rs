@@ -3,20 +3,20 @@
 
 use std::ops::Bound::{Included, Unbounded};
 
-use crate::accounts::LIVE;
 use crate::maps::Home;
+use crate::stats::LIVE;
 use crate::tree::{Reader, Tree, Writer};
 use crate::view::Write;
-use crate::{Accounts, MapError, Operation, Reservation, Tally};
+use crate::{MapError, Operation, Reservation, Stats, Tally};
 
 /// What one step reads, in bytes.
 const PIECE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 4 << 20 };
 
 /// Checks a whole commit: the checksum, the order and the reachability of each pair, and their sum.
-pub(crate) fn scrub(reader: &Reader, accounts: &Accounts) -> Result<(), MapError> {
+pub(crate) fn scrub(reader: &Reader, stats: &Stats) -> Result<(), MapError> {
     let mut walk = Walk::default();
     while walk.step(reader)? {}
-    walk.finish(reader, accounts).map(drop)
+    walk.finish(reader, stats).map(drop)
 }
 
 #[derive(Debug, Default)]
@@ -39,7 +39,10 @@ struct Copy {
 impl Copy {
     /// Returns whether that has succeeded. A failure ends only the copy.
     fn commit(&mut self, write: impl FnOnce(&mut Writer<'_>) -> Result<(), MapError>) -> bool {
-        let written = self.home.patience.suspended(|| self.tree.commit(write));
+        let written = self
+            .home
+            .wait_for_space
+            .suspended(|| self.tree.commit(write));
         let taken = self.home.folder.allocated(&self.home.name_of_copy());
         self.room.written(taken.unwrap_or_default());
         written.inspect_err(give_up).is_ok()
@@ -55,8 +58,8 @@ impl Drop for Copy {
 
 impl Walk {
     /// A walk that copies the file in `home`, if that is lost or far larger than its data, and the disk has room.
-    pub(crate) fn copying(home: &Home, accounts: &Accounts, is_lost: bool) -> Option<Self> {
-        let data = accounts.data_bytes();
+    pub(crate) fn copying(home: &Home, stats: &Stats, is_lost: bool) -> Option<Self> {
+        let data = stats.data_bytes();
         let is_bloated = home.budget.disk().is_bloated(home.allocated(), data);
         if !(is_bloated || is_lost) || !home.may_shrink() {
             return None;
@@ -64,7 +67,11 @@ impl Walk {
         let room = home.budget.reserve(Operation::Shrink { data }).ok()?;
         home.postpone_shrinking();
         let create = || Tree::create(home.create_copy()?, Some(home));
-        let tree = home.patience.suspended(create).inspect_err(give_up).ok()?;
+        let tree = home
+            .wait_for_space
+            .suspended(create)
+            .inspect_err(give_up)
+            .ok()?;
         let home = home.clone();
         Some(Self {
             copy: Some(Copy { tree, home, room }),
@@ -136,20 +143,20 @@ impl Walk {
     pub(crate) fn finish(
         mut self,
         reader: &Reader,
-        accounts: &Accounts,
+        stats: &Stats,
     ) -> Result<Option<Tree>, MapError> {
-        if self.tally != accounts.live {
+        if self.tally != stats.live {
             return Err(reader.damage().explain(MapError::damaged(format!(
                 "its {} pairs do not have the sum of the {} that were written",
-                self.tally.pairs, accounts.live.pairs
+                self.tally.pairs, stats.live.pairs
             ))));
         }
         let Some(copy) = &mut self.copy else {
             return Ok(None);
         };
-        let head = reader.head()?;
-        let head = head.as_ref().map(|(accounts, head)| (accounts, &head[..]));
-        if !copy.commit(|writer| writer.set_head(head)) {
+        let meta = reader.meta()?;
+        let meta = meta.as_ref().map(|(stats, meta)| (stats, &meta[..]));
+        if !copy.commit(|writer| writer.set_meta(meta)) {
             return Ok(None);
         }
         let (home, before) = (&copy.home, copy.home.allocated());

@@ -4,9 +4,9 @@
 //! recorders of all layers on a [`Page`].
 
 mod consensus;
-mod fsm;
 mod http;
 mod log;
+mod machine;
 mod network;
 mod page;
 mod process;
@@ -14,9 +14,9 @@ mod process;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge};
 
 pub use consensus::ConsensusMetrics;
-pub use fsm::FsmMetrics;
 pub use http::{HttpMetrics, OpenConnection, RequestTimer, Traffic};
 pub use log::LogMetrics;
+pub use machine::MachineMetrics;
 pub use network::{NetworkMetrics, RoundTrip};
 pub use page::Page;
 pub use process::{Resources, write_process};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::node::{CatchUp, RaftNode, ReadError};
-use rkv_machine::{FsmError, Provenance, Purpose, Shortage};
+use rkv_machine::{MachineError, Provenance, Purpose, Shortage};
 use rkv_storage::SnapshotFile;
 use rkv_types::clock;
 use rkv_types::{ClusterId, LogIndex};
@@ -23,7 +23,7 @@ pub enum BackupError {
 
     /// This node could not write the file.
     #[error("the backup cannot be written: {0}")]
-    Node(FsmError),
+    Node(MachineError),
 }
 
 /// A backup on this node's disk. Clones share the file, which is deleted when the last one is dropped.
@@ -66,8 +66,10 @@ impl Backups {
             .await
         {
             Ok(file) => file,
-            Err(FsmError::Quarantined(reason)) => return Err(ReadError::Quarantined(reason).into()),
-            Err(FsmError::NoRoom(shortage)) => return Err(BackupError::NoRoom(shortage)),
+            Err(MachineError::Quarantined(reason)) => {
+                return Err(ReadError::Quarantined(reason).into());
+            }
+            Err(MachineError::NoRoom(shortage)) => return Err(BackupError::NoRoom(shortage)),
             Err(error) => return Err(BackupError::Node(error)),
         };
         tracing::info!(backup = %file.id(), "wrote a backup");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::backup::Backups;
 use crate::machines::{
-    ActivateRequest, MachineHandle, ModuleCallError, Shared, StartWith, Switched, carry_out,
+    ActivateRequest, ModuleCallError, RaftMachine, Shared, StartWith, Switched, carry_out,
 };
 use crate::members::{Elections, LeadershipTransfer, Members};
 use crate::node::{CatchUp, NodeParts, RaftNode, ReadError, follow_absences};
@@ -32,10 +32,10 @@ pub struct Consensus {
     /// Writes backups.
     pub backups: Backups,
     /// The state machine that every cluster has.
-    pub main: Arc<MachineHandle>,
+    pub main: Arc<RaftMachine>,
     shared: Shared,
     catch_up: CatchUp,
-    machines: Mutex<BTreeMap<MachineName, Arc<MachineHandle>>>,
+    machines: Mutex<BTreeMap<MachineName, Arc<RaftMachine>>>,
     /// Locked while a state machine is added.
     adding: tokio::sync::Mutex<()>,
 }
@@ -64,7 +64,7 @@ impl Consensus {
             uploads: Arc::default(),
             removals: Arc::default(),
         };
-        let main = Arc::new(MachineHandle::new(&shared, node.machines.main().clone()));
+        let main = Arc::new(RaftMachine::new(&shared, node.machines.main().clone()));
         Self {
             members: Members {
                 node: node.clone(),
@@ -101,16 +101,16 @@ impl Consensus {
     }
 
     /// A state machine.
-    pub fn machine(&self, name: &MachineName) -> Option<Arc<MachineHandle>> {
+    pub fn machine(&self, name: &MachineName) -> Option<Arc<RaftMachine>> {
         let mut machines = self.machines.lock();
-        let fsm = self.node.cluster().machines.get(name).cloned()?;
+        let handle = self.node.cluster().machines.get(name).cloned()?;
         let current = machines
             .get(name)
-            .filter(|machine| machine.fsm.since() == fsm.since());
+            .filter(|machine| machine.handle.since() == handle.since());
         Some(match current {
             Some(machine) => Arc::clone(machine),
             None => {
-                let machine = Arc::new(MachineHandle::new(&self.shared, fsm));
+                let machine = Arc::new(RaftMachine::new(&self.shared, handle));
                 machines.insert(name.clone(), Arc::clone(&machine));
                 machine
             }
@@ -118,9 +118,10 @@ impl Consensus {
     }
 
     /// All state machines, the main one first.
-    pub fn machines(&self) -> Vec<Arc<MachineHandle>> {
+    pub fn machines(&self) -> Vec<Arc<RaftMachine>> {
         let all = self.node.machines.all().into_iter();
-        all.filter_map(|fsm| self.machine(fsm.name())).collect()
+        all.filter_map(|handle| self.machine(handle.name()))
+            .collect()
     }
 
     /// Adds a state machine with a module and an empty state, unless there is one of that name with this module. Also
@@ -139,8 +140,8 @@ impl Consensus {
             ModuleCallError::Conflict(format!("the state machine {name} was removed"))
         })?;
         // Otherwise "no module" could mean that it has not got to its activation yet.
-        self.node.wait_for_machine(&machine.fsm).await?;
-        match machine.fsm.active() {
+        self.node.wait_for_machine(&machine.handle).await?;
+        match machine.handle.active() {
             None => {
                 let request = ActivateRequest {
                     start: StartWith::First,
@@ -180,9 +181,9 @@ impl Consensus {
     }
 
     /// The state machines of this node whose state is wrong or missing.
-    pub(crate) fn damaged(&self) -> Vec<Arc<MachineHandle>> {
+    pub(crate) fn damaged(&self) -> Vec<Arc<RaftMachine>> {
         let mut all = self.machines();
-        all.retain(|machine| machine.fsm.quarantine().is_some());
+        all.retain(|machine| machine.handle.quarantine().is_some());
         all
     }
 
@@ -194,7 +195,7 @@ impl Consensus {
             let now = changes.borrow_and_update().clone();
             for name in now.machines.keys() {
                 if let Some(machine) = self.machine(name)
-                    && checked.insert(machine.fsm.since())
+                    && checked.insert(machine.handle.since())
                 {
                     let digest_checker = machine.digest_checker.clone();
                     self.node

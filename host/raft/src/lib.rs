@@ -31,8 +31,8 @@ pub use base::{
 };
 pub use consensus::Consensus;
 pub use machines::{
-    ActivateRequest, Activations, Commands, DigestChecker, MachineHandle, ModuleCallError,
-    ModuleInfo, Modules, Reads, StartWith, Switched,
+    ActivateRequest, Activations, Commands, DigestChecker, ModuleCallError, ModuleInfo, Modules,
+    RaftMachine, Reads, StartWith, Switched,
 };
 pub use members::{Elections, LeadershipTransfer, Members, watch_for_removal};
 pub use module_log::LogError;
@@ -45,6 +45,6 @@ pub use status::{Check, ServerReport, Status};
 
 pub use rkv_machine::{
     ActiveModule, Cluster, DryRun, EmittedEvent, EventId, EventNews, EventReader, Events,
-    EventsGone, FsmHandle, KeyRange, MAX_KEYS, MapStatus, Message, Previous, RangeMap,
+    EventsGone, KeyRange, MAX_KEYS, MachineHandle, MapStatus, Message, Previous, RangeMap,
     Subscription,
 };

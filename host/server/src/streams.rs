@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, Stream, StreamExt};
-use rkv_raft::{Consensus, FsmHandle};
+use rkv_raft::{Consensus, MachineHandle};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -109,20 +109,20 @@ impl Streams {
     /// Waits until this node can no longer follow one machine. The health of other machines does not matter.
     pub(crate) async fn machine_unavailable(
         self,
-        fsm: FsmHandle,
+        handle: MachineHandle,
         admin: Arc<admin::Service>,
     ) -> End {
-        if fsm.name().is_main() {
+        if handle.name().is_main() {
             return self.unavailable(LONG).await;
         }
         while timeout(CHECK_INTERVAL, self.stop.cancelled())
             .await
             .is_err()
         {
-            if let Err(error) = admin.health_of(&fsm) {
+            if let Err(error) = admin.health_of(&handle) {
                 return End::Unfit(error.to_string());
             }
-            if !fsm.is_alive() {
+            if !handle.is_alive() {
                 return End::Unfit("the state machine was removed".to_owned());
             }
             if CHECK_INTERVAL * self.checks.borrow().leaderless >= LONG {

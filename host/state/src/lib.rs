@@ -30,7 +30,7 @@ use rkv_wasm::{Context, Event, Module};
 pub use error::{Refusal, StateError};
 pub use memory::{Memory, Proof};
 pub use saved::{CHUNK_BYTES, Chunks, Saved};
-pub use stored::{FORMER_MS, Stored, Switch, frozen_map};
+pub use stored::{ROLLBACK_MS, Stored, Switch, frozen_map};
 
 /// A module with its state. After an error it must not be used.
 pub trait State: Debug + Send {
@@ -110,11 +110,11 @@ pub struct Setup {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rules {
     /// Everything must fit into the limits. Near them, the outcome depends on what else a node's heap contains.
-    Tight,
+    Legacy,
     /// Writing a state, and a command that has found no memory, get a heap of their own with room to spare. The fuel for
     /// writing and reading a state grows with it.
-    Roomy,
-    /// As [`Self::Roomy`]. In addition, the host's memory and work for a call of a stored machine are limited.
+    Headroom,
+    /// As [`Self::Headroom`]. In addition, the host's memory and work for a call of a stored machine are limited.
     Bounded,
 }
 
@@ -131,7 +131,7 @@ impl Opening {
     fn rules(self) -> Rules {
         match self {
             Self::Activation(rules, _) => rules,
-            Self::Resumption => Rules::Roomy,
+            Self::Resumption => Rules::Headroom,
         }
     }
 }
@@ -226,5 +226,5 @@ pub struct MapUsage {
     /// What they count as for the quota.
     pub used_bytes: u64,
     /// What the state from before the last activation takes, if the map has that.
-    pub former_bytes: Option<u64>,
+    pub rollback_bytes: Option<u64>,
 }

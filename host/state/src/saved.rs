@@ -52,8 +52,8 @@ impl Saved {
 
     /// The pairs of a map, which the module of `writer` has written.
     pub fn of_map(view: View, writer: Setup) -> Self {
-        let view = view.without_former();
-        let (bytes, source) = (Export::bytes_of(view.accounts()), view.clone());
+        let view = view.without_rollback_state();
+        let (bytes, source) = (Export::bytes_of(view.stats()), view.clone());
         let saved = Self::new(writer.module.description().clone(), bytes, move || {
             let mut export = Export::new(source.clone());
             let chunks = std::iter::from_fn(move || export.read(CHUNK_BYTES as usize).transpose());

@@ -277,7 +277,7 @@ mod tests {
         }
 
         /// Applies entries as the state machine does, until one ends the process.
-        fn run(&self, from: LogIndex, deadly: LogIndex) -> Option<Crash> {
+        fn run(&self, from: LogIndex, crashing: LogIndex) -> Option<Crash> {
             let mut record = self.start();
             let mut next = from;
             while next <= self.last {
@@ -291,7 +291,7 @@ mod tests {
                     return Some(crash);
                 }
                 record.begin(run.clone());
-                if run.contains(&deadly) {
+                if run.contains(&crashing) {
                     return None;
                 }
                 record.done(end);

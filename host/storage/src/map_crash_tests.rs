@@ -61,11 +61,13 @@ impl Run {
         }
         let head = vec![self.cuts.len() as u8];
         self.cuts.push(pairs);
-        self.map.cut(Some(Box::new(|| Ok(head)))).is_ok()
+        self.map
+            .add_flush_point(Some(Box::new(|| Ok(head))))
+            .is_ok()
     }
 
     fn flush(&mut self) -> bool {
-        let is_flushed = self.map.last_cut().unwrap().flushed().is_ok();
+        let is_flushed = self.map.last_flush_point().unwrap().flushed().is_ok();
         if is_flushed {
             self.flushed = self.cuts.len() - 1;
         }
@@ -101,7 +103,7 @@ impl Run {
                 pairs == self.cuts[cut],
                 "{what}: not the pairs of cut {cut}"
             );
-            assert_eq!(map.accounts().live.pairs, pairs.len() as u64, "{what}");
+            assert_eq!(map.stats().live.pairs, pairs.len() as u64, "{what}");
         }
     }
 }

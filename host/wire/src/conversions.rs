@@ -47,9 +47,9 @@ impl From<&Proposal> for schema::Proposal {
             Proposal::DropPrevious => Kind::DropPrevious(Nothing {}),
             Proposal::RaiseVersion(version) => Kind::RaiseVersion(*version),
             Proposal::LeaveOut { index } => Kind::LeaveOut(*index),
-            Proposal::HoldClock { steady_ms } => Kind::HoldClock(*steady_ms),
+            Proposal::PauseClock { steady_ms } => Kind::PauseClock(*steady_ms),
             Proposal::Auth(change) => Kind::Auth(change.clone()),
-            Proposal::Machine { machine, content } => Kind::Machine(schema::MachineEntry {
+            Proposal::Machine { machine, content } => Kind::Machine(schema::AddressedProposal {
                 machine: machine.to_string(),
                 proposal: content.encoded().clone(),
             }),
@@ -85,7 +85,7 @@ impl TryFrom<schema::Proposal> for Proposal {
             Kind::DropPrevious(Nothing {}) => Self::DropPrevious,
             Kind::RaiseVersion(version) => Self::RaiseVersion(version),
             Kind::LeaveOut(index) => Self::LeaveOut { index },
-            Kind::HoldClock(steady_ms) => Self::HoldClock { steady_ms },
+            Kind::PauseClock(steady_ms) => Self::PauseClock { steady_ms },
             Kind::Auth(Change { kind: None }) => {
                 return Err(WireError::UnknownKind("a change of users"));
             }

@@ -235,7 +235,7 @@ mod tests {
         let read = read_back(once.clone().into());
         assert_eq!(proposal_of(&read), Some(&once));
         let twice = schema::Proposal {
-            kind: Some(schema::Kind::Machine(schema::MachineEntry {
+            kind: Some(schema::Kind::Machine(schema::AddressedProposal {
                 machine: "jobs".to_owned(),
                 proposal: Content::from(once).encoded().clone(),
             })),

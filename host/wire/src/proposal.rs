@@ -109,7 +109,7 @@ pub enum Proposal {
     },
     /// The steady clock of the active module stands still from here on, because the module traps on what is due after
     /// that time. Needs log version 2.
-    HoldClock {
+    PauseClock {
         /// The time that commands get, in ms.
         steady_ms: u64,
     },
@@ -242,7 +242,7 @@ impl fmt::Debug for Proposal {
             Self::Checkpoint(checkpoint) => write!(f, "{checkpoint:?}"),
             Self::DropPrevious => f.write_str("DropPrevious"),
             Self::LeaveOut { index } => write!(f, "LeaveOut({index})"),
-            Self::HoldClock { steady_ms } => write!(f, "HoldClock({steady_ms} ms)"),
+            Self::PauseClock { steady_ms } => write!(f, "HoldClock({steady_ms} ms)"),
             Self::RaiseVersion(version) => write!(f, "RaiseVersion({version})"),
             Self::Auth(change) => write!(f, "{change:?}"),
             Self::Machine { machine, content } => write!(f, "{machine}: {content:?}"),

@@ -141,11 +141,11 @@ pub enum Kind {
     #[prost(uint64, tag = "9")]
     LeaveOut(u64),
     #[prost(uint64, tag = "10")]
-    HoldClock(u64),
+    PauseClock(u64),
     #[prost(message, tag = "11")]
     Auth(Change),
     #[prost(message, tag = "12")]
-    Machine(MachineEntry),
+    Machine(AddressedProposal),
     #[prost(string, tag = "13")]
     AddMachine(String),
     #[prost(string, tag = "14")]
@@ -154,7 +154,7 @@ pub enum Kind {
 
 /// Something for one of the state machines beside the main one.
 #[derive(Clone, PartialEq, Message)]
-pub struct MachineEntry {
+pub struct AddressedProposal {
     #[prost(string, tag = "1")]
     pub machine: String,
     /// A [`Proposal`], as it would be for the main one.

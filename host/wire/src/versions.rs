@@ -23,8 +23,8 @@ pub const OLDEST_PROTOCOL: u32 = 2;
 /// The first log version.
 pub const FIRST_LOG: u32 = 1;
 
-/// The log version with [`Proposal::HoldClock`].
-const HOLDS_CLOCK: u32 = 2;
+/// The log version with [`Proposal::PauseClock`].
+const PAUSES_CLOCK: u32 = 2;
 
 /// The log version with [`Proposal::Auth`], and with callers of commands.
 const HAS_USERS: u32 = 3;
@@ -78,7 +78,7 @@ pub fn is_next() -> bool {
 pub fn log_version_of(proposal: &Proposal) -> u32 {
     match proposal {
         Proposal::Unknown => newest_log(),
-        Proposal::HoldClock { .. } => HOLDS_CLOCK,
+        Proposal::PauseClock { .. } => PAUSES_CLOCK,
         Proposal::Auth(change) => match &change.kind {
             Some(kind) if kind.is_about_commands() => HAS_COMMAND_RIGHTS,
             Some(kind) if kind.is_about_lifetimes() => HAS_LIFETIMES,

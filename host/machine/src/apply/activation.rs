@@ -8,8 +8,8 @@ use rkv_wasm::Context;
 use rkv_wire::{Activation, Reply, StateSource};
 
 use super::Machine;
-use crate::cluster::Step;
-use crate::error::FsmError;
+use crate::cluster::MachineEntry;
+use crate::error::MachineError;
 use crate::meta::{ActiveModule, KnownReplies, Previous};
 
 /// A state that is ready to become the active one.
@@ -30,11 +30,11 @@ pub(super) enum NoSwitch {
     /// On every node.
     Refused(Failure),
     /// This node has failed.
-    Node(FsmError),
+    Node(MachineError),
 }
 
-impl From<FsmError> for NoSwitch {
-    fn from(error: FsmError) -> Self {
+impl From<MachineError> for NoSwitch {
+    fn from(error: MachineError) -> Self {
         Self::Node(error)
     }
 }
@@ -64,13 +64,13 @@ impl Machine {
     pub(super) fn activate(
         &mut self,
         activation: &Activation,
-        step: &Step,
-    ) -> Result<Reply, FsmError> {
-        let index = step.index();
-        match &step.verdict {
+        entry: &MachineEntry,
+    ) -> Result<Reply, MachineError> {
+        let index = entry.index();
+        match &entry.cluster_reply {
             Some(Reply::Trapped(_)) => return Ok(Reply::Refused(crashed())),
             _ if self.is_left_out(index) => return Ok(Reply::Refused(crashed())),
-            Some(verdict) => return Ok(verdict.clone()),
+            Some(cluster_reply) => return Ok(cluster_reply.clone()),
             None => {}
         }
         if let Some(reason) = self.objection(activation) {
@@ -78,12 +78,12 @@ impl Machine {
         }
         failpoint::crash_at("activate-before");
         let (started, module) = (Instant::now(), activation.module);
-        self.place.expect_engine(module, activation.fingerprint)?;
+        self.context.expect_engine(module, activation.fingerprint)?;
         let setup = self
-            .place
-            .lasting(self.place.setup(module, &activation.limits)?);
+            .context
+            .lasting(self.context.setup(module, &activation.limits)?);
         let active = ActiveModule::new(activation, setup.module.description().clone(), index);
-        let next = match self.prepare(activation, step, setup) {
+        let next = match self.prepare(activation, entry, setup) {
             Ok(next) => next,
             Err(NoSwitch::Refused(failure)) => return Ok(Reply::Refused(failure)),
             Err(NoSwitch::Node(error)) => return Err(error),
@@ -93,7 +93,7 @@ impl Machine {
         self.switch_to(next, active, activation);
         failpoint::crash_at("activate-after");
         tracing::info!(
-            machine = self.place.label(),
+            machine = self.context.label(),
             %module,
             index,
             state = ?activation.state,
@@ -105,8 +105,8 @@ impl Machine {
 
     /// Why an activation is rejected before any module is called.
     fn objection(&self, activation: &Activation) -> Option<String> {
-        let (fsm, module) = (&self.fsm, activation.module);
-        let active = fsm.active.as_ref().map(|active| active.module);
+        let (meta, module) = (&self.meta, activation.module);
+        let active = meta.active.as_ref().map(|active| active.module);
         if let Some(active) = active.filter(|_| activation.only_first) {
             return Some(format!("the state machine has the module {active} already"));
         }
@@ -118,17 +118,17 @@ impl Machine {
                 "module {expected} was expected to be active, but {found} is"
             ));
         }
-        match (activation.state, &fsm.previous) {
+        match (activation.state, &meta.previous) {
             (StateSource::Previous, Some(previous)) if previous.active.module == module => None,
             (StateSource::Previous, _) => Some(format!(
                 "no state of module {module} was kept from before the last activation"
             )),
-            (StateSource::Snapshot(_), _) if fsm.is_stored() => {
+            (StateSource::Snapshot(_), _) if meta.is_stored() => {
                 Some("a stored machine is not replayed from a snapshot".to_owned())
             }
-            (StateSource::Snapshot(base), _) if base < fsm.first_base() => Some(format!(
+            (StateSource::Snapshot(base), _) if base < meta.first_base() => Some(format!(
                 "the snapshot at log index {base} is older than the present state, which began at {}",
-                fsm.first_base()
+                meta.first_base()
             )),
             _ => None,
         }
@@ -138,35 +138,38 @@ impl Machine {
     fn prepare(
         &mut self,
         activation: &Activation,
-        step: &Step,
+        entry: &MachineEntry,
         setup: Setup,
     ) -> Result<Next, NoSwitch> {
-        let now = self.fsm.at_activation(activation, step.id, step.seed);
-        if let Some(next) = self.hand_over_map(activation, (step.rules(), now), &setup)? {
+        let now = self.meta.at_activation(activation, entry.id, entry.seed);
+        if let Some(next) = self.hand_over_map(activation, (entry.rules(), now), &setup)? {
             return Ok(next);
         }
-        let opening = Opening::Activation(step.rules(), now);
+        let opening = Opening::Activation(entry.rules(), now);
         let mut next = match activation.state {
-            StateSource::Snapshot(base) => return self.replay_from(base, activation, step, setup),
+            StateSource::Snapshot(base) => return self.replay_from(base, activation, entry, setup),
             StateSource::Migrate => {
-                let present = self.save(step)?;
+                let present = self.save(entry)?;
                 let mut next = Next::open(setup, present.clone(), opening)?;
                 next.previous = present.filter(|_| activation.keep_previous);
                 return Ok(next);
             }
             StateSource::Reset => Next::open(setup, None, opening)?,
             StateSource::Previous => {
-                let kept = self.fsm.previous.as_deref();
+                let kept = self.meta.previous.as_deref();
                 let (until, commands) =
-                    kept.map_or((step.index(), 0), |it| (it.until, it.commands));
-                let saved = self.previous.clone().ok_or(FsmError::NoPrevious(until))?;
+                    kept.map_or((entry.index(), 0), |it| (it.until, it.commands));
+                let saved = self
+                    .previous
+                    .clone()
+                    .ok_or(MachineError::NoPrevious(until))?;
                 let mut next = Next::open(setup, Some(saved), opening)?;
-                next.dropped = self.fsm.commands - commands;
+                next.dropped = self.meta.commands - commands;
                 next
             }
         };
         if activation.keep_previous {
-            next.previous = self.save(step)?;
+            next.previous = self.save(entry)?;
         }
         match next.previous.as_ref().and_then(Saved::trap) {
             Some(kind) => Err(NoSwitch::Refused(not_kept(kind))),
@@ -181,10 +184,10 @@ impl Machine {
         at: (Rules, Context),
         setup: &Setup,
     ) -> Result<Option<Next>, NoSwitch> {
-        let kept = self.fsm.previous.as_deref().filter(|kept| kept.is_in_map);
+        let kept = self.meta.previous.as_deref().filter(|kept| kept.is_in_map);
         let dropped = match (activation.state, kept) {
             (StateSource::Migrate, _) if setup.module.description().stored => 0,
-            (StateSource::Previous, Some(kept)) => self.fsm.commands - kept.commands,
+            (StateSource::Previous, Some(kept)) => self.meta.commands - kept.commands,
             _ => return Ok(None),
         };
         let Some(stored) = self.state.as_mut().and_then(|state| state.stored()) else {
@@ -202,15 +205,15 @@ impl Machine {
     }
 
     /// The state of the active module, if there is one. A trap is recorded, so that a restart comes to the same outcome.
-    fn save(&mut self, step: &Step) -> Result<Option<Saved>, FsmError> {
-        let (Some(state), Some(active)) = (&mut self.state, &self.fsm.active) else {
+    fn save(&mut self, entry: &MachineEntry) -> Result<Option<Saved>, MachineError> {
+        let (Some(state), Some(active)) = (&mut self.state, &self.meta.active) else {
             return Ok(None);
         };
-        let (since, index) = (active.since, step.index());
+        let (since, index) = (active.since, entry.index());
         if let Some(kind) = self.traps.get(since, index) {
             return Ok(Some(Saved::unwritable(active.description.clone(), kind)));
         }
-        let saved = state.save(step.rules())?;
+        let saved = state.save(entry.rules())?;
         if let Some(kind) = saved.trap() {
             self.record_trap(since, index, kind)?;
         }
@@ -218,29 +221,29 @@ impl Machine {
     }
 
     fn switch_to(&mut self, next: Next, active: ActiveModule, activation: &Activation) {
-        let (fsm, index): (_, LogIndex) = (&mut self.fsm, active.since);
+        let (meta, index): (_, LogIndex) = (&mut self.meta, active.since);
         let is_in_map = next.state.is_none() && activation.keep_previous;
-        let kept = fsm.active.as_deref();
+        let kept = meta.active.as_deref();
         let kept = kept.filter(|_| is_in_map || next.previous.is_some());
         let previous = kept.map(|old| Previous {
             active: old.clone(),
             until: index,
             bytes: next.previous.as_ref().map_or(0, Saved::bytes),
-            commands: fsm.commands,
+            commands: meta.commands,
             is_in_map,
         });
-        fsm.note_time_of(activation);
-        fsm.activate(active, activation.state, previous);
+        meta.note_time_of(activation);
+        meta.activate(active, activation.state, previous);
         if let Some(replies) = next.replies {
-            fsm.replies = replies;
+            meta.replies = replies;
         }
         if !activation.keep_previous && activation.state == StateSource::Reset {
             // Nodes without a state can continue from here, but do not know which earlier activations succeeded.
-            fsm.history = Default::default();
+            meta.history = Default::default();
         }
         if !activation.keep_previous || matches!(activation.state, StateSource::Snapshot(_)) {
             // Nodes without a state can continue from here, but do not know the digest.
-            fsm.restart_digest(index, activation.module);
+            meta.restart_digest(index, activation.module);
         }
         self.state = next.state.or(self.state.take());
         self.previous = next.previous;

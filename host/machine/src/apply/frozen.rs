@@ -2,39 +2,39 @@
 
 use std::collections::BTreeSet;
 
-use rkv_map::Cut;
+use rkv_map::FlushPoint;
 use rkv_state::{Frozen, Saved, Setup};
 use rkv_types::{LogIndex, TrapKind};
 
 use super::Machine;
-use crate::error::FsmError;
-use crate::meta::FsmState;
+use crate::error::MachineError;
+use crate::meta::MachineMeta;
 
 /// A state machine as it was after one entry.
 #[derive(Debug)]
 pub(crate) struct FrozenMachine {
     /// An error is why this node has no state.
-    pub(crate) fresh: Result<Fresh, FsmError>,
+    pub(crate) fresh: Result<Fresh, MachineError>,
     /// [`Machine::loads`] at that time.
     pub(crate) loads: u64,
     /// The entries that no node must apply, because they end its process.
-    pub(crate) deadly: BTreeSet<LogIndex>,
+    pub(crate) crashing: BTreeSet<LogIndex>,
 }
 
 /// Its state.
 #[derive(Debug)]
 pub(crate) struct Fresh {
-    pub(crate) fsm: FsmState,
+    pub(crate) meta: MachineMeta,
     /// `None` without a module.
     pub(crate) state: Option<(Setup, Box<dyn Frozen>)>,
     pub(crate) previous: Option<Saved>,
-    /// The last cut of a stored machine, with the head there and [`Cuts::in_file`](super::Cuts::in_file).
-    pub(crate) cut: Option<(Cut, FsmState, LogIndex)>,
+    /// The last cut of a stored machine, with the head there and [`FlushPoints::in_file`](super::FlushPoints::in_file).
+    pub(crate) flush_point: Option<(FlushPoint, MachineMeta, LogIndex)>,
 }
 
 impl Machine {
     /// Freezes the present state. An error means that the node has to stop.
-    pub(crate) fn freeze(&mut self) -> Result<FrozenMachine, FsmError> {
+    pub(crate) fn freeze(&mut self) -> Result<FrozenMachine, MachineError> {
         let fresh = match self.fresh() {
             Ok(fresh) => Some(fresh),
             Err(error) if error.is_fatal() => return Err(error),
@@ -45,29 +45,29 @@ impl Machine {
         };
         let fresh = fresh.filter(|_| self.halt.is_none()).ok_or_else(|| {
             let reason = self.halted().map(|quarantine| quarantine.reason.clone());
-            FsmError::Quarantined(reason.unwrap_or_default())
+            MachineError::Quarantined(reason.unwrap_or_default())
         });
         let traps = self.traps.first_traps().into_iter();
-        let deadly = traps.filter(|(_, kind)| *kind == TrapKind::Crash);
+        let crashing = traps.filter(|(_, kind)| *kind == TrapKind::Crash);
         Ok(FrozenMachine {
             fresh,
             loads: self.loads,
-            deadly: deadly.map(|(index, _)| index).collect(),
+            crashing: crashing.map(|(index, _)| index).collect(),
         })
     }
 
-    fn fresh(&mut self) -> Result<Fresh, FsmError> {
-        let state = match (&mut self.state, &self.fsm.active) {
-            (Some(state), Some(active)) => Some((self.place.setup_of(active)?, state.freeze()?)),
+    fn fresh(&mut self) -> Result<Fresh, MachineError> {
+        let state = match (&mut self.state, &self.meta.active) {
+            (Some(state), Some(active)) => Some((self.context.setup_of(active)?, state.freeze()?)),
             _ => None,
         };
         Ok(Fresh {
-            fsm: self.fsm.clone(),
+            meta: self.meta.clone(),
             state,
             previous: self.previous.clone(),
-            cut: self
-                .last_cut()
-                .map(|(cut, cuts)| (cut, cuts.last.clone(), cuts.in_file)),
+            flush_point: self.last_flush_point().map(|(flush_point, flush_points)| {
+                (flush_point, flush_points.last.clone(), flush_points.in_file)
+            }),
         })
     }
 }

@@ -7,8 +7,8 @@ use rkv_types::Crash;
 use rkv_wire::{Activation, Proposal, Reply, StateSource};
 
 use super::Machine;
-use crate::cluster::Step;
-use crate::error::FsmError;
+use crate::cluster::MachineEntry;
+use crate::error::MachineError;
 
 /// Why the state of a node must not be used.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,48 +36,48 @@ impl Machine {
     }
 
     /// Continues without a state.
-    pub(super) fn halt(&mut self, error: FsmError) {
-        let machine = self.place.label();
+    pub(super) fn halt(&mut self, error: MachineError) {
+        let machine = self.context.label();
         tracing::error!(machine, %error, "the state machine has halted: this node follows the log without a state");
         self.halt = Some(Halt {
             quarantine: Quarantine {
                 reason: error.to_string(),
                 repairable: !matches!(
                     error,
-                    FsmError::Fingerprint { .. } | FsmError::OldBuild { .. }
+                    MachineError::Fingerprint { .. } | MachineError::OldBuild { .. }
                 ),
                 crash: match error {
-                    FsmError::Crashed(crash) => Some(crash),
+                    MachineError::Crashed(crash) => Some(crash),
                     _ => None,
                 },
             },
             passed_activation: false,
         });
-        (self.state, self.cuts) = (None, None);
+        (self.state, self.flush_points) = (None, None);
         self.crashes.give_up();
     }
 
     /// Halts if anything has found damage in the map.
     pub(crate) fn halt_if_damaged(&mut self) {
         let failure = self.map().and_then(|map| map.file()?.check().err());
-        if let Some(error @ FsmError::Damaged(_)) = failure.map(FsmError::from) {
+        if let Some(error @ MachineError::Damaged(_)) = failure.map(MachineError::from) {
             self.halt(error);
         }
     }
 
     /// Applies a step without a state.
-    pub(super) fn follow(&mut self, step: &Step) -> Result<Reply, FsmError> {
-        let reply = match &step.proposal {
-            Some(Proposal::Activate(activation)) => self.try_to_resume(activation, step)?,
+    pub(super) fn follow(&mut self, entry: &MachineEntry) -> Result<Reply, MachineError> {
+        let reply = match &entry.proposal {
+            Some(Proposal::Activate(activation)) => self.try_to_resume(activation, entry)?,
             Some(Proposal::Command(command)) => {
-                self.fsm.time.advance(command.time());
-                self.fsm.commands += 1;
+                self.meta.time.advance(command.time());
+                self.meta.commands += 1;
                 None
             }
-            _ => Some(self.keep_books(step)),
+            _ => Some(self.keep_books(entry)),
         };
-        self.advance(Some(step.id));
-        self.cut_or_halt()?;
+        self.advance(Some(entry.id));
+        self.add_flush_point_or_halt()?;
         let reason = || self.halted().map(|quarantine| quarantine.reason.clone());
         Ok(reply.unwrap_or_else(|| Reply::Unapplied(reason().unwrap_or_default())))
     }
@@ -86,8 +86,8 @@ impl Machine {
     fn try_to_resume(
         &mut self,
         activation: &Activation,
-        step: &Step,
-    ) -> Result<Option<Reply>, FsmError> {
+        entry: &MachineEntry,
+    ) -> Result<Option<Reply>, MachineError> {
         let knows_module = self.halt.as_ref().is_some_and(|it| !it.passed_activation);
         let can_resume = match activation.state {
             StateSource::Snapshot(_) => knows_module,
@@ -96,12 +96,15 @@ impl Machine {
             StateSource::Migrate | StateSource::Previous => false,
         };
         if can_resume {
-            match self.activate(activation, step) {
+            match self.activate(activation, entry) {
                 Ok(reply) => {
                     if matches!(reply, Reply::Activated { .. }) {
-                        tracing::info!(index = step.index(), "the state machine has a state again");
+                        tracing::info!(
+                            index = entry.index(),
+                            "the state machine has a state again"
+                        );
                         self.halt = None;
-                        self.fsm.fold(step.index(), &reply, &[]);
+                        self.meta.fold(entry.index(), &reply, &[]);
                     }
                     return Ok(Some(reply));
                 }

@@ -18,40 +18,40 @@ use rkv_storage::{ANY_MODULE, CrashRecord, StorageError, TrapLedger};
 use rkv_types::{Limits, LogIndex, MachineName, Mark, ModuleId, TrapKind, failpoint};
 use rkv_wire::{Checkpoint, LogId, Proposal, Reply, versions};
 
-pub(crate) use flush_points::Cuts;
-pub use flush_points::head_of_map;
+pub(crate) use flush_points::FlushPoints;
+pub use flush_points::meta_of_map;
 pub(crate) use frozen::{Fresh, FrozenMachine};
 use halt::Halt;
 pub use halt::Quarantine;
 pub use queries::{Answers, QueryError};
 
-use crate::catalog::Shelf;
-use crate::cluster::{Seeds, Step};
-use crate::error::FsmError;
+use crate::catalog::SnapshotCatalog;
+use crate::cluster::{MachineEntry, Seeds};
+use crate::error::MachineError;
 use crate::events::EmittedEvent;
-use crate::meta::{ActiveModule, Executor, FsmState};
+use crate::meta::{ActiveModule, Executor, MachineMeta};
 
 /// Commands in one call of a replay. Few enough for the fuel of one entry to suffice.
 pub(crate) const REPLAY_RUN: usize = 256;
 
 /// Which state machine it is, and what it has of the node.
 #[derive(Debug, Clone)]
-pub(crate) struct Place {
+pub(crate) struct MachineContext {
     pub(crate) name: MachineName,
     /// The entry that added it. A later machine can have the same name.
     pub(crate) since: LogIndex,
-    pub(crate) shelf: Shelf,
+    pub(crate) catalog: SnapshotCatalog,
 }
 
-impl Place {
+impl MachineContext {
     /// The name as a field of a log line.
     pub(crate) fn label(&self) -> Option<&str> {
         self.name.beside_main().map(MachineName::as_str)
     }
 
     /// What a module runs with here. Compiles it if that has not been done.
-    pub(crate) fn setup(&self, module: ModuleId, limits: &Limits) -> Result<Setup, FsmError> {
-        let stores = &self.shelf.stores;
+    pub(crate) fn setup(&self, module: ModuleId, limits: &Limits) -> Result<Setup, MachineError> {
+        let stores = &self.catalog.stores;
         Ok(Setup {
             module: stores.registry.load(module)?,
             limits: limits.clone(),
@@ -63,19 +63,19 @@ impl Place {
 
     /// The same for the machine itself, whose map lasts.
     fn lasting(&self, setup: Setup) -> Setup {
-        let maps = Some(self.shelf.stores.maps.clone());
+        let maps = Some(self.catalog.stores.maps.clone());
         Setup { maps, ..setup }
     }
 
     /// Fails unless this node has the engine that a module was activated for.
-    fn expect_engine(&self, module: ModuleId, fingerprint: [u8; 32]) -> Result<(), FsmError> {
-        match fingerprint == self.shelf.stores.registry.fingerprint() {
+    fn expect_engine(&self, module: ModuleId, fingerprint: [u8; 32]) -> Result<(), MachineError> {
+        match fingerprint == self.catalog.stores.registry.fingerprint() {
             true => Ok(()),
-            false => Err(FsmError::Fingerprint { module }),
+            false => Err(MachineError::Fingerprint { module }),
         }
     }
 
-    pub(crate) fn setup_of(&self, active: &ActiveModule) -> Result<Setup, FsmError> {
+    pub(crate) fn setup_of(&self, active: &ActiveModule) -> Result<Setup, MachineError> {
         self.expect_engine(active.module, active.fingerprint)?;
         self.setup(active.module, &active.limits)
     }
@@ -105,14 +105,14 @@ pub(crate) struct Applied {
 /// A state machine.
 #[derive(Debug)]
 pub(crate) struct Machine {
-    pub(crate) place: Place,
-    pub(crate) fsm: FsmState,
+    pub(crate) context: MachineContext,
+    pub(crate) meta: MachineMeta,
     /// `None` without a module, and while it is halted.
     state: Option<Box<dyn State>>,
-    /// The bytes of [`FsmState::previous`].
+    /// The bytes of [`MachineMeta::previous`].
     previous: Option<Saved>,
     /// `None` without a map.
-    cuts: Option<Cuts>,
+    flush_points: Option<FlushPoints>,
     /// The last step that the map had when it was opened.
     resumed_at: Option<LogIndex>,
     halt: Option<Halt>,
@@ -127,21 +127,21 @@ pub(crate) struct Machine {
 
 impl Machine {
     /// A machine without a module.
-    pub(crate) fn new(place: Place) -> Result<Self, StorageError> {
-        let stores = &place.shelf.stores;
+    pub(crate) fn new(context: MachineContext) -> Result<Self, StorageError> {
+        let stores = &context.catalog.stores;
         Ok(Self {
-            fsm: FsmState::default(),
+            meta: MachineMeta::default(),
             state: None,
             previous: None,
-            cuts: None,
+            flush_points: None,
             resumed_at: None,
             halt: None,
             loads: 0,
             leader_digests: Vec::new(),
             traps: TrapLedger::open(stores.database.clone())?,
-            crashes: stores.folders.crash_record(place.since)?,
+            crashes: stores.folders.crash_record(context.since)?,
             seeds: Seeds::new(stores.database.clone()),
-            place,
+            context,
         })
     }
 
@@ -161,7 +161,7 @@ impl Machine {
 
     /// Whether this node can return to the state from before the last activation.
     pub(crate) fn has_previous(&self) -> bool {
-        self.previous.is_some() || self.fsm.previous.as_ref().is_some_and(|it| it.is_in_map)
+        self.previous.is_some() || self.meta.previous.as_ref().is_some_and(|it| it.is_in_map)
     }
 
     /// The map of a stored machine.
@@ -176,20 +176,20 @@ impl Machine {
 
     /// Notes that the entries up to `last` were applied, or are for other machines.
     pub(crate) fn advance(&mut self, last: Option<LogId>) {
-        self.fsm.applied = self.fsm.applied.max(last);
+        self.meta.applied = self.meta.applied.max(last);
     }
 
     /// Applies the next steps. An error means that the node has to stop.
-    pub(crate) fn apply(&mut self, steps: &[Step]) -> Result<Applied, FsmError> {
+    pub(crate) fn apply(&mut self, entries: &[MachineEntry]) -> Result<Applied, MachineError> {
         let mut applied = Applied::default();
-        applied.replies.reserve(steps.len());
-        let known = steps.partition_point(|step| Some(step.index()) <= self.resumed_at);
+        applied.replies.reserve(entries.len());
+        let known = entries.partition_point(|entry| Some(entry.index()) <= self.resumed_at);
         if known > 0 && !failpoint::is_armed("flushed-steps-applied-again") {
             // Nobody should wait for these. Their outcomes are not known here, so none is reported as a success.
             let skipped = Reply::Unapplied("an earlier process has applied this entry".to_owned());
             applied.replies.resize(known, skipped);
         }
-        while let rest @ [first, ..] = &steps[applied.replies.len()..] {
+        while let rest @ [first, ..] = &entries[applied.replies.len()..] {
             if let Some(Proposal::LeaveOut { index }) = first.proposal {
                 self.leave_out(index)?;
             }
@@ -209,80 +209,99 @@ impl Machine {
         Ok(applied)
     }
 
-    /// Applies commands at the beginning of `steps`, or one other step. After an error none of them counts.
-    fn apply_run(&mut self, steps: &[Step], applied: &mut Applied) -> Result<(), FsmError> {
-        let (first, before) = (&steps[0], applied.replies.len());
+    /// Applies commands at the beginning of `entries`, or one other step. After an error none of them counts.
+    fn apply_run(
+        &mut self,
+        entries: &[MachineEntry],
+        applied: &mut Applied,
+    ) -> Result<(), MachineError> {
+        let (first, before) = (&entries[0], applied.replies.len());
         if first.log_version > versions::newest_log() {
             let needed = first.log_version;
-            return Err(FsmError::OldBuild { needed });
+            return Err(MachineError::OldBuild { needed });
         }
-        if let (Some(Proposal::Activate(activation)), None) = (&first.proposal, &first.verdict) {
+        if let (Some(Proposal::Activate(activation)), None) =
+            (&first.proposal, &first.cluster_reply)
+        {
             // Compiling takes long. A node that is stopped meanwhile has not crashed at this entry.
-            self.place.shelf.stores.registry.load(activation.module)?;
+            self.context
+                .catalog
+                .stores
+                .registry
+                .load(activation.module)?;
         }
-        let run = self.begin_run(steps)?;
+        let run = self.begin_run(entries)?;
         match first.command() {
             Some(_) => self.apply_commands(run, applied)?,
             None => applied.replies.push(self.apply_other(first)?),
         }
-        let last = steps[applied.replies.len() - before - 1].id;
+        let last = entries[applied.replies.len() - before - 1].id;
         self.advance(Some(last));
         self.crashes.done(last.index + 1);
         self.follow_map();
-        let is_due = |state: &mut Box<dyn State>| state.stored().is_some_and(|it| it.is_cut_due());
-        if first.is_cut() || self.state.as_mut().is_some_and(is_due) {
-            self.cut_after(first)?;
+        let is_due =
+            |state: &mut Box<dyn State>| state.stored().is_some_and(|it| it.is_flush_point_due());
+        if first.is_flush_point() || self.state.as_mut().is_some_and(is_due) {
+            self.add_flush_point_after(first)?;
         }
         Ok(())
     }
 
     /// The steps that can be applied together, which are recorded as running. Fails for one at which the process crashed
     /// twice: a third attempt would not end differently.
-    fn begin_run<'a>(&mut self, steps: &'a [Step]) -> Result<&'a [Step], FsmError> {
+    fn begin_run<'a>(
+        &mut self,
+        entries: &'a [MachineEntry],
+    ) -> Result<&'a [MachineEntry], MachineError> {
         // One that may end the process runs alone, so that the next crash identifies it.
         let suspects = self.crashes.suspects();
-        let can_share = |step: &Step| step.command().is_some() && !suspects.contains(step.index());
-        let mut runs = steps.chunk_by(|left, right| {
+        let can_share =
+            |entry: &MachineEntry| entry.command().is_some() && !suspects.contains(entry.index());
+        let mut runs = entries.chunk_by(|left, right| {
             can_share(left) && can_share(right) && left.log_version == right.log_version
         });
-        let run = runs.next().unwrap_or(steps);
+        let run = runs.next().unwrap_or(entries);
         let (first, last) = (run[0].index(), run[run.len() - 1].index());
         if let Some(crash) = self.crashes.crash_in(&(first..first + 1))
             && !self.is_left_out(crash.index)
         {
-            return Err(FsmError::Crashed(crash));
+            return Err(MachineError::Crashed(crash));
         }
         self.crashes.begin(first..last + 1);
         Ok(run)
     }
 
-    fn apply_commands(&mut self, run: &[Step], applied: &mut Applied) -> Result<(), FsmError> {
+    fn apply_commands(
+        &mut self,
+        run: &[MachineEntry],
+        applied: &mut Applied,
+    ) -> Result<(), MachineError> {
         if failpoint::is_armed("apply-fails") {
             let reason = "the failpoint apply-fails is armed";
-            return Err(FsmError::Fault(reason.to_owned()));
+            return Err(MachineError::Fault(reason.to_owned()));
         }
-        let (since, fuel) = (self.fsm.active_since(), self.usage().fuel_burnt);
-        let left_out = |step: &Step| {
-            let trap = || self.traps.get(since, step.index()).map(Reply::Trapped);
-            step.verdict.clone().or_else(trap)
+        let (since, fuel) = (self.meta.active_since(), self.usage().fuel_burnt);
+        let left_out = |entry: &MachineEntry| {
+            let trap = || self.traps.get(since, entry.index()).map(Reply::Trapped);
+            entry.cluster_reply.clone().or_else(trap)
         };
         let executor = self.state.as_mut().map(|it| it as &mut dyn Executor);
-        let handled = self.fsm.admit(run, run[0].rules(), executor, left_out)?;
+        let handled = self.meta.admit(run, run[0].rules(), executor, left_out)?;
         applied.fuel += self.usage().fuel_burnt - fuel;
-        for (step, one) in run.iter().zip(handled) {
-            let index = step.index();
+        for (entry, one) in run.iter().zip(handled) {
+            let index = entry.index();
             // A stored machine has to trap again after a restart: that replaces its instance, and what was due stays done.
             if let (Reply::Trapped(kind), true) = (&one.reply, one.was_executed)
-                && !self.fsm.is_stored()
+                && !self.meta.is_stored()
             {
                 self.record_trap(since, index, *kind)?;
             }
             // The node that has proposed it logs the index with the id of the request.
-            match step.command().and_then(|it| it.request_id.as_deref()) {
+            match entry.command().and_then(|it| it.request_id.as_deref()) {
                 Some(request_id) => tracing::debug!(request_id, index, "applied a command"),
                 None => tracing::debug!(index, "applied a command"),
             }
-            self.fsm.fold(index, &one.reply, &one.events);
+            self.meta.fold(index, &one.reply, &one.events);
             let events = EmittedEvent::of(&one.context, one.events);
             applied.events.extend(events);
             applied.replies.push(one.reply);
@@ -290,36 +309,36 @@ impl Machine {
         Ok(())
     }
 
-    fn apply_other(&mut self, step: &Step) -> Result<Reply, FsmError> {
-        let reply = match &step.proposal {
-            Some(Proposal::Activate(activation)) => self.activate(activation, step)?,
-            _ => self.keep_books(step),
+    fn apply_other(&mut self, entry: &MachineEntry) -> Result<Reply, MachineError> {
+        let reply = match &entry.proposal {
+            Some(Proposal::Activate(activation)) => self.activate(activation, entry)?,
+            _ => self.keep_books(entry),
         };
-        self.fsm.fold(step.index(), &reply, &[]);
-        if let Some(Proposal::Checkpoint(checkpoint)) = &step.proposal {
-            if let Some(hash) = self.map().map(|map| map.accounts().live.hash) {
-                self.fsm.fold_map(hash);
+        self.meta.fold(entry.index(), &reply, &[]);
+        if let Some(Proposal::Checkpoint(checkpoint)) = &entry.proposal {
+            if let Some(hash) = self.map().map(|map| map.stats().live.hash) {
+                self.meta.fold_map(hash);
             }
             self.compare(checkpoint);
-            self.fsm.remember_digest(step.index());
+            self.meta.remember_digest(entry.index());
         }
         Ok(reply)
     }
 
     /// Applies a step that needs no module.
-    fn keep_books(&mut self, step: &Step) -> Reply {
-        match (&step.proposal, &step.verdict) {
+    fn keep_books(&mut self, entry: &MachineEntry) -> Reply {
+        match (&entry.proposal, &entry.cluster_reply) {
             (_, Some(reply)) => return reply.clone(),
-            (None, None) => self.fsm.set_back_at = step.index(),
+            (None, None) => self.meta.set_back_at = entry.index(),
             (Some(Proposal::DropPrevious), _) => {
-                (self.fsm.previous, self.previous) = (None, None);
+                (self.meta.previous, self.previous) = (None, None);
                 if let Some(stored) = self.state.as_mut().and_then(|state| state.stored()) {
-                    stored.drop_former();
+                    stored.drop_rollback_state();
                 }
             }
-            (Some(Proposal::HoldClock { steady_ms }), _) => self.fsm.held_ms = Some(*steady_ms),
+            (Some(Proposal::PauseClock { steady_ms }), _) => self.meta.paused_ms = Some(*steady_ms),
             (Some(Proposal::RemoveModule { module }), _)
-                if self.fsm.needed_modules().contains(&Some(*module)) =>
+                if self.meta.needed_modules().contains(&Some(*module)) =>
             {
                 let reason = format!("module {module} is active, or needed for a rollback");
                 return Reply::Rejected(reason);
@@ -331,7 +350,7 @@ impl Machine {
 
     fn compare(&mut self, checkpoint: &Checkpoint) {
         if let Some(theirs) = checkpoint.outcomes
-            && let Some(ours) = self.fsm.digest_at(theirs.index)
+            && let Some(ours) = self.meta.digest_at(theirs.index)
             && ours != theirs.digest
         {
             self.leader_digests.push(LeaderDigest::Outcomes(theirs));
@@ -347,7 +366,7 @@ impl Machine {
         index: LogIndex,
         kind: TrapKind,
     ) -> Result<(), StorageError> {
-        let covered = self.place.shelf.never_again();
+        let covered = self.context.catalog.never_again();
         self.traps.add(since, index, kind, covered)
     }
 

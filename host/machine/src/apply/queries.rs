@@ -7,7 +7,7 @@ use rkv_types::{Failure, TrapKind};
 use rkv_wire::LogId;
 
 use super::Machine;
-use crate::error::FsmError;
+use crate::error::MachineError;
 
 /// Why a query has no answer.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -62,16 +62,16 @@ impl Machine {
         caller: Option<&str>,
         queries: &[&[u8]],
         ahead_ms: u64,
-    ) -> Result<Option<Vec<Response>>, FsmError> {
+    ) -> Result<Option<Vec<Response>>, MachineError> {
         let Some(state) = &mut self.state else {
             return Ok(None);
         };
-        let id = self.fsm.applied.unwrap_or(LogId::new_term_index(0, 0));
+        let id = self.meta.applied.unwrap_or(LogId::new_term_index(0, 0));
         let time = Time {
-            wall_ms: self.fsm.time.wall_ms.saturating_add(ahead_ms),
-            steady_ms: self.fsm.time.steady_ms.saturating_add(ahead_ms),
+            wall_ms: self.meta.time.wall_ms.saturating_add(ahead_ms),
+            steady_ms: self.meta.time.steady_ms.saturating_add(ahead_ms),
         };
-        let now = self.fsm.context(id, time, self.seeds.at(id.index)?);
+        let now = self.meta.context(id, time, self.seeds.at(id.index)?);
         Ok(Some(state.query(now, caller, queries)?))
     }
 }

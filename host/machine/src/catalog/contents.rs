@@ -10,9 +10,9 @@ use rkv_storage::{Chunks, SnapshotFile, StorageError};
 use rkv_types::{Description, LogIndex, ModuleId};
 use rkv_wire::{LogId, Wire};
 
-use super::{Kind, Label, MapName, TailReader};
+use super::{Kind, Label, LogSuffixReader, MapName};
 use crate::cluster::{ClusterState, MAIN};
-use crate::meta::{FsmState, Header};
+use crate::meta::{Header, MachineMeta};
 use crate::registry::Registry;
 
 /// A snapshot file, and where its sections are. Cheap to clone.
@@ -56,7 +56,7 @@ impl Section {
 /// The state of one machine in a file.
 #[derive(Debug, Default)]
 pub(crate) struct Part {
-    pub(crate) fsm: FsmState,
+    pub(crate) meta: MachineMeta,
     /// `None` without a module, and if the next one has it.
     pub(crate) state: Option<Saved>,
     pub(crate) map: Option<MapName>,
@@ -148,30 +148,30 @@ impl Contents {
 
     /// The last entry that the head and the state of a machine reflect.
     pub(crate) fn part_at(&self, since: LogIndex) -> Result<Option<LogId>, StorageError> {
-        let Some(behind) = self.section(since, Kind::Behind) else {
+        let Some(suffix_start) = self.section(since, Kind::SuffixStart) else {
             return Ok(self.covered());
         };
-        let id = behind.read_all()?;
+        let id = suffix_start.read_all()?;
         (!id.is_empty()).then(|| self.decode(id.into())).transpose()
     }
 
     /// The same, or for a map that it names the entry of that cut. The machine has had no command in between.
-    pub(crate) fn last_step(&self, since: LogIndex) -> Result<Option<LogIndex>, StorageError> {
+    pub(crate) fn last_entry(&self, since: LogIndex) -> Result<Option<LogIndex>, StorageError> {
         Ok(match self.section(since, Kind::Map) {
-            Some(section) => Some(self.map_name(section)?.cut),
+            Some(section) => Some(self.map_name(section)?.flush_point),
             None => self.part_at(since)?.map(|id| id.index),
         })
     }
 
     /// The state of a machine, without its tail. One that was added later has an empty state.
     pub(crate) fn part(&self, since: LogIndex) -> Result<Part, StorageError> {
-        let mut fsm = match self.section(since, Kind::Head) {
-            Some(head) => self.decode(head.read_all()?.into())?,
+        let mut meta = match self.section(since, Kind::Meta) {
+            Some(stored_meta) => self.decode(stored_meta.read_all()?.into())?,
             None if since == MAIN => self.header()?.main,
-            None => FsmState::default(),
+            None => MachineMeta::default(),
         };
-        fsm.applied = self.part_at(since)?;
-        let (active, kept) = (fsm.active.as_deref(), fsm.previous.as_deref());
+        meta.applied = self.part_at(since)?;
+        let (active, kept) = (meta.active.as_deref(), meta.previous.as_deref());
         let previous = kept.filter(|kept| !kept.is_in_map).and_then(|kept| {
             let saved = self.saved(since, Kind::Previous, &kept.active.description);
             (saved.bytes() == kept.bytes).then_some(saved)
@@ -183,7 +183,7 @@ impl Contents {
             map,
             state: active.map(|active| self.saved(since, Kind::State, &active.description)),
             previous,
-            fsm,
+            meta,
         })
     }
 
@@ -209,8 +209,8 @@ impl Contents {
     }
 
     /// The steps of a machine from [`Self::part_at`] to the end of the file.
-    pub(crate) fn tail(&self, since: LogIndex) -> TailReader {
-        TailReader::new(self.file.clone(), self.section(since, Kind::Tail))
+    pub(crate) fn log_suffix(&self, since: LogIndex) -> LogSuffixReader {
+        LogSuffixReader::new(self.file.clone(), self.section(since, Kind::LogSuffix))
     }
 
     fn decode<T: Wire>(&self, bytes: Bytes) -> Result<T, StorageError> {

@@ -8,19 +8,19 @@ use rkv_wire::Wire;
 
 use super::contents::{Section, damaged};
 use super::{Kind, Label};
-use crate::cluster::Step;
+use crate::cluster::MachineEntry;
 
 const SIZE_BYTES: usize = 4;
 
 /// Reads the steps of a tail, a chunk's worth at a time.
 #[derive(Debug, Clone)]
-pub(crate) struct TailReader {
+pub(crate) struct LogSuffixReader {
     file: SnapshotFile,
     section: Option<Section>,
     unread: BytesMut,
 }
 
-impl TailReader {
+impl LogSuffixReader {
     pub(super) fn new(file: SnapshotFile, section: Option<Section>) -> Self {
         Self {
             file,
@@ -30,9 +30,9 @@ impl TailReader {
     }
 
     /// The next steps. None at the end.
-    pub(crate) fn next(&mut self) -> Result<Vec<Step>, StorageError> {
-        let mut steps = Vec::new();
-        while steps.is_empty()
+    pub(crate) fn next(&mut self) -> Result<Vec<MachineEntry>, StorageError> {
+        let mut entries = Vec::new();
+        while entries.is_empty()
             && let Some(piece) = self.section.as_mut().and_then(Iterator::next)
         {
             self.unread.extend_from_slice(&piece?);
@@ -41,46 +41,46 @@ impl TailReader {
                 && size <= rest.len()
             {
                 self.unread.advance(SIZE_BYTES);
-                let step = Step::read(self.unread.split_to(size).freeze());
-                steps.push(step.map_err(|error| damaged(&self.file, error))?);
+                let entry = MachineEntry::read(self.unread.split_to(size).freeze());
+                entries.push(entry.map_err(|error| damaged(&self.file, error))?);
             }
         }
-        if steps.is_empty() && !self.unread.is_empty() {
+        if entries.is_empty() && !self.unread.is_empty() {
             return Err(damaged(
                 &self.file,
                 "the steps of a state machine are cut off",
             ));
         }
-        Ok(steps)
+        Ok(entries)
     }
 }
 
 /// Writes a tail.
 #[derive(Debug)]
-pub(crate) struct TailWriter<'a> {
+pub(crate) struct LogSuffixWriter<'a> {
     writer: &'a mut SnapshotWriter,
     label: Label,
     unwritten: Vec<u8>,
 }
 
-impl<'a> TailWriter<'a> {
+impl<'a> LogSuffixWriter<'a> {
     /// For the machine that was added at `since`.
     pub(crate) fn new(writer: &'a mut SnapshotWriter, since: LogIndex) -> Self {
         Self {
             writer,
             label: Label {
                 machine: Some(since),
-                kind: Kind::Tail,
+                kind: Kind::LogSuffix,
             },
             unwritten: Vec::new(),
         }
     }
 
-    pub(crate) fn add(&mut self, step: &Step) -> Result<(), StorageError> {
-        let step = step.to_wire();
+    pub(crate) fn add(&mut self, entry: &MachineEntry) -> Result<(), StorageError> {
+        let entry = entry.to_wire();
         // An entry of the log is far smaller.
-        self.unwritten.put_u32_le(step.len() as u32);
-        self.unwritten.put_slice(&step);
+        self.unwritten.put_u32_le(entry.len() as u32);
+        self.unwritten.put_slice(&entry);
         if self.unwritten.len() >= CHUNK_BYTES as usize {
             self.label.write(self.writer, &self.unwritten)?;
             self.unwritten.clear();

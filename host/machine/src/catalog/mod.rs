@@ -11,9 +11,9 @@ mod section;
 mod snapshot_catalog;
 
 pub(crate) use contents::{Contents, Part};
-pub(crate) use entry_reader::Script;
-pub(crate) use log_suffix::{TailReader, TailWriter};
+pub(crate) use entry_reader::EntryReader;
+pub(crate) use log_suffix::{LogSuffixReader, LogSuffixWriter};
 pub use map_name::{MapName, maps_of};
 pub(crate) use section::{Kind, Label};
-pub(crate) use snapshot_catalog::Shelf;
+pub(crate) use snapshot_catalog::SnapshotCatalog;
 pub use snapshot_catalog::Stores;

@@ -22,9 +22,9 @@ const STATE: u8 = 3;
 const PREVIOUS: u8 = 4;
 const PROVENANCE: u8 = 5;
 const MACHINE: u8 = 6;
-const HEAD: u8 = 7;
-const BEHIND: u8 = 8;
-const TAIL: u8 = 9;
+const META: u8 = 7;
+const SUFFIX_START: u8 = 8;
+const LOG_SUFFIX: u8 = 9;
 const MAP: u8 = 10;
 
 /// What a section contains.
@@ -36,7 +36,7 @@ pub(crate) enum Kind {
     /// The origin of a backup.
     Provenance,
     /// The host's part of a machine's state.
-    Head,
+    Meta,
     /// The state from before the last activation.
     Previous,
     /// The snapshot of a memory machine, or the pairs of a stored one.
@@ -44,9 +44,9 @@ pub(crate) enum Kind {
     /// Names the file of this node that has the pairs of a stored machine.
     Map,
     /// The id of the last entry that head and state reflect, if that is not the one of the file. Empty before the first.
-    Behind,
+    SuffixStart,
     /// The steps after that entry.
-    Tail,
+    LogSuffix,
 }
 
 /// Names a section.
@@ -78,11 +78,11 @@ impl Label {
             Kind::Module(module) => (MODULE, Some(module)),
             Kind::Upload(module) => (UPLOAD, Some(module)),
             Kind::Provenance => (PROVENANCE, None),
-            Kind::Head => (HEAD, None),
+            Kind::Meta => (META, None),
             Kind::Previous => (PREVIOUS, None),
             Kind::State => (STATE, None),
-            Kind::Behind => (BEHIND, None),
-            Kind::Tail => (TAIL, None),
+            Kind::SuffixStart => (SUFFIX_START, None),
+            Kind::LogSuffix => (LOG_SUFFIX, None),
             Kind::Map => (MAP, None),
         };
         chunk.push(tag);
@@ -109,11 +109,11 @@ impl Label {
             MODULE => of_module(Kind::Module)?,
             UPLOAD => of_module(Kind::Upload)?,
             PROVENANCE => (Kind::Provenance, rest),
-            HEAD => (Kind::Head, rest),
+            META => (Kind::Meta, rest),
             PREVIOUS => (Kind::Previous, rest),
             STATE => (Kind::State, rest),
-            BEHIND => (Kind::Behind, rest),
-            TAIL => (Kind::Tail, rest),
+            SUFFIX_START => (Kind::SuffixStart, rest),
+            LOG_SUFFIX => (Kind::LogSuffix, rest),
             MAP => (Kind::Map, rest),
             _ => return None,
         };
@@ -145,11 +145,11 @@ mod tests {
             Kind::Module(module),
             Kind::Upload(module),
             Kind::Provenance,
-            Kind::Head,
+            Kind::Meta,
             Kind::Previous,
             Kind::State,
-            Kind::Behind,
-            Kind::Tail,
+            Kind::SuffixStart,
+            Kind::LogSuffix,
             Kind::Map,
         ];
         for (kind, machine) in kinds

@@ -34,13 +34,13 @@ pub struct Stores {
 
 /// The stores, with the contents of the snapshots. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) struct Shelf {
+pub(crate) struct SnapshotCatalog {
     pub(crate) stores: Stores,
     /// Every request for the status asks for them.
     known: Arc<Mutex<Vec<Contents>>>,
 }
 
-impl Shelf {
+impl SnapshotCatalog {
     pub(crate) fn new(stores: Stores) -> Self {
         let known = Arc::default();
         Self { stores, known }
@@ -48,9 +48,9 @@ impl Shelf {
 
     /// The same for a state machine, whose modules have a log of their own.
     pub(crate) fn for_machine(&self) -> Self {
-        let mut shelf = self.clone();
-        shelf.stores.registry = self.stores.registry.for_another_machine();
-        shelf
+        let mut catalog = self.clone();
+        catalog.stores.registry = self.stores.registry.for_another_machine();
+        catalog
     }
 
     /// Applies entries to a state of the cluster.
@@ -119,7 +119,7 @@ impl Shelf {
     ) -> Result<Option<Option<Contents>>, StorageError> {
         for contents in self.all() {
             let contents = contents?;
-            if self.is_base(&contents) && contents.last_step(since)? <= after.map(|id| id.index) {
+            if self.is_base(&contents) && contents.last_entry(since)? <= after.map(|id| id.index) {
                 return Ok(Some(Some(contents)));
             }
         }
@@ -148,11 +148,11 @@ impl Shelf {
         };
         let mut lowest = floor.index;
         for contents in self.unverified() {
-            for behind in contents
+            for suffix_start in contents
                 .sections()
-                .filter(|it| it.label.kind == Kind::Behind)
+                .filter(|it| it.label.kind == Kind::SuffixStart)
             {
-                lowest = lowest.min(contents.part_at(behind.label.machine?).ok()??.index);
+                lowest = lowest.min(contents.part_at(suffix_start.label.machine?).ok()??.index);
             }
         }
         Some(lowest)

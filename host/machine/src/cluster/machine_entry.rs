@@ -17,17 +17,17 @@ use crate::compat::rules_of;
 /// | none | some | an entry about the cluster, whose reply is part of the machine's digest |
 /// | none | none | the cluster was restored or recovered here, and may have lost entries |
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Step {
+pub(crate) struct MachineEntry {
     pub(crate) id: LogId,
     /// That of the cluster after the entry.
     pub(crate) log_version: u32,
     pub(crate) proposal: Option<Proposal>,
-    pub(crate) verdict: Option<Reply>,
+    pub(crate) cluster_reply: Option<Reply>,
     /// For a command, and for `adopt` at an activation.
     pub(crate) seed: u64,
 }
 
-impl Step {
+impl MachineEntry {
     pub(crate) fn index(&self) -> LogIndex {
         self.id.index
     }
@@ -37,7 +37,7 @@ impl Step {
     }
 
     /// Whether a stored machine is cut after it.
-    pub(crate) fn is_cut(&self) -> bool {
+    pub(crate) fn is_flush_point(&self) -> bool {
         use Proposal::{Activate, Checkpoint, DropPrevious};
         matches!(
             self.proposal,
@@ -56,7 +56,7 @@ impl Step {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct StepMessage {
+struct MachineEntryMessage {
     #[prost(uint64, tag = "1")]
     term: u64,
     #[prost(uint64, tag = "2")]
@@ -68,7 +68,7 @@ struct StepMessage {
     #[prost(fixed64, tag = "5")]
     seed: u64,
     #[prost(oneof = "ClusterReply", tags = "6, 7, 8, 9, 10")]
-    verdict: Option<ClusterReply>,
+    cluster_reply: Option<ClusterReply>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -85,11 +85,11 @@ enum ClusterReply {
     Trapped(schema::Trap),
 }
 
-impl_wire! { Step as StepMessage; }
+impl_wire! { MachineEntry as MachineEntryMessage; }
 
-impl From<&Step> for StepMessage {
-    fn from(step: &Step) -> Self {
-        let verdict = step.verdict.clone().map(|reply| match reply {
+impl From<&MachineEntry> for MachineEntryMessage {
+    fn from(entry: &MachineEntry) -> Self {
+        let cluster_reply = entry.cluster_reply.clone().map(|reply| match reply {
             Reply::Rejected(reason) => ClusterReply::Rejected(reason),
             Reply::Refused(Failure { code, message }) => {
                 ClusterReply::Refused(schema::FailureMessage { code, message })
@@ -100,22 +100,22 @@ impl From<&Step> for StepMessage {
             _ => ClusterReply::Done(schema::Nothing {}),
         });
         Self {
-            term: **step.id.committed_leader_id(),
-            index: step.index(),
-            log_version: step.log_version,
-            proposal: step.proposal.as_ref().map(Into::into),
-            seed: step.seed,
-            verdict,
+            term: **entry.id.committed_leader_id(),
+            index: entry.index(),
+            log_version: entry.log_version,
+            proposal: entry.proposal.as_ref().map(Into::into),
+            seed: entry.seed,
+            cluster_reply,
         }
     }
 }
 
-impl TryFrom<StepMessage> for Step {
+impl TryFrom<MachineEntryMessage> for MachineEntry {
     type Error = WireError;
 
-    fn try_from(message: StepMessage) -> Result<Self, WireError> {
-        let reply = |verdict| {
-            Ok::<_, WireError>(match verdict {
+    fn try_from(message: MachineEntryMessage) -> Result<Self, WireError> {
+        let reply = |cluster_reply| {
+            Ok::<_, WireError>(match cluster_reply {
                 ClusterReply::Done(_) => Reply::Done,
                 ClusterReply::Rejected(reason) => Reply::Rejected(reason),
                 ClusterReply::Refused(schema::FailureMessage { code, message }) => {
@@ -129,7 +129,7 @@ impl TryFrom<StepMessage> for Step {
             id: LogId::new_term_index(message.term, message.index),
             log_version: message.log_version,
             proposal: message.proposal.map(Proposal::try_from).transpose()?,
-            verdict: message.verdict.map(reply).transpose()?,
+            cluster_reply: message.cluster_reply.map(reply).transpose()?,
             seed: message.seed,
         })
     }

@@ -7,6 +7,6 @@ mod seeds;
 
 pub use cluster_state::ClusterState;
 pub(crate) use cluster_state::MAIN;
-pub(crate) use machine_entry::Step;
+pub(crate) use machine_entry::MachineEntry;
 pub(crate) use route::Router;
 pub(crate) use seeds::Seeds;

@@ -8,9 +8,9 @@ use rkv_auth::Change;
 use rkv_types::{Failure, LogIndex, failpoint};
 use rkv_wire::{Checkpoint, Entry, LogId, Proposal, Reply, StoredMembership, versions};
 
-use super::{ClusterState, MAIN, Seeds, Step};
+use super::{ClusterState, MAIN, MachineEntry, Seeds};
 use crate::compat::{self, v5};
-use crate::error::FsmError;
+use crate::error::MachineError;
 
 /// The cluster's state, and what it needs to apply entries.
 #[derive(Debug, Clone)]
@@ -33,7 +33,7 @@ enum To {
 #[derive(Debug)]
 pub(crate) struct Routed {
     to: To,
-    step: Step,
+    machine_entry: MachineEntry,
     /// The answer to its sender, unless a state machine gives that.
     pub(crate) reply: Option<Reply>,
     /// A module that it has completed. The node must store it before a machine gets a later step.
@@ -50,35 +50,36 @@ impl Routed {
     }
 
     /// The step of its [`Self::addressee`].
-    pub(crate) fn into_step(self) -> Step {
-        self.step
+    pub(crate) fn into_entry(self) -> MachineEntry {
+        self.machine_entry
     }
 
     /// The step of the machine that was added at `since`, if that gets one.
-    pub(crate) fn step_of(&self, since: LogIndex) -> Option<Step> {
+    pub(crate) fn entry_for(&self, since: LogIndex) -> Option<MachineEntry> {
         let exists = since == MAIN
-            || since < self.step.index()
+            || since < self.machine_entry.index()
             || failpoint::is_armed("replay-begins-before-machine");
         let gets_it = self.to == To::One(since) || self.to == To::All && exists;
-        let mut step = gets_it.then(|| self.step.clone())?;
-        if let (To::All, Some(Proposal::Checkpoint(checkpoint))) = (self.to, &mut step.proposal)
+        let mut machine_entry = gets_it.then(|| self.machine_entry.clone())?;
+        if let (To::All, Some(Proposal::Checkpoint(checkpoint))) =
+            (self.to, &mut machine_entry.proposal)
             && since != MAIN
         {
             // The digests in it are those of the main one.
             (checkpoint.outcomes, checkpoint.state) = (None, None);
         }
-        Some(step)
+        Some(machine_entry)
     }
 
     /// Whether every node takes a snapshot after it.
     pub(crate) fn asks_for_snapshot(&self) -> bool {
-        self.to == To::All && matches!(self.step.proposal, Some(Proposal::Checkpoint(_)))
+        self.to == To::All && matches!(self.machine_entry.proposal, Some(Proposal::Checkpoint(_)))
     }
 }
 
 impl Router {
     /// Applies the next entry.
-    pub(crate) fn route(&mut self, entry: Entry) -> Result<Routed, FsmError> {
+    pub(crate) fn route(&mut self, entry: Entry) -> Result<Routed, MachineError> {
         let id = entry.log_id;
         self.cluster.applied = Some(id);
         let proposal = match entry.payload {
@@ -114,7 +115,7 @@ impl Router {
             | Proposal::Checkpoint(_)
             | Proposal::DropPrevious
             | Proposal::LeaveOut { .. }
-            | Proposal::HoldClock { .. } => return self.for_machine(id, MAIN, proposal),
+            | Proposal::PauseClock { .. } => return self.for_machine(id, MAIN, proposal),
             Proposal::ModuleChunk {
                 module,
                 offset,
@@ -163,34 +164,35 @@ impl Router {
         id: LogId,
         since: LogIndex,
         proposal: Proposal,
-    ) -> Result<Routed, FsmError> {
+    ) -> Result<Routed, MachineError> {
         let cluster = &self.cluster;
-        let mut step = self.step(id);
+        let mut machine_entry = self.machine_entry(id);
         match &proposal {
             Proposal::Command(command) => {
                 // 0: nothing had to be checked.
                 if (1..cluster.auth.revision()).contains(&command.auth_revision) {
-                    step.verdict = Some(Reply::RightsChanged);
+                    machine_entry.cluster_reply = Some(Reply::RightsChanged);
                 }
-                step.seed = self.seeds.at(id.index)?;
+                machine_entry.seed = self.seeds.at(id.index)?;
             }
             Proposal::Activate(activation) if !cluster.modules.contains_key(&activation.module) => {
                 let reason = format!("module {} was not uploaded", activation.module);
-                step.verdict = Some(Reply::Rejected(reason));
+                machine_entry.cluster_reply = Some(Reply::Rejected(reason));
             }
             Proposal::Activate(_) if compat::seeds_activations(cluster.log_version) => {
-                step.seed = self.seeds.at(id.index)?;
+                machine_entry.seed = self.seeds.at(id.index)?;
             }
             // In tests this build can stand for the next one, which knows the entry.
             Proposal::Unknown if !versions::is_next() => {
-                step.log_version = step.log_version.max(versions::newest_log() + 1);
+                machine_entry.log_version =
+                    machine_entry.log_version.max(versions::newest_log() + 1);
             }
             _ => {}
         }
-        step.proposal = Some(proposal);
+        machine_entry.proposal = Some(proposal);
         Ok(Routed {
             to: To::One(since),
-            step,
+            machine_entry,
             reply: None,
             upload: None,
         })
@@ -200,21 +202,21 @@ impl Router {
     fn settled(&self, id: LogId, to: To, reply: Reply) -> Routed {
         Routed {
             to,
-            step: Step {
-                verdict: Some(reply.clone()),
-                ..self.step(id)
+            machine_entry: MachineEntry {
+                cluster_reply: Some(reply.clone()),
+                ..self.machine_entry(id)
             },
             reply: Some(reply),
             upload: None,
         }
     }
 
-    fn step(&self, id: LogId) -> Step {
-        Step {
+    fn machine_entry(&self, id: LogId) -> MachineEntry {
+        MachineEntry {
             id,
             log_version: self.cluster.log_version,
             proposal: None,
-            verdict: None,
+            cluster_reply: None,
             seed: 0,
         }
     }

@@ -4,7 +4,7 @@ use rkv_storage::Database;
 use rkv_types::{ClusterId, LogIndex};
 use sha2::{Digest, Sha256};
 
-use crate::error::FsmError;
+use crate::error::MachineError;
 
 /// Makes seeds, which are the same on all nodes.
 #[derive(Debug, Clone)]
@@ -26,7 +26,7 @@ impl Seeds {
     }
 
     /// Eight bytes of a sha256 over the cluster's lineage and the index. Clients can choose neither.
-    pub(crate) fn at(&mut self, index: LogIndex) -> Result<u64, FsmError> {
+    pub(crate) fn at(&mut self, index: LogIndex) -> Result<u64, MachineError> {
         if let Some((_, seed)) = self.last.filter(|(last, _)| *last == index) {
             return Ok(seed);
         }
@@ -39,12 +39,12 @@ impl Seeds {
         Ok(seed)
     }
 
-    fn cluster(&mut self) -> Result<ClusterId, FsmError> {
+    fn cluster(&mut self) -> Result<ClusterId, MachineError> {
         if let Some(cluster) = self.cluster {
             return Ok(cluster);
         }
         let identity = self.database.identity()?;
         let cluster = identity.and_then(|identity| identity.cluster);
-        Ok(*self.cluster.insert(cluster.ok_or(FsmError::NoCluster)?))
+        Ok(*self.cluster.insert(cluster.ok_or(MachineError::NoCluster)?))
     }
 }

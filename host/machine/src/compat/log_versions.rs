@@ -7,8 +7,8 @@ use rkv_wire::versions;
 pub(crate) fn rules_of(log_version: u32) -> Rules {
     match log_version {
         versions::HAS_BOUNDS.. => Rules::Bounded,
-        versions::HAS_PARTS.. => Rules::Roomy,
-        _ => Rules::Tight,
+        versions::HAS_PARTS.. => Rules::Headroom,
+        _ => Rules::Legacy,
     }
 }
 

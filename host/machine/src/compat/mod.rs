@@ -19,4 +19,4 @@ pub(crate) use log_versions::{
     ages_keys_by_cluster_time, expires_keys_at_every_command, rules_of, seeds_activations,
     skips_idle_flushes,
 };
-pub(crate) use snapshot_pin::Hold;
+pub(crate) use snapshot_pin::SnapshotPin;

@@ -7,7 +7,7 @@ use rkv_wire::{Entry, Proposal, proposal_of};
 use tokio::task::block_in_place;
 
 use super::{Dispatch, Machines};
-use crate::compat::{Hold, v5};
+use crate::compat::{SnapshotPin, v5};
 
 impl Dispatch {
     /// The module that `entry` removes, if the main machine has a say in that.
@@ -23,17 +23,17 @@ impl Dispatch {
 
 impl Machines {
     /// Whether this node adds no snapshot until a checkpoint asks for one.
-    pub fn holds_snapshots(&self) -> bool {
-        self.0.hold.is_held()
+    pub fn pins_snapshots(&self) -> bool {
+        self.0.pin.is_pinned()
     }
 
-    pub(crate) fn hold(&self) -> &Hold {
-        &self.0.hold
+    pub(crate) fn pin(&self) -> &SnapshotPin {
+        &self.0.pin
     }
 
-    pub(super) fn end_hold(&self, dispatch: &Dispatch) {
+    pub(super) fn unpin_snapshots(&self, dispatch: &Dispatch) {
         let applied = dispatch.router.cluster.applied;
-        self.0.hold.end(applied.map_or(0, |id| id.index));
+        self.0.pin.end(applied.map_or(0, |id| id.index));
     }
 
     /// Waits until the main machine has applied all dispatched entries, then removes `module` unless that machine needs it.
@@ -41,7 +41,7 @@ impl Machines {
         self.main().work_until(self.dispatched()).await;
         if !self.main().view().needs(module) {
             Arc::make_mut(&mut dispatch.router.cluster.modules).remove(&module);
-            block_in_place(|| self.0.shelf.stores.registry.forget(module));
+            block_in_place(|| self.0.catalog.stores.registry.forget(module));
         }
     }
 }

@@ -14,8 +14,8 @@ use tokio::task::block_in_place;
 use super::{Dispatch, Machines, Pace, Shared, start};
 use crate::cluster::ClusterState;
 use crate::compat::v5;
-use crate::error::FsmError;
-use crate::handle::{Batch, FsmHandle, Responder};
+use crate::error::MachineError;
+use crate::handle::{Batch, MachineHandle, Responder};
 
 /// What entries have led to, before it is passed on.
 #[derive(Default)]
@@ -31,14 +31,17 @@ impl Machines {
     ///
     /// # Errors
     /// Why the node must stop.
-    pub async fn apply(&self, entries: Vec<(Entry, Option<Responder>)>) -> Result<(), FsmError> {
+    pub async fn apply(
+        &self,
+        entries: Vec<(Entry, Option<Responder>)>,
+    ) -> Result<(), MachineError> {
         let dispatch = &mut *self.0.dispatch.lock().await;
         for (module, index) in std::mem::take(&mut dispatch.late) {
-            self.0.shelf.stores.registry.store(&module, index)?;
+            self.0.catalog.stores.registry.store(&module, index)?;
         }
         if entries.iter().any(|(entry, _)| must_outlast_restart(entry)) {
             // After a restart the node applies what it knows to be committed, and then serves.
-            self.0.shelf.stores.log.flush_committed().await?;
+            self.0.catalog.stores.log.flush_committed().await?;
         }
         let mut unsent = Unsent::default();
         for (entry, responder) in entries {
@@ -69,7 +72,7 @@ impl Machines {
         dispatch: &mut Dispatch,
         unsent: &mut Unsent,
         (entry, mut responder): (Entry, Option<Responder>),
-    ) -> Result<bool, FsmError> {
+    ) -> Result<bool, MachineError> {
         let index = entry.log_id.index;
         let mut routed = dispatch.router.route(entry)?;
         if let Some(bytes) = routed.upload.take() {
@@ -81,16 +84,16 @@ impl Machines {
                 .extend(responder.take().map(|it| (it, reply)));
         }
         let asks_for_snapshot = routed.asks_for_snapshot();
-        let mut push = |since, step, responder| {
+        let mut push = |since, machine_entry, responder| {
             let batch: &mut Batch = unsent.batches.entry(since).or_default();
-            batch.push(step, responder);
+            batch.push(machine_entry, responder);
         };
         match routed.addressee() {
-            Some(since) => push(since, routed.into_step(), responder),
+            Some(since) => push(since, routed.into_entry(), responder),
             None => {
                 for since in dispatch.machines.keys() {
-                    if let Some(step) = routed.step_of(*since) {
-                        push(*since, step, None);
+                    if let Some(machine_entry) = routed.entry_for(*since) {
+                        push(*since, machine_entry, None);
                     }
                 }
             }
@@ -104,7 +107,7 @@ impl Machines {
         dispatch: &mut Dispatch,
         unsent: &mut Unsent,
         applicable: (Entry, Option<Responder>),
-    ) -> Result<(), FsmError> {
+    ) -> Result<(), MachineError> {
         let log_version = dispatch.router.cluster.log_version;
         let removed = match proposal_of(&applicable.0) {
             Some(Proposal::ModuleChunk { .. }) => {
@@ -112,7 +115,7 @@ impl Machines {
                 None
             }
             Some(Proposal::Checkpoint(Checkpoint { hold: true, .. })) => {
-                self.0.hold.begin();
+                self.0.pin.begin();
                 dispatch.due = None;
                 None
             }
@@ -127,7 +130,7 @@ impl Machines {
             self.note_version(&dispatch.router.cluster)?;
         }
         if let Some(module) = removed {
-            self.0.shelf.stores.registry.forget(module);
+            self.0.catalog.stores.registry.forget(module);
         }
         if machines != dispatch.router.cluster.machines {
             self.follow_machines(dispatch, &mut unsent.batches)?;
@@ -135,7 +138,7 @@ impl Machines {
         if asks_for_snapshot {
             self.send(dispatch, std::mem::take(unsent));
             dispatch.due = Some(dispatch.freeze());
-            self.end_hold(dispatch);
+            self.unpin_snapshots(dispatch);
             self.0.snapshots_due.send_replace(self.dispatched());
         }
         Ok(())
@@ -146,12 +149,12 @@ impl Machines {
         dispatch: &mut Dispatch,
         bytes: Vec<u8>,
         index: LogIndex,
-    ) -> Result<(), FsmError> {
+    ) -> Result<(), MachineError> {
         if failpoint::is_armed("activation-overtakes-upload") {
             dispatch.late.push((bytes, index));
             return Ok(());
         }
-        let registry = &self.0.shelf.stores.registry;
+        let registry = &self.0.catalog.stores.registry;
         failpoint::crash_at("module-before-store");
         let module = registry.store(&bytes, index)?;
         failpoint::crash_at("module-after-store");
@@ -160,14 +163,14 @@ impl Machines {
     }
 
     fn note_version(&self, cluster: &ClusterState) -> Result<(), StorageError> {
-        let database = &self.0.shelf.stores.database;
+        let database = &self.0.catalog.stores.database;
         database.shut_out_older_builds(cluster.log_version)
     }
 
     /// Compiles a module ahead of its activation.
     fn prepare(&self, module: ModuleId) {
         if self.0.pace == Pace::Tasks {
-            self.0.shelf.stores.registry.prepare(module);
+            self.0.catalog.stores.registry.prepare(module);
         }
     }
 
@@ -176,16 +179,16 @@ impl Machines {
         &self,
         dispatch: &mut Dispatch,
         batches: &mut BTreeMap<LogIndex, Batch>,
-    ) -> Result<(), FsmError> {
+    ) -> Result<(), MachineError> {
         let Shared {
-            shelf,
+            catalog,
             pace,
             neighbourhood,
             ..
         } = &*self.0;
         let cluster = &dispatch.router.cluster;
         let present: BTreeSet<LogIndex> = cluster.machines.values().copied().collect();
-        let is_removed = |since: &LogIndex, _: &mut FsmHandle| !present.contains(since);
+        let is_removed = |since: &LogIndex, _: &mut MachineHandle| !present.contains(since);
         for (since, removed) in dispatch.machines.extract_if(.., is_removed) {
             if let Some(last) = batches.remove(&since) {
                 removed.0.queue.pass(last, cluster.applied);
@@ -197,7 +200,7 @@ impl Machines {
         }
         for (name, since) in cluster.machines.iter() {
             if !dispatch.machines.contains_key(since) {
-                let added = start(shelf, *pace, neighbourhood, (name.clone(), *since))?;
+                let added = start(catalog, *pace, neighbourhood, (name.clone(), *since))?;
                 dispatch.machines.insert(*since, added);
             }
         }
@@ -206,7 +209,7 @@ impl Machines {
             .has_several
             .store(has_several, Ordering::Relaxed);
         let upto = cluster.applied.map_or(0, |id| id.index);
-        if let Err(error) = shelf.stores.folders.retain(&present, upto) {
+        if let Err(error) = catalog.stores.folders.retain(&present, upto) {
             tracing::warn!(%error, "cannot delete what a removed state machine has left");
         }
         Ok(())
@@ -247,23 +250,23 @@ impl Machines {
     ///
     /// # Errors
     /// Why the node must stop.
-    pub async fn install(&self, file: SnapshotFile) -> Result<(), FsmError> {
+    pub async fn install(&self, file: SnapshotFile) -> Result<(), MachineError> {
         let dispatch = &mut *self.0.dispatch.lock().await;
-        let shelf = &self.0.shelf;
+        let catalog = &self.0.catalog;
         block_in_place(|| {
             // The file has to be durable before the state is replaced: openraft then purges the log before it.
-            let contents = shelf.contents(shelf.stores.snapshots.keep(file)?)?;
-            shelf.discard_unreachable(&contents)?;
-            contents.store_modules(&shelf.stores.registry)?;
+            let contents = catalog.contents(catalog.stores.snapshots.keep(file)?)?;
+            catalog.discard_unreachable(&contents)?;
+            contents.store_modules(&catalog.stores.registry)?;
             dispatch.router.cluster = contents.cluster()?;
             self.note_version(&dispatch.router.cluster)?;
             dispatch.due = None;
-            self.end_hold(dispatch);
+            self.unpin_snapshots(dispatch);
             self.follow_machines(dispatch, &mut BTreeMap::new())?;
             for machine in dispatch.machines.values() {
                 machine.0.queue.install(contents.clone());
             }
-            Ok::<_, FsmError>(())
+            Ok::<_, MachineError>(())
         })?;
         let unsent = Unsent {
             has_news: true,

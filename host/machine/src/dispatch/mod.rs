@@ -15,19 +15,19 @@ use tokio::sync::{Mutex, oneshot, watch};
 
 pub(crate) use dispatcher::command_of;
 
-use crate::apply::{FrozenMachine, Place};
-use crate::catalog::{Shelf, Stores};
+use crate::apply::{FrozenMachine, MachineContext};
+use crate::catalog::{SnapshotCatalog, Stores};
 use crate::cluster::{ClusterState, MAIN, Router};
-use crate::compat::Hold;
-use crate::error::FsmError;
-use crate::handle::{FsmHandle, Neighbourhood};
+use crate::compat::SnapshotPin;
+use crate::error::MachineError;
+use crate::handle::{MachineHandle, Neighbourhood};
 
 /// Who does the work of the state machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pace {
     /// Each has a task. Needs a tokio runtime with several threads.
     Tasks,
-    /// The caller, with [`FsmHandle::work`] or [`Machines::settle`].
+    /// The caller, with [`MachineHandle::work`] or [`Machines::settle`].
     ByHand,
 }
 
@@ -43,7 +43,7 @@ pub struct Cluster {
     /// The log version in use.
     pub log_version: u32,
     /// The state machines.
-    pub machines: BTreeMap<MachineName, FsmHandle>,
+    pub machines: BTreeMap<MachineName, MachineHandle>,
 }
 
 /// The cluster's state and the state machines of a node. Clones share them.
@@ -52,9 +52,9 @@ pub struct Machines(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    shelf: Shelf,
+    catalog: SnapshotCatalog,
     pace: Pace,
-    main: FsmHandle,
+    main: MachineHandle,
     neighbourhood: Arc<Neighbourhood>,
     /// Locked while entries are passed on, so that all machines can be frozen after the same one.
     dispatch: Mutex<Dispatch>,
@@ -62,20 +62,20 @@ struct Shared {
     applied: watch::Sender<Option<LogIndex>>,
     /// The last checkpoint that asked for a snapshot.
     snapshots_due: watch::Sender<Option<LogIndex>>,
-    hold: Hold,
+    pin: SnapshotPin,
 }
 
 #[derive(Debug)]
 struct Dispatch {
     router: Router,
     /// By the entries that added them.
-    machines: BTreeMap<LogIndex, FsmHandle>,
+    machines: BTreeMap<LogIndex, MachineHandle>,
     /// The states at the last checkpoint that asked for a snapshot, until that is begun.
     due: Option<Freezing>,
     /// The machines whose queues are full. The dispatcher waits for them before it takes more entries.
     full: BTreeSet<LogIndex>,
     /// Without tasks: the machines that were removed, until they have done their last work.
-    removed: Vec<FsmHandle>,
+    removed: Vec<MachineHandle>,
     /// With the deliberate bug `activation-overtakes-upload`: modules that are stored too late.
     late: Vec<(Vec<u8>, LogIndex)>,
 }
@@ -84,7 +84,7 @@ struct Dispatch {
 #[derive(Debug)]
 pub(crate) struct Freezing {
     pub(crate) cluster: ClusterState,
-    pub(crate) machines: Vec<(FsmHandle, oneshot::Receiver<FrozenMachine>)>,
+    pub(crate) machines: Vec<(MachineHandle, oneshot::Receiver<FrozenMachine>)>,
 }
 
 impl Machines {
@@ -93,11 +93,11 @@ impl Machines {
     /// # Errors
     /// If the disk fails.
     pub fn open(stores: Stores, pace: Pace) -> Result<Self, StorageError> {
-        let (shelf, neighbourhood) = (Shelf::new(stores), Arc::default());
-        shelf.retain_maps();
-        let main = start(&shelf, pace, &neighbourhood, (MachineName::main(), MAIN))?;
+        let (catalog, neighbourhood) = (SnapshotCatalog::new(stores), Arc::default());
+        catalog.retain_maps();
+        let main = start(&catalog, pace, &neighbourhood, (MachineName::main(), MAIN))?;
         let dispatch = Dispatch {
-            router: shelf.router(ClusterState::default()),
+            router: catalog.router(ClusterState::default()),
             machines: BTreeMap::from([(MAIN, main.clone())]),
             due: None,
             full: BTreeSet::new(),
@@ -105,7 +105,7 @@ impl Machines {
             late: Vec::new(),
         };
         Ok(Self(Arc::new(Shared {
-            shelf,
+            catalog,
             pace,
             main,
             neighbourhood,
@@ -113,18 +113,18 @@ impl Machines {
             dispatch: Mutex::new(dispatch),
             applied: watch::Sender::default(),
             snapshots_due: watch::Sender::default(),
-            hold: Hold::default(),
+            pin: SnapshotPin::default(),
         })))
     }
 
     /// The state machine that every cluster has.
-    pub fn main(&self) -> &FsmHandle {
+    pub fn main(&self) -> &MachineHandle {
         &self.0.main
     }
 
     /// All state machines at present, the main one first.
-    pub fn all(&self) -> Vec<FsmHandle> {
-        let mut all: Vec<FsmHandle> = self.cluster().machines.values().cloned().collect();
+    pub fn all(&self) -> Vec<MachineHandle> {
+        let mut all: Vec<MachineHandle> = self.cluster().machines.values().cloned().collect();
         all.sort_by_key(|machine| !machine.name().is_main());
         all
     }
@@ -165,7 +165,7 @@ impl Machines {
     /// for a moment longer. Blocks on the disk.
     pub fn delete_unused_maps(&self) {
         if self.maps().has_idle() {
-            self.shelf().retain_maps();
+            self.catalog().retain_maps();
         }
     }
 
@@ -177,18 +177,18 @@ impl Machines {
     }
 
     /// Fails if a state machine cannot go on.
-    pub fn expect_running(&self) -> Result<(), FsmError> {
+    pub fn expect_running(&self) -> Result<(), MachineError> {
         let failure = self.0.neighbourhood.failure.borrow().clone();
-        failure.map_or(Ok(()), |reason| Err(FsmError::Stopped(reason)))
+        failure.map_or(Ok(()), |reason| Err(MachineError::Stopped(reason)))
     }
 
     /// The maps of the stored machines.
     pub fn maps(&self) -> &Maps {
-        &self.0.shelf.stores.maps
+        &self.0.catalog.stores.maps
     }
 
-    pub(crate) fn shelf(&self) -> &Shelf {
-        &self.0.shelf
+    pub(crate) fn catalog(&self) -> &SnapshotCatalog {
+        &self.0.catalog
     }
 
     pub(crate) async fn last_entry(&self) -> (Option<LogId>, StoredMembership) {
@@ -198,12 +198,12 @@ impl Machines {
 
     /// Freezes everything after the last checkpoint that asked for a snapshot, if this one `is_kept` and that was not
     /// written yet. Or else after the present entry.
-    pub(crate) async fn freeze(&self, is_kept: bool) -> Result<Freezing, FsmError> {
+    pub(crate) async fn freeze(&self, is_kept: bool) -> Result<Freezing, MachineError> {
         let mut dispatch = self.0.dispatch.lock().await;
-        if is_kept && self.holds_snapshots() {
-            return Err(FsmError::Held);
+        if is_kept && self.pins_snapshots() {
+            return Err(MachineError::Pinned);
         }
-        let newest = self.0.shelf.stores.snapshots.indexes().pop();
+        let newest = self.0.catalog.stores.snapshots.indexes().pop();
         let due = dispatch.due.take_if(|_| is_kept);
         let due = due.filter(|due| due.cluster.applied.map(|id| id.index) > newest);
         Ok(due.unwrap_or_else(|| dispatch.freeze()))
@@ -245,7 +245,7 @@ impl Machines {
 impl Dispatch {
     fn published(&self) -> Arc<Cluster> {
         let cluster = &self.router.cluster;
-        let by_name = |machine: &FsmHandle| (machine.name().clone(), machine.clone());
+        let by_name = |machine: &MachineHandle| (machine.name().clone(), machine.clone());
         Arc::new(Cluster {
             modules: Arc::clone(&cluster.modules),
             retired: Arc::clone(&cluster.retired),
@@ -257,7 +257,7 @@ impl Dispatch {
 
     fn freeze(&self) -> Freezing {
         let upto = self.router.cluster.applied;
-        let freeze = |machine: &FsmHandle| (machine.clone(), machine.0.queue.freeze(upto));
+        let freeze = |machine: &MachineHandle| (machine.clone(), machine.0.queue.freeze(upto));
         Freezing {
             cluster: self.router.cluster.clone(),
             machines: self.machines.values().map(freeze).collect(),
@@ -267,13 +267,20 @@ impl Dispatch {
 
 /// Starts the machine of this name that was added at this entry.
 fn start(
-    shelf: &Shelf,
+    catalog: &SnapshotCatalog,
     pace: Pace,
     neighbourhood: &Arc<Neighbourhood>,
     (name, since): (MachineName, LogIndex),
-) -> Result<FsmHandle, StorageError> {
-    let shelf = shelf.for_machine();
-    let machine = FsmHandle::new(Place { name, since, shelf }, Arc::clone(neighbourhood))?;
+) -> Result<MachineHandle, StorageError> {
+    let catalog = catalog.for_machine();
+    let machine = MachineHandle::new(
+        MachineContext {
+            name,
+            since,
+            catalog,
+        },
+        Arc::clone(neighbourhood),
+    )?;
     if pace == Pace::Tasks {
         #[allow(clippy::disallowed_methods, reason = "it ends with the machine")]
         tokio::spawn(machine.clone().serve());

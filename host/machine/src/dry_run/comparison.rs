@@ -148,7 +148,7 @@ impl Digested {
         };
         Self {
             sha256: sha256.finalize().into(),
-            text: cut(text),
+            text: add_flush_point(text),
         }
     }
 
@@ -174,7 +174,7 @@ impl Digested {
         }
         Self {
             sha256: sha256.finalize().into(),
-            text: cut(text),
+            text: add_flush_point(text),
         }
     }
 }
@@ -207,7 +207,7 @@ fn push(text: &mut String, bytes: &[u8]) {
     }
 }
 
-fn cut(mut text: String) -> String {
+fn add_flush_point(mut text: String) -> String {
     if text.chars().nth(MAX_CHARS).is_some() {
         let end = text.char_indices().nth(MAX_CHARS - 1);
         text.truncate(end.map_or(0, |(end, _)| end));
@@ -223,7 +223,7 @@ mod tests {
     use rkv_wire::LogId;
 
     use super::*;
-    use crate::meta::FsmState;
+    use crate::meta::MachineMeta;
 
     fn record(index: LogIndex, reply: Reply, events: &[(&str, &str)]) -> Record {
         let event = |(key, data): &(&str, &str)| Event {
@@ -232,7 +232,7 @@ mod tests {
         };
         let events = events.iter().map(event).collect();
         Handled {
-            context: FsmState::default().context(
+            context: MachineMeta::default().context(
                 LogId::new_term_index(1, index),
                 Time::default(),
                 0,
@@ -334,6 +334,6 @@ mod tests {
             assert!(found.new.ends_with("é…"), "{}", found.new);
         }
         let exact = "x".repeat(MAX_CHARS);
-        assert_eq!(cut(exact.clone()), exact);
+        assert_eq!(add_flush_point(exact.clone()), exact);
     }
 }

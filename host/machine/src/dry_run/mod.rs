@@ -15,10 +15,10 @@ use rkv_wasm::Context;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use crate::apply::Place;
+use crate::apply::MachineContext;
 use crate::compat::rules_of;
-use crate::error::{FsmError, on_thread};
-use crate::handle::FsmHandle;
+use crate::error::{MachineError, on_thread};
+use crate::handle::MachineHandle;
 pub use comparison::{Comparison, Difference, Differing};
 
 /// A module as it would be activated.
@@ -34,8 +34,8 @@ pub struct Candidate {
 
 impl Candidate {
     /// What it runs with, beside the live module. A stored machine that has got no quota has no limit.
-    fn setup(&self, place: &Place) -> Result<Setup, FsmError> {
-        let mut setup = place.setup(self.module, &self.limits)?;
+    fn setup(&self, context: &MachineContext) -> Result<Setup, MachineError> {
+        let mut setup = context.setup(self.module, &self.limits)?;
         if setup.limits.quota_bytes == 0 {
             setup.limits.quota_bytes = u64::MAX;
         }
@@ -79,16 +79,16 @@ fn in_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-impl FsmHandle {
+impl MachineHandle {
     /// Tries whether a module can read the snapshot that it writes of an empty state.
     ///
     /// # Errors
     /// If this node cannot try it.
-    pub async fn dry_run_empty(&self, candidate: Candidate) -> Result<DryRun, FsmError> {
-        let place = self.0.place.clone();
+    pub async fn dry_run_empty(&self, candidate: Candidate) -> Result<DryRun, MachineError> {
+        let context = self.0.context.clone();
         on_thread(move || {
             let opening = candidate.opening(Context::default());
-            restore(&candidate.setup(&place)?, None, opening, Instant::now())
+            restore(&candidate.setup(&context)?, None, opening, Instant::now())
         })
         .await
     }
@@ -97,11 +97,11 @@ impl FsmHandle {
     ///
     /// # Errors
     /// If this node cannot try it. A refusal by the module is part of the result.
-    pub async fn dry_run(&self, candidate: Candidate) -> Result<DryRun, FsmError> {
-        let place = self.0.place.clone();
+    pub async fn dry_run(&self, candidate: Candidate) -> Result<DryRun, MachineError> {
+        let context = self.0.context.clone();
         let fresh = self.call(|machine| machine.freeze()?.fresh).await?;
         on_thread(move || {
-            let (setup, started) = (candidate.setup(&place)?, Instant::now());
+            let (setup, started) = (candidate.setup(&context)?, Instant::now());
             let saved = fresh.state.map(|(live, mut frozen)| match frozen.map() {
                 Some(view) => Ok(Saved::of_map(view, live)),
                 None => Saved::of(
@@ -112,9 +112,9 @@ impl FsmHandle {
             });
             let saved = saved.transpose()?;
             if let Some(kind) = saved.as_ref().and_then(Saved::trap) {
-                return Err(FsmError::Snapshot(kind));
+                return Err(MachineError::Snapshot(kind));
             }
-            restore(&setup, saved, candidate.opening(fresh.fsm.now()), started)
+            restore(&setup, saved, candidate.opening(fresh.meta.now()), started)
         })
         .await
     }
@@ -126,7 +126,7 @@ fn restore(
     saved: Option<Saved>,
     opening: Opening,
     started: Instant,
-) -> Result<DryRun, FsmError> {
+) -> Result<DryRun, MachineError> {
     let mut tried = DryRun {
         state_bytes: saved.as_ref().map_or(0, Saved::bytes),
         ..DryRun::default()
@@ -166,7 +166,7 @@ fn migrate(
     opening: Opening,
 ) -> Result<(Saved, u64), StateError> {
     let mut state = rkv_state::open(setup.clone(), saved, opening)?;
-    let migrated = state.save(Rules::Roomy)?;
+    let migrated = state.save(Rules::Headroom)?;
     match migrated.trap() {
         Some(kind) => Err(StateError::Unwritable(kind)),
         None => Ok((migrated, state.usage().memory_bytes)),
@@ -199,7 +199,7 @@ fn read_back(setup: &Setup, saved: &Saved) -> Result<(), StateError> {
     proof.finish()
 }
 
-fn refusal(error: StateError) -> Result<Refusal, FsmError> {
+fn refusal(error: StateError) -> Result<Refusal, MachineError> {
     match error {
         StateError::Unreadable(refusal) => Ok(refusal),
         error => Err(error.into()),
@@ -213,7 +213,7 @@ fn differ(left: &Saved, right: &Saved) -> Result<bool, StateError> {
         return Ok(false);
     }
     if let (Some((left, _)), Some((right, _))) = (left.map(), right.map()) {
-        return Ok(left.accounts().live != right.accounts().live);
+        return Ok(left.stats().live != right.stats().live);
     }
     let format = |writer: &Description| (writer.name.clone(), writer.schema, writer.stored);
     let digest = |saved: &Saved| {

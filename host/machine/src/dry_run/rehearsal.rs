@@ -10,7 +10,7 @@ use rkv_wire::{Proposal, Reply};
 use super::start::Start;
 use super::stop::{Deadline, MAX_TRAPS, Stop};
 use crate::apply::REPLAY_RUN;
-use crate::cluster::Step;
+use crate::cluster::MachineEntry;
 use crate::compat::rules_of;
 use crate::meta::{Executor, Handled};
 
@@ -54,10 +54,10 @@ impl Rehearsal {
         traps: BTreeMap<LogIndex, TrapKind>,
         deadline: Deadline,
     ) -> Result<Self, Stop> {
-        let active = start.fsm.active.as_ref().map(|active| active.module);
+        let active = start.meta.active.as_ref().map(|active| active.module);
         // A map is the module's own only after `adopt`, which may be the first that it sees of this state.
         let opening = match setup.module.description().stored && active != Some(setup.module.id()) {
-            true => Opening::Activation(rules_of(start.script.log_version()), start.fsm.now()),
+            true => Opening::Activation(rules_of(start.reader.log_version()), start.meta.now()),
             false => Opening::Resumption,
         };
         Ok(Self {
@@ -79,37 +79,37 @@ impl Rehearsal {
         self
     }
 
-    /// Commands before its present place, as [`FsmState::commands`](crate::FsmState::commands) counts them.
+    /// Commands before its present place, as [`MachineMeta::commands`](crate::MachineMeta::commands) counts them.
     pub(super) fn commands(&self) -> u64 {
-        self.at.fsm.commands
+        self.at.meta.commands
     }
 
     /// Handles the next commands, at most `most`. `None` at the end.
     pub(super) fn step(&mut self, most: usize) -> Result<Option<Vec<Handled>>, Stop> {
         self.deadline.check()?;
-        let Start { script, fsm, .. } = &mut self.at;
-        let Some(mut steps) = script.next()? else {
+        let Start { reader, meta, .. } = &mut self.at;
+        let Some(mut entries) = reader.next()? else {
             return Ok(None);
         };
         let mut handled = Vec::new();
-        match &steps[0].proposal {
+        match &entries[0].proposal {
             Some(Proposal::Command(_)) => {
-                let left_out = |step: &Step| {
-                    let trap = || self.traps.get(&step.index()).copied().map(Reply::Trapped);
-                    step.verdict.clone().or_else(trap)
+                let left_out = |entry: &MachineEntry| {
+                    let trap = || self.traps.get(&entry.index()).copied().map(Reply::Trapped);
+                    entry.cluster_reply.clone().or_else(trap)
                 };
                 let (started, run) = (
                     Instant::now(),
-                    &steps[..most.min(REPLAY_RUN).min(steps.len())],
+                    &entries[..most.min(REPLAY_RUN).min(entries.len())],
                 );
-                handled = fsm.admit(run, run[0].rules(), Some(&mut self.player), left_out)?;
+                handled = meta.admit(run, run[0].rules(), Some(&mut self.player), left_out)?;
                 self.took += started.elapsed();
             }
-            Some(Proposal::HoldClock { steady_ms }) => fsm.held_ms = Some(*steady_ms),
+            Some(Proposal::PauseClock { steady_ms }) => meta.paused_ms = Some(*steady_ms),
             _ => {}
         }
-        steps.drain(..handled.len().max(1));
-        script.give_back(steps);
+        entries.drain(..handled.len().max(1));
+        reader.give_back(entries);
         let has_trapped = |it: &&Handled| it.was_executed && matches!(it.reply, Reply::Trapped(_));
         self.trapped += handled.iter().filter(has_trapped).count();
         if self.trapped > MAX_TRAPS {
@@ -121,7 +121,7 @@ impl Rehearsal {
 
     /// Its present state.
     pub(super) fn save(&mut self) -> Result<Saved, Stop> {
-        Ok(self.player.state.save(Rules::Roomy)?)
+        Ok(self.player.state.save(Rules::Headroom)?)
     }
 
     /// Its present place and state, for others to begin with.

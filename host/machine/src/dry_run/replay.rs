@@ -13,11 +13,11 @@ use super::rehearsal::Rehearsal;
 use super::start::{Source, Start};
 use super::stop::{Deadline, Stop};
 use super::{Candidate, differ, in_ms};
-use crate::error::{FsmError, on_thread};
-use crate::handle::FsmHandle;
+use crate::error::{MachineError, on_thread};
+use crate::handle::MachineHandle;
 use crate::meta::Handled;
 
-impl FsmHandle {
+impl MachineHandle {
     /// Applies up to `commands` of the newest commands on copies of an earlier state, with the active module and with
     /// another. `None` if there are none. The live state does not change.
     ///
@@ -27,7 +27,7 @@ impl FsmHandle {
         &self,
         candidate: Candidate,
         commands: u32,
-    ) -> Result<Option<Comparison>, FsmError> {
+    ) -> Result<Option<Comparison>, MachineError> {
         let Some(source) = self.call(|machine| Ok(Source::of(machine))).await? else {
             return Ok(None);
         };
@@ -58,18 +58,18 @@ fn compare(
 
     let (mut records, mut took) = (Vec::new(), Duration::ZERO);
     let old = || {
-        let setup = source.place.setup_of(&source.active)?;
+        let setup = source.context.setup_of(&source.active)?;
         Rehearsal::new(&start, setup, source.traps.clone(), Deadline::start())
     };
     let old_state = rehearse(old(), most, &mut took, |it| records.push(Record::from(it)));
     comparison.old_ms = in_ms(took);
 
     // What ended the process of a node must not run again, whichever module is active.
-    let mut deadly: BTreeMap<LogIndex, TrapKind> = source.traps.clone();
-    deadly.retain(|_, kind| *kind == TrapKind::Crash);
+    let mut crashing: BTreeMap<LogIndex, TrapKind> = source.traps.clone();
+    crashing.retain(|_, kind| *kind == TrapKind::Crash);
     let new = || {
-        let setup = candidate.setup(&source.place)?;
-        Rehearsal::new(&start, setup, deadly.clone(), Deadline::start())
+        let setup = candidate.setup(&source.context)?;
+        Rehearsal::new(&start, setup, crashing.clone(), Deadline::start())
     };
     let (most, mut records, mut refused) = (records.len(), records.iter(), BTreeSet::new());
     let mut took = Duration::ZERO;

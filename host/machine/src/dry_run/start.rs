@@ -10,34 +10,34 @@ use rkv_wire::{Proposal, StateSource};
 
 use super::rehearsal::Rehearsal;
 use super::stop::{Deadline, Stop};
-use crate::apply::{Cuts, Machine, Place};
-use crate::catalog::{Contents, Part, Script};
-use crate::meta::{ActiveModule, FsmState};
+use crate::apply::{FlushPoints, Machine, MachineContext};
+use crate::catalog::{Contents, EntryReader, Part};
+use crate::meta::{ActiveModule, MachineMeta};
 
 /// What a replay needs of a live state machine, as of one moment.
 pub(super) struct Source {
-    pub(super) place: Place,
+    pub(super) context: MachineContext,
     pub(super) active: Arc<ActiveModule>,
     /// How commands have trapped.
     pub(super) traps: BTreeMap<LogIndex, TrapKind>,
-    fsm: FsmState,
+    meta: MachineMeta,
     previous: Option<Saved>,
     /// A stored machine at its last cut.
-    cut: Option<(View, Cuts)>,
+    flush_point: Option<(View, FlushPoints)>,
 }
 
 impl Source {
     /// `None` without a module.
     pub(super) fn of(machine: &Machine) -> Option<Self> {
         Some(Self {
-            place: machine.place.clone(),
-            active: machine.fsm.active.clone()?,
+            context: machine.context.clone(),
+            active: machine.meta.active.clone()?,
             traps: machine.traps.first_traps(),
-            fsm: machine.fsm.clone(),
+            meta: machine.meta.clone(),
             previous: machine.previous().cloned(),
-            cut: machine
-                .last_cut()
-                .map(|(cut, cuts)| (cut.view, cuts.clone())),
+            flush_point: machine
+                .last_flush_point()
+                .map(|(flush_point, flush_points)| (flush_point.view, flush_points.clone())),
         })
     }
 }
@@ -45,8 +45,8 @@ impl Source {
 /// A state that both modules start from.
 #[derive(Clone)]
 pub(super) struct Start {
-    pub(super) script: Script,
-    pub(super) fsm: FsmState,
+    pub(super) reader: EntryReader,
+    pub(super) meta: MachineMeta,
     /// `None` for an empty one.
     pub(super) state: Option<Saved>,
 }
@@ -55,17 +55,18 @@ impl Start {
     /// A state with `wanted` commands after it, or with fewer if this node has no older one.
     pub(super) fn find(source: &Source, wanted: u64) -> Result<Self, Stop> {
         let deadline = Deadline::start();
-        let before = source.fsm.commands.saturating_sub(wanted);
-        if let Some((view, cuts)) = &source.cut {
-            return Self::at_cut(source, view, cuts, before)?.forward(source, before, deadline);
+        let before = source.meta.commands.saturating_sub(wanted);
+        if let Some((view, flush_points)) = &source.flush_point {
+            return Self::at_flush_point(source, view, flush_points, before)?
+                .forward(source, before, deadline);
         }
         // Newest first, down to the first that is old enough, or to the beginning of the log.
         let mut bases = Vec::new();
-        for contents in source.place.shelf.all().map(Some).chain([None]) {
+        for contents in source.context.catalog.all().map(Some).chain([None]) {
             let contents = contents.transpose()?;
-            let part = contents.as_ref().map(|it| it.part(source.place.since));
+            let part = contents.as_ref().map(|it| it.part(source.context.since));
             let part = part.transpose()?.unwrap_or_default();
-            let is_old_enough = part.fsm.commands <= before;
+            let is_old_enough = part.meta.commands <= before;
             bases.push((contents, part));
             if is_old_enough {
                 break;
@@ -84,28 +85,33 @@ impl Start {
 
     /// A map has no earlier state in a snapshot. It is taken back cut by cut, until no more than `before` commands are
     /// before it.
-    fn at_cut(source: &Source, view: &View, cuts: &Cuts, before: u64) -> Result<Self, Stop> {
-        let (place, mut map) = (&source.place, Map::from(view.clone()));
-        let end = source.fsm.applied.map_or(0, |id| id.index + 1);
-        let script_after = |fsm: &FsmState| {
-            let base = place.shelf.base_for(place.since, fsm.applied)?;
-            let script =
-                base.map(|base| Script::open(&place.shelf, place.since, base.as_ref(), end));
-            Ok::<_, Stop>(script.transpose()?.map(|script| script.after(fsm.applied)))
+    fn at_flush_point(
+        source: &Source,
+        view: &View,
+        flush_points: &FlushPoints,
+        before: u64,
+    ) -> Result<Self, Stop> {
+        let (context, mut map) = (&source.context, Map::from(view.clone()));
+        let end = source.meta.applied.map_or(0, |id| id.index + 1);
+        let reader_after = |meta: &MachineMeta| {
+            let base = context.catalog.base_for(context.since, meta.applied)?;
+            let reader = base
+                .map(|base| EntryReader::open(&context.catalog, context.since, base.as_ref(), end));
+            Ok::<_, Stop>(reader.transpose()?.map(|reader| reader.after(meta.applied)))
         };
-        let mut fsm = &cuts.last;
-        let mut script = script_after(fsm)?.ok_or(Stop::NoState(source.active.since))?;
-        for (earlier, undo, _) in cuts.earlier.iter().rev() {
-            let Some(longer) = script_after(earlier)?.filter(|_| fsm.commands > before) else {
+        let mut meta = &flush_points.last;
+        let mut reader = reader_after(meta)?.ok_or(Stop::NoState(source.active.since))?;
+        for (earlier, undo, _) in flush_points.earlier.iter().rev() {
+            let Some(longer) = reader_after(earlier)?.filter(|_| meta.commands > before) else {
                 break;
             };
             map.take_back(undo);
-            (fsm, script) = (earlier, longer);
+            (meta, reader) = (earlier, longer);
         }
         Ok(Self {
-            script,
-            fsm: fsm.clone(),
-            state: Some(Saved::of_map(map.view(), place.setup_of(&source.active)?)),
+            reader,
+            meta: meta.clone(),
+            state: Some(Saved::of_map(map.view(), context.setup_of(&source.active)?)),
         })
     }
 
@@ -115,30 +121,30 @@ impl Start {
         part: Part,
         deadline: Deadline,
     ) -> Result<Self, Stop> {
-        let (place, since) = (&source.place, source.active.since);
-        let end = source.fsm.applied.map_or(0, |id| id.index + 1);
+        let (context, since) = (&source.context, source.active.since);
+        let end = source.meta.applied.map_or(0, |id| id.index + 1);
         let mut start = Self {
-            script: Script::open(&place.shelf, place.since, contents, end)?,
-            fsm: part.fsm,
+            reader: EntryReader::open(&context.catalog, context.since, contents, end)?,
+            meta: part.meta,
             state: part.state,
         };
-        while let Some(mut steps) = start.script.next()? {
+        while let Some(mut entries) = start.reader.next()? {
             deadline.check()?;
-            if start.fsm.active_since() == since {
-                start.script.give_back(steps);
+            if start.meta.active_since() == since {
+                start.reader.give_back(entries);
                 return Ok(start);
             }
-            let later = steps.split_off(steps.partition_point(|step| step.index() <= since));
+            let later = entries.split_off(entries.partition_point(|entry| entry.index() <= since));
             let is_past = !later.is_empty();
-            start.script.give_back(later);
-            for step in steps {
-                match &step.proposal {
+            start.reader.give_back(later);
+            for entry in entries {
+                match &entry.proposal {
                     Some(Proposal::Command(command)) => {
-                        start.fsm.time.advance(command.time());
-                        start.fsm.commands += 1;
+                        start.meta.time.advance(command.time());
+                        start.meta.commands += 1;
                     }
-                    Some(Proposal::Activate(activation)) if step.index() == since => {
-                        start.fsm.note_time_of(activation);
+                    Some(Proposal::Activate(activation)) if entry.index() == since => {
+                        start.meta.note_time_of(activation);
                         return start.after_activation(source, activation.state);
                     }
                     _ => {}
@@ -148,7 +154,7 @@ impl Start {
                 break;
             }
         }
-        match start.fsm.active_since() == since {
+        match start.meta.active_since() == since {
             true => Ok(start),
             false => Err(Stop::NoState(since)),
         }
@@ -156,7 +162,7 @@ impl Start {
 
     /// With the state that the active module began with.
     fn after_activation(mut self, source: &Source, state: StateSource) -> Result<Self, Stop> {
-        let (live, since) = (&source.fsm, source.active.since);
+        let (live, since) = (&source.meta, source.active.since);
         let is_kept = live.previous.as_ref().is_some_and(|it| it.until == since);
         self.state = match state {
             StateSource::Reset => None,
@@ -165,18 +171,18 @@ impl Start {
             StateSource::Migrate if live.history.is_empty() => None,
             _ => return Err(Stop::NoState(since)),
         };
-        self.fsm.replies = live.replies.clone();
-        self.fsm.replies.truncate(since);
-        (self.fsm.set_back_at, self.fsm.held_ms) = (live.set_back_at, None);
+        self.meta.replies = live.replies.clone();
+        self.meta.replies.truncate(since);
+        (self.meta.set_back_at, self.meta.paused_ms) = (live.set_back_at, None);
         Ok(self)
     }
 
     /// Moves on to the place with `before` commands before it, if that is later. Stops earlier if it takes long.
     fn forward(self, source: &Source, before: u64, deadline: Deadline) -> Result<Self, Stop> {
-        if self.fsm.commands >= before {
+        if self.meta.commands >= before {
             return Ok(self);
         }
-        let setup = source.place.setup_of(&source.active)?;
+        let setup = source.context.setup_of(&source.active)?;
         let mut old = Rehearsal::new(&self, setup, source.traps.clone(), deadline)?;
         while old.commands() < before && !deadline.is_half_over() {
             let left = usize::try_from(before - old.commands()).unwrap_or(usize::MAX);

@@ -6,7 +6,7 @@ use rkv_state::StateError;
 use rkv_storage::StorageError;
 use rkv_types::{LogIndex, TrapKind};
 
-use crate::error::FsmError;
+use crate::error::MachineError;
 
 /// How long the replay with one module may take. A call that is under way then still ends by its fuel.
 const LONGEST: Duration = Duration::from_secs(3);
@@ -28,7 +28,7 @@ pub(super) enum Stop {
     #[error("it does not accept the earlier state: {0}")]
     Refused(String),
     #[error(transparent)]
-    Node(#[from] FsmError),
+    Node(#[from] MachineError),
     #[error(transparent)]
     Storage(#[from] StorageError),
 }

@@ -38,7 +38,7 @@ impl<T> RangeMap<T> {
     pub fn insert(&mut self, range: KeyRange, value: T) -> u64 {
         let id = self.next_id;
         self.next_id += 1;
-        match self.place(&range) {
+        match self.context(&range) {
             Some(values) => {
                 values.insert(id, value);
             }
@@ -54,7 +54,7 @@ impl<T> RangeMap<T> {
         if self.ranges.remove(&id).is_some() {
             return;
         }
-        if let Some(values) = self.place(range) {
+        if let Some(values) = self.context(range) {
             values.remove(&id);
         }
         if let Some(key) = range.single() {
@@ -99,7 +99,7 @@ impl<T> RangeMap<T> {
     }
 
     /// Where the values of a key or a prefix are. `None` for another range.
-    fn place(&mut self, range: &KeyRange) -> Option<&mut ById<T>> {
+    fn context(&mut self, range: &KeyRange) -> Option<&mut ById<T>> {
         if let Some(key) = range.single() {
             Some(self.keys.entry(key.to_vec()).or_default())
         } else if let Some(prefix) = range.common_prefix() {

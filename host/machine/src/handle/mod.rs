@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use rkv_map::{Map, Span};
-use rkv_metrics::FsmMetrics;
+use rkv_metrics::MachineMetrics;
 use rkv_storage::{SnapshotFile, StorageError};
 use rkv_types::{LogIndex, MachineName};
 use rkv_wire::Proposal;
@@ -25,18 +25,18 @@ use pulse::Pulse;
 pub(crate) use queue::Batch;
 use queue::Queue;
 pub use queue::Responder;
-pub use status::{FsmStatus, MapStatus};
+pub use status::{MachineStatus, MapStatus};
 pub use view::{Divergence, Subject, View};
 pub(crate) use work::Neighbourhood;
 
 use crate::apply::compat::left_out_after;
-use crate::apply::{Answers, Machine, Place, Quarantine, QueryError};
-use crate::error::FsmError;
+use crate::apply::{Answers, Machine, MachineContext, Quarantine, QueryError};
+use crate::error::MachineError;
 use crate::events::Events;
 use crate::meta::ActiveModule;
 use crate::registry::Registry;
 
-/// The keys and values of one page of [`FsmHandle::pairs`], in bytes.
+/// The keys and values of one page of [`MachineHandle::pairs`], in bytes.
 const MAX_PAGE_BYTES: usize = 4 << 20;
 
 /// Keys with their values, and whether more follow.
@@ -44,11 +44,11 @@ pub type Pairs = (Vec<(Vec<u8>, Vec<u8>)>, bool);
 
 /// Calls a state machine. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct FsmHandle(pub(crate) Arc<Inner>);
+pub struct MachineHandle(pub(crate) Arc<Inner>);
 
 #[derive(Debug)]
 pub(crate) struct Inner {
-    pub(crate) place: Place,
+    pub(crate) context: MachineContext,
     pub(crate) queue: Queue,
     pub(crate) published: Published,
     /// `None` during a call, after a call that panicked, and once it has ended.
@@ -57,15 +57,15 @@ pub(crate) struct Inner {
     neighbourhood: Arc<Neighbourhood>,
 }
 
-impl FsmHandle {
+impl MachineHandle {
     /// A state machine without a module.
     pub(crate) fn new(
-        place: Place,
+        context: MachineContext,
         neighbourhood: Arc<Neighbourhood>,
     ) -> Result<Self, StorageError> {
         Ok(Self(Arc::new(Inner {
-            machine: Mutex::new(Some(Box::new(Machine::new(place.clone())?))),
-            place,
+            machine: Mutex::new(Some(Box::new(Machine::new(context.clone())?))),
+            context,
             queue: Queue::new(&neighbourhood.dispatched),
             published: Published::default(),
             pulse: Pulse::default(),
@@ -75,7 +75,7 @@ impl FsmHandle {
 
     /// The name.
     pub fn name(&self) -> &MachineName {
-        &self.0.place.name
+        &self.0.context.name
     }
 
     /// The log entry by which this machine, and no other, gets `proposal`.
@@ -85,7 +85,7 @@ impl FsmHandle {
 
     /// The log entry that added it, 0 for the main one.
     pub fn since(&self) -> LogIndex {
-        self.0.place.since
+        self.0.context.since
     }
 
     /// The state after the last batch of entries.
@@ -163,12 +163,12 @@ impl FsmHandle {
 
     /// The modules on this node.
     pub fn registry(&self) -> &Registry {
-        &self.0.place.shelf.stores.registry
+        &self.0.context.catalog.stores.registry
     }
 
     /// The entries after which this node's snapshots have the state of this machine, oldest first.
     pub fn snapshots(&self) -> Vec<LogIndex> {
-        self.0.place.shelf.parts_of(self.since())
+        self.0.context.catalog.parts_of(self.since())
     }
 
     /// The first pairs of a stored machine with a prefix, after a key: at least one if there is any, and then no more than
@@ -181,9 +181,9 @@ impl FsmHandle {
         prefix: &[u8],
         after: Option<&[u8]>,
         most: usize,
-    ) -> Result<Option<Pairs>, FsmError> {
+    ) -> Result<Option<Pairs>, MachineError> {
         if let Some(quarantine) = self.quarantine() {
-            return Err(FsmError::Quarantined(quarantine.reason));
+            return Err(MachineError::Quarantined(quarantine.reason));
         }
         let next = after.map(|key| [key, &[0]].concat()).unwrap_or_default();
         let span = Span {
@@ -209,8 +209,8 @@ impl FsmHandle {
     }
 
     /// Has the map scrubbed if a reader other than the module has found damage. The machine halts if the scrub does, too.
-    pub(crate) fn suspect(&self, error: &FsmError) {
-        if let (FsmError::Damaged(_), Some(file)) = (error, &self.view().file) {
+    pub(crate) fn suspect(&self, error: &MachineError) {
+        if let (MachineError::Damaged(_), Some(file)) = (error, &self.view().file) {
             file.scrub();
         }
     }
@@ -234,7 +234,7 @@ impl FsmHandle {
     }
 
     /// Measurements of calls and snapshots.
-    pub fn metrics(&self) -> &FsmMetrics {
+    pub fn metrics(&self) -> &MachineMetrics {
         &self.0.published.metrics
     }
 
@@ -272,11 +272,11 @@ impl FsmHandle {
     ///
     /// # Errors
     /// If this node does not have that snapshot, or the state machine has stopped.
-    pub async fn left_out_after(&self, base: LogIndex) -> Result<Vec<LogIndex>, FsmError> {
+    pub async fn left_out_after(&self, base: LogIndex) -> Result<Vec<LogIndex>, MachineError> {
         let list = self.call(|machine| {
-            let end = machine.fsm.applied.map_or(0, |id| id.index + 1);
+            let end = machine.meta.applied.map_or(0, |id| id.index + 1);
             left_out_after(
-                (&machine.place, &machine.fsm),
+                (&machine.context, &machine.meta),
                 (base, end),
                 &machine.traps.first_traps(),
             )
@@ -288,7 +288,7 @@ impl FsmHandle {
     ///
     /// # Errors
     /// Why this node still has no state that it can use.
-    pub async fn repair(&self, file: SnapshotFile) -> Result<(), FsmError> {
+    pub async fn repair(&self, file: SnapshotFile) -> Result<(), MachineError> {
         let covered = file.meta().last_log_id;
         let reached = covered.filter(|id| Some(id.index) <= self.applied());
         let repair = |machine: &mut Machine| {

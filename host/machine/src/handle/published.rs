@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rkv_metrics::FsmMetrics;
+use rkv_metrics::MachineMetrics;
 use tokio::sync::watch;
 
 use super::counters::Counters;
@@ -16,7 +16,7 @@ pub(crate) struct Published {
     pub(super) views: watch::Sender<Arc<View>>,
     pub(super) divergences: watch::Sender<Option<Divergence>>,
     pub(super) events: Events,
-    pub(super) metrics: FsmMetrics,
+    pub(super) metrics: MachineMetrics,
     pub(crate) counters: Counters,
 }
 
@@ -28,12 +28,12 @@ impl Published {
             if view.is_current(machine) {
                 return;
             }
-            if let Some(applied) = machine.fsm.applied.filter(|_| view.loads != machine.loads) {
+            if let Some(applied) = machine.meta.applied.filter(|_| view.loads != machine.loads) {
                 // This node has not seen the events before the snapshot.
                 self.events.jump(applied.index);
             }
             view.active.as_ref().map(|it| it.since)
-                != machine.fsm.active.as_ref().map(|it| it.since)
+                != machine.meta.active.as_ref().map(|it| it.since)
         };
         if is_new_module {
             check_memory(machine);
@@ -69,8 +69,12 @@ impl Published {
 }
 
 fn check_memory(machine: &Machine) {
-    let available = machine.place.shelf.stores.registry.memory().each;
-    let limit = machine.fsm.active.as_ref().map(|it| it.limits.memory_bytes);
+    let available = machine.context.catalog.stores.registry.memory().each;
+    let limit = machine
+        .meta
+        .active
+        .as_ref()
+        .map(|it| it.limits.memory_bytes);
     if let Some(limit) = limit.filter(|limit| *limit > available) {
         tracing::warn!(
             limit,

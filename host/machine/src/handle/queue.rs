@@ -11,10 +11,10 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::apply::FrozenMachine;
 use crate::catalog::Contents;
-use crate::cluster::Step;
+use crate::cluster::MachineEntry;
 
 /// Steps that are applied in one call. Queries and snapshots run between calls.
-const MAX_BATCH_STEPS: usize = 1_024;
+const MAX_BATCH_ENTRIES: usize = 1_024;
 
 /// Bytes above which batches are not joined.
 const MAX_BATCH_BYTES: usize = 4 << 20;
@@ -28,21 +28,21 @@ pub type Responder = Box<dyn FnOnce(Reply) + Send>;
 /// Steps of a machine, each with its responder if somebody waits for it.
 #[derive(Default)]
 pub(crate) struct Batch {
-    pub(crate) steps: Vec<Step>,
+    pub(crate) entries: Vec<MachineEntry>,
     pub(crate) responders: Vec<Option<Responder>>,
     bytes: usize,
 }
 
 impl Batch {
-    pub(crate) fn push(&mut self, step: Step, responder: Option<Responder>) {
-        self.bytes += step.weight();
-        self.steps.push(step);
+    pub(crate) fn push(&mut self, entry: MachineEntry, responder: Option<Responder>) {
+        self.bytes += entry.weight();
+        self.entries.push(entry);
         self.responders.push(responder);
     }
 
     /// Whether it has nothing but commands.
     pub(crate) fn has_only_commands(&self) -> bool {
-        self.steps.iter().all(|step| step.command().is_some())
+        self.entries.iter().all(|entry| entry.command().is_some())
     }
 }
 
@@ -216,11 +216,11 @@ impl Queue {
         waiting.is_busy = true;
         if let Work::Apply(batch) = &mut next {
             while let Some((Work::Apply(more), _)) = waiting.work.front()
-                && batch.steps.len() + more.steps.len() <= MAX_BATCH_STEPS
+                && batch.entries.len() + more.entries.len() <= MAX_BATCH_ENTRIES
                 && batch.bytes + more.bytes <= MAX_BATCH_BYTES
                 && let Some((Work::Apply(more), later)) = waiting.work.pop_front()
             {
-                batch.steps.extend(more.steps);
+                batch.entries.extend(more.entries);
                 batch.responders.extend(more.responders);
                 batch.bytes += more.bytes;
                 upto = later;

@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rkv_types::{Crash, LogIndex, Mark, ModuleId};
 use serde::{Deserialize, Serialize};
 
-use super::FsmHandle;
+use super::MachineHandle;
 use super::view::View;
 
 /// Figures of the state machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct FsmStatus {
+pub struct MachineStatus {
     /// The active module.
     pub module: Option<ModuleId>,
     /// Its name.
@@ -100,7 +100,7 @@ impl MapStatus {
             pairs: map.pairs,
             used_bytes: map.used_bytes,
             quota_bytes: view.room().1,
-            previous_bytes: map.former_bytes,
+            previous_bytes: map.rollback_bytes,
             file_bytes: file.file_bytes,
             unflushed_bytes: file.waiting_bytes,
             waits_for_room: file.waits_for_room,
@@ -110,13 +110,13 @@ impl MapStatus {
     }
 }
 
-impl FsmStatus {
+impl MachineStatus {
     /// The present figures of a state machine.
-    pub fn of(fsm: &FsmHandle) -> Self {
+    pub fn of(handle: &MachineHandle) -> Self {
         // Before the view, which then has all entries of this machine up to there.
-        let (completed, loading) = (fsm.applied(), fsm.is_loading());
-        let (view, counters) = (fsm.view(), &fsm.0.published.counters);
-        let registry = fsm.registry();
+        let (completed, loading) = (handle.applied(), handle.is_loading());
+        let (view, counters) = (handle.view(), &handle.0.published.counters);
+        let registry = handle.registry();
         let (compiling, failed) = registry.unready();
         let active = view.active.as_deref();
         let quarantine = view.quarantine();
@@ -145,7 +145,7 @@ impl FsmStatus {
             crashed_at: quarantine.and_then(|quarantine| quarantine.crash),
             warnings: view.warnings(),
             repairs: count(&counters.repairs),
-            snapshots: fsm.snapshots(),
+            snapshots: handle.snapshots(),
             previous: previous.map(|previous| previous.until),
             ready: registry.ready(),
             compiling,

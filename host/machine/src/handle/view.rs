@@ -64,7 +64,7 @@ pub struct View {
     /// The wall clock of that entry, in ms since 1970.
     pub wall_ms: u64,
     /// The steady time at which the module's clock stands still, because it traps on what is due after it.
-    pub held_ms: Option<u64>,
+    pub paused_ms: Option<u64>,
     /// A warning, if the module could not write its last snapshot or read that back.
     pub(crate) snapshot_fault: Option<String>,
     /// Warnings about the timers and jobs of a module with tables.
@@ -91,7 +91,7 @@ impl View {
     /// Whether it has everything of `machine` that others care about.
     pub(crate) fn is_current(&self, machine: &Machine) -> bool {
         let usage = machine.usage();
-        self.applied == machine.fsm.applied.map(|id| id.index)
+        self.applied == machine.meta.applied.map(|id| id.index)
             && self.loads == machine.loads
             && (self.usage.rebuilds, self.usage.memory_bytes)
                 == (usage.rebuilds, usage.memory_bytes)
@@ -100,29 +100,29 @@ impl View {
 
     /// The next view, of the present state of `machine`.
     pub(crate) fn next(&self, machine: &Machine) -> Self {
-        let fsm = &machine.fsm;
-        let (applied, usage) = (fsm.applied.map(|id| id.index), machine.usage());
+        let meta = &machine.meta;
+        let (applied, usage) = (meta.applied.map(|id| id.index), machine.usage());
         // Timers and jobs change in a wake, and the last wake of a series asks for another time.
         let has_same_tables = (self.usage.wake_ms, self.loads) == (usage.wake_ms, machine.loads)
-            && self.active.as_ref().map_or(0, |it| it.since) == fsm.active_since();
+            && self.active.as_ref().map_or(0, |it| it.since) == meta.active_since();
         Self {
             applied,
-            active: fsm.active.clone(),
-            history: Arc::clone(&fsm.history),
-            previous: fsm.previous.clone(),
+            active: meta.active.clone(),
+            history: Arc::clone(&meta.history),
+            previous: meta.previous.clone(),
             has_previous: machine.has_previous(),
-            state_since: fsm.state_since,
-            commands: fsm.commands,
-            last_command_at: if fsm.commands == self.commands {
+            state_since: meta.state_since,
+            commands: meta.commands,
+            last_command_at: if meta.commands == self.commands {
                 self.last_command_at
             } else {
                 Some(Instant::now())
             },
-            digest: fsm.digest,
-            checkpoints: Arc::clone(&fsm.marks),
-            steady_ms: fsm.time.steady_ms,
-            wall_ms: fsm.time.wall_ms,
-            held_ms: fsm.held_ms,
+            digest: meta.digest,
+            checkpoints: Arc::clone(&meta.marks),
+            steady_ms: meta.time.steady_ms,
+            wall_ms: meta.time.wall_ms,
+            paused_ms: meta.paused_ms,
             snapshot_fault: self.snapshot_fault.clone(),
             of_tables: match has_same_tables {
                 true => self.of_tables.clone(),
@@ -133,7 +133,7 @@ impl View {
             usage,
             file: machine.map().and_then(|map| map.file().cloned()),
             loads: machine.loads,
-            needed: fsm.needed_modules(),
+            needed: meta.needed_modules(),
             halted: machine.halted().cloned(),
             diverged: self.diverged.clone(),
             snapshots: Arc::clone(&self.snapshots),
@@ -203,7 +203,7 @@ impl View {
 
     /// What is wrong with the module although commands can be served, in one line each.
     pub fn warnings(&self) -> Vec<String> {
-        let timers = self.held_ms.map(|paused_ms| {
+        let timers = self.paused_ms.map(|paused_ms| {
             format!(
                 "timers: the module fails on what is due after the steady time of {paused_ms} ms, so its clock stands \
                  still there: nothing ends or begins by time until a module is activated. For the bundled store, run \
@@ -265,7 +265,7 @@ impl View {
 }
 
 fn warnings_of_tables(machine: &Machine) -> Result<Vec<String>, MapError> {
-    let Some(map) = machine.map().filter(|_| machine.fsm.has_tables()) else {
+    let Some(map) = machine.map().filter(|_| machine.meta.has_tables()) else {
         return Ok(Vec::new());
     };
     let (catalog, timers) = (map.peek(CATALOG_KEY)?, map.peek(TIMERS_KEY)?);

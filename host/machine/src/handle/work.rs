@@ -15,10 +15,10 @@ use rkv_wire::{LogId, Reply};
 use tokio::sync::{MutexGuard, watch};
 use tokio::task::block_in_place;
 
-use super::FsmHandle;
+use super::MachineHandle;
 use super::queue::{Batch, Dispatched, Responder, Work};
 use crate::apply::{Answers, Machine};
-use crate::error::{FsmError, with_module_stack};
+use crate::error::{MachineError, with_module_stack};
 
 /// What the state machines of a node know of each other.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ type Slot<'a> = MutexGuard<'a, Option<Box<Machine>>>;
 /// The replies that clients wait for.
 type Replies = Vec<(Responder, Reply)>;
 
-impl FsmHandle {
+impl MachineHandle {
     /// Does what comes, until the machine has ended.
     pub(crate) async fn serve(self) {
         loop {
@@ -102,8 +102,8 @@ impl FsmHandle {
     }
 
     /// Stops the node, because this machine cannot go on.
-    fn fail(&self, error: &FsmError) {
-        tracing::error!(machine = self.0.place.label(), %error, "a state machine stops this node");
+    fn fail(&self, error: &MachineError) {
+        tracing::error!(machine = self.0.context.label(), %error, "a state machine stops this node");
         self.0.queue.abandon();
         self.0.neighbourhood.failure.send_modify(|first| {
             first.get_or_insert(error.to_string());
@@ -115,7 +115,7 @@ impl FsmHandle {
         machine: &mut Machine,
         work: Work,
         upto: Option<LogId>,
-    ) -> Result<Replies, FsmError> {
+    ) -> Result<Replies, MachineError> {
         match work {
             Work::Apply(batch) => return self.apply(machine, batch, upto),
             Work::Install(contents) => {
@@ -155,25 +155,25 @@ impl FsmHandle {
         machine: &mut Machine,
         batch: Batch,
         upto: Option<LogId>,
-    ) -> Result<Replies, FsmError> {
+    ) -> Result<Replies, MachineError> {
         failpoint::crash_at("apply-before");
         let (started, published) = (Instant::now(), &self.0.published);
-        let set_back_at = machine.fsm.set_back_at;
-        let applied = machine.apply(&batch.steps)?;
+        let set_back_at = machine.meta.set_back_at;
+        let applied = machine.apply(&batch.entries)?;
         machine.advance(upto);
         if let Some(index) = applied.resumed_at {
             published.events.jump(index);
         }
         // A listener's copy of the rows has changes that the state has lost.
-        if machine.fsm.set_back_at != set_back_at && machine.fsm.has_tables() {
-            published.events.jump(machine.fsm.set_back_at);
+        if machine.meta.set_back_at != set_back_at && machine.meta.has_tables() {
+            published.events.jump(machine.meta.set_back_at);
         }
         published.events.push(applied.events);
-        if let Some(last) = batch.steps.last().filter(|_| machine.halted().is_none()) {
+        if let Some(last) = batch.entries.last().filter(|_| machine.halted().is_none()) {
             published.events.advance(last.index());
         }
         published.metrics.burnt(applied.fuel);
-        published.metrics.applied(batch.steps.len(), started);
+        published.metrics.applied(batch.entries.len(), started);
         failpoint::crash_at("apply-after");
         published.counters.count_batch(&applied.replies);
         let replies = batch.responders.into_iter().zip(applied.replies);
@@ -186,7 +186,7 @@ impl FsmHandle {
         caller: Option<&str>,
         queries: &[&[u8]],
         ahead_ms: u64,
-    ) -> Result<Answers, FsmError> {
+    ) -> Result<Answers, MachineError> {
         let mut slot = self.0.machine.lock().await;
         self.run(&mut slot, Some("queries"), |machine| {
             let (started, published) = (Instant::now(), &self.0.published);
@@ -200,8 +200,8 @@ impl FsmHandle {
     /// Calls the machine between two batches. That may take long.
     pub(crate) async fn call<R: Send>(
         &self,
-        call: impl FnOnce(&mut Machine) -> Result<R, FsmError> + Send,
-    ) -> Result<R, FsmError> {
+        call: impl FnOnce(&mut Machine) -> Result<R, MachineError> + Send,
+    ) -> Result<R, MachineError> {
         self.run(&mut self.0.machine.lock().await, None, call)
     }
 
@@ -217,14 +217,15 @@ impl FsmHandle {
         &self,
         slot: &mut Slot<'_>,
         short: Option<&str>,
-        call: impl FnOnce(&mut Machine) -> Result<R, FsmError> + Send,
-    ) -> Result<R, FsmError> {
+        call: impl FnOnce(&mut Machine) -> Result<R, MachineError> + Send,
+    ) -> Result<R, MachineError> {
         let short = short.filter(|_| self.is_fast(slot));
-        let mut machine = slot.take().ok_or(FsmError::Ended)?;
+        let mut machine = slot.take().ok_or(MachineError::Ended)?;
         let rebuilds = || self.0.published.views.borrow().usage.rebuilds;
         let before = short.map(|_| rebuilds());
         // After a panic the machine may be inconsistent. It is dropped, and the slot stays empty.
-        let run = || catch_unwind(AssertUnwindSafe(|| call(&mut machine))).or(Err(FsmError::Ended));
+        let run =
+            || catch_unwind(AssertUnwindSafe(|| call(&mut machine))).or(Err(MachineError::Ended));
         self.0.pulse.beat();
         let result = match short {
             Some(_) => run(),

@@ -10,8 +10,8 @@ use rkv_types::failpoint;
 use rkv_wasm::{Context, Event};
 use rkv_wire::{LogId, Reply};
 
-use super::FsmState;
-use crate::cluster::Step;
+use super::MachineMeta;
+use crate::cluster::MachineEntry;
 use crate::compat;
 
 /// Applies commands, as [`State::apply`] does.
@@ -54,19 +54,19 @@ struct Planned<'a> {
     reply: Option<Reply>,
 }
 
-impl FsmState {
-    /// Handles the commands at the beginning of `steps`: at least one, and none after one that traps. `left_out` has the
+impl MachineMeta {
+    /// Handles the commands at the beginning of `entries`: at least one, and none after one that traps. `left_out` has the
     /// reply to a command that must not reach the module. After an error nothing has changed here.
     pub(crate) fn admit(
         &mut self,
-        steps: &[Step],
+        entries: &[MachineEntry],
         rules: Rules,
         executor: Option<&mut dyn Executor>,
-        left_out: impl Fn(&Step) -> Option<Reply>,
+        left_out: impl Fn(&MachineEntry) -> Option<Reply>,
     ) -> Result<Vec<Handled>, StateError> {
         let plan = match executor {
-            Some(_) => self.plan(steps, left_out),
-            None => self.plan(steps, |_| Some(Reply::NoModule)),
+            Some(_) => self.plan(entries, left_out),
+            None => self.plan(entries, |_| Some(Reply::NoModule)),
         };
         let admitted = plan.iter().filter(|planned| planned.reply.is_none());
         let run: Vec<Command> = admitted.map(Planned::for_module).collect();
@@ -76,7 +76,7 @@ impl FsmState {
         };
         let mut outcomes = outcomes.into_iter();
         let mut handled = Vec::with_capacity(plan.len());
-        for (planned, step) in plan.into_iter().zip(steps) {
+        for (planned, entry) in plan.into_iter().zip(entries) {
             let was_executed = planned.reply.is_none();
             let (reply, events) = match planned.reply {
                 Some(reply) => (reply, Vec::new()),
@@ -93,7 +93,7 @@ impl FsmState {
                 self.replies.add(key, bytes, at, &reply, rules);
             }
             // Every flush writes all keys, so commands without a key drop the expired ones too.
-            if compat::expires_keys_at_every_command(step.log_version) {
+            if compat::expires_keys_at_every_command(entry.log_version) {
                 self.replies.age(planned.key_ms, rules);
             }
             let has_trapped = was_executed && matches!(reply, Reply::Trapped(_));
@@ -104,8 +104,8 @@ impl FsmState {
                 was_executed,
             });
             // A cut may be due now, and must not move with the length of a batch.
-            let may_cut = was_executed && outcomes.len() == 0 && self.is_stored();
-            if has_trapped || may_cut {
+            let may_need_flush_point = was_executed && outcomes.len() == 0 && self.is_stored();
+            if has_trapped || may_need_flush_point {
                 break;
             }
         }
@@ -115,21 +115,21 @@ impl FsmState {
     /// The commands that can be handled with one call. A key whose fate depends on the commands before it begins a run.
     fn plan<'a>(
         &self,
-        steps: &'a [Step],
-        left_out: impl Fn(&Step) -> Option<Reply>,
+        entries: &'a [MachineEntry],
+        left_out: impl Fn(&MachineEntry) -> Option<Reply>,
     ) -> Vec<Planned<'a>> {
-        let mut plan = Vec::with_capacity(steps.len());
+        let mut plan = Vec::with_capacity(entries.len());
         let mut keys = HashSet::new();
         let mut time = self.time;
-        for (step, command) in steps.iter().map_while(|it| Some((it, it.command()?))) {
+        for (entry, command) in entries.iter().map_while(|it| Some((it, it.command()?))) {
             time.advance(command.time());
-            let context = self.context(step.id, time, step.seed);
-            let key_ms = match compat::ages_keys_by_cluster_time(step.log_version) {
+            let context = self.context(entry.id, time, entry.seed);
+            let key_ms = match compat::ages_keys_by_cluster_time(entry.log_version) {
                 true => time.steady_ms,
                 false => context.time.steady_ms,
             };
             let mut key = key_of(command);
-            let mut reply = left_out(step);
+            let mut reply = left_out(entry);
             if let (Some(own), Some(given)) = (&key, &command.idempotency_key) {
                 let known = self.replies.find(own, &command.bytes, key_ms);
                 let is_independent =
@@ -157,7 +157,7 @@ impl FsmState {
 
     /// The context of a command or query at the entry `id`.
     pub(crate) fn context(&self, id: LogId, mut time: Time, seed: u64) -> Context {
-        time.steady_ms = time.steady_ms.min(self.held_ms.unwrap_or(u64::MAX));
+        time.steady_ms = time.steady_ms.min(self.paused_ms.unwrap_or(u64::MAX));
         Context {
             index: id.index,
             term: **id.committed_leader_id(),
@@ -221,13 +221,13 @@ mod tests {
         }
     }
 
-    fn is_executed(fsm: &mut FsmState, index: u64, log_version: u32) -> bool {
-        send(fsm, index, log_version, 3_600_000, Some("key"))
+    fn is_executed(meta: &mut MachineMeta, index: u64, log_version: u32) -> bool {
+        send(meta, index, log_version, 3_600_000, Some("key"))
     }
 
     /// Returns whether the module got the command.
     fn send(
-        fsm: &mut FsmState,
+        meta: &mut MachineMeta,
         index: u64,
         log_version: u32,
         steady_ms: u64,
@@ -238,26 +238,26 @@ mod tests {
             idempotency_key: key.map(str::to_owned),
             ..Default::default()
         };
-        let step = Step {
+        let entry = MachineEntry {
             id: LogId::new_term_index(1, index),
             log_version,
             proposal: Some(Proposal::Command(command)),
-            verdict: None,
+            cluster_reply: None,
             seed: 0,
         };
-        let handled = fsm.admit(&[step], Rules::Roomy, Some(&mut Done), |_| None);
+        let handled = meta.admit(&[entry], Rules::Headroom, Some(&mut Done), |_| None);
         handled.unwrap()[0].was_executed
     }
 
     #[test]
     fn a_command_without_a_key_drops_expired_keys_except_in_older_logs() {
         for version in [10, 9] {
-            let mut fsm = FsmState::default();
-            send(&mut fsm, 1, version, 0, Some("key"));
-            send(&mut fsm, 2, version, KEPT_MS - 1, None);
-            assert!(!send(&mut fsm, 3, version, KEPT_MS - 1, Some("key")));
-            send(&mut fsm, 4, version, KEPT_MS, None);
-            let is_dropped = fsm.replies.to_messages().is_empty();
+            let mut meta = MachineMeta::default();
+            send(&mut meta, 1, version, 0, Some("key"));
+            send(&mut meta, 2, version, KEPT_MS - 1, None);
+            assert!(!send(&mut meta, 3, version, KEPT_MS - 1, Some("key")));
+            send(&mut meta, 4, version, KEPT_MS, None);
+            let is_dropped = meta.replies.to_messages().is_empty();
             assert_eq!(is_dropped, version == 10);
         }
     }
@@ -265,13 +265,13 @@ mod tests {
     #[test]
     fn a_key_outlasts_the_end_of_a_long_hold_except_in_older_logs() {
         for (version, twice) in [(9, false), (8, true)] {
-            let mut fsm = FsmState {
-                held_ms: Some(0),
-                ..FsmState::default()
+            let mut meta = MachineMeta {
+                paused_ms: Some(0),
+                ..MachineMeta::default()
             };
-            assert!(is_executed(&mut fsm, 1, version));
-            fsm.held_ms = None;
-            assert_eq!(is_executed(&mut fsm, 2, version), twice);
+            assert!(is_executed(&mut meta, 1, version));
+            meta.paused_ms = None;
+            assert_eq!(is_executed(&mut meta, 2, version), twice);
         }
     }
 }

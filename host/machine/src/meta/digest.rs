@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use super::machine_meta::FsmState;
+use super::machine_meta::MachineMeta;
 use rkv_types::{LogIndex, Mark, ModuleId, StateDigest, TrapKind};
 use rkv_wasm::Event;
 use rkv_wire::Reply;
@@ -13,7 +13,7 @@ use rkv_wire::Reply;
 /// Number of checkpoints whose digest is remembered.
 const MAX_MARKS: usize = 16;
 
-impl FsmState {
+impl MachineMeta {
     /// Adds the outcome of the entry at `index` to the digest.
     pub(crate) fn fold(&mut self, index: LogIndex, reply: &Reply, events: &[Event]) {
         let mut hash = Sha256::new();
@@ -110,7 +110,7 @@ mod tests {
     use rkv_types::Failure;
 
     fn digest_of(outcomes: &[(Reply, Vec<Event>)]) -> StateDigest {
-        let mut state = FsmState::default();
+        let mut state = MachineMeta::default();
         for (index, (reply, events)) in outcomes.iter().enumerate() {
             state.fold(index as u64, reply, events);
         }
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn the_last_marks_are_remembered() {
-        let mut state = FsmState::default();
+        let mut state = MachineMeta::default();
         for index in 0..40 {
             state.fold(index, &Reply::Done, &[]);
             state.remember_digest(index);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::machine_meta::{ActiveModule, FsmState, Previous};
+use super::machine_meta::{ActiveModule, MachineMeta, Previous};
 use super::replies::KnownReplies;
 use crate::cluster::{ClusterState, MAIN};
 use rkv_auth::Auth;
@@ -20,12 +20,12 @@ pub struct Header {
     /// What the cluster has once.
     pub cluster: ClusterState,
     /// Before log version 6, the head of the main state machine. It has a part like the others from then on.
-    pub main: FsmState,
+    pub main: MachineMeta,
 }
 
 /// One message for both, since the header began as the head of the only state machine.
 #[derive(Clone, PartialEq, Message)]
-struct HeadMessage {
+struct MetaMessage {
     #[prost(uint64, tag = "1")]
     clock_ms: u64,
     #[prost(uint64, repeated, tag = "2")]
@@ -55,7 +55,7 @@ struct HeadMessage {
     #[prost(uint64, tag = "14")]
     set_back_at: u64,
     #[prost(uint64, optional, tag = "15")]
-    held_ms: Option<u64>,
+    paused_ms: Option<u64>,
     #[prost(message, optional, tag = "16")]
     auth: Option<Auth>,
     #[prost(message, repeated, tag = "17")]
@@ -64,7 +64,7 @@ struct HeadMessage {
     keys: Bytes,
 }
 
-impl HeadMessage {
+impl MetaMessage {
     const LAST_FIELD: u32 = 18;
 }
 
@@ -133,7 +133,7 @@ impl Wire for Header {
                 since: *since,
             })
         };
-        let head = HeadMessage {
+        let message = MetaMessage {
             retired: cluster.retired.iter().copied().collect(),
             modules: cluster.modules.iter().map(module).collect(),
             log_version: cluster.log_version,
@@ -141,94 +141,94 @@ impl Wire for Header {
             machines: cluster.machines.iter().filter_map(machine).collect(),
             ..(&self.main).into()
         };
-        put(&head, buffer);
+        put(&message, buffer);
         buffer.extend_from_slice(&cluster.unknown.0);
     }
 
     fn read(bytes: Bytes) -> Result<Self, WireError> {
-        let mut head: HeadMessage = take(bytes.clone())?;
+        let mut message: MetaMessage = take(bytes.clone())?;
         let mut modules = BTreeMap::new();
-        for module in &head.modules {
+        for module in &message.modules {
             modules.insert(ModuleId(array(&module.module, "a module id")?), module.size);
         }
         let mut machines = BTreeMap::from([(MachineName::main(), MAIN)]);
-        for machine in &head.machines {
+        for machine in &message.machines {
             let name = machine.name.parse();
             let name = name.map_err(|_| WireError::Malformed("the name of a state machine"))?;
             machines.insert(name, machine.since);
         }
         let cluster = ClusterState {
-            retired: Arc::new(head.retired.iter().copied().collect()),
+            retired: Arc::new(message.retired.iter().copied().collect()),
             modules: Arc::new(modules),
-            log_version: head.log_version.max(versions::FIRST_LOG),
-            auth: Arc::new(head.auth.take().unwrap_or_default()),
+            log_version: message.log_version.max(versions::FIRST_LOG),
+            auth: Arc::new(message.auth.take().unwrap_or_default()),
             machines: Arc::new(machines),
-            unknown: unknown_fields(bytes, HeadMessage::LAST_FIELD)?,
+            unknown: unknown_fields(bytes, MetaMessage::LAST_FIELD)?,
             ..ClusterState::default()
         };
-        let main = head.try_into()?;
+        let main = message.try_into()?;
         Ok(Self { cluster, main })
     }
 }
 
-impl Wire for FsmState {
+impl Wire for MachineMeta {
     fn write(&self, buffer: &mut Vec<u8>) {
-        put(&HeadMessage::from(self), buffer);
+        put(&MetaMessage::from(self), buffer);
         buffer.extend_from_slice(&self.unknown.0);
     }
 
     fn read(bytes: Bytes) -> Result<Self, WireError> {
         Ok(Self {
-            unknown: unknown_fields(bytes.clone(), HeadMessage::LAST_FIELD)?,
-            ..take::<HeadMessage>(bytes)?.try_into()?
+            unknown: unknown_fields(bytes.clone(), MetaMessage::LAST_FIELD)?,
+            ..take::<MetaMessage>(bytes)?.try_into()?
         })
     }
 }
 
-impl From<&FsmState> for HeadMessage {
-    fn from(fsm: &FsmState) -> Self {
+impl From<&MachineMeta> for MetaMessage {
+    fn from(meta: &MachineMeta) -> Self {
         Self {
-            clock_ms: fsm.time.wall_ms,
-            steady_ms: fsm.time.steady_ms,
-            active: fsm.active.as_deref().map(Into::into),
-            history: fsm.history.iter().map(Into::into).collect(),
-            state_since: fsm.state_since,
-            set_back_at: fsm.set_back_at,
-            held_ms: fsm.held_ms,
-            previous: fsm.previous.as_deref().map(Into::into),
-            commands: fsm.commands,
-            replies: fsm.replies.to_messages(),
-            keys: fsm.replies.bare_keys(),
-            digest: Bytes::copy_from_slice(&fsm.digest.0),
-            marks: fsm.marks.iter().map(Into::into).collect(),
+            clock_ms: meta.time.wall_ms,
+            steady_ms: meta.time.steady_ms,
+            active: meta.active.as_deref().map(Into::into),
+            history: meta.history.iter().map(Into::into).collect(),
+            state_since: meta.state_since,
+            set_back_at: meta.set_back_at,
+            paused_ms: meta.paused_ms,
+            previous: meta.previous.as_deref().map(Into::into),
+            commands: meta.commands,
+            replies: meta.replies.to_messages(),
+            keys: meta.replies.bare_keys(),
+            digest: Bytes::copy_from_slice(&meta.digest.0),
+            marks: meta.marks.iter().map(Into::into).collect(),
             ..Self::default()
         }
     }
 }
 
-impl TryFrom<HeadMessage> for FsmState {
+impl TryFrom<MetaMessage> for MachineMeta {
     type Error = WireError;
 
-    fn try_from(head: HeadMessage) -> Result<Self, WireError> {
-        let history = head.history.into_iter().map(ActiveModule::try_from);
-        let marks = head.marks.into_iter().map(Mark::try_from);
-        let active = head.active.map(ActiveModule::try_from).transpose()?;
-        let previous = head.previous.map(Previous::try_from).transpose()?;
+    fn try_from(message: MetaMessage) -> Result<Self, WireError> {
+        let history = message.history.into_iter().map(ActiveModule::try_from);
+        let marks = message.marks.into_iter().map(Mark::try_from);
+        let active = message.active.map(ActiveModule::try_from).transpose()?;
+        let previous = message.previous.map(Previous::try_from).transpose()?;
         Ok(Self {
             applied: None,
             time: Time {
-                wall_ms: head.clock_ms,
-                steady_ms: head.steady_ms,
+                wall_ms: message.clock_ms,
+                steady_ms: message.steady_ms,
             },
             active: active.map(Arc::new),
             history: Arc::new(history.collect::<Result<_, _>>()?),
-            state_since: head.state_since,
-            set_back_at: head.set_back_at,
-            held_ms: head.held_ms,
+            state_since: message.state_since,
+            set_back_at: message.set_back_at,
+            paused_ms: message.paused_ms,
             previous: previous.map(Arc::new),
-            commands: head.commands,
-            replies: KnownReplies::read(head.replies, &head.keys)?,
-            digest: StateDigest(array(&head.digest, "a digest")?),
+            commands: message.commands,
+            replies: KnownReplies::read(message.replies, &message.keys)?,
+            digest: StateDigest(array(&message.digest, "a digest")?),
             marks: Arc::new(marks.collect::<Result<_, _>>()?),
             unknown: UnknownFields::default(),
         })

@@ -49,7 +49,7 @@ pub struct Previous {
     pub until: LogIndex,
     /// Size of its snapshot in bytes.
     pub bytes: u64,
-    /// Value of [`FsmState::commands`] at that time.
+    /// Value of [`MachineMeta::commands`] at that time.
     pub commands: u64,
     /// Whether the map of a stored machine has it, as the old values of the keys that have changed since.
     pub is_in_map: bool,
@@ -59,7 +59,7 @@ pub struct Previous {
 ///
 /// What seldom changes is shared with the published view, so that a view costs no copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct FsmState {
+pub struct MachineMeta {
     /// The last entry that it reflects, whichever machine that was for. Stored apart from the rest.
     pub applied: Option<LogId>,
     /// The clocks at its last command.
@@ -76,7 +76,7 @@ pub struct FsmState {
     pub set_back_at: LogIndex,
     /// The steady time at which the active module's clock stands still, because the module trapped on what was due
     /// after it.
-    pub held_ms: Option<u64>,
+    pub paused_ms: Option<u64>,
     /// The state from before the last activation, if it was kept.
     pub previous: Option<Arc<Previous>>,
     /// Number of commands since the cluster was founded.
@@ -91,7 +91,7 @@ pub struct FsmState {
     pub unknown: UnknownFields,
 }
 
-impl FsmState {
+impl MachineMeta {
     /// The modules that are active, or needed for a rollback.
     pub(crate) fn needed_modules(&self) -> [Option<ModuleId>; 3] {
         [
@@ -160,7 +160,7 @@ impl FsmState {
             (StateSource::Previous, None) | (StateSource::Migrate, _) => {}
         }
         self.previous = previous.map(Arc::new);
-        self.held_ms = None;
+        self.paused_ms = None;
         if let Some(replaced) = self.active.replace(Arc::new(next)) {
             let history = Arc::make_mut(&mut self.history);
             history.push(Arc::unwrap_or_clone(replaced));

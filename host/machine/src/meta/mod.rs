@@ -9,6 +9,6 @@ mod replies;
 
 pub(crate) use admission::{Executor, Handled};
 pub use encoding::Header;
-pub use machine_meta::{ActiveModule, FsmState, Previous};
+pub use machine_meta::{ActiveModule, MachineMeta, Previous};
 pub(crate) use replies::KnownReplies;
 pub use replies::MAX_KEYS;

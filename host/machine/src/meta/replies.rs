@@ -134,7 +134,7 @@ impl KnownReplies {
             }
             if let Some((key, known)) = self.remove(*index)
                 && !is_over
-                && rules != Rules::Tight
+                && rules != Rules::Legacy
             {
                 self.bare.add(&key, &known);
             }

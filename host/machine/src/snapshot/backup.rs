@@ -9,10 +9,10 @@ use openraft::Membership;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use crate::catalog::{Contents, Kind, MapName, TailWriter};
-use crate::cluster::{ClusterState, MAIN, Step};
-use crate::error::FsmError;
-use crate::meta::{FsmState, Header};
+use crate::catalog::{Contents, Kind, LogSuffixWriter, MapName};
+use crate::cluster::{ClusterState, MAIN, MachineEntry};
+use crate::error::MachineError;
+use crate::meta::{Header, MachineMeta};
 use rkv_map::{ImportCheck, MapError};
 use rkv_storage::{SnapshotFile, SnapshotStore, SnapshotWriter, StorageError};
 use rkv_types::{ClusterId, LogIndex, MachineName, NodeId, NodeInfo};
@@ -76,7 +76,7 @@ impl TryFrom<ProvenanceMessage> for Provenance {
 pub enum BackupError {
     /// The file is damaged, truncated, too new, or cannot be read.
     #[error(transparent)]
-    Fsm(#[from] FsmError),
+    Machine(#[from] MachineError),
     /// The sections of the file do not match.
     #[error("{path} is incomplete: {reason}")]
     Parts {
@@ -89,7 +89,7 @@ pub enum BackupError {
 
 impl From<StorageError> for BackupError {
     fn from(error: StorageError) -> Self {
-        Self::Fsm(error.into())
+        Self::Machine(error.into())
     }
 }
 
@@ -101,7 +101,7 @@ pub struct Backup {
     provenance: Option<Provenance>,
     cluster: ClusterState,
     /// The heads of the state machines, by the entries that added them.
-    heads: BTreeMap<LogIndex, FsmState>,
+    metas: BTreeMap<LogIndex, MachineMeta>,
 }
 
 impl Backup {
@@ -160,19 +160,20 @@ impl Backup {
         if !cluster.modules.iter().all(is_there) {
             return Err(incomplete("its modules are not those in its head".into()));
         }
-        let mut heads = BTreeMap::new();
+        let mut metas = BTreeMap::new();
         for (name, since) in cluster.machines.iter() {
             let of = |reason: String| match name.beside_main() {
                 Some(name) => incomplete(format!("the state machine {name}: {reason}")),
                 None => incomplete(reason),
             };
-            if *since != MAIN && contents.section(*since, Kind::Head).is_none() {
+            if *since != MAIN && contents.section(*since, Kind::Meta).is_none() {
                 return Err(of("it is missing".into()));
             }
             let part = contents.part(*since)?;
-            let mut needed: Vec<_> = part.fsm.active.iter().map(|it| it.module).collect();
-            for_each_step(&contents, *since, |step| {
-                if let (Some(Proposal::Activate(it)), None) = (step.proposal, step.verdict) {
+            let mut needed: Vec<_> = part.meta.active.iter().map(|it| it.module).collect();
+            for_each_entry(&contents, *since, |entry| {
+                if let (Some(Proposal::Activate(it)), None) = (entry.proposal, entry.cluster_reply)
+                {
                     needed.push(it.module);
                 }
                 Ok(())
@@ -185,7 +186,7 @@ impl Backup {
                 let reason = "the state from before the last activation is truncated";
                 return Err(of(reason.into()));
             }
-            heads.insert(*since, part.fsm);
+            metas.insert(*since, part.meta);
         }
         let provenance = match contents.section(MAIN, Kind::Provenance) {
             Some(section) => Provenance::read(section.read_all()?.into()).map(Some),
@@ -197,7 +198,7 @@ impl Backup {
             contents,
             covered,
             cluster,
-            heads,
+            metas,
         })
     }
 
@@ -241,19 +242,19 @@ impl Backup {
     }
 
     /// The head of the main state machine.
-    pub fn main(&self) -> &FsmState {
-        &self.heads[&MAIN]
+    pub fn main(&self) -> &MachineMeta {
+        &self.metas[&MAIN]
     }
 
-    /// The heads of all state machines, with their names. One that lags has an earlier entry as [`FsmState::applied`].
-    pub fn machines(&self) -> impl Iterator<Item = (&MachineName, &FsmState)> {
+    /// The heads of all state machines, with their names. One that lags has an earlier entry as [`MachineMeta::applied`].
+    pub fn machines(&self) -> impl Iterator<Item = (&MachineName, &MachineMeta)> {
         let names = self.cluster.machines.iter();
-        names.filter_map(|(name, since)| Some((name, self.heads.get(since)?)))
+        names.filter_map(|(name, since)| Some((name, self.metas.get(since)?)))
     }
 
     /// The wall clock of the last command of any state machine, in ms since 1970.
     pub fn written_ms(&self) -> u64 {
-        let times = self.heads.values().map(|fsm| fsm.time.wall_ms);
+        let times = self.metas.values().map(|meta| meta.time.wall_ms);
         times.max().unwrap_or_default()
     }
 
@@ -270,9 +271,9 @@ impl Backup {
     pub fn pending(&self, index: LogIndex) -> Result<Option<Proposal>, StorageError> {
         let mut found = None;
         for (name, since) in self.cluster.machines.iter() {
-            for_each_step(&self.contents, *since, |step| {
-                if step.index() == index {
-                    found = step.proposal.map(|proposal| proposal.for_machine(name));
+            for_each_entry(&self.contents, *since, |entry| {
+                if entry.index() == index {
+                    found = entry.proposal.map(|proposal| proposal.for_machine(name));
                 }
                 Ok(())
             })?;
@@ -333,21 +334,21 @@ impl Backup {
             last_log_id: Some(founding.last),
             last_membership: cluster.membership.clone(),
         };
-        let head_of = |since| {
-            let lags = contents.section(since, Kind::Behind).is_some();
-            Some(founding.head(self.heads.get(&since)?, lags))
+        let meta_of = |since| {
+            let lags = contents.section(since, Kind::SuffixStart).is_some();
+            Some(founding.meta(self.metas.get(&since)?, lags))
         };
-        let has_part = contents.section(MAIN, Kind::Head).is_some();
-        let main = head_of(MAIN).filter(|_| !has_part).unwrap_or_default();
+        let has_part = contents.section(MAIN, Kind::Meta).is_some();
+        let main = meta_of(MAIN).filter(|_| !has_part).unwrap_or_default();
         let mut writer = snapshots.begin(meta, Header { cluster, main }.to_wire())?;
         for section in contents.sections() {
             let (label, since) = (section.label, section.label.machine.unwrap_or(MAIN));
             match label.kind {
                 Kind::Provenance => {}
-                Kind::Head => {
-                    label.write(&mut writer, &head_of(since).unwrap_or_default().to_wire())?
+                Kind::Meta => {
+                    label.write(&mut writer, &meta_of(since).unwrap_or_default().to_wire())?
                 }
-                Kind::Tail => self.rewrite_tail(&mut writer, since, founding)?,
+                Kind::LogSuffix => self.rewrite_log_suffix(&mut writer, since, founding)?,
                 _ => {
                     for piece in section {
                         let piece = piece?;
@@ -360,27 +361,27 @@ impl Backup {
         writer.finish()
     }
 
-    fn rewrite_tail(
+    fn rewrite_log_suffix(
         &self,
         writer: &mut SnapshotWriter,
         since: LogIndex,
         founding: Founding,
     ) -> Result<(), StorageError> {
-        let mut tail = TailWriter::new(writer, since);
-        for_each_step(&self.contents, since, |mut step| {
-            if let Some(Proposal::Activate(activation)) = &mut step.proposal {
+        let mut log_suffix = LogSuffixWriter::new(writer, since);
+        for_each_entry(&self.contents, since, |mut entry| {
+            if let Some(Proposal::Activate(activation)) = &mut entry.proposal {
                 activation.fingerprint = founding.fingerprint;
             }
-            tail.add(&step)
+            log_suffix.add(&entry)
         })?;
-        tail.add(&Step {
+        log_suffix.add(&MachineEntry {
             id: founding.last,
             log_version: self.cluster.log_version,
             proposal: None,
-            verdict: None,
+            cluster_reply: None,
             seed: 0,
         })?;
-        tail.finish()
+        log_suffix.finish()
     }
 }
 
@@ -395,20 +396,20 @@ struct Founding {
 }
 
 impl Founding {
-    fn head(self, old: &FsmState, lags: bool) -> FsmState {
-        let mut fsm = old.clone();
+    fn meta(self, old: &MachineMeta, lags: bool) -> MachineMeta {
+        let mut meta = old.clone();
         // The old cluster may have applied commands after this backup, and clients have seen their results. A machine
         // that lags learns that at the end of its tail.
         if !lags {
-            fsm.set_back_at = self.last.index;
+            meta.set_back_at = self.last.index;
         }
-        if let Some(active) = &mut fsm.active {
+        if let Some(active) = &mut meta.active {
             Arc::make_mut(active).fingerprint = self.fingerprint;
         }
-        if let Some(previous) = &mut fsm.previous {
+        if let Some(previous) = &mut meta.previous {
             Arc::make_mut(previous).active.fingerprint = self.fingerprint;
         }
-        fsm
+        meta
     }
 }
 
@@ -422,17 +423,17 @@ fn has_map(contents: &Contents, since: LogIndex, kind: Kind) -> Result<bool, Sto
     Ok(saved.is_some_and(|saved| saved.description().stored))
 }
 
-fn for_each_step(
+fn for_each_entry(
     contents: &Contents,
     since: LogIndex,
-    mut take: impl FnMut(Step) -> Result<(), StorageError>,
+    mut take: impl FnMut(MachineEntry) -> Result<(), StorageError>,
 ) -> Result<(), StorageError> {
-    let mut tail = contents.tail(since);
+    let mut log_suffix = contents.log_suffix(since);
     loop {
-        let steps = tail.next()?;
-        if steps.is_empty() {
+        let entries = log_suffix.next()?;
+        if entries.is_empty() {
             return Ok(());
         }
-        steps.into_iter().try_for_each(&mut take)?;
+        entries.into_iter().try_for_each(&mut take)?;
     }
 }

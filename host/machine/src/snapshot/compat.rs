@@ -5,11 +5,11 @@ use rkv_wire::{Proposal, StateSource};
 
 use super::part::PartWriter;
 use super::write::Output;
-use crate::apply::Place;
-use crate::catalog::{Contents, Script};
+use crate::apply::MachineContext;
+use crate::catalog::{Contents, EntryReader};
 use crate::compat::v5;
-use crate::error::FsmError;
-use crate::meta::FsmState;
+use crate::error::MachineError;
+use crate::meta::MachineMeta;
 
 impl Output {
     /// Whether a machine that cannot write its state may lag.
@@ -20,44 +20,44 @@ impl Output {
 
 impl PartWriter {
     /// The head, for the header of a file in which no machine can lag.
-    pub(super) fn head(&mut self) -> Result<FsmState, FsmError> {
+    pub(super) fn meta(&mut self) -> Result<MachineMeta, MachineError> {
         match &self.frozen.fresh {
-            Ok(fresh) => Ok(fresh.fsm.clone()),
+            Ok(fresh) => Ok(fresh.meta.clone()),
             Err(error) => Err(self.blocks_all(error)),
         }
     }
 
     /// The error of a file in which no machine can lag.
-    pub(super) fn blocks_all(&self, error: &FsmError) -> FsmError {
+    pub(super) fn blocks_all(&self, error: &MachineError) -> MachineError {
         let Some(name) = self.machine.name().beside_main() else {
             return match error {
-                FsmError::Quarantined(reason) => FsmError::Quarantined(reason.clone()),
-                error => FsmError::Unsaved(error.to_string()),
+                MachineError::Quarantined(reason) => MachineError::Quarantined(reason.clone()),
+                error => MachineError::Unsaved(error.to_string()),
             };
         };
         let reason = format!(
             "state machine {name}: {error}. It blocks the snapshots of the others until `rkv upgrade finish`"
         );
         match error {
-            FsmError::Quarantined(_) => FsmError::Quarantined(reason),
-            _ => FsmError::Unsaved(reason),
+            MachineError::Quarantined(_) => MachineError::Quarantined(reason),
+            _ => MachineError::Unsaved(reason),
         }
     }
 }
 
 /// The snapshot from which an activation after `newest` starts, if the node has it. The part has to begin there.
 pub(super) fn base_of_replay(
-    place: &Place,
+    context: &MachineContext,
     newest: Option<&Contents>,
     end: LogIndex,
-) -> Result<Option<Contents>, FsmError> {
-    let mut script = Script::open(&place.shelf, place.since, newest, end)?;
-    while let Some(steps) = script.next()? {
-        for step in steps {
-            if let Some(Proposal::Activate(activation)) = step.proposal
+) -> Result<Option<Contents>, MachineError> {
+    let mut reader = EntryReader::open(&context.catalog, context.since, newest, end)?;
+    while let Some(entries) = reader.next()? {
+        for entry in entries {
+            if let Some(Proposal::Activate(activation)) = entry.proposal
                 && let StateSource::Snapshot(base) = activation.state
             {
-                return Ok(place.shelf.with_part_at(place.since, base)?);
+                return Ok(context.catalog.with_part_at(context.since, base)?);
             }
         }
     }

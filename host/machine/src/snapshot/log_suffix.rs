@@ -10,25 +10,25 @@ use super::compat::base_of_replay;
 use super::part::Stepped;
 use super::plan::LastGoodMap;
 use super::write::Output;
-use crate::apply::{Place, head_of_map};
-use crate::catalog::{Contents, Kind, Label, Script, TailWriter};
-use crate::error::FsmError;
-use crate::meta::FsmState;
+use crate::apply::{MachineContext, meta_of_map};
+use crate::catalog::{Contents, EntryReader, Kind, Label, LogSuffixWriter};
+use crate::error::MachineError;
+use crate::meta::MachineMeta;
 
 /// Writes such a part.
-pub(super) struct Behind<'a> {
-    pub(super) place: &'a Place,
+pub(super) struct LaggingPart<'a> {
+    pub(super) context: &'a MachineContext,
     /// The entries that no node must apply, because they end its process.
-    pub(super) deadly: &'a BTreeSet<LogIndex>,
+    pub(super) crashing: &'a BTreeSet<LogIndex>,
 }
 
 fn end_of(output: &Output) -> LogIndex {
     output.cluster.applied.map_or(0, |id| id.index + 1)
 }
 
-impl Behind<'_> {
+impl LaggingPart<'_> {
     fn label(&self, kind: Kind) -> Label {
-        let machine = Some(self.place.since);
+        let machine = Some(self.context.since);
         Label { machine, kind }
     }
 
@@ -38,26 +38,28 @@ impl Behind<'_> {
         output: &mut Output,
         maps: LastGoodMap,
         reason: String,
-    ) -> Result<Stepped, FsmError> {
-        let (place, since) = (self.place, self.place.since);
-        let newest = place.shelf.newest()?;
-        let base = base_of_replay(place, newest.as_ref(), end_of(output))?.or(newest);
+    ) -> Result<Stepped, MachineError> {
+        let (context, since) = (self.context, self.context.since);
+        let newest = context.catalog.newest()?;
+        let base = base_of_replay(context, newest.as_ref(), end_of(output))?.or(newest);
         let part = base.as_ref().map(|base| base.part(since)).transpose()?;
-        let (mut fsm, map) = part.map(|part| (part.fsm, part.map)).unwrap_or_default();
+        let (mut meta, map) = part.map(|part| (part.meta, part.map)).unwrap_or_default();
         let mut kinds = vec![Kind::Previous, Kind::State, Kind::Map];
         let mut pairs = None;
         match (map, maps) {
             (None, _) | (_, LastGoodMap::Ref) => {}
-            (Some(_), LastGoodMap::Unusable) => return Err(FsmError::Quarantined(reason)),
+            (Some(_), LastGoodMap::Unusable) => return Err(MachineError::Quarantined(reason)),
             (Some(name), LastGoodMap::Pairs) => {
-                let (view, head) = place.shelf.stores.maps.read(name.id)?;
-                let head = name.current_head(head_of_map(head)?, &fsm)?;
-                kinds.retain(|kind| *kind == Kind::Previous && head.previous == fsm.previous);
-                (fsm, pairs) = (head, Some(frozen_map(view)));
+                let (view, stored_meta) = context.catalog.stores.maps.read(name.id)?;
+                let stored_meta = name.current_meta(meta_of_map(stored_meta)?, &meta)?;
+                kinds.retain(|kind| {
+                    *kind == Kind::Previous && stored_meta.previous == meta.previous
+                });
+                (meta, pairs) = (stored_meta, Some(frozen_map(view)));
             }
         }
         let writer = output.writer()?;
-        self.label(Kind::Head).write(writer, &fsm.to_wire())?;
+        self.label(Kind::Meta).write(writer, &meta.to_wire())?;
         for kind in kinds {
             let section = base.as_ref().and_then(|base| base.section(since, kind));
             for piece in section.into_iter().flatten() {
@@ -67,60 +69,64 @@ impl Behind<'_> {
         while let Some(Piece::Chunk(chunk)) = pairs.as_mut().map(|it| it.read()).transpose()? {
             self.label(Kind::State).write(writer, &chunk)?;
         }
-        self.write_tail_from(output, base, &fsm)
+        self.write_log_suffix_from(output, base, &meta)
     }
 
     /// Adds the steps after the head `fsm`, which is not behind the newest snapshot.
-    pub(super) fn write_tail(
+    pub(super) fn write_log_suffix(
         &self,
         output: &mut Output,
-        fsm: &FsmState,
-    ) -> Result<Stepped, FsmError> {
-        self.write_tail_from(output, self.place.shelf.newest()?, fsm)
+        meta: &MachineMeta,
+    ) -> Result<Stepped, MachineError> {
+        self.write_log_suffix_from(output, self.context.catalog.newest()?, meta)
     }
 
-    fn write_tail_from(
+    fn write_log_suffix_from(
         &self,
         output: &mut Output,
         base: Option<Contents>,
-        fsm: &FsmState,
-    ) -> Result<Stepped, FsmError> {
-        let (shelf, since, end) = (&self.place.shelf, self.place.since, end_of(output));
-        let newest = shelf.stores.snapshots.indexes().pop();
-        if newest.max(fsm.applied.map(|id| id.index)) >= Some(end) {
+        meta: &MachineMeta,
+    ) -> Result<Stepped, MachineError> {
+        let (catalog, since, end) = (&self.context.catalog, self.context.since, end_of(output));
+        let newest = catalog.stores.snapshots.indexes().pop();
+        if newest.max(meta.applied.map(|id| id.index)) >= Some(end) {
             return Ok(Stepped::Outdated);
         }
         let writer = output.writer()?;
-        let at = fsm.applied.map(|id| id.to_wire()).unwrap_or_default();
-        self.label(Kind::Behind).write(writer, &at)?;
+        let at = meta.applied.map(|id| id.to_wire()).unwrap_or_default();
+        self.label(Kind::SuffixStart).write(writer, &at)?;
 
-        let mut modules: BTreeSet<ModuleId> = fsm.active.iter().map(|it| it.module).collect();
-        let mut script = Script::open(shelf, since, base.as_ref(), end)?.after(fsm.applied);
-        let mut tail = TailWriter::new(writer, since);
-        while let Some(steps) = script.next()? {
-            for mut step in steps {
-                if step.log_version > versions::newest_log() {
-                    let needed = step.log_version;
-                    return Err(FsmError::OldBuild { needed });
+        let mut modules: BTreeSet<ModuleId> = meta.active.iter().map(|it| it.module).collect();
+        let mut reader = EntryReader::open(catalog, since, base.as_ref(), end)?.after(meta.applied);
+        let mut log_suffix = LogSuffixWriter::new(writer, since);
+        while let Some(entries) = reader.next()? {
+            for mut entry in entries {
+                if entry.log_version > versions::newest_log() {
+                    let needed = entry.log_version;
+                    return Err(MachineError::OldBuild { needed });
                 }
-                if self.deadly.contains(&step.index()) {
-                    step.verdict.get_or_insert(Reply::Trapped(TrapKind::Crash));
+                if self.crashing.contains(&entry.index()) {
+                    entry
+                        .cluster_reply
+                        .get_or_insert(Reply::Trapped(TrapKind::Crash));
                 }
-                if let (Some(Proposal::Activate(it)), None) = (&step.proposal, &step.verdict) {
+                if let (Some(Proposal::Activate(it)), None) =
+                    (&entry.proposal, &entry.cluster_reply)
+                {
                     modules.insert(it.module);
                 }
-                tail.add(&step)?;
+                log_suffix.add(&entry)?;
             }
         }
-        tail.finish()?;
-        let registry = &shelf.stores.registry;
+        log_suffix.finish()?;
+        let registry = &catalog.stores.registry;
         for module in modules {
             // The loss of that file may be why the machine has no state.
             if let Some(base) = base.as_ref().filter(|_| !registry.has(module)) {
                 base.store_modules(registry)?;
             }
             if !registry.has(module) {
-                return Err(FsmError::NoModule { module });
+                return Err(MachineError::NoModule { module });
             }
             output.add_module(registry, module)?;
         }

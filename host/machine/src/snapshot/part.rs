@@ -5,22 +5,22 @@
 
 use std::time::Instant;
 
-use rkv_map::{Cut, MapError};
+use rkv_map::{FlushPoint, MapError};
 use rkv_state::{Piece, Proof, StateError, frozen_map};
 use rkv_storage::WriterPosition;
 use rkv_types::{LogIndex, Mark, ModuleId, StateDigest, failpoint};
 use rkv_wire::Wire;
 use sha2::{Digest, Sha256};
 
-use super::log_suffix::Behind;
-use super::plan::{Condition, Content, Plan, Purpose, Refusal, SinceCut, Suffix, plan};
+use super::log_suffix::LaggingPart;
+use super::plan::{Condition, Content, Plan, Purpose, Refusal, SinceFlushPoint, Suffix, plan};
 use super::write::Output;
 use crate::apply::{Fresh, FrozenMachine};
 use crate::catalog::{Contents, Kind, Label, MapName};
 use crate::cluster::MAIN;
-use crate::error::FsmError;
-use crate::handle::FsmHandle;
-use crate::meta::FsmState;
+use crate::error::MachineError;
+use crate::handle::MachineHandle;
+use crate::meta::MachineMeta;
 
 /// States that take no more memory than this are always read back: about a second of work. A larger one is read back once
 /// for each activation.
@@ -35,12 +35,12 @@ pub(super) enum Stepped {
 /// The part of one state machine.
 #[derive(Debug)]
 pub(super) struct PartWriter {
-    pub(super) machine: FsmHandle,
+    pub(super) machine: MachineHandle,
     pub(super) frozen: FrozenMachine,
     purpose: Purpose,
     plan: Plan,
     /// For [`Content::MapRef`]: the last cut that goes to the file of the map, and its entry.
-    cut: Option<(Cut, LogIndex)>,
+    flush_point: Option<(FlushPoint, LogIndex)>,
     /// `None` before the first step.
     writing: Option<Writing>,
 }
@@ -56,46 +56,46 @@ struct Writing {
 /// A machine without a state counts as one in memory, until the first attempt to write it fails.
 fn condition_of(frozen: &FrozenMachine) -> Condition {
     let Ok(Fresh {
-        fsm,
-        cut: Some((_, at_cut, _)),
+        meta,
+        flush_point: Some((_, at_flush_point, _)),
         ..
     }) = &frozen.fresh
     else {
         return Condition::InMemory;
     };
-    let since_cut = if at_cut.commands != fsm.commands {
-        SinceCut::Commands
-    } else if at_cut.digest != fsm.digest {
-        SinceCut::OtherEntries
+    let since_flush_point = if at_flush_point.commands != meta.commands {
+        SinceFlushPoint::Commands
+    } else if at_flush_point.digest != meta.digest {
+        SinceFlushPoint::OtherEntries
     } else {
-        SinceCut::Nothing
+        SinceFlushPoint::Nothing
     };
-    Condition::Stored { since_cut }
+    Condition::Stored { since_flush_point }
 }
 
 impl PartWriter {
     pub(super) fn new(
-        machine: FsmHandle,
+        machine: MachineHandle,
         mut frozen: FrozenMachine,
         purpose: &Purpose,
-    ) -> Result<Self, FsmError> {
+    ) -> Result<Self, MachineError> {
         let planned = plan(purpose, condition_of(&frozen), true);
-        let plan = planned.map_err(|refusal| FsmError::Fault(format!("{refusal:?}")))?;
-        let mut cut = None;
-        if let (Ok(fresh), Content::MapRef | Content::PairsAtCut) =
+        let plan = planned.map_err(|refusal| MachineError::Fault(format!("{refusal:?}")))?;
+        let mut flush_point = None;
+        if let (Ok(fresh), Content::MapRef | Content::PairsAtFlushPoint) =
             (&mut frozen.fresh, plan.content)
-            && let (Some((last, head, in_file)), Some((_, state))) =
-                (fresh.cut.take(), &mut fresh.state)
+            && let (Some((last, stored_meta, in_file)), Some((_, state))) =
+                (fresh.flush_point.take(), &mut fresh.state)
         {
-            (fresh.fsm, *state) = (head, frozen_map(last.view.clone()));
-            cut = Some((last, in_file));
+            (fresh.meta, *state) = (stored_meta, frozen_map(last.view.clone()));
+            flush_point = Some((last, in_file));
         }
         Ok(Self {
             machine,
             frozen,
             purpose: purpose.clone(),
             plan,
-            cut,
+            flush_point,
             writing: None,
         })
     }
@@ -107,31 +107,31 @@ impl PartWriter {
     }
 
     /// Writes what has to precede the states of all machines.
-    pub(super) fn begin(&self, output: &mut Output) -> Result<Stepped, FsmError> {
+    pub(super) fn begin(&self, output: &mut Output) -> Result<Stepped, MachineError> {
         match self.plan.suffix {
-            Suffix::First => unless_purged(self.write_tail(output)),
+            Suffix::First => unless_purged(self.write_log_suffix(output)),
             Suffix::None | Suffix::Last => Ok(Stepped::Done),
         }
     }
 
-    pub(super) fn step(&mut self, output: &mut Output) -> Result<Stepped, FsmError> {
+    pub(super) fn step(&mut self, output: &mut Output) -> Result<Stepped, MachineError> {
         unless_purged(match self.write_fresh(output) {
-            Ok(Stepped::Done) if self.plan.suffix == Suffix::Last => self.write_tail(output),
+            Ok(Stepped::Done) if self.plan.suffix == Suffix::Last => self.write_log_suffix(output),
             Err(error) if !error.is_fatal() => self.write_last_good(output, error),
             stepped => return stepped,
         })
     }
 
-    fn write_tail(&self, output: &mut Output) -> Result<Stepped, FsmError> {
-        let cut = self.frozen.fresh.as_ref().ok().map(|fresh| &fresh.fsm);
-        self.behind()
-            .write_tail(output, cut.unwrap_or(&FsmState::default()))
+    fn write_log_suffix(&self, output: &mut Output) -> Result<Stepped, MachineError> {
+        let flush_point = self.frozen.fresh.as_ref().ok().map(|fresh| &fresh.meta);
+        self.lagging_part()
+            .write_log_suffix(output, flush_point.unwrap_or(&MachineMeta::default()))
     }
 
-    fn behind(&self) -> Behind<'_> {
-        Behind {
-            place: &self.machine.0.place,
-            deadly: &self.frozen.deadly,
+    fn lagging_part(&self) -> LaggingPart<'_> {
+        LaggingPart {
+            context: &self.machine.0.context,
+            crashing: &self.frozen.crashing,
         }
     }
 
@@ -139,14 +139,17 @@ impl PartWriter {
     fn write_last_good(
         &mut self,
         output: &mut Output,
-        error: FsmError,
-    ) -> Result<Stepped, FsmError> {
-        if let FsmError::Snapshot(_) | FsmError::Unreadable { .. } | FsmError::Fault(_) = error {
+        error: MachineError,
+    ) -> Result<Stepped, MachineError> {
+        if let MachineError::Snapshot(_)
+        | MachineError::Unreadable { .. }
+        | MachineError::Fault(_) = error
+        {
             self.warn(&error, output.has_parts());
         }
         self.machine.suspect(&error);
         let condition = Condition::Failed {
-            is_map_wrong: matches!(error, FsmError::Damaged(_))
+            is_map_wrong: matches!(error, MachineError::Damaged(_))
                 || self.machine.view().diverged().is_some(),
             has_suffix: self.plan.suffix == Suffix::First,
         };
@@ -154,7 +157,7 @@ impl PartWriter {
             plan(&self.purpose, condition, output.has_parts()).map_err(
                 |refusal| match refusal {
                     Refusal::MayNotLag => self.blocks_all(&error),
-                    Refusal::OtherSuffix => FsmError::Quarantined(error.to_string()),
+                    Refusal::OtherSuffix => MachineError::Quarantined(error.to_string()),
                 },
             )?;
         let Content::LastGood(map) = self.plan.content else {
@@ -163,20 +166,20 @@ impl PartWriter {
         if let Some(writing) = self.writing.take() {
             output.writer()?.rewind(writing.from)?;
         }
-        let machine = self.machine.0.place.label();
+        let machine = self.machine.0.context.label();
         tracing::warn!(machine, %error, "a snapshot has an earlier state of a machine, and the entries since");
         let reason = error.to_string();
         self.frozen.fresh = Err(error);
-        self.behind().write_last_good(output, map, reason)
+        self.lagging_part().write_last_good(output, map, reason)
     }
 
     /// Writes the next chunk of the frozen state.
-    fn write_fresh(&mut self, output: &mut Output) -> Result<Stepped, FsmError> {
+    fn write_fresh(&mut self, output: &mut Output) -> Result<Stepped, MachineError> {
         let view = self.machine.view();
         let fresh = self.frozen.fresh.as_mut();
-        let fresh = fresh.map_err(|error| FsmError::Quarantined(error.to_string()))?;
+        let fresh = fresh.map_err(|error| MachineError::Quarantined(error.to_string()))?;
         if let Some(quarantine) = view.diverged() {
-            return Err(FsmError::Quarantined(quarantine.reason.clone()));
+            return Err(MachineError::Quarantined(quarantine.reason.clone()));
         }
         if view.loads > self.frozen.loads {
             return Ok(Stepped::Outdated);
@@ -185,7 +188,7 @@ impl PartWriter {
         let machine = (since != MAIN || output.has_parts()).then_some(since);
         let label = |kind| Label { machine, kind };
         let Some(writing) = &mut self.writing else {
-            if let Some(active) = fresh.fsm.active.as_ref().filter(|_| output.has_parts()) {
+            if let Some(active) = fresh.meta.active.as_ref().filter(|_| output.has_parts()) {
                 // The leader removes no module that is active. Even so, the file must never lack it.
                 output.add_module(self.machine.registry(), active.module)?;
             }
@@ -197,25 +200,30 @@ impl PartWriter {
                 proof,
             });
             write_beside_state(fresh, output, label)?;
-            if let (Content::MapRef, Some((cut, in_file))) = (self.plan.content, &self.cut) {
-                let id = match cut.flushed() {
+            if let (Content::MapRef, Some((flush_point, in_file))) =
+                (self.plan.content, &self.flush_point)
+            {
+                let id = match flush_point.flushed() {
                     // A snapshot of a peer replaces the map, and has ended its wait for room.
                     Err(MapError::Unwritable(_)) if self.machine.view().file.is_none() => {
                         return Ok(Stepped::Outdated);
                     }
                     flushed => flushed?,
                 };
-                let id = id.ok_or_else(|| FsmError::Fault("a map has no file".to_owned()))?;
-                let hash = cut.view.accounts().live.hash;
+                let id = id.ok_or_else(|| MachineError::Fault("a map has no file".to_owned()))?;
+                let hash = flush_point.view.stats().live.hash;
                 writing.digest.update(hash.to_le_bytes());
-                let name = MapName { id, cut: *in_file };
+                let name = MapName {
+                    id,
+                    flush_point: *in_file,
+                };
                 label(Kind::Map).write(output.writer()?, &name.encode())?;
                 return Ok(Stepped::Done);
             }
-            let is_proven = view.proven_since == Some(fresh.fsm.active_since());
+            let is_proven = view.proven_since == Some(fresh.meta.active_since());
             // Tests need what a build has written that did not read its snapshots.
             let is_trusted = is_proven && view.usage.memory_bytes > ALWAYS_READ_BYTES
-                || fresh.fsm.is_stored()
+                || fresh.meta.is_stored()
                 || failpoint::is_armed("snapshots-unread");
             if let Some((setup, _)) = fresh.state.as_ref().filter(|_| !is_trusted) {
                 let proof = Proof::begin(setup);
@@ -243,7 +251,7 @@ impl PartWriter {
             Piece::End => {
                 if let Some(proof) = writing.proof.take() {
                     proof.finish().map_err(unreadable)?;
-                    let since = fresh.fsm.active_since();
+                    let since = fresh.meta.active_since();
                     self.machine.change_view(|view| {
                         (view.snapshot_fault, view.proven_since) = (None, Some(since));
                     });
@@ -275,7 +283,7 @@ impl PartWriter {
     }
 
     /// Lets the machine warn until its next good snapshot.
-    fn warn(&self, error: &FsmError, has_parts: bool) {
+    fn warn(&self, error: &MachineError, has_parts: bool) {
         let consequence = match has_parts {
             true => "Snapshots keep its last good state and all its commands since, and grow",
             false => "No snapshot replaces the last good one, and the log grows",
@@ -289,10 +297,10 @@ impl PartWriter {
     }
 }
 
-fn unless_purged(stepped: Result<Stepped, FsmError>) -> Result<Stepped, FsmError> {
+fn unless_purged(stepped: Result<Stepped, MachineError>) -> Result<Stepped, MachineError> {
     match stepped {
         // Newer snapshots have let the log be purged.
-        Err(FsmError::MissingEntry(_)) => Ok(Stepped::Outdated),
+        Err(MachineError::MissingEntry(_)) => Ok(Stepped::Outdated),
         stepped => stepped,
     }
 }
@@ -302,10 +310,10 @@ fn write_beside_state(
     fresh: &Fresh,
     output: &mut Output,
     label: impl Fn(Kind) -> Label,
-) -> Result<(), FsmError> {
+) -> Result<(), MachineError> {
     let writer = output.writer()?;
-    if label(Kind::Head).machine.is_some() {
-        label(Kind::Head).write(writer, &fresh.fsm.to_wire())?;
+    if label(Kind::Meta).machine.is_some() {
+        label(Kind::Meta).write(writer, &fresh.meta.to_wire())?;
     }
     for chunk in fresh.previous.iter().flat_map(|saved| saved.chunks()) {
         label(Kind::Previous).write(writer, &chunk.map_err(StateError::from)?)?;
@@ -314,9 +322,9 @@ fn write_beside_state(
 }
 
 /// The error of a module that reads what it writes.
-fn unreadable(module: ModuleId) -> impl Fn(StateError) -> FsmError {
+fn unreadable(module: ModuleId) -> impl Fn(StateError) -> MachineError {
     move |error| match error {
-        StateError::Unreadable(refusal) => FsmError::Unreadable {
+        StateError::Unreadable(refusal) => MachineError::Unreadable {
             module,
             reason: refusal.failure().message,
         },

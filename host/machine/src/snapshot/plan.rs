@@ -21,7 +21,7 @@ pub(super) enum Condition {
     /// The state is in a map.
     Stored {
         /// What the machine has applied since the last cut of the map.
-        since_cut: SinceCut,
+        since_flush_point: SinceFlushPoint,
     },
     /// The machine has no state, or has failed to write it or to read it back.
     Failed {
@@ -34,7 +34,7 @@ pub(super) enum Condition {
 
 /// What a stored machine has applied since its last cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SinceCut {
+pub(super) enum SinceFlushPoint {
     Nothing,
     /// Only entries that do not call the module, such as changes of the members.
     OtherEntries,
@@ -49,7 +49,7 @@ pub(super) enum Content {
     /// The pairs of the map at the entry of the snapshot.
     Pairs,
     /// The pairs of the map at its last cut.
-    PairsAtCut,
+    PairsAtFlushPoint,
     /// The name of the map's file, which has at least the last cut.
     MapRef,
     /// The machine's part of the node's newest snapshot.
@@ -108,13 +108,17 @@ pub(super) fn plan(
         // All nodes of a restored cluster start from the same file, so a backup need not be at a cut.
         (Stored { .. }, Copy(_)) => (Content::Pairs, Suffix::None),
         // A peer starts a new instance of the module. That is correct only where the other nodes have a new one, too.
-        (Stored { since_cut }, Transfer) => match since_cut {
-            SinceCut::Commands => (Content::PairsAtCut, Suffix::First),
-            SinceCut::Nothing | SinceCut::OtherEntries => (Content::Pairs, Suffix::None),
+        (Stored { since_flush_point }, Transfer) => match since_flush_point {
+            SinceFlushPoint::Commands => (Content::PairsAtFlushPoint, Suffix::First),
+            SinceFlushPoint::Nothing | SinceFlushPoint::OtherEntries => {
+                (Content::Pairs, Suffix::None)
+            }
         },
-        (Stored { since_cut }, Keep) => match since_cut {
-            SinceCut::Nothing => (Content::MapRef, Suffix::None),
-            SinceCut::OtherEntries | SinceCut::Commands => (Content::MapRef, Suffix::Last),
+        (Stored { since_flush_point }, Keep) => match since_flush_point {
+            SinceFlushPoint::Nothing => (Content::MapRef, Suffix::None),
+            SinceFlushPoint::OtherEntries | SinceFlushPoint::Commands => {
+                (Content::MapRef, Suffix::Last)
+            }
         },
 
         (Failed { .. }, _) if !may_lag => return Err(Refusal::MayNotLag),
@@ -134,9 +138,9 @@ mod tests {
 
     #[test]
     fn each_purpose_and_condition_has_its_plan() {
-        use Content::{Heap, LastGood, MapRef, Pairs, PairsAtCut};
+        use Content::{Heap, LastGood, MapRef, Pairs, PairsAtFlushPoint};
 
-        let stored = |since_cut| Condition::Stored { since_cut };
+        let stored = |since_flush_point| Condition::Stored { since_flush_point };
         let failed = |is_map_wrong, has_suffix| Condition::Failed {
             is_map_wrong,
             has_suffix,
@@ -150,9 +154,9 @@ mod tests {
         #[rustfmt::skip]
         let table = [
             (Condition::InMemory,            [alone(Heap),   alone(Heap),  alone(Heap)]),
-            (stored(SinceCut::Nothing),      [alone(MapRef), alone(Pairs), alone(Pairs)]),
-            (stored(SinceCut::OtherEntries), [last(MapRef),  alone(Pairs), alone(Pairs)]),
-            (stored(SinceCut::Commands),     [last(MapRef),  alone(Pairs), first(PairsAtCut)]),
+            (stored(SinceFlushPoint::Nothing),      [alone(MapRef), alone(Pairs), alone(Pairs)]),
+            (stored(SinceFlushPoint::OtherEntries), [last(MapRef),  alone(Pairs), alone(Pairs)]),
+            (stored(SinceFlushPoint::Commands),     [last(MapRef),  alone(Pairs), first(PairsAtFlushPoint)]),
             (failed(false, false),           [by_ref,        copied,       copied]),
             (failed(true, false),            [by_ref,        unusable,     unusable]),
             (failed(false, true),            [Err(Refusal::OtherSuffix); 3]),

@@ -26,7 +26,7 @@ pub struct Observed {
     /// Whether a peer is getting a snapshot, and will need the log after it.
     pub is_sending: bool,
     /// Whether snapshots are held for an activation with `from=snapshot`. An activation that fails leaves them held.
-    pub is_held: bool,
+    pub is_pinned: bool,
     /// Whether a snapshot keeps the state of a removed machine on the disk.
     pub keeps_removed: bool,
     /// The last entry that was applied.
@@ -130,7 +130,7 @@ impl Policy {
         // With a snapshot after an activation, a restart need not repeat the activation.
         let has_switched = node.last_switch > covered;
         let is_due = !node.is_sending && (has_grown(1) || frees_log || frees_disk);
-        let checkpoint = node.is_leader && (is_due || has_switched || node.is_held);
+        let checkpoint = node.is_leader && (is_due || has_switched || node.is_pinned);
 
         // openraft ignores a request while it writes another snapshot, so the request is repeated after that one.
         let has_news = self.seen != (node.snapshot, node.requested);

@@ -6,7 +6,7 @@ use rkv_map::{Export, MapId, Operation, Reservation, Shortage};
 
 use super::plan::Purpose;
 use crate::dispatch::Machines;
-use crate::handle::FsmHandle;
+use crate::handle::MachineHandle;
 
 /// What a file reserves at a time once it has outgrown its estimate, in bytes.
 const STEP_BYTES: u64 = 1 << 20;
@@ -56,14 +56,15 @@ impl Machines {
         modules + states
     }
 
-    fn part_bytes(&self, machine: &FsmHandle) -> u64 {
+    fn part_bytes(&self, machine: &MachineHandle) -> u64 {
         let view = machine.view();
         let state = match view.usage.map {
             Some(map) => {
-                Export::bytes_for(map.pairs, map.used_bytes) + map.former_bytes.unwrap_or_default()
+                Export::bytes_for(map.pairs, map.used_bytes)
+                    + map.rollback_bytes.unwrap_or_default()
             }
             // Only the module knows how much of its memory is state.
-            None => self.shelf().state_bytes(machine.since()),
+            None => self.catalog().state_bytes(machine.since()),
         };
         state + view.previous.as_ref().map_or(0, |previous| previous.bytes)
     }
@@ -72,9 +73,9 @@ impl Machines {
     pub fn replaceable_bytes(&self) -> u64 {
         let open = self.all().into_iter();
         let open = open.filter_map(|it| it.view().file.as_ref()?.id());
-        let mut maps: BTreeSet<MapId> = self.shelf().named_maps().unwrap_or_default();
+        let mut maps: BTreeSet<MapId> = self.catalog().named_maps().unwrap_or_default();
         maps.extend(open);
         let maps = maps.into_iter().map(|id| self.budget().allocated(id));
-        maps.chain(self.shelf().stores.snapshots.sizes()).sum()
+        maps.chain(self.catalog().stores.snapshots.sizes()).sum()
     }
 }

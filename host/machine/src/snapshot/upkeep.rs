@@ -6,7 +6,7 @@ use rkv_types::LogIndex;
 
 use super::policy::{Observed, Policy};
 use crate::dispatch::Machines;
-use crate::handle::FsmHandle;
+use crate::handle::MachineHandle;
 
 impl Machines {
     /// Lets the log be purged up to the older snapshot. Must follow each new snapshot.
@@ -14,7 +14,7 @@ impl Machines {
     /// # Errors
     /// If the log cannot be written.
     pub fn follow_snapshots(&self) -> Result<(), StorageError> {
-        let stores = &self.shelf().stores;
+        let stores = &self.catalog().stores;
         stores.log.set_purge_floor(stores.snapshots.purge_floor())
     }
 
@@ -30,7 +30,7 @@ impl Machines {
         snapshot: Option<LogIndex>,
         smallest: Space,
     ) -> Result<Observed, StorageError> {
-        let (stores, all) = (&self.shelf().stores, self.all());
+        let (stores, all) = (&self.catalog().stores, self.all());
         let older = match stores.snapshots.purge_floor() {
             PurgeFloor::Upto(older) => Some(older.index),
             PurgeFloor::Nothing | PurgeFloor::Unlimited => None,
@@ -42,7 +42,7 @@ impl Machines {
         Ok(Observed {
             is_leader: false,
             is_sending: false,
-            is_held: self.holds_snapshots(),
+            is_pinned: self.pins_snapshots(),
             keeps_removed: self.keeps_removed(),
             applied: self.dispatched(),
             snapshot,
@@ -61,18 +61,18 @@ impl Machines {
     }
 
     /// The size of a machine's map, if a start would have to fill the map anew or a snapshot still has a copy of it.
-    fn refill_bytes(&self, machine: &FsmHandle) -> Option<u64> {
-        let (view, shelf) = (machine.view(), self.shelf());
+    fn refill_bytes(&self, machine: &MachineHandle) -> Option<u64> {
+        let (view, catalog) = (machine.view(), self.catalog());
         let id = view.file.as_ref()?.id()?;
-        let is_done = view.quarantine().is_some() || shelf.is_named(machine.since(), id);
-        (!is_done).then(|| view.room().0.max(shelf.state_bytes(machine.since())))
+        let is_done = view.quarantine().is_some() || catalog.is_named(machine.since(), id);
+        (!is_done).then(|| view.room().0.max(catalog.state_bytes(machine.since())))
     }
 
     /// Whether a snapshot has a machine that was removed since, and so keeps its state on the disk.
     fn keeps_removed(&self) -> bool {
         let dispatched = self.dispatched();
-        let present: Vec<LogIndex> = self.all().iter().map(FsmHandle::since).collect();
+        let present: Vec<LogIndex> = self.all().iter().map(MachineHandle::since).collect();
         let is_removed = |since| Some(since) <= dispatched && !present.contains(&since);
-        self.shelf().machines().any(is_removed)
+        self.catalog().machines().any(is_removed)
     }
 }

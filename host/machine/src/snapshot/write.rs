@@ -14,8 +14,8 @@ use super::space::Reserved;
 use crate::catalog::{Kind, Label};
 use crate::cluster::ClusterState;
 use crate::dispatch::Machines;
-use crate::error::{FsmError, on_thread, with_module_stack};
-use crate::meta::{FsmState, Header};
+use crate::error::{MachineError, on_thread, with_module_stack};
+use crate::meta::{Header, MachineMeta};
 use crate::registry::Registry;
 
 /// Attempts to write a snapshot. One fails if the states are replaced by those of another snapshot in the meantime.
@@ -65,8 +65,8 @@ pub(super) struct Output {
 }
 
 impl Output {
-    pub(super) fn writer(&mut self) -> Result<&mut SnapshotWriter, FsmError> {
-        self.writer.as_mut().ok_or(FsmError::Ended)
+    pub(super) fn writer(&mut self) -> Result<&mut SnapshotWriter, MachineError> {
+        self.writer.as_mut().ok_or(MachineError::Ended)
     }
 
     /// Adds a module, unless the file has it.
@@ -74,7 +74,7 @@ impl Output {
         &mut self,
         registry: &Registry,
         module: ModuleId,
-    ) -> Result<(), FsmError> {
+    ) -> Result<(), MachineError> {
         if self.modules.insert(module) {
             let missing = || StorageError::Refused(format!("module {module} is not on disk"));
             let bytes = registry.bytes(module)?.ok_or_else(missing)?;
@@ -89,12 +89,12 @@ impl Machines {
     ///
     /// # Errors
     /// If a machine has stopped, snapshots are held, the disk has no room for a copy, or this build cannot tell what the log means.
-    pub async fn begin_snapshot(&self, purpose: Purpose) -> Result<SnapshotJob, FsmError> {
+    pub async fn begin_snapshot(&self, purpose: Purpose) -> Result<SnapshotJob, MachineError> {
         let reserved = Reserved::of(self, &purpose)?;
         let freezing = self.freeze(matches!(purpose, Purpose::Keep)).await?;
         let needed = freezing.cluster.log_version;
         if needed > versions::newest_log() {
-            return Err(FsmError::OldBuild { needed });
+            return Err(MachineError::OldBuild { needed });
         }
         let (mut unwritten, mut is_outdated) = (VecDeque::new(), false);
         for (machine, mut answer) in freezing.machines {
@@ -131,14 +131,14 @@ impl Machines {
     ///
     /// # Errors
     /// If the disk fails. Before log version 6 also if a machine has no state that it can write.
-    pub async fn write_snapshot(&self, purpose: Purpose) -> Result<SnapshotFile, FsmError> {
+    pub async fn write_snapshot(&self, purpose: Purpose) -> Result<SnapshotFile, MachineError> {
         for _ in 0..ATTEMPTS {
             let job = self.begin_snapshot(purpose.clone()).await?;
             if let Some(file) = on_thread(|| job.run()).await? {
                 return Ok(file);
             }
         }
-        Err(FsmError::Fault(format!(
+        Err(MachineError::Fault(format!(
             "the state was replaced {ATTEMPTS} times during a snapshot"
         )))
     }
@@ -149,9 +149,9 @@ impl SnapshotJob {
     ///
     /// # Errors
     /// As [`Machines::write_snapshot`]. The job cannot go on then.
-    pub fn step(&mut self) -> Result<Progress, FsmError> {
+    pub fn step(&mut self) -> Result<Progress, MachineError> {
         if !self.machines.main().is_alive() {
-            return Err(FsmError::Ended);
+            return Err(MachineError::Ended);
         }
         if self.is_outdated {
             return Ok(Progress::Outdated);
@@ -178,7 +178,7 @@ impl SnapshotJob {
     }
 
     /// Writes everything, with pauses for commands. `None` if it is outdated.
-    fn run(mut self) -> Result<Option<SnapshotFile>, FsmError> {
+    fn run(mut self) -> Result<Option<SnapshotFile>, MachineError> {
         loop {
             let (started, applied) = (Instant::now(), self.machines.dispatched());
             match self.step()? {
@@ -195,9 +195,9 @@ impl SnapshotJob {
 
     /// If the log grows faster than the snapshot, long pauses would let it grow without bound. And a client waits for a
     /// backup.
-    fn pause_factor(&mut self) -> Result<u32, FsmError> {
+    fn pause_factor(&mut self) -> Result<u32, MachineError> {
         let index = self.output.cluster.applied.map(|id| id.index);
-        let grown = self.machines.shelf().stores.log.bytes_after(index)?;
+        let grown = self.machines.catalog().stores.log.bytes_after(index)?;
         let has_time = grown < self.output.writer()?.content_bytes();
         Ok(match self.purpose {
             Purpose::Keep if has_time => LONG_PAUSE,
@@ -206,11 +206,11 @@ impl SnapshotJob {
     }
 
     /// Writes everything that belongs to the cluster.
-    fn begin_file(&mut self) -> Result<(), FsmError> {
-        let (stores, output) = (&self.machines.shelf().stores, &mut self.output);
+    fn begin_file(&mut self) -> Result<(), MachineError> {
+        let (stores, output) = (&self.machines.catalog().stores, &mut self.output);
         let main = match self.unwritten.front_mut() {
-            Some(main) if !output.has_parts() => main.head()?,
-            _ => FsmState::default(),
+            Some(main) if !output.has_parts() => main.meta()?,
+            _ => MachineMeta::default(),
         };
         let uploads = std::mem::take(&mut output.cluster.uploads);
         let cluster = output.cluster.clone();
@@ -238,17 +238,23 @@ impl SnapshotJob {
         Ok(())
     }
 
-    fn finish(&mut self) -> Result<Progress, FsmError> {
+    fn finish(&mut self) -> Result<Progress, MachineError> {
         if self.written.iter().any(PartWriter::is_outdated) {
             return Ok(Progress::Outdated);
         }
         let is_kept = matches!(self.purpose, Purpose::Keep);
         let covered = self.output.cluster.applied.filter(|_| is_kept);
-        let admitted = covered.map(|id| self.machines.hold().admit(id.index));
+        let admitted = covered.map(|id| self.machines.pin().admit(id.index));
         if matches!(admitted, Some(None)) {
             return Ok(Progress::Outdated);
         }
-        let file = match self.output.writer.take().ok_or(FsmError::Ended)?.finish() {
+        let file = match self
+            .output
+            .writer
+            .take()
+            .ok_or(MachineError::Ended)?
+            .finish()
+        {
             // A repair has replaced a state after its last chunk was read.
             Err(StorageError::Superseded) => return Ok(Progress::Outdated),
             finished => finished?,
@@ -257,13 +263,13 @@ impl SnapshotJob {
         let Some(covered) = covered else {
             return Ok(Progress::Done(file));
         };
-        let shelf = self.machines.shelf();
-        let contents = shelf.contents(file.clone())?;
+        let catalog = self.machines.catalog();
+        let contents = catalog.contents(file.clone())?;
         for part in self.written.drain(..) {
             part.stored_in(&contents);
         }
-        shelf.retain_maps();
-        let registry = &shelf.stores.registry;
+        catalog.retain_maps();
+        let registry = &catalog.stores.registry;
         if let Err(error) = registry.retain(&self.output.modules, covered.index) {
             tracing::warn!(%error, "cannot delete a module that was removed");
         }

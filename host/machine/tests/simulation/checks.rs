@@ -148,8 +148,8 @@ fn same_state(node: &mut Node, name: Name, machine: &Machine) -> Checked {
     )?;
     equal(
         &format!("the held clock of {name}"),
-        &status.held_ms,
-        &machine.rows.held_ms,
+        &status.paused_ms,
+        &machine.rows.paused_ms,
     )?;
     let kept = machine.kept.as_ref().map(|kept| kept.until);
     equal(&format!("the kept state of {name}"), &status.kept, &kept)

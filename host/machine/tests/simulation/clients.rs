@@ -279,7 +279,7 @@ impl World<'_> {
         let (proposal, expected) = self.command(name, request);
         self.propose(request.op.kind(), details, proposal, expected);
         let machine = self.model.state.machines.get(name);
-        if machine.is_some_and(|machine| machine.rows.held_ms.is_some()) {
+        if machine.is_some_and(|machine| machine.rows.paused_ms.is_some()) {
             self.record.history.count("held clock");
         }
     }

@@ -10,8 +10,8 @@ use std::thread::{self, Thread};
 use bytes::Bytes;
 pub(crate) use rkv_machine::Actions;
 use rkv_machine::{
-    Backup, FsmError, FsmHandle, FsmStatus, Machines, NodeMemory, Observed, Pace, Policy,
-    Provenance, Registry, Responder, SnapshotJob, Stores, maps_of,
+    Backup, MachineError, MachineHandle, MachineStatus, Machines, NodeMemory, Observed, Pace,
+    Policy, Provenance, Registry, Responder, SnapshotJob, Stores, maps_of,
 };
 use rkv_storage::{
     MachineFolders, ModuleStore, Restoration, SnapshotFile, SnapshotId, SnapshotStore,
@@ -48,7 +48,7 @@ pub(crate) struct Status {
     pub(crate) module: Option<ModuleId>,
     pub(crate) memory_bytes: u64,
     pub(crate) wake_ms: Option<u64>,
-    pub(crate) held_ms: Option<u64>,
+    pub(crate) paused_ms: Option<u64>,
     /// The activation whose previous state this node has.
     pub(crate) kept: Option<LogIndex>,
     /// The bases that this node offers for `from=snapshot`.
@@ -93,7 +93,7 @@ pub(crate) enum Progress {
     Pending,
     Done(Transfer),
     /// The node may add no snapshot at present.
-    Held,
+    Pinned,
     Failed(String),
 }
 
@@ -123,7 +123,7 @@ impl Job {
     pub(crate) fn finish(mut self) -> Checked<Transfer> {
         for _ in 0..MAX_JOB_STEPS {
             match self.step() {
-                Progress::Pending | Progress::Held => {}
+                Progress::Pending | Progress::Pinned => {}
                 Progress::Done(transfer) => return Ok(transfer),
                 Progress::Failed(reason) => {
                     return Err(format!("no snapshot for a peer: {reason}"));
@@ -144,7 +144,7 @@ impl Job {
             Ok(rkv_machine::Progress::Done(file)) => {
                 Transfer::of(&file).map_or_else(Progress::Failed, Progress::Done)
             }
-            Err(reason) if reason == FsmError::Held.to_string() => Progress::Held,
+            Err(reason) if reason == MachineError::Pinned.to_string() => Progress::Pinned,
             Err(reason) => Progress::Failed(reason),
         }
     }
@@ -354,12 +354,12 @@ impl Node {
     /// The names of all machines.
     pub(crate) fn names(&self) -> Vec<String> {
         let all = self.machines.all();
-        all.iter().map(|fsm| fsm.name().to_string()).collect()
+        all.iter().map(|handle| handle.name().to_string()).collect()
     }
 
     pub(crate) fn status(&self, machine: &str) -> Checked<Status> {
         let machine = self.machine(machine)?;
-        let status = FsmStatus::of(&machine);
+        let status = MachineStatus::of(&machine);
         let divergence = *machine.divergences().borrow();
         Ok(Status {
             digest: status.digest,
@@ -368,7 +368,7 @@ impl Node {
             module: status.module,
             memory_bytes: status.memory_bytes,
             wake_ms: machine.view().usage.wake_ms,
-            held_ms: machine.view().held_ms,
+            paused_ms: machine.view().paused_ms,
             kept: status.previous,
             snapshots: status.snapshots,
             is_loading: status.loading,
@@ -396,9 +396,9 @@ impl Node {
         block_on(machine.left_out_after(base)).map_err(text)
     }
 
-    fn machine(&self, name: &str) -> Checked<FsmHandle> {
+    fn machine(&self, name: &str) -> Checked<MachineHandle> {
         let mut all = self.machines.all().into_iter();
-        let found = all.find(|fsm| fsm.name().as_str() == name);
+        let found = all.find(|handle| handle.name().as_str() == name);
         found.ok_or_else(|| format!("there is no machine {name}"))
     }
 }

@@ -122,7 +122,7 @@ pub(crate) struct Rows {
     pub(crate) refuses_adopt: bool,
     /// `None` in a memory machine.
     pub(crate) quota: Option<u64>,
-    pub(crate) held_ms: Option<u64>,
+    pub(crate) paused_ms: Option<u64>,
     /// The wake time that the host has set when it held the clock, until the module sets another.
     overdue_ms: Option<u64>,
 }
@@ -203,7 +203,7 @@ impl Rows {
 
     /// The time that the module and its keys see.
     pub(crate) fn clock(&self, steady_ms: u64) -> u64 {
-        self.held_ms.unwrap_or(steady_ms)
+        self.paused_ms.unwrap_or(steady_ms)
     }
 
     /// Whether the rows are within the quota after `op`. `None` if that is too close to tell.
@@ -223,7 +223,7 @@ impl Rows {
 
     /// The same state in a module that has just been activated.
     pub(crate) fn adopted(mut self, quota: Option<u64>) -> Self {
-        (self.quota, self.held_ms, self.overdue_ms) = (quota, None, None);
+        (self.quota, self.paused_ms, self.overdue_ms) = (quota, None, None);
         if !self.is_stored() {
             self.refuses_adopt = false;
             self.timers.values_mut().for_each(|traps| *traps = 0);
@@ -243,12 +243,12 @@ impl Rows {
     }
 
     fn wake(&mut self, steady_ms: u64) {
-        if self.held_ms.is_some() {
+        if self.paused_ms.is_some() {
             return;
         }
         let mut due = self.timers.range(..=steady_ms);
         if due.any(|(_, traps)| *traps >= WAKE_ATTEMPTS) {
-            (self.held_ms, self.overdue_ms) = (Some(steady_ms), Some(steady_ms));
+            (self.paused_ms, self.overdue_ms) = (Some(steady_ms), Some(steady_ms));
             return;
         }
         while let Some(due) = self.wake_ms().filter(|due| *due <= steady_ms) {

@@ -7,7 +7,7 @@ use std::collections::btree_map::{BTreeMap, Entry};
 use std::fmt;
 
 use crate::Data;
-use crate::accounts::LIVE;
+use crate::stats::LIVE;
 use crate::view::{Layer, memory_of};
 
 /// The memory of a changed key beside the key and its value: entries in the layer and the journal, and allocations.

@@ -16,8 +16,8 @@ fn key(number: u32) -> [u8; 4] {
 }
 
 fn flush(map: &mut Map) {
-    map.cut(None).unwrap();
-    map.last_cut().unwrap().flushed().unwrap();
+    map.add_flush_point(None).unwrap();
+    map.last_flush_point().unwrap().flushed().unwrap();
 }
 
 /// A map whose file has the keys from 0 to before `count`.
@@ -54,10 +54,13 @@ fn deleting_large_values_and_undoing_that_keeps_none_of_them_in_memory() {
     map.undo(mark);
     assert_eq!((map.top.bytes, map.undo.bytes()), (0, 0));
     assert_eq!(map.get(&key(47)).unwrap().unwrap().len(), MIB);
-    assert!(map.cut(None).unwrap().is_some());
+    assert!(map.add_flush_point(None).unwrap().is_some());
     map.mark();
     delete_all(&mut map);
-    assert!(map.cut(None).unwrap().is_none(), "notes are missing");
+    assert!(
+        map.add_flush_point(None).unwrap().is_none(),
+        "notes are missing"
+    );
 }
 
 #[test]
@@ -151,7 +154,7 @@ fn gaps_never_hide_a_pair() {
                     map.undo(mark);
                     model = before;
                 }
-                30..33 => drop(map.cut(None).unwrap()),
+                30..33 => drop(map.add_flush_point(None).unwrap()),
                 33 => flush(&mut map),
                 _ => {}
             }
@@ -164,12 +167,12 @@ fn a_bounded_map_gives_up_a_former_state_of_too_many_keys() {
     for is_bounded in [false, true] {
         let mut map = Map::default();
         map.set_bounded(is_bounded);
-        map.keep_former(1);
-        map.accounts.former.as_mut().unwrap().tally.pairs = MAX_FORMER_PAIRS - 1;
+        map.keep_rollback_state(1);
+        map.stats.rollback.as_mut().unwrap().tally.pairs = MAX_ROLLBACK_PAIRS - 1;
         map.set(b"last", Some(b"")).unwrap();
-        assert!(map.accounts().former.is_some());
+        assert!(map.stats().rollback.is_some());
         map.set(b"one more", Some(b"")).unwrap();
-        assert_eq!(map.accounts().former.is_none(), is_bounded);
+        assert_eq!(map.stats().rollback.is_none(), is_bounded);
     }
 }
 
@@ -181,20 +184,20 @@ fn a_cut_waits_while_earlier_ones_would_take_long_to_apply_again() {
     let file = Arc::clone(map.file().unwrap());
     for is_first in [true, false] {
         let (begin, begun) = mpsc::channel();
-        let slow: Head = Box::new(move || {
+        let slow: EncodeMeta = Box::new(move || {
             begin.send(()).unwrap();
             std::thread::sleep(Duration::from_millis(300));
             Ok(Vec::new())
         });
         map.add_apply_time(Duration::from_secs(1));
-        map.cut(Some(slow)).unwrap();
+        map.add_flush_point(Some(slow)).unwrap();
         begun.recv().unwrap();
         if is_first {
             assert!(!file.is_behind(), "a start must not wait for a flush");
         } else {
-            map.cut(None).unwrap();
+            map.add_flush_point(None).unwrap();
             assert!(file.usage().flushes >= 2, "the cut has not waited");
         }
-        map.last_cut().unwrap().flushed().unwrap();
+        map.last_flush_point().unwrap().flushed().unwrap();
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use rkv_machine::{FsmStatus, Space};
+use rkv_machine::{MachineStatus, Space};
 use rkv_metrics::{Resources, Traffic};
 use rkv_storage::WriterStats;
 use rkv_types::{LogIndex, MachineName, NodeId};
@@ -85,10 +85,10 @@ pub struct NodeStatus {
     /// The error that stopped the node, if one did.
     pub stopped: Option<String>,
     /// Its state machine.
-    pub fsm: FsmStatus,
+    pub fsm: MachineStatus,
     /// Its state machines beside the main one.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub machines: BTreeMap<MachineName, FsmStatus>,
+    pub machines: BTreeMap<MachineName, MachineStatus>,
     /// The steps of rotations of the certificate authorities that it has stored and put into effect.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_steps: Option<u64>,
@@ -145,7 +145,7 @@ impl NodeStatus {
     }
 
     /// The state machine of that name.
-    pub fn machine(&self, name: &MachineName) -> Option<&FsmStatus> {
+    pub fn machine(&self, name: &MachineName) -> Option<&MachineStatus> {
         match name.beside_main() {
             None => Some(&self.fsm),
             Some(name) => self.machines.get(name),

@@ -10,7 +10,7 @@ use super::modules::{ModuleCallError, carry_out};
 use crate::base::{NodeStatus, ProposeError};
 use crate::node::{Checkpoints, RaftNode};
 use crate::status::Status;
-use rkv_machine::{Candidate, FsmHandle};
+use rkv_machine::{Candidate, MachineHandle};
 use rkv_types::clock;
 use rkv_types::{Failure, Limits, LogIndex, ModuleId, TrapKind};
 use rkv_wire::{Activation, Proposal, StateSource};
@@ -69,7 +69,7 @@ pub struct Switched {
 #[derive(Debug, Clone)]
 pub struct Activations {
     pub(super) node: Arc<RaftNode>,
-    pub(super) fsm: FsmHandle,
+    pub(super) handle: MachineHandle,
     pub(super) status: Status,
     pub(super) commands: Commands,
     pub(super) checkpoints: Checkpoints,
@@ -85,29 +85,29 @@ impl Activations {
     ) -> Result<Switched, ModuleCallError> {
         self.node.expect_leader()?;
         let module = request.module;
-        let fsm = &self.fsm;
+        let handle = &self.handle;
         if !self.node.cluster().modules.contains_key(&module) {
             return Err(ModuleCallError::Unknown(module));
         }
-        self.node.wait_for_machine(fsm).await?;
-        if request.start == StartWith::Snapshot && fsm.view().is_stored() {
+        self.node.wait_for_machine(handle).await?;
+        if request.start == StartWith::Snapshot && handle.view().is_stored() {
             // A stored machine is not asked for its state anyway.
             request.start = StartWith::State;
         }
         let is_first = request.start == StartWith::First;
-        if is_first && let Some(quarantine) = fsm.quarantine() {
+        if is_first && let Some(quarantine) = handle.quarantine() {
             // It may have a module that this node does not know of.
             return Err(ProposeError::Quarantined(quarantine.reason).into());
         }
         let needs_state = matches!(request.start, StartWith::State | StartWith::Previous);
-        if needs_state && let Some(quarantine) = fsm.quarantine() {
+        if needs_state && let Some(quarantine) = handle.quarantine() {
             return Err(ModuleCallError::Conflict(format!(
                 "the leader's state is quarantined ({}): activate with from=snapshot, which keeps every \
                  write, or with state=reset, which starts with an empty state",
                 quarantine.reason
             )));
         }
-        let fingerprint = fsm.registry().fingerprint();
+        let fingerprint = handle.registry().fingerprint();
         let voters = self.voters_ready_for(&request, fingerprint).await?;
         self.expect_no_state_lost(&request, &voters)?;
         let limits = self.limits_for(&request).await?;
@@ -140,7 +140,8 @@ impl Activations {
             expect: request.expect,
             state,
             // A quarantined leader has no state to keep.
-            keep_previous: fsm.quarantine().is_none() && !matches!(state, StateSource::Snapshot(_)),
+            keep_previous: handle.quarantine().is_none()
+                && !matches!(state, StateSource::Snapshot(_)),
             skip,
             only_first: is_first && self.node.can_activate_only_first(),
         };
@@ -174,7 +175,7 @@ impl Activations {
             }
             error => error,
         })?;
-        let active = fsm.active().filter(|active| active.module == module);
+        let active = handle.active().filter(|active| active.module == module);
         let warnings = [
             self.status.memory_warning(),
             self.warning_of_missing(&voters),
@@ -194,11 +195,11 @@ impl Activations {
         voters: &[NodeStatus],
     ) -> Result<(), ModuleCallError> {
         let is_reset = request.start == StartWith::Nothing && !request.force;
-        let Some(quarantine) = self.fsm.quarantine().filter(|_| is_reset) else {
+        let Some(quarantine) = self.handle.quarantine().filter(|_| is_reset) else {
             return Ok(());
         };
         let has_state = |voter: &&NodeStatus| {
-            let machine = voter.machine(self.fsm.name());
+            let machine = voter.machine(self.handle.name());
             machine.is_some_and(|machine| machine.quarantine.is_none() && machine.module.is_some())
         };
         match voters.iter().find(has_state) {
@@ -215,7 +216,7 @@ impl Activations {
     fn advice(&self, request: &ActivateRequest, failure: &Failure) -> &'static str {
         let is_due_to =
             |kind: TrapKind| failure.code == 0 && failure.message.contains(&kind.to_string());
-        let view = self.fsm.view();
+        let view = self.handle.view();
         let is_kept = view
             .previous
             .as_ref()
@@ -247,7 +248,7 @@ impl Activations {
         if !self.node.cluster().modules.contains_key(&activation.module) {
             return Err(ModuleCallError::Unknown(activation.module));
         }
-        let proposal = self.fsm.addressed(Proposal::Activate(activation));
+        let proposal = self.handle.addressed(Proposal::Activate(activation));
         carry_out(&self.node, proposal).await
     }
 
@@ -264,8 +265,8 @@ impl Activations {
             log_version: self.node.log_version(),
         };
         let tried = match request.start {
-            StartWith::State => self.fsm.dry_run(candidate).await,
-            StartWith::Nothing | StartWith::First => self.fsm.dry_run_empty(candidate).await,
+            StartWith::State => self.handle.dry_run(candidate).await,
+            StartWith::Nothing | StartWith::First => self.handle.dry_run_empty(candidate).await,
             // The next snapshot shows it.
             StartWith::Previous | StartWith::Snapshot => return Ok(()),
         };
@@ -292,7 +293,7 @@ impl Activations {
         let starts_empty = activation.state == StateSource::Reset;
         if starts_empty && let Some(expected) = activation.expect.take() {
             // Checked here: a node without a state may not know which module is active.
-            let active = self.fsm.active().map(|active| active.module);
+            let active = self.handle.active().map(|active| active.module);
             if active != Some(expected) {
                 let found = active.map_or("none".to_owned(), |active| active.to_string());
                 return Err(ModuleCallError::Conflict(format!(
@@ -312,8 +313,8 @@ impl Activations {
         force: bool,
     ) -> Result<Switched, ModuleCallError> {
         self.node.expect_leader()?;
-        self.node.wait_for_machine(&self.fsm).await?;
-        let view = self.fsm.view();
+        self.node.wait_for_machine(&self.handle).await?;
+        let view = self.handle.view();
         let active = view.active.as_ref().map(|active| active.module);
         if let (Some(expected), Some(active)) = (expect, active)
             && expected != active
@@ -345,15 +346,17 @@ impl Activations {
         let term = self.node.term();
         // Follows every earlier activation in the log, also one whose client no longer waits.
         self.checkpoints.propose(false).await?;
-        self.node.wait_for_machine(&self.fsm).await?;
-        let (machine, view) = (self.fsm.name().clone(), self.fsm.view());
+        self.node.wait_for_machine(&self.handle).await?;
+        let (machine, view) = (self.handle.name().clone(), self.handle.view());
         let present = self
             .node
             .cluster()
             .machines
             .get(&machine)
-            .map(FsmHandle::since);
-        if view.active.is_some() || view.quarantine().is_some() || present != Some(self.fsm.since())
+            .map(MachineHandle::since);
+        if view.active.is_some()
+            || view.quarantine().is_some()
+            || present != Some(self.handle.since())
         {
             return Ok(());
         }

@@ -25,9 +25,9 @@ impl Activations {
         &self,
         request: &ActivateRequest,
     ) -> Result<Limits, ModuleCallError> {
-        let active = self.fsm.active().map(|active| active.limits.clone());
+        let active = self.handle.active().map(|active| active.limits.clone());
         let known = request.limits.clone().or(active);
-        let is_beside = known.is_none() && !self.fsm.name().is_main();
+        let is_beside = known.is_none() && !self.handle.name().is_main();
         let mut limits = known.unwrap_or(Limits::DEFAULT);
         if let Some(fuel) = request.fuel_per_entry {
             limits.fuel_per_entry = fuel;
@@ -63,11 +63,11 @@ impl Activations {
         known: &Limits,
         members: &[NodeStatus],
     ) -> Result<u64, ModuleCallError> {
-        let description = self.fsm.registry().description(request.module);
+        let description = self.handle.registry().description(request.module);
         let not_ready = || ModuleCallError::NotReady(vec![self.node.local.id]);
         let refuse = |reason: &str| Err(ModuleCallError::Conflict(reason.to_owned()));
         // A memory machine has none, so look behind those.
-        let history = Arc::clone(&self.fsm.view().history);
+        let history = Arc::clone(&self.handle.view().history);
         let earlier = history.iter().rev().map(|it| &it.limits);
         let mut quotas = once(known).chain(earlier).map(|it| it.quota_bytes);
         let last = quotas.find(|bytes| *bytes > 0);
@@ -84,7 +84,7 @@ impl Activations {
             ),
             (true, Some(wanted)) => Ok(wanted),
             (true, None) => {
-                let in_memory = self.fsm.view().usage.memory_bytes;
+                let in_memory = self.handle.view().usage.memory_bytes;
                 Ok(last.unwrap_or_else(|| default_quota(members, in_memory)))
             }
         }

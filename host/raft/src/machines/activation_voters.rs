@@ -66,7 +66,7 @@ impl Activations {
         };
         let (module, uploaded) = (request.module, self.node.machines.dispatched());
         let readiness_of = |node: &NodeStatus| {
-            let (main, machine) = (&node.fsm, node.machine(self.fsm.name()));
+            let (main, machine) = (&node.fsm, node.machine(self.handle.name()));
             let has_state = previous.is_none() || machine.and_then(|it| it.previous) == previous;
             match main.ready.contains(&module) {
                 _ if main.fingerprint != ModuleId(fingerprint) => Readiness::Unable,
@@ -111,7 +111,7 @@ impl Activations {
         match request.start {
             StartWith::Snapshot => !self.node.can_repair_missing_base(),
             // A leader without a state keeps none for a rollback, and a missing voter may have the last copy.
-            StartWith::Nothing => !request.force && self.fsm.quarantine().is_some(),
+            StartWith::Nothing => !request.force && self.handle.quarantine().is_some(),
             StartWith::State | StartWith::First | StartWith::Previous => false,
         }
     }
@@ -129,7 +129,7 @@ impl Activations {
     }
 
     fn previous_until(&self) -> Result<LogIndex, ModuleCallError> {
-        let previous = self.fsm.view().previous.clone().ok_or_else(|| {
+        let previous = self.handle.view().previous.clone().ok_or_else(|| {
             let reason = "no state was kept from before the last activation";
             ModuleCallError::Conflict(reason.to_owned())
         })?;

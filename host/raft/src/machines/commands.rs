@@ -8,11 +8,11 @@ use bytes::Bytes;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
 
 use super::steady_clock::{self, SteadyClock};
-use super::trap_throttle::HoldBack;
+use super::trap_throttle::TrapThrottle;
 use crate::base::{ClientCommand, ProposeError};
 use crate::node::{RaftNode, Shortage};
 use crate::peers::{ForwardPool, Forwarder, Target};
-use rkv_machine::{FsmHandle, View};
+use rkv_machine::{MachineHandle, View};
 use rkv_types::clock::{self, Time};
 use rkv_types::{TrapKind, failpoint};
 use rkv_wire::{Command, Proposal, Reply};
@@ -30,10 +30,10 @@ const MAX_TRIAL_BYTES: usize = 4 << 10;
 #[derive(Debug, Clone)]
 pub struct Commands {
     pub(super) node: Arc<RaftNode>,
-    pub(super) fsm: FsmHandle,
+    pub(super) handle: MachineHandle,
     forwarder: Arc<Forwarder>,
     clock: Arc<SteadyClock>,
-    hold_back: Arc<HoldBack>,
+    throttle: Arc<TrapThrottle>,
     /// The last term of this node as the leader in which the cluster's state had caught up.
     ready_term: Arc<AtomicU64>,
     /// Shared by the commands that are on their way through the log.
@@ -41,14 +41,14 @@ pub struct Commands {
 }
 
 impl Commands {
-    pub(super) fn new(node: Arc<RaftNode>, fsm: FsmHandle, pool: Arc<ForwardPool>) -> Self {
+    pub(super) fn new(node: Arc<RaftNode>, handle: MachineHandle, pool: Arc<ForwardPool>) -> Self {
         let forwarder = Arc::new(Forwarder::new(Arc::clone(&node.local), pool));
         Self {
             node,
-            fsm,
+            handle,
             forwarder,
             clock: Arc::new(SteadyClock::new()),
-            hold_back: Arc::new(HoldBack::new()),
+            throttle: Arc::new(TrapThrottle::new()),
             ready_term: Arc::default(),
             gate: Arc::default(),
         }
@@ -64,8 +64,8 @@ impl Commands {
     /// The steady time from which this node continues as a new leader.
     fn continued_time(&self) -> Duration {
         // Checked before the view is taken: otherwise a command that the view lacks could count as applied.
-        let has_applied_log = self.node.has_applied_log(&self.fsm);
-        let view = self.fsm.view();
+        let has_applied_log = self.node.has_applied_log(&self.handle);
+        let view = self.handle.view();
         let since = view.last_command_at.filter(|_| has_applied_log);
         let followed = since.map(|at| at.elapsed().saturating_sub(self.node.leader_contact_age()));
         steady_clock::continued(view.steady_ms, followed.unwrap_or_default())
@@ -77,7 +77,7 @@ impl Commands {
         let started = Instant::now();
         let timeout = command.timeout_within(self.node.request_timeout);
         command.set_timeout(timeout);
-        command.machine = self.fsm.name().beside_main().map(ToString::to_string);
+        command.machine = self.handle.name().beside_main().map(ToString::to_string);
         loop {
             let outcome = self.propose_or_forward(&command).await;
             let left = timeout.saturating_sub(started.elapsed());
@@ -130,13 +130,13 @@ impl Commands {
                 if !command.is_small {
                     // Half of the time is left for the command itself.
                     let (bytes, timeout) = (command.bytes.len(), command.timeout() / 2);
-                    let is_stored = self.fsm.view().is_stored();
+                    let is_stored = self.handle.view().is_stored();
                     (self.node.wait_for_disk_room(bytes, is_stored, timeout)).await?;
                 }
                 let admitted = self.admit(command.timeout()).await?;
                 shortage = self.shortage();
                 let entry = Proposal::Command(self.entry(command, shortage.as_ref())?);
-                (self.fsm.addressed(entry), Some(admitted))
+                (self.handle.addressed(entry), Some(admitted))
             }
         };
         let is_unsafe = failpoint::is_armed("quorum-not-awaited");
@@ -156,10 +156,10 @@ impl Commands {
             tracing::debug!(request_id, index, "the command of a request was applied");
         }
         if let Reply::Trapped(_) = reply {
-            let took = self.fsm.view().usage.recovery;
+            let took = self.handle.view().usage.recovery;
             // The answer is known, and must not become an unknown one.
             let limit = timeout.saturating_sub(proposed_at.elapsed()) / 2;
-            tokio::time::sleep(self.hold_back.delay(Instant::now(), took, limit)).await;
+            tokio::time::sleep(self.throttle.delay(Instant::now(), took, limit)).await;
         }
         match (reply, shortage) {
             // A change of users has no response.
@@ -195,11 +195,16 @@ impl Commands {
 
     /// Waits until the state machine takes commands. The guard is held until the command is applied.
     async fn admit(&self, timeout: Duration) -> Result<RwLockReadGuard<'_, ()>, ProposeError> {
-        if let Some(admitted) = self.gate.try_read().ok().filter(|_| !self.fsm.is_loading()) {
+        if let Some(admitted) = self
+            .gate
+            .try_read()
+            .ok()
+            .filter(|_| !self.handle.is_loading())
+        {
             return Ok(admitted);
         }
         let admitted = async {
-            self.fsm.wait_loaded().await;
+            self.handle.wait_loaded().await;
             self.gate.read().await
         };
         // Boxed, or every write would have room for this future.
@@ -214,7 +219,7 @@ impl Commands {
 
     /// The shortage of disk space, if there is one and it concerns this machine.
     fn shortage(&self) -> Option<Shortage> {
-        (self.node.disks.shortage()).filter(|_| self.fsm.view().is_stored())
+        (self.node.disks.shortage()).filter(|_| self.handle.view().is_stored())
     }
 
     /// The value for [`Command::disk_room`].
@@ -229,7 +234,7 @@ impl Commands {
         command: &ClientCommand,
         shortage: Option<&Shortage>,
     ) -> Result<Command, ProposeError> {
-        let view = self.fsm.view();
+        let view = self.handle.view();
         if let Some(quarantine) = view.quarantine() {
             return Err(ProposeError::Quarantined(quarantine.reason.clone()));
         }
@@ -289,14 +294,14 @@ impl Commands {
     /// Proposes an empty command.
     pub(super) async fn tick(&self) -> Result<(), ProposeError> {
         let _admitted = self.admit(self.node.request_timeout).await?;
-        let time = self.time(self.fsm.view().steady_ms);
+        let time = self.time(self.handle.view().steady_ms);
         let tick = Proposal::Command(Command {
             wall_ms: time.wall_ms,
             steady_ms: time.steady_ms,
-            disk_room: self.disk_room(&self.fsm.view()),
+            disk_room: self.disk_room(&self.handle.view()),
             ..Command::default()
         });
-        response(self.node.propose(self.fsm.addressed(tick)).await?).map(drop)
+        response(self.node.propose(self.handle.addressed(tick)).await?).map(drop)
     }
 
     fn time(&self, applied_ms: u64) -> Time {

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::divergence_count::Differences;
+use super::divergence_count::DivergenceCount;
 use super::repairs::Repairs;
 use crate::node::{Checkpoints, RaftNode};
 use crate::peers::{ControlRequest, ControlResponse};
-use rkv_machine::{Divergence, FsmHandle, Quarantine, Subject};
+use rkv_machine::{Divergence, MachineHandle, Quarantine, Subject};
 use rkv_types::{LogIndex, MachineName, NodeId, StateDigest};
 
 /// How long a peer may take to send a digest.
@@ -51,7 +51,7 @@ struct Progress {
     not_canonical: Option<LogIndex>,
     /// The activation under which a differing snapshot was repaired once.
     repaired_state_of: Option<LogIndex>,
-    differences: Differences,
+    differences: DivergenceCount,
     /// In what this node differs from the others, while it is quarantined for that.
     differs_in: Option<Subject>,
     /// The last verdicts, of outcomes and of state: each checkpoint repeats them, and only news is logged.
@@ -62,7 +62,7 @@ struct Progress {
 #[derive(Debug, Clone)]
 pub struct DigestChecker {
     pub(super) node: Arc<RaftNode>,
-    pub(super) fsm: FsmHandle,
+    pub(super) handle: MachineHandle,
     pub(super) checkpoints: Checkpoints,
     pub(super) repairs: Repairs,
 }
@@ -71,11 +71,11 @@ impl DigestChecker {
     /// Proposes checkpoints as the leader, compares digests, and repairs this node's state. Returns only when
     /// the state machine has ended or was removed.
     pub async fn run(self, interval: Duration) {
-        let mut doubts = self.fsm.divergences();
+        let mut doubts = self.handle.divergences();
         let mut tick = tokio::time::interval(interval);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut progress = Progress::default();
-        while self.fsm.is_alive() {
+        while self.handle.is_alive() {
             let doubt = tokio::select! {
                 _ = tick.tick() => None,
                 changed = doubts.changed() => match changed {
@@ -83,7 +83,7 @@ impl DigestChecker {
                     Err(_) => return,
                 },
             };
-            if let Some(quarantine) = self.fsm.quarantine() {
+            if let Some(quarantine) = self.handle.quarantine() {
                 self.end_quarantine(quarantine, &mut progress).await;
             } else if let Some(doubt) = doubt {
                 self.investigate(doubt, &mut progress).await;
@@ -95,21 +95,21 @@ impl DigestChecker {
 
     /// Does what can end a quarantine.
     async fn end_quarantine(&self, quarantine: Quarantine, progress: &mut Progress) {
-        let fsm = &self.fsm;
-        let differs = !fsm.view().is_halted() && progress.differs_in == Some(Subject::Outcomes);
-        if differs && let Some(mark) = fsm.view().newest_checkpoint() {
+        let handle = &self.handle;
+        let differs = !handle.view().is_halted() && progress.differs_in == Some(Subject::Outcomes);
+        if differs && let Some(mark) = handle.view().newest_checkpoint() {
             let verdict = self.compare(Subject::Outcomes, mark.index).await;
             if verdict == Verdict::Confirmed {
                 tracing::info!("this node agrees with the majority again: its quarantine is over");
-                fsm.set_diverged(None);
+                handle.set_diverged(None);
                 return;
             }
         }
         let Some(blamed) = progress.differences.blamed().filter(|_| differs) else {
             return self.repairs.recover(&quarantine, &[]).await;
         };
-        if fsm.active().map(|active| active.since) != Some(blamed) {
-            progress.differences = Differences::default();
+        if handle.active().map(|active| active.since) != Some(blamed) {
+            progress.differences = DivergenceCount::default();
             let quarantine = Quarantine {
                 reason: "its results differed under the previous module; it is taking the state of another \
                          node"
@@ -117,22 +117,22 @@ impl DigestChecker {
                 repairable: true,
                 crash: None,
             };
-            fsm.set_diverged(Some(quarantine.clone()));
+            handle.set_diverged(Some(quarantine.clone()));
             self.repairs.recover(&quarantine, &[]).await;
         } else if self.node.view().is_leader() && self.repairs.donors().await.is_empty() {
             tracing::warn!(
                 "no other node has a better state than this leader: its quarantine is over"
             );
-            fsm.set_diverged(None);
+            handle.set_diverged(None);
         } else {
             self.repairs.recover(&quarantine, &[]).await;
         }
     }
 
     async fn check_as_leader(&self, progress: &mut Progress) {
-        let fsm = &self.fsm;
-        let commands = fsm.view().commands;
-        let state = fsm.view().newest_snapshot().map(|mark| mark.index);
+        let handle = &self.handle;
+        let commands = handle.view().commands;
+        let state = handle.view().newest_snapshot().map(|mark| mark.index);
         if commands != progress.commands {
             progress.checkpoints_due = CHECKPOINTS_AFTER_A_COMMAND;
         } else if state != progress.state {
@@ -143,7 +143,7 @@ impl DigestChecker {
             return;
         }
         // Followers check themselves against the leader, so the leader must check itself against them.
-        if let Some(mark) = fsm.view().newest_checkpoint() {
+        if let Some(mark) = handle.view().newest_checkpoint() {
             let (subject, index) = (Subject::Outcomes, mark.index);
             self.investigate(Divergence { subject, index }, progress)
                 .await;
@@ -153,7 +153,7 @@ impl DigestChecker {
             self.investigate(Divergence { subject, index }, progress)
                 .await;
         }
-        if fsm.quarantine().is_some() {
+        if handle.quarantine().is_some() {
             return;
         }
         match self.checkpoints.propose(false).await {
@@ -165,7 +165,7 @@ impl DigestChecker {
     /// Compares a digest with the other voters, and quarantines and repairs this node if it is wrong.
     async fn investigate(&self, doubt: Divergence, progress: &mut Progress) {
         let Divergence { subject, index } = doubt;
-        let since = self.fsm.active().map(|active| active.since);
+        let since = self.handle.active().map(|active| active.since);
         if subject == Subject::State && progress.not_canonical == since {
             return;
         }
@@ -224,13 +224,13 @@ impl DigestChecker {
                     repairable: true,
                     crash: None,
                 };
-                let machine = self.fsm.name().beside_main().map(MachineName::as_str);
+                let machine = self.handle.name().beside_main().map(MachineName::as_str);
                 tracing::error!(
                     machine,
                     reason = quarantine.reason,
                     "this node is quarantined"
                 );
-                self.fsm.set_diverged(Some(quarantine.clone()));
+                self.handle.set_diverged(Some(quarantine.clone()));
                 tokio::time::sleep(delay).await;
                 self.repairs.recover(&quarantine, &donors).await;
             }
@@ -245,9 +245,9 @@ impl DigestChecker {
              several times, for the first time at or before log index {first}. It is out of service until \
              another module is activated"
         );
-        let machine = self.fsm.name().beside_main().map(MachineName::as_str);
+        let machine = self.handle.name().beside_main().map(MachineName::as_str);
         tracing::error!(machine, reason, "this node is quarantined");
-        self.fsm.set_diverged(Some(Quarantine {
+        self.handle.set_diverged(Some(Quarantine {
             reason,
             repairable: false,
             crash: None,
@@ -267,7 +267,7 @@ impl DigestChecker {
             let request = ControlRequest::Digest {
                 subject,
                 index,
-                machine: self.fsm.name().beside_main().cloned(),
+                machine: self.handle.name().beside_main().cloned(),
             };
             match control.call(request, DIGEST_DEADLINE).await {
                 Ok(ControlResponse::Digest(digest)) => digest.map(|digest| (*id, digest)),
@@ -282,7 +282,7 @@ impl DigestChecker {
 
     /// The digest that this node computed; `None` if it does not know.
     pub(crate) fn digest(&self, subject: Subject, index: LogIndex) -> Option<StateDigest> {
-        let view = self.fsm.view();
+        let view = self.handle.view();
         // A quarantined node with a state answers as well: its digest is needed to find the majority.
         if view.is_halted() {
             return None;

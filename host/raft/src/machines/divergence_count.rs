@@ -17,7 +17,7 @@ const RESET_AFTER: Duration = Duration::from_secs(3600);
 
 /// The differences of this node under one module.
 #[derive(Debug, Default)]
-pub(super) struct Differences {
+pub(super) struct DivergenceCount {
     /// The activation of the module.
     since: Option<LogIndex>,
     /// The checkpoint at which the first difference was found.
@@ -26,7 +26,7 @@ pub(super) struct Differences {
     count: usize,
 }
 
-impl Differences {
+impl DivergenceCount {
     /// Counts a difference at a checkpoint. Returns the delay before the repair, or `None` if another repair
     /// would not last either.
     pub(super) fn add(
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn repairs_are_delayed_longer_each_time_and_end() {
-        let (mut differences, now) = (Differences::default(), Instant::now());
+        let (mut differences, now) = (DivergenceCount::default(), Instant::now());
         for (nth, delay) in DELAYS.into_iter().enumerate() {
             assert_eq!(differences.blamed(), None);
             assert_eq!(differences.add(Some(3), 10 + nth as u64, now), Some(delay));
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn another_module_or_an_hour_without_differences_resets_the_count() {
-        let (mut differences, now) = (Differences::default(), Instant::now());
+        let (mut differences, now) = (DivergenceCount::default(), Instant::now());
         for _ in 0..4 {
             differences.add(Some(3), 10, now);
         }

@@ -21,7 +21,7 @@ use crate::members::LeadershipTransfer;
 use crate::node::{Checkpoints, RaftNode, ReadError};
 use crate::peers::ForwardPool;
 use crate::status::Status;
-use rkv_machine::FsmHandle;
+use rkv_machine::MachineHandle;
 use tokio::sync::{Mutex, RwLock};
 
 pub use activation::{ActivateRequest, Activations, StartWith, Switched};
@@ -34,9 +34,9 @@ use repairs::Repairs;
 
 /// A state machine, and everything that is needed once for each.
 #[derive(Debug)]
-pub struct MachineHandle {
+pub struct RaftMachine {
     /// The state machine on this node.
-    pub fsm: FsmHandle,
+    pub handle: MachineHandle,
     /// Proposes commands.
     pub commands: Commands,
     /// Answers queries.
@@ -69,9 +69,9 @@ pub(crate) struct Shared {
     pub(crate) removals: Arc<RwLock<()>>,
 }
 
-impl MachineHandle {
+impl RaftMachine {
     /// The state machine `fsm`, which may be one of several.
-    pub(crate) fn new(shared: &Shared, fsm: FsmHandle) -> Self {
+    pub(crate) fn new(shared: &Shared, handle: MachineHandle) -> Self {
         let Shared {
             node,
             status,
@@ -79,35 +79,35 @@ impl MachineHandle {
             snapshot_deadline,
             ..
         } = shared;
-        let commands = Commands::new(node.clone(), fsm.clone(), shared.forward_pool.clone());
+        let commands = Commands::new(node.clone(), handle.clone(), shared.forward_pool.clone());
         node.tasks.spawn("ticks", commands.clone().send_ticks());
         let checkpoints = Checkpoints {
             node: node.clone(),
-            fsm: fsm.clone(),
+            handle: handle.clone(),
         };
         let repairs = Repairs {
             node: node.clone(),
-            fsm: fsm.clone(),
+            handle: handle.clone(),
             status: status.clone(),
             checkpoints: checkpoints.clone(),
             leadership: leadership.clone(),
             snapshot_deadline: *snapshot_deadline,
             progress: Arc::default(),
         };
-        let reads = Reads::start(node, fsm.clone());
+        let reads = Reads::start(node, handle.clone());
         Self {
             commands: commands.clone(),
             node: node.clone(),
             modules: Modules {
                 node: node.clone(),
-                fsm: fsm.clone(),
+                handle: handle.clone(),
                 uploads: shared.uploads.clone(),
                 removals: shared.removals.clone(),
             },
             reads,
             activations: Activations {
                 node: node.clone(),
-                fsm: fsm.clone(),
+                handle: handle.clone(),
                 status: status.clone(),
                 commands,
                 checkpoints: checkpoints.clone(),
@@ -115,11 +115,11 @@ impl MachineHandle {
             },
             digest_checker: DigestChecker {
                 node: node.clone(),
-                fsm: fsm.clone(),
+                handle: handle.clone(),
                 checkpoints: checkpoints.clone(),
                 repairs: repairs.clone(),
             },
-            fsm,
+            handle,
             checkpoints,
             repairs,
         }
@@ -127,14 +127,14 @@ impl MachineHandle {
 
     /// Whether its view tells what it has. Right after a start or a join, it does not.
     pub fn is_loaded(&self) -> bool {
-        self.node.has_joined() && !self.fsm.is_loading()
+        self.node.has_joined() && !self.handle.is_loading()
     }
 
     /// Waits until it is loaded, for as long as a request may take.
     pub async fn wait_loaded(&self) -> Result<(), ReadError> {
         let loaded = async {
             self.node.wait_joined().await;
-            self.fsm.wait_loaded().await;
+            self.handle.wait_loaded().await;
         };
         let loaded = tokio::time::timeout(self.node.request_timeout, loaded).await;
         loaded.map_err(|_| ReadError::Loading)

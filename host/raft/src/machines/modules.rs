@@ -9,7 +9,7 @@ use tokio::sync::RwLock;
 
 use crate::base::ProposeError;
 use crate::node::RaftNode;
-use rkv_machine::{Candidate, DryRun, FsmError, FsmHandle};
+use rkv_machine::{Candidate, DryRun, MachineError, MachineHandle};
 use rkv_types::{Description, Failure, Limits, ModuleId, NodeId};
 use rkv_wire::{MODULE_CHUNK_BYTES, Proposal, Reply};
 
@@ -58,7 +58,7 @@ pub enum ModuleCallError {
     },
     /// This node failed, for example its disk.
     #[error(transparent)]
-    Node(#[from] FsmError),
+    Node(#[from] MachineError),
     /// The change could not be proposed, or its outcome is unknown.
     #[error(transparent)]
     Propose(#[from] ProposeError),
@@ -68,7 +68,7 @@ pub enum ModuleCallError {
 #[derive(Debug, Clone)]
 pub struct Modules {
     pub(super) node: Arc<RaftNode>,
-    pub(super) fsm: FsmHandle,
+    pub(super) handle: MachineHandle,
     /// Held during an upload, whose pieces must follow each other.
     pub(super) uploads: Arc<tokio::sync::Mutex<()>>,
     /// Locked while a module is removed.
@@ -78,7 +78,7 @@ pub struct Modules {
 impl Modules {
     /// Checks on this node that `bytes` are a state machine.
     pub async fn check(&self, bytes: Bytes) -> Result<ModuleInfo, ModuleCallError> {
-        let registry = self.fsm.registry().clone();
+        let registry = self.handle.registry().clone();
         let started = Instant::now();
         let checked = tokio::task::spawn_blocking(move || registry.check(&bytes)).await;
         let checked = checked.map_err(|panic| ModuleCallError::Invalid(panic.to_string()))?;
@@ -122,16 +122,16 @@ impl Modules {
         commands: u32,
     ) -> Result<DryRun, ModuleCallError> {
         self.expect_uploaded(module)?;
-        let active = self.fsm.active();
+        let active = self.handle.active();
         let limits = active.map_or(Limits::DEFAULT, |active| active.limits.clone());
         let candidate = Candidate {
             module,
             limits,
             log_version: self.node.log_version(),
         };
-        let mut tried = self.fsm.dry_run(candidate.clone()).await?;
+        let mut tried = self.handle.dry_run(candidate.clone()).await?;
         if tried.accepted && commands > 0 {
-            tried.replay = self.fsm.replay(candidate, commands).await?;
+            tried.replay = self.handle.replay(candidate, commands).await?;
         }
         Ok(tried)
     }
@@ -163,14 +163,14 @@ impl Modules {
     /// Deletes the state that was kept from before the last activation, on every node.
     pub async fn drop_previous(&self) -> Result<(), ModuleCallError> {
         self.node.expect_leader()?;
-        let proposal = self.fsm.addressed(Proposal::DropPrevious);
+        let proposal = self.handle.addressed(Proposal::DropPrevious);
         carry_out(&self.node, proposal).await?;
         Ok(())
     }
 
     /// The uploaded modules.
     pub fn list(&self) -> Vec<ModuleInfo> {
-        let registry = self.fsm.registry();
+        let registry = self.handle.registry();
         let info = |(&module, &size)| ModuleInfo {
             module,
             size,
@@ -200,10 +200,10 @@ impl Modules {
     pub async fn bytes(&self, module: ModuleId) -> Result<Bytes, ModuleCallError> {
         // The file of one that was removed stays for a while.
         self.expect_uploaded(module)?;
-        let registry = self.fsm.registry().clone();
+        let registry = self.handle.registry().clone();
         let read = tokio::task::spawn_blocking(move || registry.bytes(module)).await;
-        let read = read.map_err(|panic| FsmError::Fault(panic.to_string()))?;
-        let bytes = read.map_err(FsmError::from)?;
+        let read = read.map_err(|panic| MachineError::Fault(panic.to_string()))?;
+        let bytes = read.map_err(MachineError::from)?;
         bytes
             .map(Bytes::from)
             .ok_or(ModuleCallError::Unknown(module))

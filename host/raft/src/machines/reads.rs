@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::ticks::ahead_ms;
 use crate::base::receive_batch;
 use crate::node::{RaftNode, ReadError, ReadIndex};
-use rkv_machine::{FsmHandle, QueryError};
+use rkv_machine::{MachineHandle, QueryError};
 
 /// Queries that may wait on this node, of each kind. More are refused: they would be answered too late.
 const MAX_WAITING: usize = 16_384;
@@ -47,7 +47,7 @@ pub struct Reads {
 #[derive(Clone)]
 struct Reader {
     read_index: ReadIndex,
-    fsm: FsmHandle,
+    handle: MachineHandle,
 }
 
 /// What a query may miss.
@@ -61,12 +61,12 @@ enum Consistency {
 
 impl Reads {
     /// Answers queries until the last clone is dropped, or the tasks of the node end.
-    pub(super) fn start(node: &Arc<RaftNode>, fsm: FsmHandle) -> Self {
+    pub(super) fn start(node: &Arc<RaftNode>, handle: MachineHandle) -> Self {
         let (linearizable, waiting) = mpsc::channel(MAX_WAITING);
         let (stale, waiting_stale) = mpsc::channel(MAX_WAITING);
         let reader = Reader {
             read_index: ReadIndex::new(Arc::clone(node)),
-            fsm,
+            handle,
         };
         for (name, queue, consistency) in [
             ("reads", waiting, Consistency::Linearizable),
@@ -113,7 +113,7 @@ impl Reader {
             }
             let caught_up = match consistency {
                 Consistency::Linearizable => {
-                    let applied = |index| self.fsm.wait_applied(index);
+                    let applied = |index| self.handle.wait_applied(index);
                     self.read_index.reach(applied).await
                 }
                 Consistency::Stale => Ok(()),
@@ -134,8 +134,11 @@ impl Reader {
                     .unzip();
                 let answers = match &caught_up {
                     Ok(()) => {
-                        let ahead_ms = ahead_ms(&self.fsm.view());
-                        let answers = self.fsm.query(caller.as_deref(), queries, ahead_ms).await;
+                        let ahead_ms = ahead_ms(&self.handle.view());
+                        let answers = self
+                            .handle
+                            .query(caller.as_deref(), queries, ahead_ms)
+                            .await;
                         answers.map_err(ReadError::from)
                     }
                     Err(error) => Err(error.clone()),

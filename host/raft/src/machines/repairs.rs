@@ -12,7 +12,7 @@ use crate::members::LeadershipTransfer;
 use crate::node::{Checkpoints, RaftNode};
 use crate::peers::{ControlRequest, ControlResponse};
 use crate::status::Status;
-use rkv_machine::{FsmError, FsmHandle, Quarantine};
+use rkv_machine::{MachineError, MachineHandle, Quarantine};
 use rkv_storage::SnapshotFile;
 use rkv_types::{Crash, LogIndex, NodeId};
 use rkv_wire::Proposal;
@@ -27,7 +27,7 @@ const REPAIR_DEADLINE: Duration = Duration::from_secs(120);
 #[derive(Debug, Clone)]
 pub(crate) struct Repairs {
     pub(super) node: Arc<RaftNode>,
-    pub(super) fsm: FsmHandle,
+    pub(super) handle: MachineHandle,
     pub(super) status: Status,
     pub(super) checkpoints: Checkpoints,
     pub(super) leadership: LeadershipTransfer,
@@ -73,7 +73,7 @@ impl Repairs {
         };
         // If another change is in progress, the next check tries again.
         // The other state machines of this leader work.
-        let is_main = self.fsm.name().is_main();
+        let is_main = self.handle.name().is_main();
         if self.node.view().is_leader()
             && is_main
             && !donors.is_empty()
@@ -97,7 +97,7 @@ impl Repairs {
                 Ok(()) => {
                     // If nothing arrives in time, the next check asks again.
                     let _ = tokio::time::timeout(REPAIR_DEADLINE, finished.changed()).await;
-                    if self.fsm.quarantine().is_none() {
+                    if self.handle.quarantine().is_none() {
                         tracing::info!(
                             donor,
                             "this node's state was replaced and is correct again"
@@ -116,8 +116,8 @@ impl Repairs {
         let members = self.status.cluster().await.into_iter();
         let donors = members.filter_map(|member| {
             let stats = member.stats?;
-            let fsm = stats.machine(self.fsm.name())?;
-            let is_healthy = fsm.quarantine.is_none() && stats.stopped.is_none();
+            let status = stats.machine(self.handle.name())?;
+            let is_healthy = status.quarantine.is_none() && stats.stopped.is_none();
             (is_healthy && member.id != self.node.local.id).then_some(member.id)
         });
         let mut donors: Vec<NodeId> = donors.collect();
@@ -150,7 +150,8 @@ impl Repairs {
         least: Option<LogIndex>,
     ) -> Result<(), DonateError> {
         // The file has the states of all machines. One that has halted has written nothing wrong into it.
-        let differs = |fsm: &FsmHandle| fsm.quarantine().is_some() && !fsm.view().is_halted();
+        let differs =
+            |handle: &MachineHandle| handle.quarantine().is_some() && !handle.view().is_halted();
         if self.node.machines.all().iter().any(differs) {
             return Err(DonateError::Quarantined);
         }
@@ -184,7 +185,7 @@ impl Repairs {
     }
 
     /// Replaces the state of this node by a snapshot that it asked for.
-    pub(crate) async fn install(&self, file: SnapshotFile) -> Result<(), FsmError> {
+    pub(crate) async fn install(&self, file: SnapshotFile) -> Result<(), MachineError> {
         let covered = file.meta().last_log_id.map(|id| id.index);
         let installed = self.try_install(file).await;
         if let (Err(_), Some(covered)) = (&installed, covered) {
@@ -197,7 +198,7 @@ impl Repairs {
         installed
     }
 
-    async fn try_install(&self, file: SnapshotFile) -> Result<(), FsmError> {
+    async fn try_install(&self, file: SnapshotFile) -> Result<(), MachineError> {
         if let Some(covered) = file.meta().last_log_id {
             // The snapshot may be ahead of this node's log. It must not be ahead of any machine, since all are rebuilt
             // from it from now on.
@@ -205,10 +206,10 @@ impl Repairs {
             let waited = tokio::time::timeout(REPAIR_DEADLINE, caught_up).await;
             if waited.is_err() {
                 let reason = "the log did not reach the snapshot in time";
-                return Err(FsmError::Fault(reason.to_owned()));
+                return Err(MachineError::Fault(reason.to_owned()));
             }
         }
-        self.fsm.repair(file).await
+        self.handle.repair(file).await
     }
 
     /// Proposes to skip the entry at which the process of this leader died twice, if the same happened on every
@@ -221,7 +222,7 @@ impl Repairs {
         let index = crash.index;
         let (mut applied, mut missing) = (Vec::new(), Vec::<NodeId>::new());
         for member in self.status.cluster().await {
-            let crashed_at = |stats: NodeStatus| stats.machine(self.fsm.name())?.crashed_at;
+            let crashed_at = |stats: NodeStatus| stats.machine(self.handle.name())?.crashed_at;
             match member.stats.and_then(crashed_at) {
                 Some(theirs) if theirs.index != index => missing.push(member.id),
                 Some(theirs) if theirs.was_applied => applied.push(member.id),
@@ -246,7 +247,7 @@ impl Repairs {
             );
         } else if let Err(error) = self
             .node
-            .propose(self.fsm.addressed(Proposal::LeaveOut { index }))
+            .propose(self.handle.addressed(Proposal::LeaveOut { index }))
             .await
         {
             tracing::warn!(index, %error, "could not skip the entry yet");

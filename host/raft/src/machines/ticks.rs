@@ -29,7 +29,7 @@ const TRAP_PAUSE: Duration = Duration::from_secs(10);
 
 /// When the module wants to run next, unless its clock is held.
 fn wake_ms(view: &View) -> Option<u64> {
-    view.usage.wake_ms.filter(|_| view.held_ms.is_none())
+    view.usage.wake_ms.filter(|_| view.paused_ms.is_none())
 }
 
 /// The time from the last command to the next tick, unless a timer is due before.
@@ -69,14 +69,14 @@ impl Commands {
     /// Sends ticks for as long as this node runs and has the state machine.
     pub(super) async fn send_ticks(self) {
         let (mut burst, mut is_urgent) = (Burst::default(), false);
-        while self.fsm.is_alive() {
+        while self.handle.is_alive() {
             if !std::mem::take(&mut is_urgent) {
                 tokio::time::sleep(INTERVAL).await;
             }
-            if self.node.expect_leader().is_err() || self.fsm.is_loading() {
+            if self.node.expect_leader().is_err() || self.handle.is_loading() {
                 continue;
             }
-            let view = self.fsm.view();
+            let view = self.handle.view();
             let now_ms = self.steady_ms(view.steady_ms);
             let Some(wake_ms) = wake_ms(&view) else {
                 continue;
@@ -86,14 +86,14 @@ impl Commands {
                 continue;
             }
             match self.tick().await {
-                Ok(()) => is_urgent = burst.goes_on(&self.fsm.view()),
+                Ok(()) => is_urgent = burst.goes_on(&self.handle.view()),
                 Err(ProposeError::Trapped(kind)) => {
                     tracing::error!(%kind, wake_ms, "the module failed when it had to do what is due");
                     // Every command would fail on it, too. Needs all nodes to run a build that knows the entry.
                     let steady_ms = wake_ms.saturating_sub(1);
-                    let hold = self.fsm.addressed(Proposal::HoldClock { steady_ms });
-                    let held = self.node.propose(hold).await;
-                    if let Err(error) = held {
+                    let pause = self.handle.addressed(Proposal::PauseClock { steady_ms });
+                    let paused = self.node.propose(pause).await;
+                    if let Err(error) = paused {
                         tracing::error!(%error, "the module's clock could not be held: its commands fail");
                         tokio::time::sleep(TRAP_PAUSE).await;
                     }

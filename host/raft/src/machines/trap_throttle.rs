@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 /// The longest time by which a trapped command delays the answers to later ones.
-const MAX_HOLD: Duration = Duration::from_secs(1);
+const MAX_DELAY: Duration = Duration::from_secs(1);
 
 /// The delay of an answer, as a multiple of the time that the recovery took.
 const FACTOR: u32 = 9;
@@ -13,12 +13,12 @@ const FACTOR: u32 = 9;
 /// Delays the answer to a command that trapped. So clients that send such commands again and again leave nine tenths of the
 /// time to the others, unless they are so many that their answers cannot wait that long.
 #[derive(Debug)]
-pub(super) struct HoldBack {
+pub(super) struct TrapThrottle {
     /// When the last delayed answer is sent.
     until: Mutex<Instant>,
 }
 
-impl HoldBack {
+impl TrapThrottle {
     pub(super) fn new() -> Self {
         Self {
             until: Mutex::new(Instant::now()),
@@ -29,7 +29,7 @@ impl HoldBack {
     pub(super) fn delay(&self, now: Instant, took: Duration, limit: Duration) -> Duration {
         let mut until = self.until.lock();
         let queued = until.saturating_duration_since(now);
-        let delay = (queued + (took * FACTOR).min(MAX_HOLD)).min(limit);
+        let delay = (queued + (took * FACTOR).min(MAX_DELAY)).min(limit);
         *until = (now + delay).max(*until);
         delay
     }
@@ -41,25 +41,25 @@ mod tests {
 
     #[test]
     fn those_who_trap_wait_for_each_other() {
-        let hold = HoldBack::new();
+        let throttle = TrapThrottle::new();
         let now = Instant::now() + Duration::from_secs(9);
         let ms = Duration::from_millis;
         let limit = ms(2_500);
-        assert_eq!(hold.delay(now, ms(10), limit), ms(90));
-        assert_eq!(hold.delay(now, ms(10), limit), ms(180));
-        assert_eq!(hold.delay(now + ms(170), ms(5), limit), ms(55));
-        assert_eq!(hold.delay(now + ms(300), ms(9_000), limit), MAX_HOLD);
+        assert_eq!(throttle.delay(now, ms(10), limit), ms(90));
+        assert_eq!(throttle.delay(now, ms(10), limit), ms(180));
+        assert_eq!(throttle.delay(now + ms(170), ms(5), limit), ms(55));
+        assert_eq!(throttle.delay(now + ms(300), ms(9_000), limit), MAX_DELAY);
     }
 
     #[test]
     fn what_nobody_could_wait_for_is_forgotten() {
-        let hold = HoldBack::new();
-        let (now, limit) = (Instant::now(), MAX_HOLD / 2);
+        let throttle = TrapThrottle::new();
+        let (now, limit) = (Instant::now(), MAX_DELAY / 2);
         for _ in 0..100 {
-            assert_eq!(hold.delay(now, MAX_HOLD, limit), limit);
+            assert_eq!(throttle.delay(now, MAX_DELAY, limit), limit);
         }
         assert_eq!(
-            hold.delay(now + limit, Duration::ZERO, limit),
+            throttle.delay(now + limit, Duration::ZERO, limit),
             Duration::ZERO
         );
     }

@@ -199,8 +199,8 @@ impl Members {
         let deadline = Instant::now() + CATCH_UP_DEADLINE;
         // A state that the leader lacks cannot be expected of the learner.
         let machines = self.node.machines.all().into_iter();
-        let machines = machines.filter(|fsm| fsm.quarantine().is_none());
-        let names = machines.map(|fsm| fsm.name().clone()).collect();
+        let machines = machines.filter(|handle| handle.quarantine().is_none());
+        let names = machines.map(|handle| handle.name().clone()).collect();
         let mut promotion = Promotion::new(self.node.machines.dispatched(), names);
         loop {
             let view = self.node.view();

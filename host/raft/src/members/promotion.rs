@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::base::NodeStatus;
 use crate::node::Disk;
-use rkv_machine::FsmStatus;
+use rkv_machine::MachineStatus;
 use rkv_types::{LogIndex, MachineName, NodeId};
 
 /// The flush that is running may have begun before the last cut. The one after it has that cut.
@@ -19,7 +19,7 @@ pub(crate) fn stays_learner(id: NodeId, obstacle: &str) -> String {
 }
 
 /// Why a state machine keeps its node from voting, whatever entry it has reached.
-pub(crate) fn obstacle_in(name: &MachineName, machine: &FsmStatus) -> Option<String> {
+pub(crate) fn obstacle_in(name: &MachineName, machine: &MachineStatus) -> Option<String> {
     if machine.map.as_ref().is_some_and(|map| map.waits_for_room) {
         return Some(format!(
             "its disk has no room for the state of the machine {name}: free some space there, or enlarge the disk"
@@ -67,7 +67,7 @@ impl Promotion {
         if obstacle.is_some() {
             return obstacle;
         }
-        let is_behind = |machine: &FsmStatus| {
+        let is_behind = |machine: &MachineStatus| {
             machine
                 .digest
                 .is_some_and(|it| Some(it.index) < self.target)
@@ -100,9 +100,9 @@ mod tests {
     fn learner(applied: LogIndex, map: MapStatus) -> NodeStatus {
         NodeStatus {
             applied_index: Some(applied),
-            fsm: FsmStatus {
+            fsm: MachineStatus {
                 map: Some(map),
-                ..FsmStatus::default()
+                ..MachineStatus::default()
             },
             ..NodeStatus::default()
         }

@@ -6,7 +6,7 @@ use tokio::sync::MutexGuard;
 
 use super::RaftNode;
 use crate::base::ProposeError;
-use rkv_machine::FsmHandle;
+use rkv_machine::MachineHandle;
 use rkv_types::failpoint;
 use rkv_wire::versions;
 use rkv_wire::{Checkpoint, Proposal};
@@ -15,7 +15,7 @@ use rkv_wire::{Checkpoint, Proposal};
 #[derive(Debug, Clone)]
 pub struct Checkpoints {
     pub(crate) node: Arc<RaftNode>,
-    pub(crate) fsm: FsmHandle,
+    pub(crate) handle: MachineHandle,
 }
 
 /// The sole right on this node to ask for snapshots, which also ends a hold.
@@ -49,11 +49,15 @@ impl Checkpoints {
     }
 
     async fn append(&self, snapshot: bool) -> Result<(), ProposeError> {
-        let is_for_all = snapshot && !self.fsm.name().is_main();
-        let is_correct = self.fsm.quarantine().is_none() && !is_for_all;
+        let is_for_all = snapshot && !self.handle.name().is_main();
+        let is_correct = self.handle.quarantine().is_none() && !is_for_all;
         let checkpoint = Checkpoint {
-            outcomes: self.fsm.view().newest_checkpoint().filter(|_| is_correct),
-            state: self.fsm.view().newest_snapshot().filter(|_| is_correct),
+            outcomes: self
+                .handle
+                .view()
+                .newest_checkpoint()
+                .filter(|_| is_correct),
+            state: self.handle.view().newest_snapshot().filter(|_| is_correct),
             snapshot,
             hold: false,
         };
@@ -61,7 +65,7 @@ impl Checkpoints {
         // A snapshot is of all state machines.
         let proposal = match is_for_all {
             true => proposal,
-            false => self.fsm.addressed(proposal),
+            false => self.handle.addressed(proposal),
         };
         self.node.propose(proposal).await?;
         if failpoint::is_armed("next-entry") {

@@ -124,7 +124,11 @@ fn limiting_disk(mut disks: Vec<Disk>, voters: usize) -> Option<Disk> {
 impl RaftNode {
     /// The disk of this node, if any state machine has its state there.
     pub(crate) fn disk(&self) -> Option<Disk> {
-        let has_maps = self.machines.all().iter().any(|fsm| fsm.view().is_stored());
+        let has_maps = self
+            .machines
+            .all()
+            .iter()
+            .any(|handle| handle.view().is_stored());
         has_maps.then(|| {
             let space = self.machines.budget().disk();
             Disk {
@@ -169,13 +173,13 @@ impl RaftNode {
 
     /// The default of earlier releases is no reason to warn, so that an upgrade leaves a healthy cluster without warnings.
     fn oversized_quota(&self, Disk { id, space, .. }: Disk) -> Option<String> {
-        self.machines.all().iter().find_map(|fsm| {
-            let quota = fsm.active()?.limits.quota_bytes;
+        self.machines.all().iter().find_map(|handle| {
+            let quota = handle.active()?.limits.quota_bytes;
             (quota > space.total / EARLIER_DISK_SHARE).then(|| {
                 format!(
                     "the machine {} has a quota of {} MiB, but the disk of node {id} is sized for {} MiB of data and \
                      will be full first: enlarge the disk, or activate the module again with a lower quota_mb",
-                    fsm.name(),
+                    handle.name(),
                     quota >> 20,
                     space.default_quota() >> 20
                 )
@@ -266,7 +270,7 @@ impl RaftNode {
     async fn ask_for_flushes(self: &Arc<Self>) {
         let checkpoints = Checkpoints {
             node: Arc::clone(self),
-            fsm: self.machines.main().clone(),
+            handle: self.machines.main().clone(),
         };
         let _ = tokio::time::timeout(FLUSH_TIMEOUT, checkpoints.propose(true)).await;
     }

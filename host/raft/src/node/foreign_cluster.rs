@@ -22,7 +22,7 @@ const WARNED_FOR: Duration = Duration::from_secs(30);
 
 /// The calls of other clusters.
 #[derive(Debug, Default)]
-pub(super) struct Claims {
+pub(super) struct ForeignCalls {
     last: Mutex<Option<(ClusterId, Instant)>>,
     believed: watch::Sender<Option<ClusterId>>,
 }
@@ -34,13 +34,13 @@ impl RaftNode {
         if node != local.id || local.cluster().is_none_or(|own| own == cluster) {
             return;
         }
-        *self.claims.last.lock() = Some((cluster, Instant::now()));
+        *self.foreign_calls.last.lock() = Some((cluster, Instant::now()));
         let changed_at = *self.view().metrics.membership_config.log_id();
         let is_as_founded =
             local.origin == Origin::Bootstrap && changed_at.is_none_or(|id| id.index == 0);
         // Without peer TLS, a caller on the Raft port can already act as a member, so believing it adds no risk.
         if is_as_founded && (is_as_member && !local.tls.is_required() || self.is_young()) {
-            self.claims.believed.send_replace(Some(cluster));
+            self.foreign_calls.believed.send_replace(Some(cluster));
         }
     }
 
@@ -56,7 +56,7 @@ impl RaftNode {
 
     /// Waits until this node finds that it belongs to another cluster, and returns that.
     pub async fn wait_claimed(&self) -> ClusterId {
-        let mut believed = self.claims.believed.subscribe();
+        let mut believed = self.foreign_calls.believed.subscribe();
         loop {
             if let Some(cluster) = *believed.borrow_and_update() {
                 return cluster;
@@ -67,7 +67,7 @@ impl RaftNode {
     }
 
     pub(crate) fn claim_warning(&self) -> Option<String> {
-        let last = *self.claims.last.lock();
+        let last = *self.foreign_calls.last.lock();
         let (cluster, _) = last.filter(|(_, at)| at.elapsed() < WARNED_FOR)?;
         Some(format!(
             "cluster: another cluster, {cluster}, calls node {} as its member. Clients that know nodes of both get \

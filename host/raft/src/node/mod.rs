@@ -29,7 +29,7 @@ use crate::base::{
 };
 use crate::peers::{CallError, Network};
 
-use rkv_machine::{Cluster, FsmHandle, Machines, StateMachine};
+use rkv_machine::{Cluster, MachineHandle, Machines, StateMachine};
 use rkv_metrics::ConsensusMetrics;
 use rkv_net::tasks::Tasks;
 use rkv_storage::{LogStore, SnapshotStore};
@@ -44,7 +44,7 @@ pub use checkpoints::Checkpoints;
 pub(crate) use checkpoints::SnapshotTurn;
 use disk_space::Disks;
 pub(crate) use disk_space::{Disk, EARLIER_DISK_SHARE, Shortage};
-use foreign_cluster::Claims;
+use foreign_cluster::ForeignCalls;
 use proposer::Proposer;
 pub use read_index::ReadError;
 pub(crate) use read_index::ReadIndex;
@@ -101,7 +101,7 @@ pub struct RaftNode {
     pub(crate) quorum_deadline: Duration,
     /// Whether enough voters refused this node for it to have been removed: see [`crate::members::removal`].
     pub(crate) is_refused: AtomicBool,
-    claims: Claims,
+    foreign_calls: ForeignCalls,
     /// See [`set_back`].
     directory: watch::Sender<Directory>,
     pub(crate) absences: Absences,
@@ -135,7 +135,7 @@ impl RaftNode {
             request_timeout: parts.limits.request_timeout,
             quorum_deadline: parts.quorum_deadline,
             is_refused: AtomicBool::default(),
-            claims: Claims::default(),
+            foreign_calls: ForeignCalls::default(),
             directory: watch::Sender::default(),
             absences: Absences::default(),
             disks: Disks::default(),
@@ -195,11 +195,15 @@ impl RaftNode {
 
     /// Waits until `fsm` on this leader has applied everything that is in its log now. Then its view is a basis for
     /// decisions.
-    pub(crate) async fn wait_for_machine(&self, fsm: &FsmHandle) -> Result<(), ProposeError> {
+    pub(crate) async fn wait_for_machine(
+        &self,
+        handle: &MachineHandle,
+    ) -> Result<(), ProposeError> {
         let applied = async {
             self.wait_for_own_term().await;
             let last = self.raft.metrics().borrow_watched().last_log_index;
-            fsm.wait_applied(last.max(self.machines.dispatched()).unwrap_or_default())
+            handle
+                .wait_applied(last.max(self.machines.dispatched()).unwrap_or_default())
                 .await;
         };
         let applied = tokio::time::timeout(self.request_timeout, applied).await;
@@ -259,13 +263,13 @@ impl RaftNode {
 
     /// Whether this node leads and `fsm` has applied all commands of earlier leaders. A new leader begins with one entry
     /// that is not a command.
-    pub(crate) fn has_applied_log(&self, fsm: &FsmHandle) -> bool {
+    pub(crate) fn has_applied_log(&self, handle: &MachineHandle) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let applied = metrics.last_applied.map_or(0, |id| id.index);
         metrics.state.is_leader()
             && metrics.last_log_index <= Some(applied + 1)
-            && fsm.applied() >= metrics.last_applied.map(|id| id.index)
+            && handle.applied() >= metrics.last_applied.map(|id| id.index)
     }
 
     /// The cluster's state, as far as this node has applied the log.

@@ -25,7 +25,7 @@ use super::control::{CallError, ControlLane};
 use super::dial::{DialError, Target, dial};
 use super::handshake::Lane;
 use super::message::{ControlRequest, ControlResponse, Purpose, SnapshotOffer};
-use super::snapshot_copies::Copies;
+use super::snapshot_copies::SnapshotCopies;
 use super::transfer;
 use crate::base::Local;
 use rkv_machine::Machines;
@@ -45,14 +45,14 @@ pub struct Network {
     control: Arc<Mutex<HashMap<NodeId, Arc<ControlLane>>>>,
     metrics: NetworkMetrics,
     /// Snapshots for peers.
-    pub copies: Copies,
+    pub copies: SnapshotCopies,
 }
 
 impl Network {
     /// The connections of `local` to its peers.
     pub fn new(local: Arc<Local>, machines: Machines) -> Self {
         Self {
-            copies: Copies::new(machines),
+            copies: SnapshotCopies::new(machines),
             local,
             control: Arc::default(),
             metrics: NetworkMetrics::default(),
@@ -132,7 +132,7 @@ pub struct Peer {
     /// The append lane for replication, the control lane for heartbeats.
     streams_on: Lane,
     metrics: NetworkMetrics,
-    copies: Copies,
+    copies: SnapshotCopies,
     /// Times heartbeats.
     round_trip: RoundTrip,
     append: Option<AppendConnection>,
@@ -149,7 +149,7 @@ impl Peer {
         deadline: Duration,
     ) -> Result<SnapshotResponse<TypeConfig>, RPCError<TypeConfig>> {
         let failed = |error: io::Error| NetworkError::new(&error);
-        if Copies::is_needed_for(own).await.map_err(failed)? {
+        if SnapshotCopies::is_needed_for(own).await.map_err(failed)? {
             // No copy is written for a peer that is down, or that has no room for it.
             let status = self.call(ControlRequest::Status, deadline, RPCTypes::InstallSnapshot);
             if let ControlResponse::Status(peer) = status.await?

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rkv_machine::{FsmError, Machines, Operation, Purpose, Reservation, Shortage, Space, maps_of};
+use rkv_machine::{
+    MachineError, Machines, Operation, Purpose, Reservation, Shortage, Space, maps_of,
+};
 use rkv_storage::SnapshotFile;
 use rkv_types::NodeId;
 
@@ -26,7 +28,7 @@ const REFUSAL_SHOWN: Duration = Duration::from_secs(10);
 
 /// Writes complete snapshots, and keeps the last one for a while. Clones share it.
 #[derive(Debug, Clone)]
-pub struct Copies {
+pub struct SnapshotCopies {
     machines: Machines,
     /// Locked while one is written.
     writing: Arc<tokio::sync::Mutex<()>>,
@@ -66,7 +68,7 @@ impl Drop for Sending {
     }
 }
 
-impl Copies {
+impl SnapshotCopies {
     pub(crate) fn new(machines: Machines) -> Self {
         Self {
             machines,
@@ -155,7 +157,7 @@ impl Copies {
                 let started = Instant::now();
                 let file = self.machines.write_snapshot(Purpose::Transfer).await;
                 let file = file.map_err(|error| match error {
-                    FsmError::NoRoom(shortage) => self.refuse(format!(
+                    MachineError::NoRoom(shortage) => self.refuse(format!(
                         "another node cannot catch up from this one, because {shortage}"
                     )),
                     error => {

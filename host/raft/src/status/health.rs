@@ -6,7 +6,7 @@ pub enum Check {
     /// No error has stopped the node.
     Running,
     /// The state machine has not shut down, and is not stuck in a call. It has no thread: the name is that of the probe.
-    FsmThread,
+    MachineThread,
     /// The log writer makes progress.
     LogWriter,
     /// The node knows a leader, or leads.
@@ -27,12 +27,12 @@ pub enum Check {
 
 impl Check {
     /// Conditions that a restart could repair.
-    pub const LIVE: &'static [Self] = &[Self::Running, Self::FsmThread, Self::LogWriter];
+    pub const LIVE: &'static [Self] = &[Self::Running, Self::MachineThread, Self::LogWriter];
 
     /// Conditions for serving clients.
     pub const READY: &'static [Self] = &[
         Self::Running,
-        Self::FsmThread,
+        Self::MachineThread,
         Self::LogWriter,
         Self::Leader,
         Self::Quorum,
@@ -47,7 +47,7 @@ impl Check {
     pub fn name(self) -> &'static str {
         match self {
             Self::Running => "running",
-            Self::FsmThread => "fsm_thread",
+            Self::MachineThread => "fsm_thread",
             Self::LogWriter => "log_writer",
             Self::Leader => "leader",
             Self::Quorum => "quorum",

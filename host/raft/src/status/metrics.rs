@@ -6,7 +6,7 @@ use openraft::Instant as _;
 
 use crate::base::{ClusterView, NodeStatus, Role};
 use crate::node::RaftNode;
-use rkv_machine::{FsmHandle, FsmStatus, MapStatus};
+use rkv_machine::{MachineHandle, MachineStatus, MapStatus};
 use rkv_metrics::Page;
 use rkv_storage::LogStore;
 use rkv_types::{LogIndex, NodeId};
@@ -21,11 +21,11 @@ struct Follower {
 }
 
 /// Writes the metrics of a node.
-pub(super) fn write(node: &RaftNode, fsm: &FsmHandle, status: &NodeStatus, page: &mut Page) {
+pub(super) fn write(node: &RaftNode, handle: &MachineHandle, status: &NodeStatus, page: &mut Page) {
     write_raft(node, status, page);
     write_log(&node.log, page);
-    write_fsm(fsm, status, page);
-    write_snapshots(node, fsm, page);
+    write_machine(handle, status, page);
+    write_snapshots(node, handle, page);
 }
 
 fn write_raft(node: &RaftNode, status: &NodeStatus, page: &mut Page) {
@@ -150,7 +150,7 @@ fn write_log(log: &LogStore, page: &mut Page) {
 }
 
 /// The figures of all state machines. Those beside the main one have a label with their name.
-fn write_fsm(handle: &FsmHandle, status: &NodeStatus, page: &mut Page) {
+fn write_machine(handle: &MachineHandle, status: &NodeStatus, page: &mut Page) {
     handle.metrics().write(page);
     let names = status.machines.keys();
     let labels: Vec<_> = names.map(|name| [("machine", name.as_str())]).collect();
@@ -158,8 +158,8 @@ fn write_fsm(handle: &FsmHandle, status: &NodeStatus, page: &mut Page) {
     let machines: Vec<Labelled<'_>> = std::iter::once((&[][..], &status.fsm))
         .chain(others.zip(status.machines.values()))
         .collect();
-    let each = |figure: fn(&FsmStatus) -> f64| {
-        let row = move |(labels, machine): &(_, &FsmStatus)| (*labels, figure(machine));
+    let each = |figure: fn(&MachineStatus) -> f64| {
+        let row = move |(labels, machine): &(_, &MachineStatus)| (*labels, figure(machine));
         machines.iter().map(row)
     };
     page.counters(
@@ -226,12 +226,12 @@ fn write_fsm(handle: &FsmHandle, status: &NodeStatus, page: &mut Page) {
 }
 
 /// A state machine with its labels.
-type Labelled<'a> = (&'a [(&'static str, &'a str)], &'a FsmStatus);
+type Labelled<'a> = (&'a [(&'static str, &'a str)], &'a MachineStatus);
 
 /// The figures of the stored machines among these.
 fn write_maps(machines: &[Labelled<'_>], page: &mut Page) {
     let each = |figure: fn(&MapStatus) -> u64| {
-        let row = move |(labels, machine): &(_, &FsmStatus)| {
+        let row = move |(labels, machine): &(_, &MachineStatus)| {
             Some((*labels, figure(machine.map.as_ref()?) as f64))
         };
         machines.iter().filter_map(row)
@@ -274,8 +274,8 @@ fn write_maps(machines: &[Labelled<'_>], page: &mut Page) {
     );
 }
 
-fn write_snapshots(node: &RaftNode, fsm: &FsmHandle, page: &mut Page) {
-    fsm.metrics().write_snapshots(page);
+fn write_snapshots(node: &RaftNode, handle: &MachineHandle, page: &mut Page) {
+    handle.metrics().write_snapshots(page);
     node.network.metrics().write_snapshots(page);
     let sizes = node.snapshots.sizes();
     page.gauge(

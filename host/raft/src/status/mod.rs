@@ -13,7 +13,7 @@ use futures::future::join_all;
 use crate::base::{ClusterStatus, ClusterView, NodeStatus, ServerStatus, Serving, set_back_reason};
 use crate::members::promotion;
 use crate::node::{Disk, RaftNode};
-use rkv_machine::{FsmHandle, FsmStatus};
+use rkv_machine::{MachineHandle, MachineStatus};
 use rkv_metrics::{Page, Resources};
 use rkv_types::{NodeId, NodeInfo, clock};
 use rkv_wire::LogId;
@@ -81,9 +81,9 @@ impl Status {
             voters: view.voters(),
             learners: view.membership().learner_ids().collect(),
             stopped: self.node.stopped(),
-            fsm: FsmStatus::of(self.main()),
+            fsm: MachineStatus::of(self.main()),
             machines: others
-                .map(|(name, fsm)| (name.clone(), FsmStatus::of(fsm)))
+                .map(|(name, handle)| (name.clone(), MachineStatus::of(handle)))
                 .collect(),
             ca_steps,
             warnings: self.warnings(),
@@ -103,7 +103,7 @@ impl Status {
         }
     }
 
-    fn main(&self) -> &FsmHandle {
+    fn main(&self) -> &MachineHandle {
         self.node.machines.main()
     }
 
@@ -128,7 +128,9 @@ impl Status {
         let id = self.node.local.id;
         view.membership().learner_ids().find(|it| *it == id)?;
         let machines = self.node.machines.all();
-        let of_machine = |fsm: &FsmHandle| promotion::obstacle_in(fsm.name(), &FsmStatus::of(fsm));
+        let of_machine = |handle: &MachineHandle| {
+            promotion::obstacle_in(handle.name(), &MachineStatus::of(handle))
+        };
         let shortage = self.node.disk().and_then(Disk::shortage);
         let obstacle = shortage.or_else(|| machines.iter().find_map(of_machine))?;
         Some(promotion::stays_learner(id, &obstacle))
@@ -139,7 +141,7 @@ impl Status {
         let all = self.node.machines.all();
         let limits = all
             .iter()
-            .filter_map(|fsm| Some(fsm.active()?.limits.memory_bytes));
+            .filter_map(|handle| Some(handle.active()?.limits.memory_bytes));
         let (sum, total) = (limits.sum::<u64>(), self.main().registry().memory().total);
         (sum > total).then(|| {
             format!(
@@ -228,12 +230,12 @@ impl Status {
     pub fn check(&self, check: Check) -> Result<(), String> {
         match check {
             Check::Running => self.node.stopped().map_or(Ok(()), Err),
-            Check::FsmThread if self.main().busy_for() > LONGEST_CALL => Err(format!(
+            Check::MachineThread if self.main().busy_for() > LONGEST_CALL => Err(format!(
                 "a call of the state machine has not ended within {} minutes",
                 LONGEST_CALL.as_secs() / 60
             )),
-            Check::FsmThread if self.main().is_alive() => Ok(()),
-            Check::FsmThread => Err("the state machine has shut down".to_owned()),
+            Check::MachineThread if self.main().is_alive() => Ok(()),
+            Check::MachineThread => Err("the state machine has shut down".to_owned()),
             Check::LogWriter => self.expect_commits_within(STUCK_AFTER),
             Check::Leader => match self.node.view().leader() {
                 Some(_) => Ok(()),
@@ -257,7 +259,13 @@ impl Status {
     fn expect_modules(&self) -> Result<(), String> {
         // First: the entries that it then has may have added a machine. Without a leader, another check fails.
         let is_behind = !self.node.has_caught_up() && self.node.view().leader().is_some();
-        if let Some(loading) = self.node.machines.all().iter().find(|fsm| fsm.is_loading()) {
+        if let Some(loading) = self
+            .node
+            .machines
+            .all()
+            .iter()
+            .find(|handle| handle.is_loading())
+        {
             return Err(format!(
                 "the state machine {} is loading its state",
                 loading.name()

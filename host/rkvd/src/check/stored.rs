@@ -65,14 +65,14 @@ impl Check<'_> {
         let failed = failed("applying entries");
         for (position, entry) in self.entries.iter().enumerate() {
             if baseline.is_some() {
-                state.cut(None).map_err(&failed)?;
+                state.add_flush_point(None).map_err(&failed)?;
             } else if state.usage().fuel_burnt > FUEL_OF_ENTRIES * LIMITS.fuel_per_entry {
                 break;
             }
             let outcomes = state.apply(&[entry.to_apply()], Rules::Bounded);
             answers.extend(outcomes.map_err(&failed)?.iter().map(Answer::of));
             let (number, found) = (entry.context.index, &answers[position]);
-            if state.map().accounts().held_ms.is_some() {
+            if state.map().stats().paused_ms.is_some() {
                 return Err(Finding::Wake { entry: number });
             }
             if let Some(expected) = baseline.map(|it| &it[position]).filter(|it| *it != found) {
@@ -84,7 +84,7 @@ impl Check<'_> {
 
     fn hides_nothing(&self, baseline: &mut Run) -> Result<(), Finding> {
         let mut again = self.run(Some(&baseline.answers))?;
-        if again.state.map().accounts() != baseline.state.map().accounts() {
+        if again.state.map().stats() != baseline.state.map().stats() {
             return Err(Finding::Map);
         }
         self.answers_alike(&mut baseline.state, &mut again.state)
@@ -100,7 +100,7 @@ impl Check<'_> {
         let failed = failed("answering queries");
         let most = left.usage().fuel_burnt + FUEL_OF_ENTRIES * LIMITS.fuel_per_entry;
         for query in queries_for(description, &entries, QUERIES, rng) {
-            right.cut(None).map_err(&failed)?;
+            right.add_flush_point(None).map_err(&failed)?;
             let ask = |state: &mut Stored| {
                 let answers = state.query(self.last(), None, &[&query]);
                 Ok(Answer::of_query(answers.map_err(&failed)?.remove(0)))
@@ -167,7 +167,7 @@ pub(super) fn check(
             return Ok(Verdict::Bad);
         }
     };
-    let live = baseline.state.map().accounts().live;
+    let live = baseline.state.map().stats().live;
     let size = format!("{} pairs of {} bytes", live.pairs, live.used_bytes());
     report::outcomes(entries, &baseline.answers, &size, out)?;
     let mut answered = entries.iter().zip(&baseline.answers);

@@ -107,7 +107,7 @@ async fn try_activate(
 ) -> Result<bool, FoundError> {
     // The local state must be current to tell whether a module is active.
     consensus.main.reads.catch_up().await?;
-    if consensus.main.fsm.active().is_some() {
+    if consensus.main.handle.active().is_some() {
         return Ok(false);
     }
     // Tests need clusters as older builds have founded them.

@@ -217,7 +217,7 @@ impl Node {
         // restart that can depend on other nodes, so the wait is limited.
         let active = tokio::time::timeout(
             MODULE_TIMEOUT,
-            consensus.main.fsm.wait_for(|view| view.active.is_some()),
+            consensus.main.handle.wait_for(|view| view.active.is_some()),
         )
         .await;
         if active.is_err() {

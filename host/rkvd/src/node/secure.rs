@@ -276,7 +276,7 @@ async fn advance(
 ) -> Result<(), SecureError> {
     match authorities {
         // A new cluster gets them from its founder, with the user root.
-        None if is_wanted && consensus.main.fsm.active().is_some() => {
+        None if is_wanted && consensus.main.handle.active().is_some() => {
             let founding = Founding {
                 authorities: new_authorities(consensus)?,
                 root_password: None,

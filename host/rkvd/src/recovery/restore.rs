@@ -151,8 +151,8 @@ fn describe(backup: &Backup, out: &mut impl Write) -> std::io::Result<()> {
         "state",
         format_args!("{module}, up to entry {index} of term {term}"),
     )?;
-    for (name, fsm) in backup.machines().filter(|(name, _)| !name.is_main()) {
-        let module = fsm.active.as_ref().map_or("no module".to_owned(), |it| {
+    for (name, meta) in backup.machines().filter(|(name, _)| !name.is_main()) {
+        let module = meta.active.as_ref().map_or("no module".to_owned(), |it| {
             format!("{} {}", it.description.name, it.description.version)
         });
         line(out, "machine", format_args!("{name}: {module}"))?;

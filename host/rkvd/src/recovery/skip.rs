@@ -124,7 +124,7 @@ fn describe_proposal(proposal: &Proposal) -> Result<String, &'static str> {
         | Proposal::Checkpoint(_)
         | Proposal::DropPrevious
         | Proposal::LeaveOut { .. }
-        | Proposal::HoldClock { .. }
+        | Proposal::PauseClock { .. }
         | Proposal::AddMachine { .. }
         | Proposal::RemoveMachine { .. }
         | Proposal::Auth(_)

@@ -13,7 +13,7 @@ use super::plan::compare_files;
 use super::report::{Fault, Findings};
 use crate::node::{second_cluster, set_back};
 use crate::progress::Progress;
-use rkv_machine::{Backup, BackupError, FsmError, MapName, Mismatch, head_of_map};
+use rkv_machine::{Backup, BackupError, MachineError, MapName, Mismatch, meta_of_map};
 use rkv_map::MapId;
 use rkv_storage::{Identity, Inspection, LogSummary, SnapshotFile, foreign_files};
 use rkv_types::ModuleId;
@@ -225,7 +225,7 @@ fn describe(backup: &Backup) -> String {
 
 fn fault(error: BackupError) -> Fault {
     match error {
-        BackupError::Fsm(FsmError::Storage(error)) => error.into(),
+        BackupError::Machine(MachineError::Storage(error)) => error.into(),
         error => Fault::Damaged(error.to_string()),
     }
 }
@@ -236,18 +236,18 @@ fn map(path: &Path, named: MapName) -> Result<String, Fault> {
         return Err(Fault::Damaged("it is gone".to_owned()));
     }
     let read = || {
-        let (view, head) = rkv_map::inspect(path, true)?;
-        let head = head_of_map(head)?;
-        named.expect_reached(&head)?;
-        let (live, last) = (view.accounts().live, head.applied.map_or(0, |id| id.index));
-        let module = head.active.as_ref().map_or("", |it| &it.description.name);
+        let (view, meta) = rkv_map::inspect(path, true)?;
+        let meta = meta_of_map(meta)?;
+        named.expect_reached(&meta)?;
+        let (live, last) = (view.stats().live, meta.applied.map_or(0, |id| id.index));
+        let module = meta.active.as_ref().map_or("", |it| &it.description.name);
         Ok(format!(
             "up to entry {last}, {} pairs of {module}, {} bytes",
             live.pairs,
             live.used_bytes()
         ))
     };
-    read().map_err(|error: FsmError| Fault::Damaged(error.to_string()))
+    read().map_err(|error: MachineError| Fault::Damaged(error.to_string()))
 }
 
 fn module(path: &Path, findings: &Findings<'_, impl Write>) -> Result<String, Fault> {

@@ -9,9 +9,7 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use rkv_auth::Stage;
-use rkv_raft::{
-    BackupError, BackupFile, Consensus, DryRun, Leadership, MachineHandle, ProposeError,
-};
+use rkv_raft::{BackupError, BackupFile, Consensus, DryRun, Leadership, ProposeError, RaftMachine};
 use rkv_types::{ModuleId, NodeId};
 
 pub(crate) use error::Error;
@@ -86,7 +84,7 @@ impl Service {
     /// Tries a module on a copy of a machine's state, and replays up to `commands` recent commands.
     pub(crate) async fn dry_run(
         &self,
-        machine: &MachineHandle,
+        machine: &RaftMachine,
         module: ModuleId,
         commands: u32,
     ) -> Result<DryRun, Error> {

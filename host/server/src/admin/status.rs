@@ -6,7 +6,7 @@ use rkv_metrics::Page;
 use rkv_types::NodeId;
 
 use rkv_raft::{
-    Check, ClusterStatus, FsmHandle, NodeStatus, ProposeError, ReadError, Role, ServerStatus,
+    Check, ClusterStatus, MachineHandle, NodeStatus, ProposeError, ReadError, Role, ServerStatus,
 };
 
 use super::{Error, MAX_CLUSTER_REQUESTS, Service};
@@ -102,16 +102,16 @@ impl Service {
 
     /// Fails if this node is removed or stopped, or its machine `main` is quarantined. Does not depend on other nodes.
     pub(crate) fn health(&self) -> Result<(), Error> {
-        self.health_of(&self.consensus.main.fsm)
+        self.health_of(&self.consensus.main.handle)
     }
 
     /// As [`Self::health`], for any state machine.
-    pub(crate) fn health_of(&self, fsm: &FsmHandle) -> Result<(), Error> {
+    pub(crate) fn health_of(&self, handle: &MachineHandle) -> Result<(), Error> {
         self.expect_member()?;
         if let Some(reason) = self.consensus.node.stopped() {
             return Err(ProposeError::Stopped(reason).into());
         }
-        match fsm.quarantine() {
+        match handle.quarantine() {
             None => Ok(()),
             Some(quarantine) => Err(ReadError::Quarantined(quarantine.reason).into()),
         }
@@ -121,8 +121,8 @@ impl Service {
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = self.consensus.status.warnings();
         for machine in self.consensus.machines() {
-            let view = machine.fsm.view();
-            let Some(name) = machine.fsm.name().beside_main() else {
+            let view = machine.handle.view();
+            let Some(name) = machine.handle.name().beside_main() else {
                 warnings.extend(view.warnings());
                 continue;
             };
@@ -142,7 +142,7 @@ impl Service {
 
     /// Whether writes that grow the store are refused, because the store or a disk is full.
     pub(crate) fn is_full(&self) -> bool {
-        self.consensus.main.fsm.view().is_full() || self.consensus.node.is_disk_short()
+        self.consensus.main.handle.view().is_full() || self.consensus.node.is_disk_short()
     }
 
     /// Fails with the reason if a condition does not hold.

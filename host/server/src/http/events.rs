@@ -19,7 +19,7 @@ use super::parameters::Parameters;
 use crate::request::Problem;
 use crate::request::content::UNBUFFERED;
 use crate::streams::{End, until};
-use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange, MachineHandle, ReadError};
+use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange, RaftMachine, ReadError};
 
 /// The maximum idle time of a stream. Proxies close connections that are idle for a minute.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
@@ -51,19 +51,19 @@ pub(super) async fn listen(
 }
 
 /// Fails if a new stream would end at once.
-pub(super) fn expect_fit(api: &Api, machine: &MachineHandle) -> Result<(), Problem> {
+pub(super) fn expect_fit(api: &Api, machine: &RaftMachine) -> Result<(), Problem> {
     if api.streams.is_stopping() {
         let reason = api.consensus.node.stopped();
         let reason = reason.unwrap_or_else(|| "it is shutting down".to_owned());
         return Err(ReadError::Stopped(reason).into());
     }
-    Ok(api.admin.health_of(&machine.fsm)?)
+    Ok(api.admin.health_of(&machine.handle)?)
 }
 
 /// Streams events until this node stops, becomes unhealthy, or has had no leader for too long.
 pub(super) fn serve(
     api: &Api,
-    machine: &MachineHandle,
+    machine: &RaftMachine,
     events: impl Stream<Item = Result<sse::Event, axum::Error>> + Send + 'static,
 ) -> Response {
     let last = |end| match end {
@@ -74,7 +74,7 @@ pub(super) fn serve(
     let end = api
         .streams
         .clone()
-        .machine_unavailable(machine.fsm.clone(), Arc::clone(&api.admin));
+        .machine_unavailable(machine.handle.clone(), Arc::clone(&api.admin));
     let events = until(events, end, last);
     ([UNBUFFERED], Sse::new(events)).into_response()
 }

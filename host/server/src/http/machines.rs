@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{FromRequestParts, Path, RawPathParams};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use rkv_raft::{MachineHandle, MapStatus, Switched};
+use rkv_raft::{MapStatus, RaftMachine, Switched};
 use rkv_types::{LogIndex, MAIN_MACHINE, MachineName, ModuleId};
 use serde::Serialize;
 
@@ -21,7 +21,7 @@ use crate::request::{Action, Problem, Remedy};
 pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The machine named in the request's path, or `main` if the path names none.
-pub(super) struct Target(pub(super) Arc<MachineHandle>);
+pub(super) struct Target(pub(super) Arc<RaftMachine>);
 
 impl FromRequestParts<Api> for Target {
     type Rejection = Problem;
@@ -70,7 +70,7 @@ pub(super) fn machine_name(text: &str) -> Result<MachineName, Problem> {
     name.map_err(|error| Problem::bad_request(format!("`{text}`: {error}")))
 }
 
-async fn find(api: &Api, name: &str) -> Result<Arc<MachineHandle>, Problem> {
+async fn find(api: &Api, name: &str) -> Result<Arc<RaftMachine>, Problem> {
     if name == MAIN_MACHINE {
         return Ok(Arc::clone(&api.consensus.main));
     }
@@ -112,20 +112,20 @@ pub(super) struct Listed {
     quarantine: Option<String>,
 }
 
-impl From<&MachineHandle> for Listed {
-    fn from(machine: &MachineHandle) -> Self {
-        let (fsm, view) = (&machine.fsm, machine.fsm.view());
+impl From<&RaftMachine> for Listed {
+    fn from(machine: &RaftMachine) -> Self {
+        let (handle, view) = (&machine.handle, machine.handle.view());
         let active = view.active.as_deref();
         Self {
-            machine: fsm.name().to_string(),
-            since: fsm.since(),
+            machine: handle.name().to_string(),
+            since: handle.since(),
             module: active.map(|active| active.module),
             name: active.map(|active| active.description.name.clone()),
             version: active.map(|active| active.description.version.clone()),
             memory_bytes: view.usage.memory_bytes,
             memory_limit_bytes: active.map_or(0, |active| active.limits.memory_bytes),
             map: MapStatus::of(&view),
-            loading: fsm.is_loading(),
+            loading: handle.is_loading(),
             warnings: view.warnings(),
             quarantine: view
                 .quarantine()

@@ -106,19 +106,19 @@ impl NodeView {
     /// The status of `machine` on one node.
     fn new(node: &ClusterStatus, machine: &MachineName) -> Self {
         let stats = node.stats.as_ref();
-        let fsm = stats.and_then(|stats| stats.machine(machine)).cloned();
-        let fsm = fsm.unwrap_or_default();
+        let status = stats.and_then(|stats| stats.machine(machine)).cloned();
+        let status = status.unwrap_or_default();
         Self {
             id: node.id,
             reachable: node.reachable,
-            ready: fsm.ready,
-            compiling: fsm.compiling,
-            failed: fsm.failed,
-            memory_bytes: fsm.memory_bytes,
-            map: fsm.map,
-            traps: fsm.traps,
-            quarantine: fsm.quarantine,
-            warnings: fsm.warnings,
+            ready: status.ready,
+            compiling: status.compiling,
+            failed: status.failed,
+            memory_bytes: status.memory_bytes,
+            map: status.map,
+            traps: status.traps,
+            quarantine: status.quarantine,
+            warnings: status.warnings,
         }
     }
 }
@@ -128,15 +128,15 @@ pub(super) async fn overview(api: Api, Target(machine): Target) -> Result<Json<O
     // Catch up to include a just-acknowledged activation. Ignore failure: this route must work without a leader.
     let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, machine.reads.catch_up()).await;
     let nodes = api.admin.cluster().await?;
-    let fsm = &machine.fsm;
-    let view = fsm.view();
+    let handle = &machine.handle;
+    let view = handle.view();
     let previous = |previous: &Arc<Previous>| PreviousView {
         module: previous.active.module,
         until: previous.until,
         bytes: view
             .usage
             .map
-            .and_then(|map| map.former_bytes)
+            .and_then(|map| map.rollback_bytes)
             .unwrap_or(previous.bytes),
         expires: previous.is_in_map,
         commands_since: view.commands.saturating_sub(previous.commands),
@@ -146,10 +146,10 @@ pub(super) async fn overview(api: Api, Target(machine): Target) -> Result<Json<O
         active: view.active.as_deref().map(Into::into),
         history: view.history.iter().map(Into::into).collect(),
         previous: view.previous.as_ref().map(previous),
-        engine_fingerprint: ModuleId(fsm.registry().fingerprint()),
+        engine_fingerprint: ModuleId(handle.registry().fingerprint()),
         nodes: nodes
             .iter()
-            .map(|node| NodeView::new(node, fsm.name()))
+            .map(|node| NodeView::new(node, handle.name()))
             .collect(),
     }))
 }
@@ -165,11 +165,11 @@ pub(super) async fn log(
     let node = parameters.number("node")?.map(NodeId::try_from).transpose();
     let node = node.map_err(|_| Problem::bad_request("node is the id of a member"))?;
     let Some(node) = node.filter(|node| *node != api.consensus.node.local.id) else {
-        return Ok(Json(machine.fsm.registry().messages().after(after)).into_response());
+        return Ok(Json(machine.handle.registry().messages().after(after)).into_response());
     };
     let messages = api
         .consensus
-        .messages_of(node, machine.fsm.name(), after)
+        .messages_of(node, machine.handle.name(), after)
         .await;
     let messages = messages.map_err(|error| match error {
         LogError::NoMember(_) => Problem::new(

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use rkv_raft::{MachineHandle, ReadError};
+use rkv_raft::{RaftMachine, ReadError};
 use serde::Serialize;
 
 use super::json::{Key, Value, Values, preview};
@@ -41,7 +41,7 @@ pub(super) fn page_size(parameters: &Parameters) -> Result<usize, Problem> {
 
 /// Waits until the machine is loaded and, for a linearizable read, has caught up with the log.
 pub(super) async fn catch_up(
-    machine: &MachineHandle,
+    machine: &RaftMachine,
     parameters: &Parameters,
 ) -> Result<(), Problem> {
     let consistency = parameters.consistency()?;
@@ -54,17 +54,17 @@ pub(super) async fn catch_up(
 
 /// Up to `most` pairs with a prefix, and whether more follow.
 pub(super) async fn pairs(
-    machine: &MachineHandle,
+    machine: &RaftMachine,
     prefix: &[u8],
     after: Option<&[u8]>,
     most: usize,
 ) -> Result<(Pairs, bool), Problem> {
-    let page = machine.fsm.pairs(prefix, after, most).await;
+    let page = machine.handle.pairs(prefix, after, most).await;
     let page = page.map_err(|error| ReadError::Quarantined(error.to_string()))?;
     page.ok_or_else(|| {
         let detail = format!(
             "the state machine {} has no map: only its module can read a state that is in its memory",
-            machine.fsm.name()
+            machine.handle.name()
         );
         Problem::new(StatusCode::CONFLICT, "not_stored", "Not a stored machine", detail)
     })

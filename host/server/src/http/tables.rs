@@ -9,7 +9,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use parking_lot::RwLock;
-use rkv_raft::MachineHandle;
+use rkv_raft::RaftMachine;
 use rkv_schema::{CATALOG_KEY, Catalog, Kind, Listing, PROTOCOL, SCHEMA_KEY, Schema, TIMERS_KEY};
 use rkv_types::LogIndex;
 use serde::Serialize;
@@ -30,20 +30,20 @@ const JSON: [(header::HeaderName, &str); 1] = [(header::CONTENT_TYPE, "applicati
 #[derive(Debug, Default)]
 pub(super) struct Schemas(RwLock<HashMap<LogIndex, Arc<Schema>>>);
 
-fn active_since(machine: &MachineHandle) -> Option<LogIndex> {
-    machine.fsm.view().active.as_ref().map(|it| it.since)
+fn active_since(machine: &RaftMachine) -> Option<LogIndex> {
+    machine.handle.view().active.as_ref().map(|it| it.since)
 }
 
 /// The schema of the module that is active on this node.
-async fn schema_of(api: &Api, machine: &MachineHandle) -> Result<Arc<Schema>, Problem> {
+async fn schema_of(api: &Api, machine: &RaftMachine) -> Result<Arc<Schema>, Problem> {
     machine.wait_loaded().await?;
     let since = active_since(machine).unwrap_or_default();
     if let Some(known) = api.schemas.0.read().get(&since) {
         return Ok(Arc::clone(known));
     }
-    if machine.fsm.view().speaks(PROTOCOL) != Some(true) {
-        let name = machine.fsm.name();
-        let detail = match machine.fsm.active() {
+    if machine.handle.view().speaks(PROTOCOL) != Some(true) {
+        let name = machine.handle.name();
+        let detail = match machine.handle.active() {
             None => format!("{name} has no module on this node, so it has no schema"),
             Some(_) => format!(
                 "the module of {name} has no tables, so it has no schema: it takes its own encoding at \
@@ -62,7 +62,7 @@ async fn schema_of(api: &Api, machine: &MachineHandle) -> Result<Arc<Schema>, Pr
     Ok(schema)
 }
 
-async fn value(machine: &MachineHandle, key: &[u8]) -> Result<Option<Vec<u8>>, Problem> {
+async fn value(machine: &RaftMachine, key: &[u8]) -> Result<Option<Vec<u8>>, Problem> {
     let (mut first, _) = pairs(machine, key, None, 1).await?;
     Ok(first.pop().filter(|it| it.0 == key).map(|it| it.1))
 }
@@ -80,14 +80,14 @@ fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
 /// schema, because error messages reveal parts of it.
 async fn authorize<'a>(
     api: &Api,
-    machine: &Arc<MachineHandle>,
+    machine: &Arc<RaftMachine>,
     name: Option<&'a str>,
 ) -> Result<Grant<'a>, Problem> {
     let part = name.map_or(Part::Schema, Part::Function);
     let grant = api.machines.authorize(api.caller(), machine, part).await;
     grant.map_err(|refused| {
         let only = name.map(|name| format!(" --only {name:.200}"));
-        let needs = machine.fsm.name().beside_main().map(|machine| {
+        let needs = machine.handle.name().beside_main().map(|machine| {
             format!(
                 "the right `call --machine {machine}{}`",
                 only.unwrap_or_default()
@@ -100,7 +100,7 @@ async fn authorize<'a>(
 /// Encodes a call for the module. Fails if the service has no such function.
 async fn message(
     api: &Api,
-    machine: &MachineHandle,
+    machine: &RaftMachine,
     (kind, name): (Kind, &str),
     arguments: &[u8],
 ) -> Result<Bytes, Problem> {
@@ -114,7 +114,7 @@ async fn message(
         if !schema.has(kind, name) {
             let [commands, queries] =
                 [Kind::Command, Kind::Query].map(|it| listed(schema.names(it)));
-            let (machine, kind) = (machine.fsm.name(), kind.plural());
+            let (machine, kind) = (machine.handle.name(), kind.plural());
             let detail = format!(
                 "`{name:.200}` is none of the {kind} of {machine}. Its commands: {commands}. Its queries: {queries}"
             );
@@ -162,7 +162,7 @@ pub(super) async fn query(
 /// The schema, if the caller may use at least one of the service's functions.
 async fn described(
     api: &Api,
-    machine: &Arc<MachineHandle>,
+    machine: &Arc<RaftMachine>,
     parameters: &Parameters,
 ) -> Result<Arc<Schema>, Problem> {
     authorize(api, machine, None).await?;
@@ -203,7 +203,7 @@ pub(super) async fn openapi(
     parameters: Parameters,
 ) -> Result<Response, Problem> {
     let schema = described(&api, &machine, &parameters).await?;
-    let (name, view) = (machine.fsm.name().to_string(), machine.fsm.view());
+    let (name, view) = (machine.handle.name().to_string(), machine.handle.view());
     let version = view
         .active
         .as_ref()
@@ -222,7 +222,7 @@ pub(super) async fn rows(
     let schema = schema_of(&api, &machine).await?;
     let catalog = Catalog::parse(value(&machine, CATALOG_KEY).await?.as_deref())?;
     let listing = Listing::of(&schema, &catalog, &name).ok_or_else(|| {
-        let (machine, tables) = (machine.fsm.name(), listed(schema.table_names()));
+        let (machine, tables) = (machine.handle.name(), listed(schema.table_names()));
         let detail = format!("{machine} has no table `{name:.200}`. Its tables: {tables}");
         Problem::new(
             StatusCode::NOT_FOUND,

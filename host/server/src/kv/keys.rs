@@ -119,7 +119,7 @@ impl Service {
         let changes = self
             .consensus
             .main
-            .fsm
+            .handle
             .events()
             .subscribe(KeyRange::key(key));
         let mut consistency = Consistency::Linearizable;

@@ -199,7 +199,7 @@ impl LiveChanges {
         let live = Self(Arc::default());
         let serve = live.clone().serve(
             consensus.main.reads.clone(),
-            consensus.main.fsm.events().clone(),
+            consensus.main.handle.events().clone(),
         );
         consensus.node.tasks.spawn("live changes", serve);
         live

@@ -206,13 +206,13 @@ impl Service {
     /// Fails unless the active module is a key-value store.
     async fn expect_kv(&self) -> Result<(), Error> {
         machines::wait_for_module(&self.consensus.main, self.limits.request_timeout).await?;
-        if self.consensus.main.fsm.view().speaks(PROTOCOL) == Some(true) {
+        if self.consensus.main.handle.view().speaks(PROTOCOL) == Some(true) {
             return Ok(());
         }
         // This node may not have applied an acknowledged activation yet.
         // Boxed to keep the future of the common path small.
         Box::pin(self.consensus.main.reads.catch_up()).await?;
-        match self.consensus.main.fsm.view().speaks(PROTOCOL) {
+        match self.consensus.main.handle.view().speaks(PROTOCOL) {
             Some(true) => Ok(()),
             None => Err(ReadError::NoModule.into()),
             Some(false) => Err(Error::NotKv),

@@ -160,7 +160,7 @@ impl Service {
         self.send(end(false), first).await?;
         loop {
             match self.send(end(true), later.clone()).await {
-                Ok(_) if self.consensus.main.fsm.view().held_ms.is_none() => {}
+                Ok(_) if self.consensus.main.handle.view().paused_ms.is_none() => {}
                 Ok(_) => {
                     let reason = "the lease has ended, but its keys stay while the module's clock is paused: see \
                                   `rkv status`";

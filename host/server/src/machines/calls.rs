@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rkv_raft::{ClientCommand, Consensus, EventId, EventReader, KeyRange, MachineHandle};
+use rkv_raft::{ClientCommand, Consensus, EventId, EventReader, KeyRange, RaftMachine};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Consistency, Error, Grant, wait_for_module};
@@ -34,7 +34,7 @@ impl Service {
     pub(crate) async fn authorize<'a>(
         &self,
         caller: &Caller,
-        machine: &Arc<MachineHandle>,
+        machine: &Arc<RaftMachine>,
         part: Part<'a>,
     ) -> Result<Grant<'a>, Refused> {
         Grant::new(&self.consensus, caller, machine, part).await
@@ -44,7 +44,7 @@ impl Service {
     pub(crate) async fn apply(
         &self,
         caller: &Caller,
-        machine: &Arc<MachineHandle>,
+        machine: &Arc<RaftMachine>,
         bytes: Bytes,
         client: ClientCommand,
     ) -> Result<Bytes, Error> {
@@ -62,7 +62,7 @@ impl Service {
     pub(crate) async fn query(
         &self,
         caller: &Caller,
-        machine: &Arc<MachineHandle>,
+        machine: &Arc<RaftMachine>,
         query: Bytes,
         consistency: Consistency,
     ) -> Result<Bytes, Error> {
@@ -76,14 +76,14 @@ impl Service {
     pub(crate) async fn listen(
         &self,
         caller: &Caller,
-        machine: &Arc<MachineHandle>,
+        machine: &Arc<RaftMachine>,
         range: KeyRange,
         after: Option<EventId>,
     ) -> Result<(EventReader, OwnedSemaphorePermit, Grant<'static>), Error> {
         machine.wait_loaded().await?;
         let grant = self.authorize(caller, machine, Part::All).await?;
         let permit = self.listeners.admit()?;
-        let reader = machine.fsm.events().read(after, range)?;
+        let reader = machine.handle.events().read(after, range)?;
         Ok((reader, permit, grant))
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use rkv_auth::Auth;
 use rkv_kv_api::PROTOCOL;
-use rkv_raft::{ClientCommand, Consensus, MachineHandle};
+use rkv_raft::{ClientCommand, Consensus, RaftMachine};
 
 use super::{Consistency, Error, read};
 use crate::access::{self, Caller, Part, Refused};
@@ -19,7 +19,7 @@ use crate::audit::{self, Notes};
 pub(crate) struct Grant<'a> {
     consensus: Arc<Consensus>,
     caller: Caller,
-    machine: Arc<MachineHandle>,
+    machine: Arc<RaftMachine>,
     part: Part<'a>,
     /// The users, roles and tokens that the check saw. Only the address is used, to detect a change: the auth revision
     /// would miss a deleted token.
@@ -32,12 +32,12 @@ impl<'a> Grant<'a> {
     pub(super) async fn new(
         consensus: &Arc<Consensus>,
         caller: &Caller,
-        machine: &Arc<MachineHandle>,
+        machine: &Arc<RaftMachine>,
         part: Part<'a>,
     ) -> Result<Self, Refused> {
         let check = |auth: Arc<Auth>| {
             let was_store = is_store(machine);
-            caller.expect_to_call(&auth, machine.fsm.name(), was_store, part)?;
+            caller.expect_to_call(&auth, machine.handle.name(), was_store, part)?;
             Ok(Self {
                 consensus: Arc::clone(consensus),
                 caller: caller.clone(),
@@ -89,7 +89,7 @@ impl<'a> Grant<'a> {
     fn revision_in(&self, auth: Arc<Auth>) -> Result<u64, Refused> {
         let is_store = is_store(&self.machine);
         if Arc::as_ptr(&auth) != self.checked_auth.as_ptr() || is_store != self.was_store {
-            let name = self.machine.fsm.name();
+            let name = self.machine.handle.name();
             self.caller
                 .expect_to_call(&auth, name, is_store, self.part)?;
         }
@@ -97,6 +97,6 @@ impl<'a> Grant<'a> {
     }
 }
 
-fn is_store(machine: &MachineHandle) -> bool {
-    machine.fsm.name().is_main() && machine.fsm.view().speaks(PROTOCOL) == Some(true)
+fn is_store(machine: &RaftMachine) -> bool {
+    machine.handle.name().is_main() && machine.handle.view().speaks(PROTOCOL) == Some(true)
 }

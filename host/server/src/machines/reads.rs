@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rkv_raft::{MachineHandle, ReadError, Reads};
+use rkv_raft::{RaftMachine, ReadError, Reads};
 use tokio::time::Instant;
 
 /// The pause before retrying a read that found no leader.
@@ -23,7 +23,7 @@ pub(crate) enum Consistency {
 
 /// Runs a query without checking any rights. `caller` is the user name that the module sees.
 pub(crate) async fn read(
-    machine: &MachineHandle,
+    machine: &RaftMachine,
     caller: Option<Arc<str>>,
     query: Bytes,
     consistency: Consistency,
@@ -63,18 +63,19 @@ async fn read_within(
 /// Waits until the machine is loaded and has an active module. A new cluster activates its first module shortly after
 /// the node starts.
 pub(crate) async fn wait_for_module(
-    machine: &MachineHandle,
+    machine: &RaftMachine,
     timeout: Duration,
 ) -> Result<(), ReadError> {
-    let fsm = &machine.fsm;
-    if machine.is_loaded() && fsm.active().is_some() {
+    let handle = &machine.handle;
+    if machine.is_loaded() && handle.active().is_some() {
         return Ok(());
     }
     let ready = async {
         machine.wait_loaded().await?;
-        fsm.wait_for(|view| view.active.is_some() || view.is_halted())
+        handle
+            .wait_for(|view| view.active.is_some() || view.is_halted())
             .await;
-        match fsm.quarantine().filter(|_| fsm.active().is_none()) {
+        match handle.quarantine().filter(|_| handle.active().is_none()) {
             Some(quarantine) => Err(ReadError::Quarantined(quarantine.reason)),
             None => Ok(()),
         }

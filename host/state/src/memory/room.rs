@@ -21,8 +21,8 @@ const REPEAT_FACTOR: u64 = 2;
 pub(super) fn limited(limits: &Limits, rules: Rules) -> Allowance {
     Allowance {
         fuel_per_byte: match rules {
-            Rules::Tight => 0,
-            Rules::Roomy | Rules::Bounded => FUEL_PER_BYTE,
+            Rules::Legacy => 0,
+            Rules::Headroom | Rules::Bounded => FUEL_PER_BYTE,
         },
         ..limits.into()
     }
@@ -31,7 +31,7 @@ pub(super) fn limited(limits: &Limits, rules: Rules) -> Allowance {
 /// For the instance that gets commands. It never grows beyond the limit for a snapshot, or later commands would find
 /// memory there that other nodes do not have.
 pub(super) fn live(limits: &Limits) -> Allowance {
-    limited(limits, Rules::Roomy)
+    limited(limits, Rules::Headroom)
 }
 
 /// For work that has no outcome of its own: writing a state, reading it, and applying commands again.
@@ -57,7 +57,7 @@ pub(super) fn last_attempt(
     state_bytes: u64,
 ) -> Allowance {
     let mut allowance = live(limits);
-    if rules != Rules::Tight && state_bytes <= limits.memory_bytes {
+    if rules != Rules::Legacy && state_bytes <= limits.memory_bytes {
         allowance.memory_bytes = limits.memory_bytes.saturating_add(heap_bytes);
     }
     allowance

@@ -11,7 +11,7 @@ mod transfer;
 
 use std::time::{Duration, Instant};
 
-use rkv_map::{Export, Head, Map, Undo, View};
+use rkv_map::{EncodeMeta, Export, Map, Undo, View};
 use rkv_types::TrapKind;
 use rkv_wasm::{Access, Called, Context, Event, Halt, Lent, StoredInstance};
 
@@ -25,16 +25,16 @@ use crate::{
 };
 
 // A cut is due after either of these, or when the map needs one. They decide results, so other values need a new log version.
-const CUT_COMMANDS: u64 = 32_768;
-const CUT_FUEL: u64 = 2_000_000_000;
+const FLUSH_POINT_COMMANDS: u64 = 32_768;
+const FLUSH_POINT_FUEL: u64 = 2_000_000_000;
 /// With [`Rules::Bounded`]. A start after a crash applies up to three cuts again.
-const BOUNDED_CUT_FUEL: u64 = 300_000_000;
+const BOUNDED_FLUSH_POINT_FUEL: u64 = 300_000_000;
 
 /// How often `wake` may trap in a row before the clock stands still.
 const WAKE_ATTEMPTS: u32 = 3;
 
 /// How long the state from before an activation is kept, in steady time from the first command after that.
-pub const FORMER_MS: u64 = 24 * 60 * 60 * 1_000;
+pub const ROLLBACK_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// Calls may wait for the disk, so their fuel does not tell whether they are short.
 const SHORT_CALL: Duration = Duration::from_millis(2);
@@ -85,24 +85,29 @@ impl Stored {
     }
 
     /// Whether a cut has to come before the next command. If the caller makes none, [`State::apply`] does.
-    pub fn is_cut_due(&self) -> bool {
+    pub fn is_flush_point_due(&self) -> bool {
         let max_fuel = match self.map().is_bounded() {
-            true => BOUNDED_CUT_FUEL,
-            false => CUT_FUEL,
+            true => BOUNDED_FLUSH_POINT_FUEL,
+            false => FLUSH_POINT_FUEL,
         };
-        self.commands >= CUT_COMMANDS || self.fuel >= max_fuel || self.map().needs_cut()
+        self.commands >= FLUSH_POINT_COMMANDS
+            || self.fuel >= max_fuel
+            || self.map().needs_flush_point()
     }
 
-    /// Replaces the instances, and cuts the map: see [`Map::cut`].
-    pub fn cut(&mut self, head: Option<Head>) -> Result<Option<Undo>, StateError> {
+    /// Replaces the instances, and cuts the map: see [`Map::flush_point`].
+    pub fn add_flush_point(
+        &mut self,
+        meta: Option<EncodeMeta>,
+    ) -> Result<Option<Undo>, StateError> {
         (self.for_commands, self.for_queries) = (None, None);
         (self.commands, self.fuel) = (0, 0);
-        Ok(self.access().map.cut(head)?)
+        Ok(self.access().map.add_flush_point(meta)?)
     }
 
     /// Gives up the state from before the last activation.
-    pub fn drop_former(&mut self) {
-        self.access().map.drop_former();
+    pub fn drop_rollback_state(&mut self) {
+        self.access().map.drop_rollback_state();
     }
 
     fn follow(&mut self, rules: Rules) {
@@ -133,7 +138,7 @@ impl Stored {
         quota_bytes: u64,
         call: impl FnOnce(&mut StoredInstance, Lent<'_>) -> Called<T>,
     ) -> Done<T> {
-        let used = |this: &Self| this.map().accounts().live.used_bytes();
+        let used = |this: &Self| this.map().stats().live.used_bytes();
         let before = used(self);
         let (called, fuel) = in_instance(&self.setup, &mut self.for_commands, |instance| {
             call(instance, &mut self.access)
@@ -165,7 +170,7 @@ impl Stored {
         let map = &mut self.access().map;
         // Still due, for the next module.
         map.wake_at(Some(now.time.steady_ms));
-        map.hold_clock(Some(now.time.steady_ms));
+        map.pause_clock(Some(now.time.steady_ms));
         Ok(Vec::new())
     }
 
@@ -175,7 +180,7 @@ impl Stored {
             DiskPressure::Room(bytes) => bytes,
             DiskPressure::NoGrowth => 0,
         };
-        let kept = |this: &Self| (this.map().accounts().former).map(|it| it.tally.used_bytes());
+        let kept = |this: &Self| (this.map().stats().rollback).map(|it| it.tally.used_bytes());
         let allowed = kept(self).map(|bytes| bytes.saturating_add(room));
         self.access().disk_room = Some(room);
         let outcome = self.wake_and_apply(command);
@@ -187,18 +192,20 @@ impl Stored {
                 index,
                 "gave up the rollback state, because the disks are short of space"
             );
-            self.drop_former();
+            self.drop_rollback_state();
         }
         outcome
     }
 
     fn wake_and_apply(&mut self, command: &Command) -> Result<Outcome, StateError> {
-        let (accounts, mut now) = (*self.map().accounts(), command.context);
-        now.time.steady_ms = now.time.steady_ms.min(accounts.held_ms.unwrap_or(u64::MAX));
-        self.access().map.age_former(now.time.steady_ms, FORMER_MS);
+        let (stats, mut now) = (*self.map().stats(), command.context);
+        now.time.steady_ms = now.time.steady_ms.min(stats.paused_ms.unwrap_or(u64::MAX));
+        self.access()
+            .map
+            .age_rollback_state(now.time.steady_ms, ROLLBACK_MS);
         self.commands += 1;
-        let is_due = accounts.wake_ms.is_some_and(|ms| ms <= now.time.steady_ms);
-        let mut events = match is_due && accounts.held_ms.is_none() {
+        let is_due = stats.wake_ms.is_some_and(|ms| ms <= now.time.steady_ms);
+        let mut events = match is_due && stats.paused_ms.is_none() {
             true => self.wake(now)?,
             false => Vec::new(),
         };
@@ -251,12 +258,12 @@ impl State for Stored {
     /// Also ends after a command with which a cut is due, or the clock has stopped.
     fn apply(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError> {
         self.check()?;
-        if self.is_cut_due() {
-            self.cut(None)?;
+        if self.is_flush_point_due() {
+            self.add_flush_point(None)?;
         }
         // Not earlier, or new rules could make a cut due that the caller has not seen.
         self.follow(rules);
-        let (started, held_ms) = (Instant::now(), self.map().accounts().held_ms);
+        let (started, paused_ms) = (Instant::now(), self.map().stats().paused_ms);
         let mut outcomes = Vec::with_capacity(run.len());
         for command in run {
             let outcome = self.apply_one(command)?;
@@ -265,7 +272,8 @@ impl State for Stored {
             if has_trapped {
                 self.recovery = started.elapsed() / outcomes.len() as u32;
             }
-            if has_trapped || self.is_cut_due() || self.map().accounts().held_ms != held_ms {
+            if has_trapped || self.is_flush_point_due() || self.map().stats().paused_ms != paused_ms
+            {
                 break;
             }
         }
@@ -307,19 +315,19 @@ impl State for Stored {
 
     fn usage(&self) -> Usage {
         let (map, instances) = (self.map(), [&self.for_commands, &self.for_queries]);
-        let accounts = map.accounts();
+        let stats = map.stats();
         let instances = instances.into_iter().flatten();
         Usage {
             memory_bytes: instances.map(StoredInstance::memory_bytes).sum(),
-            wake_ms: accounts.wake_ms,
+            wake_ms: stats.wake_ms,
             fuel_burnt: self.fuel_burnt,
             is_fast: self.streak.is_fast() && map.file().is_none_or(|file| !file.is_behind()),
             rebuilds: 0,
             recovery: self.recovery,
             map: Some(MapUsage {
-                pairs: accounts.live.pairs,
-                used_bytes: accounts.live.used_bytes(),
-                former_bytes: accounts.former.map(|former| former.tally.used_bytes()),
+                pairs: stats.live.pairs,
+                used_bytes: stats.live.used_bytes(),
+                rollback_bytes: stats.rollback.map(|rollback| rollback.tally.used_bytes()),
             }),
         }
     }

@@ -46,12 +46,12 @@ impl Stored {
         let mut stored = Self::on(map, setup);
         if let Opening::Activation(rules, now) = opening {
             stored.follow(rules);
-            stored.drop_former();
+            stored.drop_rollback_state();
             // Never undone, since a refusal drops the map. But only the writes of a transaction are counted.
             stored.access().map.mark();
             stored.adopt(now, saved.as_ref().map(Saved::description))?;
         }
-        stored.cut(None)?;
+        stored.add_flush_point(None)?;
         Ok(stored)
     }
 
@@ -73,13 +73,13 @@ impl Stored {
         let writer = if how.goes_back { &setup } else { &self.setup };
         let before = writer.module.description().clone();
         let map = &mut self.access().map;
-        let (mark, former) = (map.mark(), map.accounts().former);
+        let (mark, rollback) = (map.mark(), map.stats().rollback);
         match how.keeps {
-            true => map.keep_former(now.index),
-            false => map.drop_former(),
+            true => map.keep_rollback_state(now.index),
+            false => map.drop_rollback_state(),
         }
-        if let Some(former) = former.filter(|_| how.goes_back) {
-            map.go_back(former)?;
+        if let Some(rollback) = rollback.filter(|_| how.goes_back) {
+            map.go_back(rollback)?;
         }
         let old = self.run_with(setup);
         self.adopt(now, Some(&before)).inspect_err(|_| {
@@ -96,7 +96,7 @@ impl Stored {
     }
 
     fn adopt(&mut self, now: Context, before: Option<&Description>) -> Result<(), StateError> {
-        self.access().map.hold_clock(None);
+        self.access().map.pause_clock(None);
         let quota_bytes = self.setup.limits.quota_bytes;
         let adopted = self.attempt(quota_bytes, |it, map| it.adopt(map, now, before))?;
         adopted.map_err(StateError::refused)

@@ -87,7 +87,7 @@ fn trap_of(response: Response) -> Option<TrapKind> {
 fn a_command_that_fails_in_any_way_is_undone() {
     with_rows(|_, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":3}}"#);
-        let before = (summary(&mut state), *state.map().accounts());
+        let before = (summary(&mut state), *state.map().stats());
         for (text, trap) in [
             (r#""refuse""#, None),
             (r#""panic""#, Some(TrapKind::Unreachable)),
@@ -102,7 +102,7 @@ fn a_command_that_fails_in_any_way_is_undone() {
             assert!(response.is_err(), "{text}");
             assert_eq!(trap_of(response), trap, "{text}");
             assert_eq!(
-                (summary(&mut state), *state.map().accounts()),
+                (summary(&mut state), *state.map().stats()),
                 before,
                 "{text}"
             );
@@ -116,9 +116,9 @@ fn the_rules_of_each_command_decide_whether_it_is_stopped_before_its_end() {
         // It writes until its fuel ends, which is after 100 MB.
         let fill = [command(1, r#"{"add":{"rows":1000,"bytes":1000000}}"#)];
         let mut trap = |rules| trap_of(state.apply(&fill, rules).unwrap().remove(0).response);
-        assert_eq!(trap(Rules::Roomy), Some(TrapKind::OutOfFuel));
+        assert_eq!(trap(Rules::Headroom), Some(TrapKind::OutOfFuel));
         assert_eq!(trap(Rules::Bounded), Some(TrapKind::OverQuota));
-        assert_eq!(state.map().accounts().live.pairs, 0);
+        assert_eq!(state.map().stats().live.pairs, 0);
     });
 }
 
@@ -187,7 +187,7 @@ fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_cut(
         for (command, expected) in commands.iter().zip(&expected) {
             let outcomes = other.apply(std::slice::from_ref(command), Rules::Bounded);
             assert_eq!(outcomes.unwrap()[0], *expected);
-            if other.is_cut_due() {
+            if other.is_flush_point_due() {
                 (starts, fuel) = (starts + 1, fuel + other.usage().fuel_burnt);
                 other = Stored::resume(modules.stored.clone(), other.map().view().into());
             }
@@ -204,17 +204,17 @@ fn new_rules_make_a_cut_due_only_after_a_command_and_also_after_a_start() {
     with_rows(|modules, mut state| {
         let panic = [command(1, r#""panic""#)];
         for _ in 0..19 {
-            state.apply(&panic, Rules::Roomy).unwrap();
-            assert!(!state.is_cut_due());
+            state.apply(&panic, Rules::Headroom).unwrap();
+            assert!(!state.is_flush_point_due());
         }
         apply(&mut state, 2, r#""note""#);
-        assert!(state.is_cut_due());
-        state.cut(None).unwrap();
+        assert!(state.is_flush_point_due());
+        state.add_flush_point(None).unwrap();
         let started = Stored::resume(modules.stored.clone(), state.map().view().into());
         for mut state in [state, started] {
             for number in 1..=3 {
                 state.apply(&panic, Rules::Bounded).unwrap();
-                assert_eq!(state.is_cut_due(), number == 3);
+                assert_eq!(state.is_flush_point_due(), number == 3);
             }
         }
     });
@@ -232,7 +232,7 @@ fn a_timer_gets_three_attempts_and_then_the_clock_stands_still_until_an_activati
         for steady_ms in [30, 40] {
             let outcome = apply(&mut state, steady_ms, r#""note""#);
             assert_eq!((outcome.events.len(), outcome.response.is_ok()), (0, true));
-            assert_eq!(state.map().accounts().held_ms, Some(30));
+            assert_eq!(state.map().stats().paused_ms, Some(30));
         }
         state
             .switch(
@@ -241,7 +241,7 @@ fn a_timer_gets_three_attempts_and_then_the_clock_stands_still_until_an_activati
                 Switch::default(),
             )
             .unwrap();
-        assert_eq!(state.map().accounts().held_ms, None);
+        assert_eq!(state.map().stats().paused_ms, None);
         assert!(state.usage().wake_ms.is_some_and(|wake_ms| wake_ms <= 41));
     });
 }
@@ -257,7 +257,7 @@ fn a_refused_adoption_changes_nothing_and_a_rollback_returns_to_the_former_pairs
             state.switch(modules.stored.clone(), (Rules::Bounded, at(index)), how)
         };
         apply(&mut state, 1, r#"{"add":{"rows":5}}"#);
-        let first = state.map().accounts().live;
+        let first = state.map().stats().live;
         switch(&mut state, 2, false).unwrap();
         for text in [
             r#"{"remove":{"rows":2}}"#,
@@ -266,19 +266,19 @@ fn a_refused_adoption_changes_nothing_and_a_rollback_returns_to_the_former_pairs
         ] {
             apply(&mut state, 3, text);
         }
-        let second = *state.map().accounts();
+        let second = *state.map().stats();
         let refused = switch(&mut state, 4, false);
         assert!(matches!(
             refused,
             Err(StateError::Unreadable(Refusal::Failure(_)))
         ));
-        assert_eq!(*state.map().accounts(), second);
+        assert_eq!(*state.map().stats(), second);
         switch(&mut state, 5, true).unwrap();
-        assert_eq!(state.map().accounts().live, first);
+        assert_eq!(state.map().stats().live, first);
         apply(&mut state, 6, r#""note""#);
-        assert!(state.usage().map.unwrap().former_bytes.is_some());
-        apply(&mut state, 6 + FORMER_MS, r#""note""#);
-        assert_eq!(state.usage().map.unwrap().former_bytes, None);
+        assert!(state.usage().map.unwrap().rollback_bytes.is_some());
+        apply(&mut state, 6 + ROLLBACK_MS, r#""note""#);
+        assert_eq!(state.usage().map.unwrap().rollback_bytes, None);
     });
 }
 
@@ -297,7 +297,7 @@ fn a_state_moves_to_memory_and_back() {
         let mut memory = take_over(&modules.memory, &mut state).unwrap();
         assert_eq!(summary(&mut *memory), summary(&mut state));
         let back = take_over(&modules.stored, &mut *memory).unwrap();
-        assert_eq!(back.map().unwrap().accounts(), state.map().accounts());
+        assert_eq!(back.map().unwrap().stats(), state.map().stats());
 
         let mut small = modules.stored.clone();
         small.limits.quota_bytes = 10_000;
@@ -316,14 +316,14 @@ fn a_state_moves_to_memory_and_back() {
 fn on_a_short_disk_a_map_may_shrink_and_gives_up_its_rollback_state() {
     with_rows(|_, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":9,"bytes":900}}"#);
-        state.access().map.keep_former(2);
+        state.access().map.keep_rollback_state(2);
         let mut press = |pressure, text| {
             let command = Command {
                 pressure,
                 ..command(3, text)
             };
             let outcome = state.apply(&[command], Rules::Bounded).unwrap().remove(0);
-            let has_rollback_state = state.map().accounts().former.is_some();
+            let has_rollback_state = state.map().stats().rollback.is_some();
             (trap_of(outcome.response), has_rollback_state)
         };
         let refused = press(DiskPressure::NoGrowth, r#"{"add":{"rows":1}}"#);

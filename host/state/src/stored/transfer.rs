@@ -45,11 +45,11 @@ pub(super) fn restore(
         let written = written.map_err(StateError::halted)?;
         written.map_err(|failure| StateError::refused(Failed::Refused(failure)))?;
         let map = &mut access.as_mut().expect("each call gives it back").map;
-        if map.accounts().live.used_bytes() > quota_bytes {
+        if map.stats().live.used_bytes() > quota_bytes {
             return Err(StateError::refused(Failed::Trapped(TrapKind::OverQuota)));
         }
-        if map.needs_cut() {
-            map.cut(None)?;
+        if map.needs_flush_point() {
+            map.add_flush_point(None)?;
         }
         map.mark();
     }

@@ -143,7 +143,7 @@ impl Access {
     }
 
     pub(super) fn used_bytes(&self) -> u64 {
-        self.map.accounts().live.used_bytes()
+        self.map.stats().live.used_bytes()
     }
 
     /// What the call may still write.
@@ -303,7 +303,7 @@ mod tests {
             let count = |fuel_left| access.count(Span::default(), 9, fuel_left).unwrap();
             assert_eq!(count(u64::MAX), (3, 1_300 + 2 * extra));
             assert_eq!(count(1_199), (2, 1_200 + extra));
-            access.map.keep_former(1);
+            access.map.keep_rollback_state(1);
             assert_eq!(access.write(&[1], None).unwrap().1, 2_001 + extra);
             // This one compares the new value with the former one.
             assert_eq!(access.write(&[1], Some(b"")).unwrap().1, 2_001 + extra);

@@ -11,61 +11,61 @@ use rkv_types::{LogIndex, TrapKind, failpoint};
 use rkv_wire::{Activation, Proposal, Reply, StateSource};
 
 use crate::apply::activation::{Next, NoSwitch};
-use crate::apply::{Machine, Place, REPLAY_RUN};
-use crate::catalog::{Part, Script};
-use crate::cluster::Step;
-use crate::error::FsmError;
-use crate::meta::{Executor, FsmState, Handled};
+use crate::apply::{Machine, MachineContext, REPLAY_RUN};
+use crate::catalog::{EntryReader, Part};
+use crate::cluster::MachineEntry;
+use crate::error::MachineError;
+use crate::meta::{Executor, Handled, MachineMeta};
 
 /// The state of a machine after the entry `base`, and its steps from there to before `end`. `live` is its present head.
 fn open(
-    place: &Place,
-    live: &FsmState,
+    context: &MachineContext,
+    live: &MachineMeta,
     (base, end): (LogIndex, LogIndex),
-) -> Result<(Part, Script), FsmError> {
-    let Some(contents) = place.shelf.with_part_at(place.since, base)? else {
-        return open_at_reset(place, live, (base, end));
+) -> Result<(Part, EntryReader), MachineError> {
+    let Some(contents) = context.catalog.with_part_at(context.since, base)? else {
+        return open_at_reset(context, live, (base, end));
     };
-    let script = Script::open(&place.shelf, place.since, Some(&contents), end)?;
-    Ok((contents.part(place.since)?, script))
+    let reader = EntryReader::open(&context.catalog, context.since, Some(&contents), end)?;
+    Ok((contents.part(context.since)?, reader))
 }
 
 /// For a module that has broken before its first snapshot: `base` is the activation that gave it an empty state.
 fn open_at_reset(
-    place: &Place,
-    live: &FsmState,
+    context: &MachineContext,
+    live: &MachineMeta,
     (base, end): (LogIndex, LogIndex),
-) -> Result<(Part, Script), FsmError> {
-    let newest = place.shelf.newest()?;
-    let mut script = Script::open(&place.shelf, place.since, newest.as_ref(), end)?;
-    while let Some(mut steps) = script.next()?.filter(|_| base == live.state_since) {
-        let Some(at) = steps.iter().position(|step| step.index() >= base) else {
+) -> Result<(Part, EntryReader), MachineError> {
+    let newest = context.catalog.newest()?;
+    let mut reader = EntryReader::open(&context.catalog, context.since, newest.as_ref(), end)?;
+    while let Some(mut entries) = reader.next()?.filter(|_| base == live.state_since) {
+        let Some(at) = entries.iter().position(|entry| entry.index() >= base) else {
             continue;
         };
-        let later = steps.split_off(at + 1);
-        let Some(Proposal::Activate(activation)) = &steps[at].proposal else {
+        let later = entries.split_off(at + 1);
+        let Some(Proposal::Activate(activation)) = &entries[at].proposal else {
             break;
         };
-        if steps[at].index() != base || activation.state != StateSource::Reset {
+        if entries[at].index() != base || activation.state != StateSource::Reset {
             break;
         }
-        script.give_back(later);
+        reader.give_back(later);
         let mut part = Part::default();
-        part.fsm.set_back_at = live.set_back_at;
-        part.fsm.note_time_of(activation);
-        return Ok((part, script));
+        part.meta.set_back_at = live.set_back_at;
+        part.meta.note_time_of(activation);
+        return Ok((part, reader));
     }
-    Err(FsmError::NoSnapshot(base))
+    Err(MachineError::NoSnapshot(base))
 }
 
 /// Calls `handle` with the next commands until none are left. It returns how many it has handled.
 fn for_each_run(
-    mut script: Script,
-    mut handle: impl FnMut(&[Step]) -> Result<usize, FsmError>,
-) -> Result<(), FsmError> {
-    while let Some(mut steps) = script.next()? {
-        steps.retain(|step| step.command().is_some());
-        for mut run in steps.chunks(REPLAY_RUN) {
+    mut reader: EntryReader,
+    mut handle: impl FnMut(&[MachineEntry]) -> Result<usize, MachineError>,
+) -> Result<(), MachineError> {
+    while let Some(mut entries) = reader.next()? {
+        entries.retain(|entry| entry.command().is_some());
+        for mut run in entries.chunks(REPLAY_RUN) {
             while !run.is_empty() {
                 run = &run[handle(run)?..];
             }
@@ -74,7 +74,7 @@ fn for_each_run(
     Ok(())
 }
 
-impl FsmState {
+impl MachineMeta {
     /// The first entry whose snapshot a replay can start from: none from before the present state, or of a stored machine.
     pub(in crate::apply) fn first_base(&self) -> LogIndex {
         let active = self.active.as_deref();
@@ -92,36 +92,36 @@ impl Machine {
         &self,
         base: LogIndex,
         activation: &Activation,
-        step: &Step,
+        entry: &MachineEntry,
         setup: Setup,
     ) -> Result<Next, NoSwitch> {
-        let (part, script) = open(&self.place, &self.fsm, (base, step.index()))?;
-        let (mut fsm, rules) = (part.fsm, step.rules());
-        let mut now = self.fsm.at_activation(activation, step.id, step.seed);
+        let (part, reader) = open(&self.context, &self.meta, (base, entry.index()))?;
+        let (mut meta, rules) = (part.meta, entry.rules());
+        let mut now = self.meta.at_activation(activation, entry.id, entry.seed);
         // The commands that follow are of that time, and of the state as it was.
-        (now.time, now.state_since) = (fsm.time, fsm.set_back_at);
+        (now.time, now.state_since) = (meta.time, meta.set_back_at);
         let mut state = rkv_state::open(setup, part.state, Opening::Activation(rules, now))?;
         let mut next = Next::default();
         // The clock of the module that trapped was held, not that of the new one.
-        fsm.held_ms = None;
-        let left_out = |command: &Step| {
+        meta.paused_ms = None;
+        let left_out = |command: &MachineEntry| {
             let is_listed = activation.skip.binary_search(&command.index()).is_ok();
-            let has_trapped = self.traps.get(step.index(), command.index()).is_some();
+            let has_trapped = self.traps.get(entry.index(), command.index()).is_some();
             // A reply that is not remembered.
             (is_listed || has_trapped).then_some(Reply::Done)
         };
-        for_each_run(script, |run| {
-            let handled = fsm.admit(run, rules, Some(&mut state), left_out)?;
+        for_each_run(reader, |run| {
+            let handled = meta.admit(run, rules, Some(&mut state), left_out)?;
             if let Some(last) = handled.last().filter(|last| last.was_executed)
                 && matches!(last.reply, Reply::Trapped(_))
             {
                 // Its client was told otherwise, so a repetition is not told this.
-                fsm.replies.truncate(last.context.index);
-                next.dropped += u64::from(rules != Rules::Tight);
+                meta.replies.truncate(last.context.index);
+                next.dropped += u64::from(rules != Rules::Legacy);
             }
             Ok(handled.len())
         })?;
-        (next.state, next.replies) = (Some(state), Some(fsm.replies));
+        (next.state, next.replies) = (Some(state), Some(meta.replies));
         Ok(next)
     }
 }
@@ -141,23 +141,24 @@ impl Executor for Silent {
 
 /// The commands after the snapshot at `base` and before `end` that had no effect, and that a replay would apply.
 pub(crate) fn left_out_after(
-    (place, live): (&Place, &FsmState),
+    (context, live): (&MachineContext, &MachineMeta),
     (base, end): (LogIndex, LogIndex),
     traps: &BTreeMap<LogIndex, TrapKind>,
-) -> Result<Vec<LogIndex>, FsmError> {
-    let (Part { mut fsm, .. }, script) = open(place, live, (base, end))?;
-    let left_out = |step: &Step| {
-        let trap = || traps.get(&step.index()).copied().map(Reply::Trapped);
-        step.verdict.clone().or_else(trap)
+) -> Result<Vec<LogIndex>, MachineError> {
+    let (Part { mut meta, .. }, reader) = open(context, live, (base, end))?;
+    let left_out = |entry: &MachineEntry| {
+        let trap = || traps.get(&entry.index()).copied().map(Reply::Trapped);
+        entry.cluster_reply.clone().or_else(trap)
     };
     // A replay finds other repetitions by itself, but does not know the keys of commands that it skips.
     let mut trapped_keys = HashSet::new();
     let mut indexes = Vec::new();
-    for_each_run(script, |run| {
-        let handled = fsm.admit(run, run[0].rules(), Some(&mut Silent), left_out)?;
-        for (step, Handled { reply, .. }) in run.iter().zip(&handled) {
+    for_each_run(reader, |run| {
+        let handled = meta.admit(run, run[0].rules(), Some(&mut Silent), left_out)?;
+        for (entry, Handled { reply, .. }) in run.iter().zip(&handled) {
             let key = || {
-                step.command()
+                entry
+                    .command()
                     .map(|it| (it.caller.clone(), it.idempotency_key.clone()))
             };
             let is_listed = match reply {
@@ -170,7 +171,7 @@ pub(crate) fn left_out_after(
                 Reply::KeyReused => trapped_keys.contains(&key()),
                 _ => false,
             };
-            indexes.extend(is_listed.then(|| step.index()));
+            indexes.extend(is_listed.then(|| entry.index()));
         }
         Ok(handled.len())
     })?;

@@ -77,7 +77,7 @@ fn each_reason_leads_to_its_action() {
         ("a peer needs the log", changed(busy, |it| it.is_sending = true), NOTHING),
         ("a switch", changed(leader(1, 0, 1), |it| it.last_switch = Some(21)), CHECKPOINT),
         ("a covered switch", changed(idle, |it| it.last_switch = Some(20)), NOTHING),
-        ("a hold", changed(idle, |it| it.is_held = true), CHECKPOINT),
+        ("a hold", changed(idle, |it| it.is_pinned = true), CHECKPOINT),
         ("a removed machine", changed(idle, |it| it.keeps_removed = true), CHECKPOINT),
         ("a follower waits", follower(9, 1_399, 700), NOTHING),
         ("a follower at twice the size", follower(9, 1_400, 700), SNAPSHOT),

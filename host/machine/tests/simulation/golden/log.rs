@@ -149,7 +149,7 @@ impl Log {
         self.pin(MAIN, "remove module", Proposal::RemoveModule { module })?;
         if self.version >= 2 {
             let steady_ms = self.steady_ms();
-            self.pin(MAIN, "hold clock", Proposal::HoldClock { steady_ms })?;
+            self.pin(MAIN, "hold clock", Proposal::PauseClock { steady_ms })?;
         }
         if self.version >= 3 {
             for role in ["a", "b", "b"] {

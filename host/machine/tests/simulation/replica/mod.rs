@@ -284,7 +284,7 @@ impl Replica {
                 return Ok(());
             }
             Progress::Done(transfer) => transfer,
-            Progress::Held => return self.step(("snapshot held", ""), record, |_, _| Ok(())),
+            Progress::Pinned => return self.step(("snapshot held", ""), record, |_, _| Ok(())),
             Progress::Failed(reason) => {
                 return self.step(("no snapshot", ""), record, |process, record| {
                     let states = &record.states[at(from)..at(process.handed)];

@@ -19,13 +19,13 @@ const MAX_SKIPPED: usize = 200_000;
 
 impl SnapshotTurn<'_> {
     /// Has every node keep the snapshots that it has at the returned entry.
-    async fn hold(&self) -> Result<LogIndex, ProposeError> {
+    async fn pin(&self) -> Result<LogIndex, ProposeError> {
         let node = &self.checkpoints.node;
-        let hold = Proposal::Checkpoint(Checkpoint {
+        let pin = Proposal::Checkpoint(Checkpoint {
             hold: true,
             ..Checkpoint::default()
         });
-        let (index, _) = node.propose_within(hold, node.request_timeout).await?;
+        let (index, _) = node.propose_within(pin, node.request_timeout).await?;
         Ok(index)
     }
 }
@@ -52,11 +52,11 @@ impl Activations {
         // A hold ends the snapshots that are being written, and the next request may need them.
         self.choose(request, &voters).await?;
 
-        let held_at = Some(turn.hold().await?);
+        let pinned_at = Some(turn.pin().await?);
         let deadline = Instant::now() + self.node.request_timeout;
         loop {
             let voters = ask_voters().await?.into_iter();
-            let behind = voters.filter(|voter| voter.applied_index < held_at);
+            let behind = voters.filter(|voter| voter.applied_index < pinned_at);
             let behind: Vec<NodeId> = behind.map(|voter| voter.id).collect();
             if behind.is_empty() {
                 // Asked again: a status is not of one instant.
@@ -71,7 +71,7 @@ impl Activations {
 
     /// Whether all voters have the leader's newest snapshot. A node that joins gets that one, and would lack an older one.
     fn is_settled(&self, voters: &[NodeStatus]) -> bool {
-        let (common, own) = (self.common_snapshot(voters), self.fsm.snapshots().pop());
+        let (common, own) = (self.common_snapshot(voters), self.handle.snapshots().pop());
         let due = *self.node.machines.snapshots_due().borrow();
         common.is_some() && common == own && due <= self.node.snapshots.indexes().pop()
     }
@@ -91,7 +91,7 @@ impl Activations {
     /// The newest snapshot that every voter has and that the current state was built from.
     fn common_snapshot(&self, voters: &[NodeStatus]) -> Option<LogIndex> {
         let snapshots = |node: &NodeStatus| {
-            let machine = node.machine(self.fsm.name());
+            let machine = node.machine(self.handle.name());
             machine
                 .iter()
                 .flat_map(|machine| machine.snapshots.iter().copied())
@@ -110,17 +110,17 @@ impl Activations {
     async fn can_replay_all(&self, voters: &[NodeStatus]) -> bool {
         let since = self.state_begin();
         let has_none = |node: &NodeStatus| {
-            let machine = node.machine(self.fsm.name());
+            let machine = node.machine(self.handle.name());
             machine.is_some_and(|machine| machine.snapshots.iter().all(|index| *index < since))
         };
         self.node.can_replay_from_reset()
             && voters.iter().all(has_none)
-            && self.fsm.left_out_after(since).await.is_ok()
+            && self.handle.left_out_after(since).await.is_ok()
     }
 
     /// The leader's own snapshot, by force. The nodes that lack it halt at the activation, and take the leader's state.
     fn own_snapshot(&self, request: &ActivateRequest) -> Result<LogIndex, ModuleCallError> {
-        let (since, own) = (self.state_begin(), self.fsm.snapshots().pop());
+        let (since, own) = (self.state_begin(), self.handle.snapshots().pop());
         let own = own.filter(|own| *own >= since && self.node.can_repair_missing_base());
         let way_out = match own {
             Some(own) if request.force => return Ok(own),
@@ -137,7 +137,7 @@ impl Activations {
 
     /// The entry before which the commands do not belong to the present state.
     fn state_begin(&self) -> LogIndex {
-        let view = self.fsm.view();
+        let view = self.handle.view();
         let first = view.history.first().or(view.active.as_deref());
         view.state_since.max(first.map_or(0, |first| first.since))
     }
@@ -150,7 +150,7 @@ impl Activations {
         let term = self.node.term();
         // Follows every command in the log, also one whose client no longer waits.
         self.checkpoints.propose(false).await?;
-        let skip = self.fsm.left_out_after(base).await?;
+        let skip = self.handle.left_out_after(base).await?;
         if self.node.term() != term {
             // Another leader may have added commands.
             return Err(ProposeError::NoLeader.into());

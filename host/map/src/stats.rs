@@ -8,16 +8,16 @@
 use twox_hash::XxHash3_128;
 
 pub(crate) const LIVE: u8 = 0;
-pub(crate) const FORMER: u8 = 1;
+pub(crate) const ROLLBACK: u8 = 1;
 
 /// What a pair counts as beside its key and its value, in bytes.
 pub(crate) const PAIR_BYTES: u64 = 32;
 
 /// The size at which a map gives up its former state, in bytes.
-pub const MAX_FORMER_BYTES: u64 = 256 << 20;
+pub const MAX_ROLLBACK_BYTES: u64 = 256 << 20;
 
 /// The number of changed keys beyond which a bounded map gives up its former state. A rollback has them all in memory.
-pub(crate) const MAX_FORMER_PAIRS: u64 = 1_000_000;
+pub(crate) const MAX_ROLLBACK_PAIRS: u64 = 1_000_000;
 
 /// The key of the module as the file has it.
 pub(crate) fn live_key(key: &[u8]) -> Vec<u8> {
@@ -25,8 +25,8 @@ pub(crate) fn live_key(key: &[u8]) -> Vec<u8> {
 }
 
 /// The key under which a key of the module has its value from before the activation `since`.
-pub(crate) fn former_key(since: u64, key: &[u8]) -> Vec<u8> {
-    [&[FORMER], &since.to_be_bytes()[..], key].concat()
+pub(crate) fn rollback_key(since: u64, key: &[u8]) -> Vec<u8> {
+    [&[ROLLBACK], &since.to_be_bytes()[..], key].concat()
 }
 
 /// Finds accidents, not attacks. Nodes compare sums of it and files have a part of it, so it must not change.
@@ -70,7 +70,7 @@ impl Tally {
 
 /// The state from before an activation, kept as the first old value of each key that has changed since.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Former {
+pub struct RollbackState {
     /// The log index of that activation.
     pub since: u64,
     /// The steady time of the first command after it, in ms.
@@ -82,23 +82,23 @@ pub struct Former {
 
 /// What a map has beside its pairs. Written, undone and copied with them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Accounts {
+pub struct Stats {
     /// Of the module's pairs.
     pub live: Tally,
     /// When the module wants to run next, in steady time.
     pub wake_ms: Option<u64>,
     /// The steady time at which the module's clock stands still.
-    pub held_ms: Option<u64>,
+    pub paused_ms: Option<u64>,
     /// The state to which the map can go back.
-    pub former: Option<Former>,
+    pub rollback: Option<RollbackState>,
 }
 
-impl Accounts {
+impl Stats {
     pub(crate) const BYTES: usize = 18 * 8;
 
     /// Of all pairs that a copy has.
     pub(crate) fn tallies(&self) -> [Tally; 2] {
-        [self.live, self.former.unwrap_or_default().tally]
+        [self.live, self.rollback.unwrap_or_default().tally]
     }
 
     /// The size of the pairs and of the rollback state, as a quota would count it.
@@ -110,15 +110,15 @@ impl Accounts {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let tally = |it: Tally| [it.pairs, it.bytes, it.hash as u64, (it.hash >> 64) as u64];
         let option = |it: Option<u64>| [it.is_some().into(), it.unwrap_or_default()];
-        let former = self.former.unwrap_or_default();
+        let rollback = self.rollback.unwrap_or_default();
         let words = [
             &tally(self.live)[..],
             &option(self.wake_ms),
-            &option(self.held_ms),
-            &option(self.former.map(|it| it.since)),
-            &option(former.steady_ms),
-            &option(former.wake_ms),
-            &tally(former.tally),
+            &option(self.paused_ms),
+            &option(self.rollback.map(|it| it.since)),
+            &option(rollback.steady_ms),
+            &option(rollback.wake_ms),
+            &tally(rollback.tally),
         ];
         let words = words.concat().into_iter();
         words.flat_map(u64::to_le_bytes).collect()
@@ -135,8 +135,8 @@ impl Accounts {
         Self {
             live: tally(0),
             wake_ms: option(4),
-            held_ms: option(6),
-            former: option(8).map(|since| Former {
+            paused_ms: option(6),
+            rollback: option(8).map(|since| RollbackState {
                 since,
                 steady_ms: option(10),
                 wake_ms: option(12),
@@ -149,10 +149,10 @@ impl Accounts {
     pub(crate) fn tally_of(&mut self, key: &[u8]) -> Option<&mut Tally> {
         match key.split_first()? {
             (&LIVE, _) => Some(&mut self.live),
-            (&FORMER, rest) => {
-                let former = self.former.as_mut()?;
-                let is_its = rest.starts_with(&former.since.to_be_bytes());
-                is_its.then_some(&mut former.tally)
+            (&ROLLBACK, rest) => {
+                let rollback = self.rollback.as_mut()?;
+                let is_its = rest.starts_with(&rollback.since.to_be_bytes());
+                is_its.then_some(&mut rollback.tally)
             }
             _ => None,
         }

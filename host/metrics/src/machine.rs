@@ -8,7 +8,7 @@ use super::{Page, counter, disk_buckets, doubling, histogram};
 
 /// Metrics of one machine. Clones share the values.
 #[derive(Debug, Clone)]
-pub struct FsmMetrics {
+pub struct MachineMetrics {
     apply: Histogram,
     batch: Histogram,
     query: Histogram,
@@ -16,7 +16,7 @@ pub struct FsmMetrics {
     snapshot: Histogram,
 }
 
-impl Default for FsmMetrics {
+impl Default for MachineMetrics {
     fn default() -> Self {
         Self {
             apply: histogram(
@@ -47,7 +47,7 @@ impl Default for FsmMetrics {
     }
 }
 
-impl FsmMetrics {
+impl MachineMetrics {
     /// Records an applied batch of entries.
     pub fn applied(&self, entries: usize, started: Instant) {
         self.apply.observe(started.elapsed().as_secs_f64());
