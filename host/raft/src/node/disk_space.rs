@@ -208,7 +208,7 @@ impl RaftNode {
     }
 
     /// While the disks are nearly full, the bytes of optional data that the next command may write.
-    pub(super) fn room_for_copies(&self) -> Option<u64> {
+    pub(crate) fn room_for_copies(&self) -> Option<u64> {
         if self.is_disk_short() {
             return Some(0);
         }
