@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use reqwest::Method;
 use rkv_tests::wait::TIMEOUT;
-use rkv_tests::{Client, Cluster, guest};
+use rkv_tests::{Client, Cluster, guest, next_version};
 use serde_json::Value;
 
 use crate::users::{As, log_in};
@@ -177,8 +177,7 @@ async fn a_module_can_be_tried_and_read_right_after_its_upload() {
     let late = cluster.client(3);
     let known = late.post_until_final("/machines/counter/query", "get");
     known.await.expect(200);
-    // The same code under another id.
-    let next = [&module[..], b"\0\x05\x04next"].concat();
+    let next = next_version(&module);
     let uploaded: Value = leader.post("/fsm/modules", next).await.expect(201).json();
     let id = uploaded["module"].as_str().expect("an id");
     let dry_run = format!("/machines/counter/modules/{id}/dry-run");

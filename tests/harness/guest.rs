@@ -13,6 +13,11 @@ pub fn guest(package: &str) -> Bytes {
     rkv_guest_tools::guest(package).into()
 }
 
+/// The same module with another id: an empty custom section is appended.
+pub fn next_version(module: &[u8]) -> Bytes {
+    [module, b"\0\x05\x04next"].concat().into()
+}
+
 /// The target folder in which the modules of this workspace are built.
 ///
 /// # Panics

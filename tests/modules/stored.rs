@@ -1,10 +1,9 @@
 //! Stored machines: their calls, their quota, and the changes between them and memory machines.
 
-use bytes::Bytes;
 use reqwest::Method;
 use rkv_tests::command_line::{addresses, said};
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, Workload, guest};
+use rkv_tests::{Client, Cluster, Workload, guest, next_version};
 use serde_json::{Value, json};
 
 use crate::guests::{fsm, upload};
@@ -19,11 +18,6 @@ async fn call(client: &Client, machine: &str, command: Value) -> rkv_tests::Answ
 async fn summary(client: &Client) -> Value {
     let answer = client.post("/machines/rows/query", r#""summary""#).await;
     serde_json::from_str(answer.expect(200).text()).expect("JSON")
-}
-
-/// The same module with another id.
-fn next_version(module: &Bytes) -> Bytes {
-    [module, &b"\0\x05\x04next"[..]].concat().into()
 }
 
 #[tokio::test]

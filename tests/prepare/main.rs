@@ -10,7 +10,7 @@ use clap::Parser;
 use reqwest::Method;
 use rkv_guest_tools::{compiled, components};
 use rkv_tests::wait::{check, until};
-use rkv_tests::{Cluster, guest_target};
+use rkv_tests::{Cluster, guest_target, next_version};
 use serde::Deserialize;
 
 const PACKAGES: [&str; 16] = [
@@ -66,7 +66,7 @@ async fn main() {
     }
     // The bundled store with another sha256, by a custom section.
     let store = build("rkv-kv-stored");
-    keep("next-store", &[&store, &b"\0\x05\x04next"[..]].concat());
+    keep("next-store", &next_version(&store));
     for other in &flags.others {
         let name = other.file_name().expect("the path of a file");
         let copied = fs::copy(other, components().join(name));

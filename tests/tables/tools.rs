@@ -123,6 +123,7 @@ async fn a_role_may_call_single_commands() {
     ] {
         let told = warned(&nodes, &denied, 1).await;
         assert!(told.contains(needs), "{denied:?}: {told}");
+        assert!(told.contains("do not permit"), "{denied:?}: {told}");
     }
     for denied in [
         as_shop(&["machine", "call", "seats", "buy"]),
