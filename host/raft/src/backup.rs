@@ -14,7 +14,7 @@ use rkv_types::{ClusterId, LogIndex};
 /// Why no backup was written. Nothing was changed, and the request can be repeated.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The read index could not be confirmed, or the state of this node is not to be used.
+    /// The read index could not be confirmed, or this node's state is not usable.
     #[error(transparent)]
     Read(#[from] ReadError),
     /// The disk of this node has no room for the file.
@@ -78,17 +78,17 @@ impl Backups {
 }
 
 impl BackupFile {
-    /// The last entry that it covers.
+    /// The index of the last entry that the backup covers.
     pub fn index(&self) -> Option<LogIndex> {
         self.file.meta().last_log_id.map(|id| id.index)
     }
 
-    /// The cluster whose state it holds.
+    /// The cluster that was backed up.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// Its size in bytes.
+    /// The size of the file in bytes.
     pub fn size(&self) -> u64 {
         self.file.size()
     }

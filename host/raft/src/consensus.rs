@@ -41,7 +41,8 @@ pub struct Consensus {
 }
 
 impl Consensus {
-    /// Assembles the parts. `snapshot_deadline` is how long the receiver of a snapshot may make no progress.
+    /// Assembles the parts. A snapshot transfer fails if the receiver makes no progress for
+    /// `snapshot_deadline`.
     pub fn new(parts: NodeParts, snapshot_deadline: Duration) -> Self {
         let node = Arc::new(RaftNode::new(parts));
         node.tasks.spawn("start", Arc::clone(&node).follow_start());
@@ -100,7 +101,7 @@ impl Consensus {
         self.catch_up.wait().await
     }
 
-    /// A state machine.
+    /// The state machine with this name, if there is one.
     pub fn machine(&self, name: &MachineName) -> Option<Arc<RaftMachine>> {
         let mut machines = self.machines.lock();
         let handle = self.node.cluster().machines.get(name).cloned()?;
@@ -124,14 +125,16 @@ impl Consensus {
             .collect()
     }
 
-    /// Adds a state machine with a module and an empty state, unless there is one of that name with this module. Also
-    /// returns whether it is new. If the activation fails, the machine is removed again.
+    /// Adds a state machine with a module and an empty state, unless a machine with this name and
+    /// module exists. Also returns whether the machine is new. If the activation fails, the machine
+    /// is removed again.
     pub async fn add_machine(
         &self,
         name: &MachineName,
         request: ActivateRequest,
     ) -> Result<(Switched, bool), ModuleCallError> {
-        // Two requests for the same machine would both activate the module, and lose the state between them.
+        // Two concurrent requests for the same machine would both activate the module, and the
+        // second activation would discard the writes in between.
         let _turn = self.adding.lock().await;
         self.node.expect_leader()?;
         let (machine, module) = (name.clone(), request.module);
@@ -139,7 +142,7 @@ impl Consensus {
         let machine = self.machine(name).ok_or_else(|| {
             ModuleCallError::Conflict(format!("the state machine {name} was removed"))
         })?;
-        // Otherwise "no module" could mean that it has not got to its activation yet.
+        // Otherwise "no module" could mean that the machine has not applied its activation yet.
         self.node.wait_for_machine(&machine.handle).await?;
         match machine.handle.active() {
             None => {
@@ -187,7 +190,8 @@ impl Consensus {
         all
     }
 
-    /// Looks after the state machines as they come and go. Compares their results at this interval.
+    /// Starts a digest checker, which runs every `check_interval`, for each state machine that
+    /// appears, and forgets removed machines.
     pub async fn follow_machines(self: Arc<Self>, check_interval: Duration) {
         let mut changes = self.node.machines.clusters();
         let mut checked = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! What a module has logged on any member. Each node has its own messages.
+//! Fetches a module's log messages from any member. Each node has its own messages.
 
 use std::time::Duration;
 
@@ -9,10 +9,11 @@ use serde_json::Value;
 use super::consensus::Consensus;
 use super::peers::{ControlRequest, ControlResponse};
 
-/// Messages in one answer to a peer. JSON can take six bytes for each of a message's KiB, and a frame has 1 MiB.
+/// The most messages in one answer to a peer. A message has up to 1 KiB, JSON can take six bytes
+/// per byte, and a frame has 1 MiB.
 const PAGE: usize = 100;
 
-/// Answers that one request takes: all that a node keeps.
+/// The most pages that one request fetches: enough for all messages that a node keeps.
 const PAGES: usize = 10;
 
 const DEADLINE: Duration = Duration::from_secs(1);
@@ -23,7 +24,7 @@ pub enum LogError {
     /// There is no such member.
     #[error("node {0} is no member")]
     NoMember(NodeId),
-    /// It does not answer, or its version does not know the question.
+    /// The node does not answer, or its version does not know the request.
     #[error("node {0} has not sent its messages: {1}")]
     NoAnswer(NodeId, String),
 }

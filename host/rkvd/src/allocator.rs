@@ -8,7 +8,7 @@ use std::{fs, io, thread};
 
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// The growth of the process from which freed memory is returned, in bytes.
+/// Freed memory is returned once the process has grown by this many bytes.
 const GROWTH_BYTES: u64 = 32 << 20;
 
 /// Memory is returned once more after this many intervals without such growth, when a burst of work has ended.

@@ -32,7 +32,8 @@ fn main() -> ExitCode {
         Err(UsageError::File(error)) => return failed(&error, NOT_DONE),
     };
     if !matches!(invocation, Invocation::Manual(_)) {
-        // All other files have data, and most have keys.
+        // Keep new files private: except for manual pages, they contain data, and most contain
+        // keys.
         rustix::process::umask(Mode::RWXG | Mode::RWXO);
     }
     if matches!(invocation, Invocation::Tool(_)) {
@@ -147,7 +148,8 @@ fn run(config: Config, (log, format): (&str, LogFormat)) -> anyhow::Result<ExitC
 async fn serve(config: Config) -> anyhow::Result<ExitCode> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    // Ignored: it would end the process, and systemd would count that as a clean end. There is nothing to reload by it.
+    // Ignore SIGHUP: by default it would end the process, which systemd would count as a clean
+    // exit. There is nothing to reload.
     let _hangups = signal(SignalKind::hangup())?;
     let mut node = tokio::select! {
         node = Node::start(config) => node?,

@@ -14,7 +14,7 @@ const PROCESS_BYTES: u64 = 48 * MIB;
 /// snapshots.
 const MAX_HOST_BYTES: u64 = 1 << 30;
 
-/// Limit on the answers that are under way together.
+/// Limit on the total size of the answers in flight.
 const MAX_ANSWER_BYTES: u64 = 256 * MIB;
 
 /// Address space of a 32-bit module.
@@ -22,9 +22,9 @@ const MAX_MODULE_BYTES: u64 = 4 << 30;
 
 /// The memory that this node has for modules.
 ///
-/// The host reserves a quarter of the process's memory, 1 GiB at most, beside what the process itself
-/// needs. The rest is for two instances, because a new one is filled from the old one when the module
-/// is replaced or its heap is compacted.
+/// The host reserves a quarter of the process's memory, 1 GiB at most, in addition to what the
+/// process itself needs. One module gets half of the rest, because two instances coexist while a
+/// module is replaced or its heap is compacted.
 pub(crate) fn for_modules() -> NodeMemory {
     let limit = limit(Path::new("/"));
     NodeMemory {
@@ -38,7 +38,7 @@ fn share_of_modules(limit: u64) -> u64 {
     (limit - host).saturating_sub(PROCESS_BYTES)
 }
 
-/// Limit on the answers of etcd's API that are under way together, in bytes. As JSON, an answer needs
+/// Limit on the total size of the etcd API's answers in flight, in bytes. As JSON, an answer needs
 /// five times its size.
 pub(crate) fn for_answers() -> usize {
     let limit = limit(Path::new("/")).unwrap_or(u64::MAX);

@@ -14,7 +14,7 @@ pub fn stopping() {
     tell(NotifyState::Stopping);
 }
 
-/// Sends a sign of life in time for systemd's watchdog, for as long as `is_alive` holds. Never returns.
+/// Notifies systemd's watchdog regularly, for as long as `is_alive` returns true. Never returns.
 pub async fn feed_watchdog(is_alive: impl Fn() -> bool) {
     let Some(timeout) = sd_notify::watchdog_enabled() else {
         return std::future::pending().await;

@@ -74,14 +74,14 @@ pub struct RequestLimits {
     pub max_in_flight: usize,
     /// The maximum number of clients that receive events. Otherwise 429.
     pub max_event_listeners: usize,
-    /// The maximum size of the answers of etcd's API that are under way together, in bytes. Depends on the memory of
-    /// this node.
+    /// The maximum total size of the etcd API's answers in flight, in bytes. Depends on the memory
+    /// of this node.
     pub max_answer_bytes: usize,
     /// How often a watch without changes reports its revision to clients of etcd's API that ask for it.
     pub watch_progress_interval: Duration,
     /// How long a request waits for a majority. Then the answer is that the outcome is unknown.
     pub request_timeout: Duration,
-    /// The timeout for the head of a request, and for an idle connection. Then the connection is
+    /// The timeout for the headers of a request, and for an idle connection. Then the connection is
     /// closed.
     pub head_timeout: Duration,
     /// The timeout for a body. Then 408. Also the timeout for a client to read a response, after
@@ -94,30 +94,30 @@ pub struct RequestLimits {
 pub struct ClientTls {
     /// The certificate. `None` for one that the cluster's own authority signs.
     pub files: Option<TlsFiles>,
-    /// A file with CA certificates. Those sign the certificates of clients, beside the cluster's own authority, and of
-    /// the members that this node joins.
+    /// A file with CA certificates, for verifying the members that this node joins and, in addition
+    /// to the cluster's own CA, for verifying client certificates.
     pub client_ca: Option<PathBuf>,
-    /// What clients have to do.
+    /// Whether clients must use TLS or present a certificate.
     pub clients: TlsClients,
 }
 
 /// The certificate with which a node answers its clients.
 #[derive(Debug, Clone)]
 pub struct TlsFiles {
-    /// A file with the certificate, and those between it and its CA.
+    /// A file with the certificate and any intermediate certificates.
     pub certificate: PathBuf,
-    /// A file with its private key.
+    /// A file with the certificate's private key.
     pub key: PathBuf,
 }
 
 /// What clients have to do on a node that has a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TlsClients {
-    /// They may use TLS.
+    /// Clients may use TLS.
     Optional,
-    /// They have to use TLS.
+    /// Clients must use TLS.
     Required,
-    /// They have to use TLS, and to show a certificate.
+    /// Clients must use TLS and present a certificate.
     Certified,
 }
 
@@ -142,13 +142,15 @@ pub struct Config {
     pub has_console: bool,
     /// HTTP addresses of members to join, with `https://` in front if they use TLS. Empty to bootstrap a new cluster.
     pub join: Vec<String>,
-    /// What lets this node join a cluster with certificates of its own.
+    /// The invitation with which this node joins a secure cluster.
     pub invitation: Option<Invitation>,
-    /// A file with the token that a cluster with users wants from a node that joins it, or with an invitation.
+    /// A file with an invitation, or with the token for joining a cluster that has users.
     pub join_token_file: Option<PathBuf>,
-    /// How clients are served if the node has a certificate: by its flags, or because its cluster has authorities.
+    /// The TLS settings for clients. They apply if the node has a certificate, either from its
+    /// flags or from its cluster's CA.
     pub tls: ClientTls,
-    /// Whether the cluster is to have certificates of its own, and a new one users.
+    /// Whether the cluster should have its own certificate authorities. A new cluster then also
+    /// gets the user root.
     pub secure: bool,
     /// The file to which changes are logged, with their users.
     pub audit_log: Option<PathBuf>,
@@ -214,13 +216,13 @@ pub enum ConfigError {
     Address {
         /// The flag.
         flag: &'static str,
-        /// Its value.
+        /// The flag's value.
         addr: String,
     },
     /// A certificate without its key, or the other way round.
     #[error("--tls-cert and --tls-key belong together: set both, or none")]
     HalfCertificate,
-    /// Nothing says which certificates of clients are good.
+    /// Client certificates are required, but there is no CA to verify them.
     #[error(
         "--tls-clients certified needs --tls-ca, with the CA that signs the certificates of clients"
     )]
@@ -244,7 +246,7 @@ pub enum ConfigError {
     Unreachable {
         /// The flag with the address.
         flag: &'static str,
-        /// Its value.
+        /// The flag's value.
         addr: String,
         /// The flag to use instead.
         advertise: &'static str,
@@ -301,7 +303,7 @@ impl Config {
         self.secure || self.tls.files.is_some()
     }
 
-    /// Where clients reach this node: for its certificate.
+    /// The host names and addresses that this node's certificate for clients must list.
     pub fn certificate_names(&self) -> Vec<String> {
         let mut names: Vec<String> = Vec::new();
         let own = self.browser_hosts();

@@ -44,7 +44,8 @@ impl fmt::Debug for UnknownFields {
 pub struct Crash {
     /// The entry.
     pub index: LogIndex,
-    /// Whether the node may have applied it before. Its result may be acknowledged then.
+    /// Whether the node may have applied the entry before. If so, its result may have been
+    /// acknowledged.
     pub was_applied: bool,
 }
 
@@ -98,19 +99,19 @@ pub struct Description {
     pub name: String,
     /// The version of the module, for humans.
     pub version: String,
-    /// The version of the format of its snapshots.
+    /// The version of the module's snapshot format.
     pub schema: u32,
-    /// The versions of snapshots that it can restore.
+    /// The snapshot format versions that the module can restore.
     pub reads_schemas: Vec<u32>,
-    /// The protocols that it supports, for example `rkv:kv@2`.
+    /// The protocols that the module supports, for example `rkv:kv@2`.
     pub protocols: Vec<String>,
-    /// Whether the host keeps its state (`rkv:stored`). The host adds this.
+    /// Whether the host keeps the module's state (`rkv:stored`). The host sets this field.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stored: bool,
 }
 
 impl Description {
-    /// Whether it lists a protocol.
+    /// Whether the module supports a protocol.
     pub fn speaks(&self, protocol: &str) -> bool {
         self.protocols.iter().any(|it| it == protocol)
     }
@@ -185,8 +186,8 @@ impl TrapKind {
         Self::ALL.into_iter().find(|kind| kind.code() == code)
     }
 
-    /// What happened, for the answer to a client. The other text is part of the digest that nodes compare, so it cannot
-    /// change.
+    /// Describes the trap for a client. The `Display` text cannot be improved instead, because it
+    /// is part of the digest that nodes compare.
     pub fn explained(self) -> String {
         match self {
             Self::MemoryOutOfBounds => {

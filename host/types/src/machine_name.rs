@@ -6,27 +6,28 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// The state machine that every cluster has. `/keys`, `/fsm/...` and etcd's API mean it.
+/// The state machine that every cluster has. `/keys`, `/fsm/...` and etcd's API address it.
 pub const MAIN_MACHINE: &str = "main";
 
 const MAX_BYTES: usize = 64;
 
-/// The name of a state machine: letters, digits, `-`, `_` and `.`, so that it needs no encoding in a path, a file name or
-/// a label. Parsing refuses that of the main one, which cannot be added or removed.
+/// The name of a state machine: letters, digits, `-`, `_` and `.`, so that it needs no encoding in
+/// a path, a file name or a label. Parsing refuses `main`, because that machine cannot be added or
+/// removed.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct MachineName(Arc<str>);
 
-/// Why a text names no state machine beside the main one.
+/// Why a text is not a valid name for a machine other than `main`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidMachineName {
-    /// It has other characters, or another length.
+    /// The name has invalid characters or an invalid length.
     #[error(
         "the name of a state machine has 1 to {MAX_BYTES} letters, digits, `-`, `_` and `.`, and begins with a letter \
          or digit"
     )]
     Characters,
-    /// It is that of the main one.
+    /// The name is `main`.
     #[error("`{MAIN_MACHINE}` is the state machine that every cluster has")]
     Main,
 }
@@ -37,12 +38,13 @@ impl MachineName {
         Self(MAIN_MACHINE.into())
     }
 
-    /// Whether it is that one.
+    /// Whether this is `main`.
     pub fn is_main(&self) -> bool {
         self.as_str() == MAIN_MACHINE
     }
 
-    /// The name as entries, messages and log lines have it: they leave out that of the main one.
+    /// `None` for `main`, otherwise this name. Entries, messages and log lines omit the name
+    /// `main`.
     pub fn beside_main(&self) -> Option<&Self> {
         (!self.is_main()).then_some(self)
     }

@@ -22,7 +22,7 @@ use rkv_types::UnknownFields;
 use crate::versions;
 
 /// The maximum number of varints, strings and byte strings in a message. An append of 4,096
-/// entries, the largest message, has a fifth of that. Without a limit, a frame of 64 MiB with empty
+/// entries, the largest message, has a fifth as many. Without a limit, a frame of 64 MiB with empty
 /// messages would take gigabytes of memory.
 const MAX_FIELDS: u32 = 1 << 18;
 
@@ -182,7 +182,7 @@ pub fn next_field() -> Vec<u8> {
     field
 }
 
-/// Converts a byte string to an array. `what` is for the error.
+/// Converts a byte string to an array. `what` names the value in the error.
 pub fn array<const N: usize>(bytes: &[u8], what: &'static str) -> Result<[u8; N], WireError> {
     bytes.try_into().map_err(|_| WireError::Malformed(what))
 }

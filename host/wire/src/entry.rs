@@ -144,7 +144,8 @@ impl Wire for NodeInfo {
             http_addr: self.http_addr.clone(),
             instance: Bytes::copy_from_slice(&self.instance.0),
         };
-        // Not with `put`, which would add the field of the next release twice.
+        // Do not use `put`: `unknown` already contains the simulated next
+        // release's field, which `put` would add again.
         buffer.extend(node.encode_to_vec());
         buffer.extend_from_slice(&self.unknown.0);
     }

@@ -1,4 +1,4 @@
-//! What nodes store and send: log entries as openraft has them, and their protobuf messages.
+//! The data that nodes store and send: openraft's log entries, and their protobuf messages.
 
 mod codec;
 mod conversions;

@@ -13,8 +13,8 @@ use crate::codec::{WireError, put, take};
 use crate::schema::{self, Command};
 use crate::{Bytes, Entry};
 
-/// The content of a log entry: encoded once, where it is proposed. The log and the followers get these bytes, with all
-/// fields that only a newer build knows.
+/// The content of a log entry. It is encoded once, on the node that proposes it. The log and the
+/// followers get these same bytes, including fields that only a newer build knows.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Content {
     encoded: Bytes,
@@ -28,7 +28,7 @@ impl Content {
         Self::of(take(encoded.clone())?, encoded)
     }
 
-    /// The content with this message, of which `encoded` is the encoding.
+    /// Builds the content from a decoded `message` and the bytes that it was decoded from.
     pub(crate) fn of(message: schema::Proposal, encoded: Bytes) -> Result<Self, WireError> {
         let proposal = match message.try_into() {
             Err(WireError::UnknownKind(_)) => Proposal::Unknown,
@@ -42,12 +42,12 @@ impl Content {
         &self.encoded
     }
 
-    /// What the entry means.
+    /// The decoded proposal.
     pub fn proposal(&self) -> &Proposal {
         &self.proposal
     }
 
-    /// What the entry means, without its encoding.
+    /// Returns the decoded proposal, and drops the encoding.
     pub fn into_proposal(self) -> Proposal {
         self.proposal
     }
@@ -59,7 +59,8 @@ impl From<Proposal> for Content {
         let mut encoded = Vec::with_capacity(message.encoded_len());
         put(&message, &mut encoded);
         let encoded = Bytes::from(encoded);
-        // Read back, so that a command is in memory once.
+        // Decode again, so that a command shares the memory of `encoded` instead of being stored
+        // twice.
         Self::read(encoded.clone()).unwrap_or(Self { encoded, proposal })
     }
 }
@@ -82,7 +83,7 @@ pub enum Proposal {
     ModuleCommit {
         /// The module.
         module: ModuleId,
-        /// Its size in bytes.
+        /// The module's size in bytes.
         size: u64,
     },
     /// Activates a module.
@@ -94,40 +95,41 @@ pub enum Proposal {
     },
     /// Nodes compare their results with those of the leader.
     Checkpoint(Checkpoint),
-    /// Deletes the stored state of the previous module.
+    /// Deletes the rollback state.
     DropPrevious,
-    /// Raises the log version. All members support it.
+    /// Raises the log version. The leader has checked that all members support the new version.
     RaiseVersion(u32),
     /// Changes users, roles or tokens. Needs log version 3.
     Auth(Change),
-    /// Something that only a newer build can apply.
+    /// An entry that only a newer build can apply.
     Unknown,
-    /// An earlier entry counts as trapped, because it ends the process of every node.
+    /// Marks an earlier entry as trapped, because applying it crashes the process of every node.
     LeaveOut {
         /// The entry.
         index: LogIndex,
     },
-    /// The steady clock of the active module stands still from here on, because the module traps on what is due after
-    /// that time. Needs log version 2.
+    /// Pauses the steady clock of the active module, because the module traps on a timer that is
+    /// due after `steady_ms`. Needs log version 2.
     PauseClock {
-        /// The time that commands get, in ms.
+        /// The steady time that commands see from now on, in ms.
         steady_ms: u64,
     },
-    /// Something for a state machine beside the main one. Needs log version 5, as the next two.
+    /// A proposal for a state machine other than `main`. Needs log version 5, as do `AddMachine`
+    /// and `RemoveMachine`.
     Machine {
         /// The state machine.
         machine: MachineName,
-        /// As it would be for the main one.
+        /// The proposal, in the same form as for `main`.
         content: Box<Content>,
     },
     /// Adds a state machine, which has no module yet.
     AddMachine {
-        /// Its name.
+        /// The machine's name.
         machine: MachineName,
     },
     /// Removes a state machine and its state.
     RemoveMachine {
-        /// Its name.
+        /// The machine's name.
         machine: MachineName,
     },
 }
@@ -141,7 +143,7 @@ pub fn proposal_of(entry: &Entry) -> Option<&Proposal> {
 }
 
 impl Proposal {
-    /// This for the state machine of that name.
+    /// Addresses this proposal to `machine`. A proposal for `main` is returned unchanged.
     #[must_use]
     pub fn for_machine(self, machine: &MachineName) -> Self {
         match machine.beside_main() {
@@ -176,7 +178,8 @@ pub struct Checkpoint {
     pub state: Option<Mark>,
     /// Whether every node takes a snapshot at this entry.
     pub snapshot: bool,
-    /// Whether nodes keep the snapshots that they have, and add none, until a checkpoint asks for one.
+    /// Pins snapshots: nodes keep the snapshots that they have, and add none, until a checkpoint
+    /// asks for a new one.
     pub hold: bool,
 }
 
@@ -189,17 +192,19 @@ pub struct Activation {
     pub time_ms: u64,
     /// The limits of the module.
     pub limits: Limits,
-    /// The fingerprint of the leader's engine. A node with another one must stop applying.
+    /// The fingerprint of the leader's engine. A node with a different fingerprint must stop
+    /// applying.
     pub fingerprint: [u8; 32],
     /// The module that must be active before. `None` for any.
     pub expect: Option<ModuleId>,
     /// The initial state.
     pub state: StateSource,
-    /// Whether to store the current state, for [`StateSource::Previous`].
+    /// Whether to keep the current state as the rollback state, for [`StateSource::Previous`].
     pub keep_previous: bool,
     /// With [`StateSource::Snapshot`]: the commands that had no effect and must be skipped, in ascending order.
     pub skip: Vec<LogIndex>,
-    /// Whether it is rejected if the machine has a module. Older builds ignore it, so it needs log version 6.
+    /// Whether the activation is rejected if the machine already has a module. Older builds ignore
+    /// this field, so it needs log version 6.
     pub only_first: bool,
 }
 
@@ -209,9 +214,9 @@ pub enum StateSource {
     /// The current state. The module must be able to restore it.
     #[default]
     Migrate,
-    /// No state.
+    /// An empty state.
     Reset,
-    /// The stored state of the previous module. Later writes are lost.
+    /// The rollback state. Later writes are lost.
     Previous,
     /// The snapshot that every node took at this entry. Later commands are applied again. The
     /// active module is not called.
@@ -219,7 +224,7 @@ pub enum StateSource {
 }
 
 impl fmt::Debug for Proposal {
-    /// Without the content, which is user data.
+    /// Omits the content, which is user data.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Command(command) => write!(f, "{command:?}"),
@@ -264,7 +269,7 @@ impl Command {
 }
 
 impl fmt::Debug for Command {
-    /// Without the content, which is user data.
+    /// Omits the content, which is user data.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (wall_ms, steady_ms) = (self.wall_ms, self.steady_ms);
         let length = self.bytes.len();
@@ -279,7 +284,7 @@ impl fmt::Debug for Command {
     }
 }
 
-// openraft logs the contents of entries.
+// Implemented by hand, because openraft logs entries and user data must stay out of the logs.
 impl fmt::Debug for Content {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.proposal, f)
@@ -305,14 +310,14 @@ pub enum Reply {
     Trapped(TrapKind),
     /// There is no active module.
     NoModule,
-    /// The host refused the entry, as on every node. One line of text.
+    /// The host rejected the entry, as on every node. Contains the reason in one line.
     Rejected(String),
     /// The module was activated.
     Activated {
         /// The number of commands whose changes were lost.
         dropped: u64,
     },
-    /// This node could not apply the entry, but others may have. The reason.
+    /// This node could not apply the entry, but others may have. Contains the reason.
     Unapplied(String),
     /// The command was not applied again: an earlier one with the same idempotency key was, and its
     /// response is too large to be kept.

@@ -23,7 +23,7 @@ pub struct Vote {
     pub term: u64,
     #[prost(uint64, tag = "2")]
     pub node: u64,
-    /// A majority has granted it.
+    /// Whether a majority has granted the vote.
     #[prost(bool, tag = "3")]
     pub committed: bool,
 }
@@ -63,7 +63,7 @@ pub struct Entry {
 pub struct Membership {
     #[prost(message, repeated, tag = "1")]
     pub voters: Vec<Voters>,
-    /// Each a [`Member`].
+    /// Each element is an encoded [`Member`].
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub members: Vec<Bytes>,
 }
@@ -152,12 +152,12 @@ pub enum Kind {
     RemoveMachine(String),
 }
 
-/// Something for one of the state machines beside the main one.
+/// A proposal for a state machine other than `main`.
 #[derive(Clone, PartialEq, Message)]
 pub struct AddressedProposal {
     #[prost(string, tag = "1")]
     pub machine: String,
-    /// A [`Proposal`], as it would be for the main one.
+    /// An encoded [`Proposal`], in the same form as for `main`.
     #[prost(bytes = "bytes", tag = "2")]
     pub proposal: Bytes,
 }
@@ -169,11 +169,12 @@ pub struct Nothing {}
 #[derive(Clone, PartialEq, Eq, Message)]
 #[prost(skip_debug)]
 pub struct Command {
-    /// The leader's wall clock. When the command is applied, both clocks are raised to those of the previous one if
-    /// necessary.
+    /// The leader's wall clock. When the command is applied, both clocks are raised to those of the
+    /// previous command if they are behind.
     #[prost(uint64, tag = "1")]
     pub wall_ms: u64,
-    /// As the client has encoded it. Empty for a tick, which the leader sends when the module waits for a time.
+    /// The command as the client encoded it. Empty for a tick, which the leader sends while the
+    /// module has a timer set.
     #[prost(bytes = "bytes", tag = "2")]
     pub bytes: Bytes,
     /// The request id that the client sent, for the logs of all nodes.
@@ -182,10 +183,10 @@ pub struct Command {
     /// The leader's steady clock.
     #[prost(uint64, tag = "4")]
     pub steady_ms: u64,
-    /// The key by which the client repeats the command without applying it twice.
+    /// Lets the client retry the command without applying it twice.
     #[prost(string, optional, tag = "5")]
     pub idempotency_key: Option<String>,
-    /// The user who sends it. The module gets the name.
+    /// The user who sent the command. The module gets the name.
     #[prost(string, optional, tag = "6")]
     pub caller: Option<String>,
     /// The revision of users and roles at which the rights of the caller were checked. 0 if nothing had to be checked.

@@ -35,20 +35,25 @@ const HAS_AUTHORITIES: u32 = 4;
 /// The log version with several state machines.
 const HAS_MACHINES: u32 = 5;
 
-/// The log version from which state machines are independent of each other and of a node's heap: a snapshot has a part
-/// for each that may lag, a state is written and read with memory and fuel to spare, idempotency keys outlast their
-/// responses, and the leader alone decides whether a module is removed. No entry needs it, so it is never raised unasked.
+/// The log version from which state machines are independent of each other and of a node's heap. A
+/// snapshot has one part per machine, and each part may lag behind the snapshot's index. A state is
+/// written and read with extra memory and fuel, idempotency keys outlast their responses, and the
+/// leader alone decides whether a module is removed. No entry needs this version, so a cluster is
+/// never raised to it automatically.
 pub const HAS_PARTS: u32 = 6;
 
-/// The log version from which authorities are rotated, certificates end with their users, and logins last while they are
-/// used. It includes the one before, so it is not raised unasked either.
+/// The log version from which certificate authorities can be rotated, certificates are revoked with
+/// their users, and logins are extended by use. It includes version 6, so a cluster is never raised
+/// to it automatically.
 pub const HAS_LIFETIMES: u32 = 7;
 
-/// The log version with stored machines. It includes the two before, so it is not raised unasked either.
+/// The log version with stored machines. It includes versions 6 and 7, so a cluster is never raised
+/// to it automatically.
 pub const HAS_MAPS: u32 = 8;
 
-/// The log version with rights for single commands, from which idempotency keys age also while a machine's clock stands
-/// still. It includes those before, so it is not raised unasked either.
+/// The log version with rights for individual commands. From this version, idempotency keys also
+/// age while a machine's clock is paused. It includes the earlier versions, so a cluster is never
+/// raised to it automatically.
 pub const HAS_COMMAND_RIGHTS: u32 = 9;
 
 /// The log version that bounds the host's memory and work for each call of a module. Its rules change results, so only
@@ -95,6 +100,7 @@ pub fn log_version_of(proposal: &Proposal) -> u32 {
 
 /// An entry that only the simulated next release can apply.
 pub fn next_entry() -> Content {
-    // Field 100 of a proposal, an empty message. Only the kind of a proposal can be unknown, so it can be read.
+    // Field 100 of a proposal, an empty message. Decoding succeeds, because an unknown kind is read
+    // as `Proposal::Unknown`.
     Content::read(Bytes::from_static(&[0xa2, 0x06, 0])).unwrap_or_else(|_| Proposal::Unknown.into())
 }

@@ -2,7 +2,8 @@
 
 use tokio::sync::mpsc;
 
-/// Waits for requests, and moves up to `max` of them into `batch`. Returns whether there can be more.
+/// Waits for requests, and moves up to `max` of them into `batch`. Returns false if the queue is
+/// closed and empty.
 pub(crate) async fn receive_batch<T>(
     queue: &mut mpsc::Receiver<T>,
     batch: &mut Vec<T>,
@@ -11,8 +12,8 @@ pub(crate) async fn receive_batch<T>(
     if queue.recv_many(batch, max).await == 0 {
         return false;
     }
-    // tokio runs this task as soon as one request is in the queue. Handlers that are ready to run add
-    // theirs first: with 64 clients, batches are twice as large.
+    // tokio wakes this task as soon as one request is queued. Yield, so that other ready handlers
+    // queue their requests first: with 64 clients, this doubles the batch size.
     tokio::task::yield_now().await;
     while batch.len() < max
         && let Ok(request) = queue.try_recv()

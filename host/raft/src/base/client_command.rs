@@ -1,4 +1,4 @@
-//! A command of a client, from the protocol by which it came to the leader.
+//! A client's command, in the form that is passed from the HTTP or gRPC handler to the leader.
 
 use std::fmt;
 use std::time::Duration;
@@ -14,10 +14,11 @@ use rkv_auth::Change;
 #[derive(Clone, PartialEq, Eq, Message)]
 #[prost(skip_debug)]
 pub struct ClientCommand {
-    /// In the module's own encoding.
+    /// The command, in the module's own encoding.
     #[prost(bytes = "bytes", tag = "1")]
     pub bytes: Bytes,
-    /// How long the client still waits. 0, or more than the timeout for requests: that timeout.
+    /// How much longer the client waits. 0 means the node's request timeout, which is also the
+    /// upper limit.
     #[prost(uint64, tag = "2")]
     pub timeout_ms: u64,
     /// Names the request in the logs of the nodes. Printable ASCII.
@@ -30,26 +31,27 @@ pub struct ClientCommand {
     /// The protocol that the module must speak, if the host has encoded the command.
     #[prost(string, optional, tag = "5")]
     pub protocol: Option<String>,
-    /// By this key, the client can repeat the command without applying it twice.
+    /// Lets the client retry the command without applying it twice.
     #[prost(string, optional, tag = "6")]
     pub idempotency_key: Option<String>,
-    /// Whether the command needs no more memory. Others are refused when that is nearly full.
+    /// Whether the command cannot grow the state. Other commands are refused when the machine or
+    /// the disks are nearly full.
     #[prost(bool, tag = "7")]
     pub is_small: bool,
-    /// The user who sends it, if authentication is on.
+    /// The user who sent the command, if authentication is on.
     #[prost(string, optional, tag = "8")]
     pub caller: Option<String>,
     /// The revision of users and roles at which the rights of the caller were checked. 0 if nothing had to be checked.
     #[prost(uint64, tag = "9")]
     pub auth_revision: u64,
-    /// A change of users, roles or tokens. Then the other fields are for the logs only.
+    /// A change of users, roles or tokens. If set, there is no command for a module.
     #[prost(message, optional, tag = "10")]
     pub change: Option<Change>,
     /// The state machine, if it is not the main one. [`Commands`](crate::Commands) sets it.
     #[prost(string, optional, tag = "11")]
     pub machine: Option<String>,
-    /// The digest of the named token with which the caller came. The leader looks it up again, because the end of a token
-    /// does not raise the revision.
+    /// The digest of the named token that the caller authenticated with. The leader looks the token
+    /// up again, because `auth_revision` does not change when a token is removed.
     #[prost(string, optional, tag = "12")]
     pub token: Option<String>,
 }
@@ -73,7 +75,7 @@ impl ClientCommand {
     }
 }
 
-// By hand, so that no log shows the data of clients.
+// Implemented by hand, to keep client data out of the logs.
 impl fmt::Debug for ClientCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ClientCommand")

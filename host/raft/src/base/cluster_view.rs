@@ -74,7 +74,7 @@ impl ClusterView {
         has_quorum(&self.metrics, self.quorum_deadline)
     }
 
-    /// The age of the newest message of this leader that a majority has answered.
+    /// The time since this leader sent the newest message that a majority has answered.
     pub(crate) fn quorum_contact_age(&self) -> Option<Duration> {
         quorum_contact_age(&self.metrics)
     }
@@ -97,7 +97,8 @@ impl ClusterView {
         Some(matched.index)
     }
 
-    /// The other voters, best transfer target first: reachable ones, then by how much of the log they have.
+    /// The other voters, best transfer target first: reachable voters, then those with the longest
+    /// matching log.
     pub(crate) fn transfer_targets(&self) -> Vec<NodeId> {
         let mut targets = self.voters();
         targets.retain(|id| *id != self.metrics.id);

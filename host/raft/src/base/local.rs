@@ -13,9 +13,9 @@ use rkv_wire::{next_field, versions};
 /// What a node reports about its certificates.
 #[derive(Debug, Default)]
 pub struct Security {
-    /// [`Authorities::steps`] of those that it has stored and uses.
+    /// [`Authorities::steps`] of the certificate authorities that the node has stored and uses.
     pub steps: Option<u64>,
-    /// What needs an operator.
+    /// Problems that need an operator's attention.
     pub warnings: Vec<String>,
 }
 
@@ -24,7 +24,7 @@ pub struct Security {
 pub struct Local {
     /// This node's id.
     pub id: NodeId,
-    /// This node's data directory.
+    /// The id of this node's data directory.
     pub instance: InstanceId,
     /// Where peers reach this node.
     pub raft_addr: String,
@@ -32,13 +32,13 @@ pub struct Local {
     pub http_addr: String,
     /// How the node came into its cluster.
     pub origin: Origin,
-    /// The certificate of this node for others.
+    /// The certificate that this node presents to its peers.
     pub(crate) tls: NodeTls,
     /// Updated by the daemon's task `certificates`.
     pub security: Mutex<Security>,
     /// A warning for each file that was deleted while in use. Updated by the daemon's task `files`.
     pub lost_files: Mutex<Vec<String>>,
-    /// When this process has founded the cluster, if it has.
+    /// When this process founded the cluster. Unset if another process did.
     pub(crate) founded_at: OnceLock<Instant>,
     cluster: OnceLock<ClusterId>,
     database: Database,
@@ -79,13 +79,13 @@ impl Local {
         self.database.new_password()
     }
 
-    /// That password was set.
+    /// Deletes the pending password, once it has been set in the cluster.
     pub fn forget_new_password(&self) -> Result<(), StorageError> {
         self.database.set_new_password(None)
     }
 
-    /// Stores the certificate authorities, and calls other nodes with a certificate from here on. For a node that belongs
-    /// to a cluster.
+    /// Stores the certificate authorities, and from now on calls other nodes with a certificate.
+    /// The node must already belong to a cluster.
     pub async fn use_authorities(&self, authorities: Authorities) -> Result<(), StorageError> {
         self.renew_certificate(&authorities)?;
         let database = self.database.clone();
@@ -95,7 +95,7 @@ impl Local {
             .map_err(|panic| StorageError::Refused(panic.to_string()))?
     }
 
-    /// Makes a new certificate of this node for others.
+    /// Issues a new certificate for this node to present to its peers.
     fn renew_certificate(&self, authorities: &Authorities) -> Result<(), StorageError> {
         let Some(cluster) = self.cluster() else {
             return Ok(());
@@ -111,7 +111,7 @@ impl Local {
         self.cluster.get().copied()
     }
 
-    /// Makes this node belong to a cluster, permanently. That is on disk when this returns.
+    /// Binds this node to a cluster permanently. The cluster id is on disk when this returns.
     pub async fn adopt_cluster(&self, cluster: ClusterId) -> Result<(), StorageError> {
         let database = self.database.clone();
         let adopted = tokio::task::spawn_blocking(move || database.adopt_cluster(cluster)).await;

@@ -47,7 +47,7 @@ pub enum MembershipError {
 }
 
 impl MembershipError {
-    /// The error of a proposal that must not overlap with a change of the members.
+    /// Converts the error for a proposal that must not overlap with a membership change.
     pub(crate) fn into_proposal(self) -> ProposeError {
         match self {
             Self::Propose(error) => error,

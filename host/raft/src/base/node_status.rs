@@ -24,7 +24,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// The word that `/state` answers.
+    /// The name of the role, as `/state` returns it.
     pub fn name(self) -> &'static str {
         match self {
             Self::Leader => "Leader",
@@ -40,7 +40,7 @@ impl Role {
 pub struct Leadership {
     /// The leader.
     pub leader: NodeId,
-    /// Its term.
+    /// The leader's term.
     pub term: u64,
 }
 
@@ -51,32 +51,32 @@ pub struct Leadership {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeStatus {
-    /// The node.
+    /// The node's id.
     pub id: NodeId,
-    /// Its version of rkvd.
+    /// The version of rkvd.
     pub version: String,
-    /// Its wall clock, in ms since 1970.
+    /// The node's wall clock, in ms since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_ms: Option<u64>,
     /// The log version in use, as far as the node has applied the log.
     pub log_version: u32,
-    /// The newest log version that it supports.
+    /// The newest log version that the node supports.
     pub newest_log_version: u32,
-    /// Its role.
+    /// The node's role.
     pub state: Role,
-    /// Its term.
+    /// The node's current term.
     pub term: u64,
-    /// The leader that it knows.
+    /// The leader, as far as the node knows.
     pub leader: Option<NodeId>,
-    /// The last entry in its log.
+    /// The last entry in the node's log.
     pub last_log_index: Option<LogIndex>,
-    /// The last entry that it knows to be committed.
+    /// The last entry that the node knows to be committed.
     pub committed_index: Option<LogIndex>,
-    /// The last entry that its state machine applied.
+    /// The last entry that the node has applied.
     pub applied_index: Option<LogIndex>,
-    /// The last entry that its newest snapshot covers.
+    /// The last entry that the newest snapshot covers.
     pub snapshot_index: Option<LogIndex>,
-    /// The last entry that was purged from its log.
+    /// The last entry that was purged from the log.
     pub purged_index: Option<LogIndex>,
     /// The members that vote.
     pub voters: Vec<NodeId>,
@@ -84,41 +84,41 @@ pub struct NodeStatus {
     pub learners: Vec<NodeId>,
     /// The error that stopped the node, if one did.
     pub stopped: Option<String>,
-    /// Its state machine.
+    /// The status of the machine `main`.
     pub fsm: MachineStatus,
-    /// Its state machines beside the main one.
+    /// The status of every machine other than `main`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub machines: BTreeMap<MachineName, MachineStatus>,
-    /// The steps of rotations of the certificate authorities that it has stored and put into effect.
+    /// How many steps of CA rotations the node has stored and put into effect.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_steps: Option<u64>,
-    /// What is wrong with the node as a whole, although it serves requests.
+    /// Problems of the node as a whole that do not keep it from serving requests.
     pub warnings: Vec<String>,
-    /// Its log writer.
+    /// The counters of the log writer.
     pub log: LogStatus,
     /// Each check of `/readyz`, with the reason if it fails.
     pub checks: BTreeMap<String, Option<String>>,
-    /// The size of its newest snapshot.
+    /// The size of the newest snapshot.
     pub snapshot_bytes: Option<u64>,
-    /// The snapshot that it gets from a peer at present.
+    /// The progress of the snapshot that the node is receiving from a peer, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub receiving: Option<Receiving>,
-    /// Its memory and its disk.
+    /// The node's memory and disk usage.
     pub resources: Option<Resources>,
-    /// How many more bytes of commands its disk can take. Negative if its reserve is in use.
+    /// How many more bytes of commands the disk has room for. Negative if the reserve is in use.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_room_bytes: Option<i64>,
-    /// The disk space that it would gain by replacing its state with a snapshot, in bytes.
+    /// The disk space that the node would gain by replacing its state with a snapshot, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaceable_bytes: Option<u64>,
-    /// Its HTTP server.
+    /// The status of the HTTP server.
     pub server: Option<Serving>,
 }
 
-/// How far a snapshot has arrived.
+/// The progress of an incoming snapshot.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receiving {
-    /// So far.
+    /// The bytes received so far.
     pub bytes: u64,
     /// The size of the file.
     pub total_bytes: u64,
@@ -130,12 +130,12 @@ pub struct Receiving {
 pub struct Serving {
     /// The requests of clients, without probes, status and the files of the console.
     pub requests: Traffic,
-    /// What is wrong with it, although it serves requests.
+    /// Problems of the server that do not keep it from serving requests.
     pub warnings: Vec<String>,
 }
 
 impl NodeStatus {
-    /// The disk of its data directory.
+    /// The space on the disk that contains the data directory.
     pub(crate) fn disk(&self) -> Option<Space> {
         let resources = self.resources.as_ref().filter(|it| it.disk_bytes > 0)?;
         Some(Space {
@@ -159,7 +159,7 @@ impl NodeStatus {
 pub struct LogStatus {
     /// Durable commits, each with one fsync.
     pub commits: u64,
-    /// Entries in them.
+    /// Entries written by those commits.
     pub entries: u64,
     /// Bytes of those entries.
     pub bytes: u64,
@@ -187,9 +187,9 @@ impl From<WriterStats> for LogStatus {
 pub struct ClusterStatus {
     /// The node.
     pub id: NodeId,
-    /// Whether it answered.
+    /// Whether the node answered.
     pub reachable: bool,
-    /// Its status, if it answered.
+    /// The node's status, if it answered.
     pub stats: Option<NodeStatus>,
 }
 
@@ -198,16 +198,16 @@ pub struct ClusterStatus {
 pub struct ServerStatus {
     /// The member.
     pub id: NodeId,
-    /// Where peers reach it.
+    /// The member's Raft address.
     pub addr: String,
-    /// Where clients reach it.
+    /// The member's address for clients.
     pub http_addr: String,
     /// `voter` or `learner`.
     pub role: String,
-    /// Whether it leads, as far as the reporting node knows.
+    /// Whether the member leads, as far as the reporting node knows.
     pub leader: bool,
-    /// Whether it answers the reporting node.
+    /// Whether the member answers the reporting node.
     pub reachable: bool,
-    /// Milliseconds since it last answered; `None` if it never has.
+    /// Milliseconds since the member last answered; `None` if it never has.
     pub last_contact_ms: Option<u64>,
 }

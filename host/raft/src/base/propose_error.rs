@@ -11,7 +11,7 @@ pub enum ProposeError {
     NotLeader {
         /// The leader.
         id: NodeId,
-        /// Its addresses.
+        /// The leader's addresses.
         node: NodeInfo,
     },
     /// No leader is known. Nothing was proposed.
@@ -46,7 +46,7 @@ pub enum ProposeError {
     /// The leader's state is wrong or missing. Nothing was proposed.
     #[error("the leader's state is quarantined: {0}")]
     Quarantined(String),
-    /// The module refused the command, on every node alike.
+    /// The module refused the command. Every node gets the same result.
     #[error("the module refused the command: {} (code {})", .0.message, .0.code)]
     Refused(Failure),
     /// The command trapped and had no effect.
@@ -78,7 +78,7 @@ pub enum ProposeError {
     /// Users or roles have changed since the rights of the caller were checked. The command had no effect.
     #[error("users or roles have changed since the rights of the caller were checked")]
     RightsChanged,
-    /// The entry could not be carried out, on every node alike.
+    /// The host rejected the entry. Every node gets the same result.
     #[error("{0}")]
     Rejected(String),
 }

@@ -1,18 +1,20 @@
-//! Whose data directory was set back to an earlier copy, and the remedy. `node::set_back` detects it.
+//! The finding that a data directory was set back to an earlier copy, and the remedy.
+//! `node::set_back` detects this.
 
 use rkv_types::NodeId;
 
-/// Whose data directories a node has found to be set back. Either way it must not take part any more.
+/// Whose data directories were set back. In both cases, the node that detects it must stop taking
+/// part in Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SetBack {
-    /// Its own.
+    /// The node's own directory.
     Node,
-    /// Those of the voters that have elected its leader.
+    /// The directories of the voters that elected the node's leader.
     Majority,
 }
 
 impl SetBack {
-    /// What node `id` has found, and the remedy.
+    /// Describes the finding of node `id`, and the remedy.
     pub fn reason(self, id: NodeId) -> String {
         match self {
             Self::Node => set_back_reason(id),
@@ -26,7 +28,7 @@ impl SetBack {
     }
 }
 
-/// What has happened to a node that was set back, and the remedy.
+/// The message for a node whose own directory was set back, with the remedy.
 pub(crate) fn set_back_reason(id: NodeId) -> String {
     format!(
         "the data directory of node {id} was set back: it lacks log entries or votes that the node had confirmed, so the \

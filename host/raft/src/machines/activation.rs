@@ -24,7 +24,7 @@ pub enum StartWith {
     Nothing,
     /// An empty state, only if the machine has no module.
     First,
-    /// The state kept from before the last activation.
+    /// The rollback state, which was kept from before the last activation.
     Previous,
     /// The newest snapshot that all ready voters have, and the commands after it.
     Snapshot,
@@ -37,7 +37,7 @@ pub struct ActivateRequest {
     pub module: ModuleId,
     /// The module that must be active before.
     pub expect: Option<ModuleId>,
-    /// The limits of the module; `None` for those of the active module.
+    /// The limits of the module; `None` keeps the limits of the active module.
     pub limits: Option<Limits>,
     /// Overrides the memory limit.
     pub memory_bytes: Option<u64>,
@@ -45,9 +45,10 @@ pub struct ActivateRequest {
     pub fuel_per_entry: Option<u64>,
     /// Overrides the quota of a stored machine.
     pub quota_bytes: Option<u64>,
-    /// The state that it starts with.
+    /// The state that the module starts with.
     pub start: StartWith,
-    /// Allows a higher memory limit than every member can provide, and discards a state that cannot be kept.
+    /// Allows a memory limit that not every member can provide, and allows discarding a state that
+    /// cannot be kept for a rollback.
     pub force: bool,
 }
 
@@ -56,11 +57,11 @@ pub struct ActivateRequest {
 pub struct Switched {
     /// The module that is active now.
     pub module: ModuleId,
-    /// The entry that activated it; `None` if another has been activated since.
+    /// The entry that activated the module; `None` if another module has been activated since.
     pub index: Option<LogIndex>,
-    /// Commands whose effect is missing from its state.
+    /// The number of commands whose effect is missing from the new state.
     pub dropped_commands: u64,
-    /// What may go wrong with these limits.
+    /// Problems to expect with these limits, or with voters that were not ready.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -78,7 +79,7 @@ pub struct Activations {
 }
 
 impl Activations {
-    /// Makes a module the state machine, on every node at the same log index.
+    /// Makes a module the machine's active module, on every node at the same log index.
     pub async fn activate(
         &self,
         mut request: ActivateRequest,
@@ -91,12 +92,12 @@ impl Activations {
         }
         self.node.wait_for_machine(handle).await?;
         if request.start == StartWith::Snapshot && handle.view().is_stored() {
-            // A stored machine is not asked for its state anyway.
+            // A stored machine hands its map to the next module, so there is nothing to replay.
             request.start = StartWith::State;
         }
         let is_first = request.start == StartWith::First;
         if is_first && let Some(quarantine) = handle.quarantine() {
-            // It may have a module that this node does not know of.
+            // The machine may have a module that this quarantined node does not know of.
             return Err(ProposeError::Quarantined(quarantine.reason).into());
         }
         let needs_state = matches!(request.start, StartWith::State | StartWith::Previous);
@@ -126,7 +127,8 @@ impl Activations {
         };
         let (skip, paused) = match state {
             StateSource::Snapshot(base) => {
-                // A command between the list and the activation could fail without being listed.
+                // Pause commands: one that failed after the skip list was built, but before the
+                // activation, would be missing from the list.
                 let paused = self.commands.pause().await;
                 (self.left_out_after(base).await?, Some(paused))
             }
@@ -160,8 +162,9 @@ impl Activations {
             }
         };
         drop((paused, turn));
-        // Without a new snapshot, each start would replay the log after the old one, which may be what cost the
-        // nodes their state. If this fails, the next snapshot is taken as usual.
+        // Without a new snapshot, each restart would replay the log after the old snapshot, and
+        // those entries may be why the nodes lost their state. If this proposal fails, the next
+        // snapshot is taken at the usual time.
         if activated.is_ok()
             && !is_kept
             && let Err(error) = self.checkpoints.propose(true).await
@@ -188,7 +191,8 @@ impl Activations {
         })
     }
 
-    /// A reset by a leader without a state keeps none for a rollback. That needs force while another node has the state.
+    /// A quarantined leader keeps no rollback state when it resets the machine. So the reset needs
+    /// `force` while another node still has the state.
     fn expect_no_state_lost(
         &self,
         request: &ActivateRequest,
@@ -212,7 +216,8 @@ impl Activations {
         }
     }
 
-    /// What to do about a refusal. Giving up the state is no answer to a limit.
+    /// Advice to append to a refusal. If a limit was hit, suggests raising the limit instead of
+    /// giving up the state.
     fn advice(&self, request: &ActivateRequest, failure: &Failure) -> &'static str {
         let is_due_to =
             |kind: TrapKind| failure.code == 0 && failure.message.contains(&kind.to_string());
@@ -230,7 +235,7 @@ impl Activations {
             _ if is_due_to(TrapKind::OverQuota) => ". A higher quota_mb= gives it more room",
             _ if is_due_to(TrapKind::OutOfFuel) => ". A higher fuel= gives it more time",
             _ if is_due_to(TrapKind::OutOfMemory) => ". A higher memory_mb= gives it more room",
-            // These texts have their own advice.
+            // These messages already contain advice.
             _ if failure.code == 0 && failure.message.contains("from=snapshot") => "",
             StartWith::State if is_kept => {
                 ". A rollback with state=previous returns to the state that this module had, without the writes since"
@@ -242,7 +247,7 @@ impl Activations {
         }
     }
 
-    /// Proposes an activation, unless its module was removed since it was found.
+    /// Proposes an activation, unless its module has been removed in the meantime.
     async fn propose(&self, activation: Activation) -> Result<u64, ModuleCallError> {
         let _uploaded = self.removals.read().await;
         if !self.node.cluster().modules.contains_key(&activation.module) {
@@ -252,7 +257,8 @@ impl Activations {
         carry_out(&self.node, proposal).await
     }
 
-    /// Fails if the module could not read the snapshots that it would write. A restart of the nodes would need that.
+    /// Fails if the module could not read its own snapshots, because the nodes could then not
+    /// restart.
     async fn expect_readable(
         &self,
         request: &ActivateRequest,
@@ -267,7 +273,7 @@ impl Activations {
         let tried = match request.start {
             StartWith::State => self.handle.dry_run(candidate).await,
             StartWith::Nothing | StartWith::First => self.handle.dry_run_empty(candidate).await,
-            // The next snapshot shows it.
+            // There is no dry run for these states. The next snapshot reveals the problem.
             StartWith::Previous | StartWith::Snapshot => return Ok(()),
         };
         match tried {
@@ -275,7 +281,7 @@ impl Activations {
                 let reason = tried.reason.unwrap_or_default();
                 Err(ModuleCallError::Conflict(reason))
             }
-            // Whether it accepts the state is decided at the activation, on every node.
+            // Whether the module accepts the state is decided at the activation, on every node.
             Ok(_) => Ok(()),
             Err(error) => {
                 tracing::warn!(%module, %error, "could not try the module before its activation");
@@ -284,7 +290,8 @@ impl Activations {
         }
     }
 
-    /// Activates a module without keeping the previous state, so that nodes without a state can take part.
+    /// Activates a module without keeping a rollback state, so that nodes without a state can take
+    /// part.
     async fn activate_without_keeping(
         &self,
         mut activation: Activation,
@@ -304,8 +311,9 @@ impl Activations {
         self.propose(activation).await
     }
 
-    /// Activates the previous module again, with the current state, which it must be able to restore, or with
-    /// the state that it had. With `expect`, a repetition of the request does not undo it.
+    /// Activates the previous module again, either with the current state, which that module must
+    /// be able to restore, or with the rollback state. With `expect`, a repeated request does not
+    /// undo the rollback.
     pub async fn roll_back(
         &self,
         start: StartWith,
@@ -341,10 +349,12 @@ impl Activations {
 
     /// Removes the machine unless it has a module. No activation can get between the check and the removal.
     pub(crate) async fn remove_if_empty(&self) -> Result<(), ProposeError> {
-        // The lock holds back the activations of this leader, and the term those of others.
+        // The lock excludes activations by this leader. The term check excludes those by other
+        // leaders.
         let _removal = self.removals.write().await;
         let term = self.node.term();
-        // Follows every earlier activation in the log, also one whose client no longer waits.
+        // The checkpoint is applied after every earlier activation in the log, even one whose
+        // client has stopped waiting.
         self.checkpoints.propose(false).await?;
         self.node.wait_for_machine(&self.handle).await?;
         let (machine, view) = (self.handle.name().clone(), self.handle.view());

@@ -14,13 +14,14 @@ use crate::node::EARLIER_DISK_SHARE;
 /// The quota if no node knows its disk, in bytes.
 const FALLBACK_QUOTA_BYTES: u64 = 8 << 30;
 
-/// What the cache and the unflushed writes of a large map take. With less for a module, a node has memory only for a
-/// map of half of that.
+/// The memory for the cache and the unflushed writes of a large map. If a node has less memory
+/// available for a module, the default quota is at most half of what is available.
 const MAP_MEMORY_BYTES: u64 = 256 << 20;
 
 impl Activations {
-    /// The limits of the module. Its memory is limited to what every member can provide, unless forced. A machine beside
-    /// the main one begins with an eighth of that, so that some fit into a node.
+    /// The limits for an activation. Unless forced, the memory limit is at most what every member
+    /// can provide. A machine other than `main` starts with an eighth of that, so that several
+    /// machines fit on a node.
     pub(super) async fn limits_for(
         &self,
         request: &ActivateRequest,
@@ -66,7 +67,7 @@ impl Activations {
         let description = self.handle.registry().description(request.module);
         let not_ready = || ModuleCallError::NotReady(vec![self.node.local.id]);
         let refuse = |reason: &str| Err(ModuleCallError::Conflict(reason.to_owned()));
-        // A memory machine has none, so look behind those.
+        // A memory machine has no quota, so use that of the newest activation that had one.
         let history = Arc::clone(&self.handle.view().history);
         let earlier = history.iter().rev().map(|it| &it.limits);
         let mut quotas = once(known).chain(earlier).map(|it| it.quota_bytes);
@@ -91,8 +92,9 @@ impl Activations {
     }
 }
 
-/// The quota for which the budget of every disk works out. A state that moves there from `in_memory` bytes of a module's
-/// memory gets room to spare, as far as earlier releases gave it: otherwise an upgrade could make a cluster full.
+/// The largest quota that fits the budget of every disk. A state that moves into a map from
+/// `in_memory` bytes of module memory gets twice that size, up to the default of earlier releases:
+/// otherwise an upgrade could leave a cluster full.
 fn default_quota(members: &[NodeStatus], in_memory: u64) -> u64 {
     let quota_of = |disk: Space| {
         let for_state = (2 * in_memory).min(disk.total / EARLIER_DISK_SHARE);

@@ -13,20 +13,22 @@ use rkv_types::{LogIndex, ModuleId, NodeId};
 /// How long an activation waits for voters that answer but are behind.
 pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long it waits for voters that still compile the module. A Python module takes 20 s on a fast processor.
+/// How long an activation waits for voters that are still compiling the module. A Python module
+/// takes 20 s on a fast processor.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) const READY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How far a voter is from an activation.
+/// Whether a voter is ready for an activation, or why not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Readiness {
     Ready,
     Compiling,
-    /// It does not have the module yet, or lacks the state for a rollback.
+    /// The voter does not have the module yet, or lacks the rollback state.
     Behind,
     Silent,
-    /// It has another engine, or cannot compile the module. No repair would help it after the activation.
+    /// The voter has another engine, or cannot compile the module. No repair would help it after
+    /// the activation.
     Unable,
 }
 
@@ -54,7 +56,8 @@ fn decide(voters: &[Readiness], needs: usize, waited: Duration) -> Decision {
 }
 
 impl Activations {
-    /// The status of the voters that are ready for the activation, once they are enough. This node is among them.
+    /// Waits until enough voters, including this node, are ready for the activation. Returns the
+    /// status of the ready voters.
     pub(super) async fn voters_ready_for(
         &self,
         request: &ActivateRequest,
@@ -110,7 +113,8 @@ impl Activations {
     fn needs_every_voter(&self, request: &ActivateRequest) -> bool {
         match request.start {
             StartWith::Snapshot => !self.node.can_repair_missing_base(),
-            // A leader without a state keeps none for a rollback, and a missing voter may have the last copy.
+            // A quarantined leader keeps no rollback state, and a missing voter may have the last
+            // copy of the state.
             StartWith::Nothing => !request.force && self.handle.quarantine().is_some(),
             StartWith::State | StartWith::First | StartWith::Previous => false,
         }

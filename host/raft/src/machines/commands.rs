@@ -20,10 +20,11 @@ use rkv_wire::{Command, Proposal, Reply};
 /// With the failpoint `quorum-not-awaited`, a command is acknowledged after this long without a commit.
 const UNSAFE_TIMEOUT: Duration = Duration::from_millis(5);
 
-/// The pause before a command is forwarded again that found no leader.
+/// The pause before a command that found no leader is tried again.
 const ELECTION_PAUSE: Duration = Duration::from_millis(50);
 
-/// On short disks, a larger command is refused without trying whether it shrinks the state.
+/// During a disk shortage, a larger command is refused without testing whether it shrinks the
+/// state.
 const MAX_TRIAL_BYTES: usize = 4 << 10;
 
 /// Proposes commands for one state machine.
@@ -34,9 +35,10 @@ pub struct Commands {
     forwarder: Arc<Forwarder>,
     clock: Arc<SteadyClock>,
     throttle: Arc<TrapThrottle>,
-    /// The last term of this node as the leader in which the cluster's state had caught up.
+    /// The last term in which this node, as leader, had applied all earlier entries to the cluster
+    /// state.
     ready_term: Arc<AtomicU64>,
-    /// Shared by the commands that are on their way through the log.
+    /// Read-locked by each command until it is applied. `pause` takes the write lock.
     gate: Arc<RwLock<()>>,
 }
 
@@ -54,7 +56,8 @@ impl Commands {
         }
     }
 
-    /// The steady time on this leader. `applied_ms` is that of the newest command applied.
+    /// The steady time on this leader. `applied_ms` is the steady time of the newest applied
+    /// command.
     pub(super) fn steady_ms(&self, applied_ms: u64) -> u64 {
         let (term, has_quorum) = self.node.leading_term();
         let start = || self.continued_time();
@@ -63,7 +66,8 @@ impl Commands {
 
     /// The steady time from which this node continues as a new leader.
     fn continued_time(&self) -> Duration {
-        // Checked before the view is taken: otherwise a command that the view lacks could count as applied.
+        // Check this before taking the view: otherwise a command that the view lacks could count as
+        // applied.
         let has_applied_log = self.node.has_applied_log(&self.handle);
         let view = self.handle.view();
         let since = view.last_command_at.filter(|_| has_applied_log);
@@ -97,12 +101,12 @@ impl Commands {
         }
     }
 
-    /// Proposes a command on this node or on the leader, whichever it is.
+    /// Proposes a command if this node leads, and otherwise forwards it to the leader.
     async fn propose_or_forward(&self, command: &ClientCommand) -> Result<Bytes, ProposeError> {
         match self.propose_here(command).await {
             Err(ProposeError::NotLeader { id, node }) => {
                 let target = Target::of(id, &node);
-                // Boxed, or every write would have room for this future.
+                // Boxed, so that this large future does not enlarge the future of every write.
                 let forwarded = Box::pin(self.forwarder.forward(&target, command.clone()));
                 match forwarded.await {
                     Ok(outcome) => outcome,
@@ -157,7 +161,7 @@ impl Commands {
         }
         if let Reply::Trapped(_) = reply {
             let took = self.handle.view().usage.recovery;
-            // The answer is known, and must not become an unknown one.
+            // The outcome is known. Do not delay it so long that the client times out.
             let limit = timeout.saturating_sub(proposed_at.elapsed()) / 2;
             tokio::time::sleep(self.throttle.delay(Instant::now(), took, limit)).await;
         }
@@ -171,8 +175,8 @@ impl Commands {
         }
     }
 
-    /// Fails in the two cases that the revision of rights in the entry does not cover: the sender did not know yet that
-    /// requests need rights, or that the token has ended.
+    /// Fails in the two cases that the entry's `auth_revision` does not cover: the sending node did
+    /// not know yet that authentication is on, or that the token is no longer valid.
     async fn expect_current_caller(&self, command: &ClientCommand) -> Result<(), ProposeError> {
         let is_unchecked = command.auth_revision == 0;
         if !is_unchecked && command.token.is_none() {
@@ -193,7 +197,7 @@ impl Commands {
         }
     }
 
-    /// Waits until the state machine takes commands. The guard is held until the command is applied.
+    /// Waits until the state machine accepts commands. Keep the guard until the command is applied.
     async fn admit(&self, timeout: Duration) -> Result<RwLockReadGuard<'_, ()>, ProposeError> {
         if let Some(admitted) = self
             .gate
@@ -207,7 +211,7 @@ impl Commands {
             self.handle.wait_loaded().await;
             self.gate.read().await
         };
-        // Boxed, or every write would have room for this future.
+        // Boxed, so that this large future does not enlarge the future of every write.
         let admitted = Box::pin(tokio::time::timeout(timeout, admitted)).await;
         admitted.map_err(|_| ProposeError::Loading)
     }
@@ -228,7 +232,7 @@ impl Commands {
         is_honoured.then(|| self.node.room_for_copies())?
     }
 
-    /// The log entry of a command, unless that cannot succeed.
+    /// Builds the log entry for a command. Fails if the command cannot succeed.
     fn entry(
         &self,
         command: &ClientCommand,
@@ -261,7 +265,7 @@ impl Commands {
         })
     }
 
-    /// Fails if a command that can grow the state must not.
+    /// Refuses a command that may grow the state if the machine or the disks are too full.
     fn expect_room(
         &self,
         view: &View,
@@ -272,7 +276,8 @@ impl Commands {
         let reason = match (view.is_stored(), view.is_full()) {
             (false, false) => None,
             (false, true) => return Err(ProposeError::Full { used, limit }),
-            // The store's deletes first grow its history. Other commands may shrink a state, which only applying tells.
+            // Even deletes grow the store's history at first. A command for another module may
+            // shrink the state, but only applying the command shows that.
             (true, true) if command.protocol.is_some() => Some(format!(
                 "the store has {used} bytes, more than 90 % of its quota: delete keys and run `rkv compact`, or raise \
                  the quota by activating the module again with a higher quota_mb (`rkv upgrade store --quota-mb N`)"

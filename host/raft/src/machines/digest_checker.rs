@@ -17,11 +17,11 @@ use rkv_types::{LogIndex, MachineName, NodeId, StateDigest};
 /// How long a peer may take to send a digest.
 const DIGEST_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Checkpoints after the last command: one that covers it, and one with the digest that the leader computed at
-/// the first.
+/// The number of checkpoints after the last command: one that covers the command, and one that
+/// carries the digest that the leader computed at the first.
 const CHECKPOINTS_AFTER_A_COMMAND: u8 = 2;
 
-/// The cause if repairs do not last, or if all nodes differ.
+/// The reported cause if this node diverges again after repairs, or if no majority agrees.
 const DIFFERENT_RESULTS: &str = "the active module gives different results on different nodes: check it \
                                  with `rkvd fsm check`";
 
@@ -32,7 +32,8 @@ enum Verdict {
     Confirmed,
     /// All nodes that answered have the same digest, but they are no majority.
     Unopposed,
-    /// A majority, or without one the leader, has another digest: these nodes.
+    /// These nodes have another digest, and are a majority or, if there is no majority, include the
+    /// leader.
     Differs(Vec<NodeId>),
     /// No majority agrees, and this node leads: the others take its state.
     Leads,
@@ -52,9 +53,10 @@ struct Progress {
     /// The activation under which a differing snapshot was repaired once.
     repaired_state_of: Option<LogIndex>,
     differences: DivergenceCount,
-    /// In what this node differs from the others, while it is quarantined for that.
+    /// Which digest differs from that of the other nodes, while this node is quarantined for it.
     differs_in: Option<Subject>,
-    /// The last verdicts, of outcomes and of state: each checkpoint repeats them, and only news is logged.
+    /// The last comparison results, for outcomes and for state. Each checkpoint repeats them, so
+    /// only changes are logged.
     logged: [Option<Verdict>; 2],
 }
 
@@ -93,7 +95,7 @@ impl DigestChecker {
         }
     }
 
-    /// Does what can end a quarantine.
+    /// Tries to end a quarantine, by comparing digests again or by a repair.
     async fn end_quarantine(&self, quarantine: Quarantine, progress: &mut Progress) {
         let handle = &self.handle;
         let differs = !handle.view().is_halted() && progress.differs_in == Some(Subject::Outcomes);
@@ -188,7 +190,8 @@ impl DigestChecker {
             Verdict::Differs(_)
                 if subject == Subject::State && progress.repaired_state_of == since =>
             {
-                // A restored state gives other bytes too, so the module is at fault and not this node.
+                // Even a repaired state gives a different snapshot, so the module is at fault and
+                // not this node.
                 tracing::error!(
                     index,
                     "the active module writes different snapshots of the same state: check it with `rkvd \
@@ -237,7 +240,7 @@ impl DigestChecker {
         }
     }
 
-    /// Keeps this node out of service, because another repair would not last either.
+    /// Keeps this node out of service, because it would diverge again after another repair.
     fn give_up(&self, donors: &[NodeId], progress: &Progress) {
         let first = progress.differences.first();
         let reason = format!(
@@ -280,7 +283,7 @@ impl DigestChecker {
         judge(mine, answers, voters.len(), leader, own)
     }
 
-    /// The digest that this node computed; `None` if it does not know.
+    /// The digest that this node computed at `index`; `None` if the digest is not known.
     pub(crate) fn digest(&self, subject: Subject, index: LogIndex) -> Option<StateDigest> {
         let view = self.handle.view();
         // A quarantined node with a state answers as well: its digest is needed to find the majority.
@@ -294,7 +297,7 @@ impl DigestChecker {
     }
 }
 
-/// Compares digests: `others` are those of the voters that answered.
+/// Compares digests. `others` are the digests of the voters that answered.
 fn judge(
     mine: StateDigest,
     others: impl Iterator<Item = (NodeId, StateDigest)>,

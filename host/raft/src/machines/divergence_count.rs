@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use rkv_types::LogIndex;
 
-/// The delay before each repair. After the last one the module is to blame: a module that is not deterministic
-/// would cause repairs without end.
+/// The delay before each repair. After the last repair, the module is blamed: a nondeterministic
+/// module would cause endless repairs.
 const DELAYS: [Duration; 3] = [
     Duration::ZERO,
     Duration::from_secs(2),
@@ -15,10 +15,10 @@ const DELAYS: [Duration; 3] = [
 /// After this long without a difference the count starts again.
 const RESET_AFTER: Duration = Duration::from_secs(3600);
 
-/// The differences of this node under one module.
+/// Counts how often this node has diverged under one activation.
 #[derive(Debug, Default)]
 pub(super) struct DivergenceCount {
-    /// The activation of the module.
+    /// The log index of the activation.
     since: Option<LogIndex>,
     /// The checkpoint at which the first difference was found.
     first: LogIndex,
@@ -27,8 +27,8 @@ pub(super) struct DivergenceCount {
 }
 
 impl DivergenceCount {
-    /// Counts a difference at a checkpoint. Returns the delay before the repair, or `None` if another repair
-    /// would not last either.
+    /// Counts a divergence at a checkpoint. Returns the delay before the repair, or `None` if there
+    /// have been too many repairs.
     pub(super) fn add(
         &mut self,
         since: Option<LogIndex>,
@@ -54,12 +54,12 @@ impl DivergenceCount {
         self.first
     }
 
-    /// Whether there was more than one.
+    /// Whether the node has diverged more than once.
     pub(super) fn are_repeated(&self) -> bool {
         self.count > 1
     }
 
-    /// The activation of the module, if the module is to blame.
+    /// The log index of the activation, if its module is to blame.
     pub(super) fn blamed(&self) -> Option<LogIndex> {
         self.since.filter(|_| self.count > DELAYS.len())
     }

@@ -32,7 +32,7 @@ pub use modules::{ModuleCallError, ModuleInfo, Modules};
 pub use reads::Reads;
 use repairs::Repairs;
 
-/// A state machine, and everything that is needed once for each.
+/// A state machine, with the components that exist once per machine.
 #[derive(Debug)]
 pub struct RaftMachine {
     /// The state machine on this node.
@@ -54,7 +54,7 @@ pub struct RaftMachine {
     node: Arc<RaftNode>,
 }
 
-/// What all state machines of a node use.
+/// The components that all state machines of a node share.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) node: Arc<RaftNode>,
@@ -63,14 +63,14 @@ pub(crate) struct Shared {
     pub(crate) forward_pool: Arc<ForwardPool>,
     /// How long the receiver of a snapshot may make no progress.
     pub(crate) snapshot_deadline: Duration,
-    /// Held during an upload, whose pieces must follow each other.
+    /// Locked during an upload, so that the chunks of two uploads do not interleave.
     pub(crate) uploads: Arc<Mutex<()>>,
     /// Locked while a module is removed.
     pub(crate) removals: Arc<RwLock<()>>,
 }
 
 impl RaftMachine {
-    /// The state machine `fsm`, which may be one of several.
+    /// Creates the components for the state machine `handle`.
     pub(crate) fn new(shared: &Shared, handle: MachineHandle) -> Self {
         let Shared {
             node,
@@ -125,12 +125,13 @@ impl RaftMachine {
         }
     }
 
-    /// Whether its view tells what it has. Right after a start or a join, it does not.
+    /// Whether the machine's view is up to date. Right after a start or a join, it is
+    /// not.
     pub fn is_loaded(&self) -> bool {
         self.node.has_joined() && !self.handle.is_loading()
     }
 
-    /// Waits until it is loaded, for as long as a request may take.
+    /// Waits until the machine is loaded, for at most the request timeout.
     pub async fn wait_loaded(&self) -> Result<(), ReadError> {
         let loaded = async {
             self.node.wait_joined().await;

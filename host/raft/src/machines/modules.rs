@@ -16,13 +16,14 @@ use rkv_wire::{MODULE_CHUNK_BYTES, Proposal, Reply};
 /// An uploaded module.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModuleInfo {
-    /// Its sha256.
+    /// The module's SHA-256.
     pub module: ModuleId,
-    /// Its size in bytes.
+    /// The module's size in bytes.
     pub size: u64,
-    /// Its description of itself; `None` while this node compiles it.
+    /// The module's description of itself; `None` while this node compiles the module.
     pub description: Option<Description>,
-    /// Milliseconds that compiling and checking it took; `None` if this request did not compile it.
+    /// Milliseconds spent compiling and checking the module; `None` if this request did not compile
+    /// it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compile_ms: Option<u64>,
 }
@@ -30,7 +31,7 @@ pub struct ModuleInfo {
 /// Why a request about modules failed. Nothing was changed, unless the outcome is unknown.
 #[derive(Debug, thiserror::Error)]
 pub enum ModuleCallError {
-    /// The bytes are not a state machine.
+    /// The bytes are not a valid module.
     #[error("{0}")]
     Invalid(String),
     /// No module has an id that begins like this.
@@ -48,12 +49,12 @@ pub enum ModuleCallError {
     /// The change contradicts the state of the cluster.
     #[error("{0}")]
     Conflict(String),
-    /// The new module refused the state of the old one. The old one stays active on every node.
+    /// The new module refused the state of the old module, which stays active on every node.
     #[error("the module refuses the state: {} (code {}){advice}", .failure.message, .failure.code)]
     Refused {
-        /// What the module or the host has said.
+        /// The error from the module or the host.
         failure: Failure,
-        /// What can be done, after a full stop. May be empty.
+        /// Advice to append to the message. Either empty, or begins with a full stop.
         advice: &'static str,
     },
     /// This node failed, for example its disk.
@@ -69,14 +70,14 @@ pub enum ModuleCallError {
 pub struct Modules {
     pub(super) node: Arc<RaftNode>,
     pub(super) handle: MachineHandle,
-    /// Held during an upload, whose pieces must follow each other.
+    /// Locked during an upload, so that the chunks of two uploads do not interleave.
     pub(super) uploads: Arc<tokio::sync::Mutex<()>>,
     /// Locked while a module is removed.
     pub(super) removals: Arc<RwLock<()>>,
 }
 
 impl Modules {
-    /// Checks on this node that `bytes` are a state machine.
+    /// Checks on this node that `bytes` are a valid module.
     pub async fn check(&self, bytes: Bytes) -> Result<ModuleInfo, ModuleCallError> {
         let registry = self.handle.registry().clone();
         let started = Instant::now();
@@ -100,7 +101,7 @@ impl Modules {
         if self.node.cluster().modules.contains_key(&module) {
             return Ok((info, false));
         }
-        // One piece after the other, so that writes and heartbeats are not delayed.
+        // Propose one chunk at a time, so that writes and heartbeats are not delayed.
         let offsets = (0..).step_by(MODULE_CHUNK_BYTES);
         for (piece, offset) in bytes.chunks(MODULE_CHUNK_BYTES).zip(offsets) {
             let chunk = Proposal::ModuleChunk {
@@ -160,7 +161,7 @@ impl Modules {
         Ok(())
     }
 
-    /// Deletes the state that was kept from before the last activation, on every node.
+    /// Deletes the rollback state on every node.
     pub async fn drop_previous(&self) -> Result<(), ModuleCallError> {
         self.node.expect_leader()?;
         let proposal = self.handle.addressed(Proposal::DropPrevious);
@@ -198,7 +199,7 @@ impl Modules {
 
     /// Reads the bytes of a module from this node's disk.
     pub async fn bytes(&self, module: ModuleId) -> Result<Bytes, ModuleCallError> {
-        // The file of one that was removed stays for a while.
+        // The file of a removed module stays on disk for a while.
         self.expect_uploaded(module)?;
         let registry = self.handle.registry().clone();
         let read = tokio::task::spawn_blocking(move || registry.bytes(module)).await;

@@ -14,21 +14,22 @@ use crate::base::receive_batch;
 use crate::node::{RaftNode, ReadError, ReadIndex};
 use rkv_machine::{MachineHandle, QueryError};
 
-/// Queries that may wait on this node, of each kind. More are refused: they would be answered too late.
+/// The most queries of each kind that may wait on this node. More are refused: they would be
+/// answered too late.
 const MAX_WAITING: usize = 16_384;
 
-/// Queries that share a read index.
+/// The most queries that share a read index.
 const MAX_BATCH: usize = 256;
 
-/// Queries that share a call into the module. Commands wait for the end of a call, and each answer can have a
-/// megabyte.
+/// The most queries that share a call into the module. Commands wait until the call ends, and each
+/// answer can take a megabyte.
 const MAX_CALL: usize = 32;
 
 /// A query that waits for its answer.
 #[derive(Debug)]
 struct Query {
     caller: Option<Arc<str>>,
-    /// `None` to wait only.
+    /// `None` if the client only waits for this node to catch up.
     query: Option<Bytes>,
     answer: Client,
 }
@@ -50,12 +51,12 @@ struct Reader {
     handle: MachineHandle,
 }
 
-/// What a query may miss.
+/// Which writes a query must see.
 #[derive(Debug, Clone, Copy)]
 enum Consistency {
-    /// No write that was acknowledged before.
+    /// The query sees every write that was acknowledged before it began.
     Linearizable,
-    /// The writes that this node has not applied yet.
+    /// The query may miss writes that this node has not applied yet.
     Stale,
 }
 
@@ -106,7 +107,7 @@ impl Reader {
     async fn serve(self, mut waiting: mpsc::Receiver<Query>, consistency: Consistency) {
         let mut batch = Vec::with_capacity(MAX_BATCH);
         while receive_batch(&mut waiting, &mut batch, MAX_BATCH).await {
-            // The clients of closed channels have gone.
+            // A closed channel means that the client has gone.
             batch.retain(|query| !query.answer.is_closed());
             if batch.is_empty() {
                 continue;

@@ -71,8 +71,8 @@ impl Repairs {
             [] => self.donors().await,
             donors => donors.to_vec(),
         };
-        // If another change is in progress, the next check tries again.
-        // The other state machines of this leader work.
+        // If another change is in progress, the next check tries again. Only `main` causes a
+        // transfer: if another machine is quarantined, the leader's remaining machines still work.
         let is_main = self.handle.name().is_main();
         if self.node.view().is_leader()
             && is_main
@@ -149,7 +149,8 @@ impl Repairs {
         to: NodeId,
         least: Option<LogIndex>,
     ) -> Result<(), DonateError> {
-        // The file has the states of all machines. One that has halted has written nothing wrong into it.
+        // The snapshot contains all machines, so none may have diverged. A halted machine has
+        // written nothing wrong into the snapshot.
         let differs =
             |handle: &MachineHandle| handle.quarantine().is_some() && !handle.view().is_halted();
         if self.node.machines.all().iter().any(differs) {
@@ -164,8 +165,8 @@ impl Repairs {
         let newest = newest.map_err(|error| DonateError::Storage(error.to_string()))?;
         let reaches = |file: &SnapshotFile| file.meta().last_log_id.map(|id| id.index) >= least;
         let Some(file) = newest.filter(reaches) else {
-            // Without writes there is no newer state for a snapshot; a checkpoint adds an entry. If this fails,
-            // the log of this node shows it.
+            // Without writes there is no newer state for a snapshot, so the leader adds a
+            // checkpoint entry. Failures are logged elsewhere.
             if view.is_leader() {
                 let _ = self.checkpoints.propose(true).await;
             } else {

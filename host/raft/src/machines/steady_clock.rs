@@ -5,14 +5,15 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use rkv_types::failpoint;
 
-/// The most that the clock advances between two readings, or from a command to a new leader. Time for which the
-/// process was suspended does not count: no client could renew a lease.
+/// The most that the clock advances between two readings, or between the last command and a new
+/// leader's first reading. Time during which the process was suspended must not count, because no
+/// client could renew a lease.
 pub(crate) const MAX_STEP: Duration = Duration::from_millis(500);
 
 /// Continues the steady time while this node leads.
 ///
-/// It never runs faster than real time: a new leader continues from the time of the newest command, which an earlier
-/// leader has chosen in the same way. So nothing that is measured with it ends early.
+/// The clock never runs faster than real time: a new leader continues from the time of the newest
+/// command, which an earlier leader chose in the same way. So no lease or timer expires early.
 #[derive(Debug)]
 pub(crate) struct SteadyClock(Mutex<Reading>);
 
@@ -33,8 +34,8 @@ impl SteadyClock {
         }))
     }
 
-    /// The time in ms, on the leader of `term`. `applied_ms` is that of the newest command applied. Without a
-    /// quorum the clock stands still. Read it several times a second.
+    /// The steady time in ms, on the leader of `term`. `applied_ms` is the time of the newest
+    /// applied command. Without a quorum the clock stands still. Call this several times a second.
     ///
     /// `start` is called for the first reading in a term, and returns the time from which this leader continues.
     pub(crate) fn read(
@@ -49,8 +50,9 @@ impl SteadyClock {
     }
 }
 
-/// The time from which a new leader continues. `newest_ms` is that of the newest command in its log, and `followed`
-/// the time for which it has heard from the last leader since it applied that command.
+/// The time from which a new leader continues. `newest_ms` is the time of the newest command in its
+/// log. `followed` is how long it kept hearing from the previous leader after applying that
+/// command.
 pub(crate) fn continued(newest_ms: u64, followed: Duration) -> Duration {
     Duration::from_millis(newest_ms) + followed.min(MAX_STEP)
 }
@@ -114,7 +116,7 @@ mod tests {
     fn a_new_leader_counts_the_time_for_which_it_followed() {
         let ms = Duration::from_millis;
         assert_eq!(continued(5_000, ms(300)), ms(5_300));
-        // Both were suspended.
+        // Both nodes were suspended.
         assert_eq!(continued(5_000, ms(60_000)), ms(5_500));
     }
 }

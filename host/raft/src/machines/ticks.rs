@@ -1,5 +1,5 @@
-//! Ticks: empty commands that the leader proposes when the state machine waits for a time and no client sends a
-//! command.
+//! Ticks: empty commands that the leader proposes when a module has set a timer and no client sends
+//! a command.
 
 use std::time::Duration;
 
@@ -10,24 +10,26 @@ use rkv_machine::View;
 use rkv_types::clock;
 use rkv_wire::Proposal;
 
-/// The pause between two looks at the clock, and between two ticks of a module that always wants to run.
+/// The pause between two clock readings, and between two ticks of a module whose timer is always
+/// due.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// How many ticks follow each other without that pause, while the module has more to do than fits into one.
+/// The most ticks that are sent without that pause, while the module has more overdue work than
+/// fits into one tick.
 const MAX_BURST: u32 = 256;
 
-/// How long a state machine that waits for a time goes without a command. A new leader adds no more than [`MAX_STEP`] to
-/// the steady time of the last one, so its timers are late by the rest: at most this share of the time that they had left,
-/// and within these bounds.
+/// While a timer is set, a tick is sent after `1 / SILENCE_SHARE` of the timer's remaining time
+/// without a command, within the two bounds below. This limits how late timers fire after an
+/// election, because a new leader adds at most [`MAX_STEP`] to the steady time of the last command.
 const SILENCE_SHARE: u64 = 20;
 const MIN_SILENCE_MS: u64 = MAX_STEP.as_millis() as u64;
 const MAX_SILENCE_MS: u64 = 60_000;
 
-/// The pause after a tick on which the module trapped, if its clock could not be held. Each node has to rebuild its
-/// state after that.
+/// The pause after a tick on which the module trapped, if its clock could not be paused. Each trap
+/// makes every node rebuild its state.
 const TRAP_PAUSE: Duration = Duration::from_secs(10);
 
-/// When the module wants to run next, unless its clock is held.
+/// When the module's next timer is due, unless its clock is paused.
 fn wake_ms(view: &View) -> Option<u64> {
     view.usage.wake_ms.filter(|_| view.paused_ms.is_none())
 }
@@ -37,13 +39,15 @@ fn silence_ms(steady_ms: u64, wake_ms: u64) -> u64 {
     (wake_ms.saturating_sub(steady_ms) / SILENCE_SHARE).clamp(MIN_SILENCE_MS, MAX_SILENCE_MS)
 }
 
-/// How far the clocks of a query are ahead of the last command. Without that, the time that a long lease has left would
-/// change only at ticks. It ends long before the next timer.
+/// How far the clocks that a query sees are ahead of the last command. Without this offset, the
+/// remaining time of a long lease would change only at ticks. The offset stops growing long before
+/// the next timer is due.
 pub(super) fn ahead_ms(view: &View) -> u64 {
     let Some(wake_ms) = wake_ms(view) else {
         return 0;
     };
-    // The wall clock, as this node may have applied that command much later than the others.
+    // Use the wall clock, because this node may have applied the last command much later than the
+    // other nodes.
     let elapsed_ms = clock::now_ms().saturating_sub(view.wall_ms);
     let elapsed_ms = elapsed_ms.min(silence_ms(view.steady_ms, wake_ms));
     elapsed_ms.saturating_sub(MIN_SILENCE_MS)
@@ -89,7 +93,8 @@ impl Commands {
                 Ok(()) => is_urgent = burst.goes_on(&self.handle.view()),
                 Err(ProposeError::Trapped(kind)) => {
                     tracing::error!(%kind, wake_ms, "the module failed when it had to do what is due");
-                    // Every command would fail on it, too. Needs all nodes to run a build that knows the entry.
+                    // Every command would trap on the same timer, so pause the clock. This needs
+                    // all nodes to run a build that knows the entry.
                     let steady_ms = wake_ms.saturating_sub(1);
                     let pause = self.handle.addressed(Proposal::PauseClock { steady_ms });
                     let paused = self.node.propose(pause).await;

@@ -1,4 +1,4 @@
-//! Makes those wait whose commands trap.
+//! Throttles clients whose commands trap.
 
 use std::time::{Duration, Instant};
 
@@ -10,8 +10,9 @@ const MAX_DELAY: Duration = Duration::from_secs(1);
 /// The delay of an answer, as a multiple of the time that the recovery took.
 const FACTOR: u32 = 9;
 
-/// Delays the answer to a command that trapped. So clients that send such commands again and again leave nine tenths of the
-/// time to the others, unless they are so many that their answers cannot wait that long.
+/// Delays the response to a command that trapped. Clients that keep sending such commands then
+/// leave nine tenths of the time to other clients, unless there are so many that the delays reach
+/// their timeouts.
 #[derive(Debug)]
 pub(super) struct TrapThrottle {
     /// When the last delayed answer is sent.

@@ -1,7 +1,8 @@
 //! How the nodes of a cluster get certificates for each other.
 //!
-//! The authorities are replicated state, and each node makes its own certificate with them. Until all have one, a node
-//! calls another without TLS if that has none. Then a log entry ends that, for good.
+//! The certificate authorities are replicated state, and each node uses them to issue its own
+//! certificate. Until all nodes have one, a peer without a certificate is called without TLS. Then
+//! a log entry makes TLS mandatory, permanently.
 //!
 //! A rotation replaces the authorities in steps. Nodes that are one step apart still accept each other, so a step that
 //! changes the signing CA or the trusted CAs waits until every member has taken the previous step.
@@ -25,7 +26,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl RaftNode {
-    /// Takes the rotation of the authorities to a stage, on the leader. Does nothing if it has got there.
+    /// Advances the CA rotation to the stage `wanted`, on the leader. Does nothing if the rotation
+    /// is already there.
     ///
     /// # Errors
     /// If that is not the next stage, or a member has not reached the present one.
@@ -72,7 +74,8 @@ impl RaftNode {
             .await
     }
 
-    /// The members that do not use these authorities, or do not answer. Those that answer get some time.
+    /// The members that do not use these authorities yet, or do not answer. Members that answer get
+    /// `STEP_TIMEOUT` to catch up.
     pub async fn members_behind(&self, authorities: &Authorities) -> Vec<NodeId> {
         let deadline = Instant::now() + STEP_TIMEOUT;
         loop {

@@ -1,10 +1,10 @@
 //! When a node stands for election (Raft section 5.2), always with a pre-vote first (thesis section 9.6), and
 //! when a leader steps down.
 //!
-//! openraft's own elections are off. Two settings decide everything there: how long voters are loyal to a
-//! silent leader, how long a node waits before it stands for election, how long a vote may take, and how long
-//! until the next attempt. Values that replace a leader within a second left no time for votes on disks that
-//! need a quarter of a second for an fsync.
+//! openraft's own elections are off, because just two of its settings control four things: how long
+//! voters stay loyal to a silent leader, how long a node waits before it stands for election, how
+//! long a vote may take, and how long until the next attempt. Values that replace a leader within a
+//! second leave no time for votes on disks that need a quarter of a second for an fsync.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use crate::node::RaftNode;
 /// The number of failed elections in a row after which a warning is logged, and then at each power of two.
 const FAILURES_BEFORE_WARNING: u32 = 4;
 
-/// A leader without a quorum steps down after this many quorum deadlines. Clients are refused after one, but
-/// disks that stall for a moment are no reason for an election.
+/// A leader without a quorum steps down after this many quorum deadlines. Clients are refused after
+/// the first deadline, but a brief disk stall should not cause an election.
 const STEP_DOWN_FACTOR: u32 = 3;
 
 /// Starts elections on this node.
@@ -63,7 +63,7 @@ impl Elections {
                 age.unwrap_or(Duration::MAX).min(since.elapsed())
             });
             tokio::select! {
-                // A vote, of this node or for another, or a leader.
+                // This node voted, for itself or another node, or learned of a leader.
                 changed = server.changed() => {
                     if changed.is_err() {
                         return;
@@ -75,8 +75,8 @@ impl Elections {
                 () = leader_lost, if state != ServerState::Leader => {
                     // A removed node would get no vote.
                     if self.node.removal().is_none() && self.node.may_take_part().await {
-                        // Learners as well: one that is being removed may have to lead once more to complete the
-                        // removal. On other learners openraft ignores the call.
+                        // Learners try too: a node that is being removed may have to lead once more
+                        // to complete the removal. On other learners openraft ignores the call.
                         if state != ServerState::Learner {
                             failures.note(self.node.leader_contact_age(), is_voted_on);
                         }

@@ -46,8 +46,8 @@ impl LeadershipTransfer {
         self.transfer_and_wait(to).await
     }
 
-    /// Transfers leadership to the first of `targets` that can lead, or returns why the last one cannot.
-    /// For callers that hold the guard of [`RaftNode::begin_change`].
+    /// Transfers leadership to the first of `targets` that can lead, or returns why the last one
+    /// cannot. The caller must have the guard of [`RaftNode::begin_change`].
     pub(crate) async fn transfer_to_any(
         &self,
         targets: &[NodeId],
@@ -73,8 +73,9 @@ impl LeadershipTransfer {
         }
     }
 
-    /// Steps down if this leader has lost its quorum but still reaches a voter. While that voter hears from
-    /// this leader it refuses its vote to others, who may have a quorum with it.
+    /// Steps down if this leader has lost its quorum but still reaches a voter. As long as that
+    /// voter hears from this leader, it refuses to vote for other nodes that might form a quorum
+    /// with it.
     pub(super) async fn step_down_without_quorum(&self) {
         let view = self.node.view();
         let target = view.transfer_targets().first().copied();
@@ -169,7 +170,7 @@ impl LeadershipTransfer {
                 Ok(status) if status.leader != Some(id) => {
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
-                // A node that does not answer is the leader all the same.
+                // The new leader was elected, even if it does not answer this call.
                 _ => return,
             }
         }

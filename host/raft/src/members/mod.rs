@@ -64,8 +64,8 @@ impl Members {
         let before = self.settled_membership().await?;
         let main = self.node.machines.main();
         if main.active().is_none() && main.quarantine().is_none() {
-            // Only the founder activates the first module, and only while it leads. With a second voter it
-            // could lose the leadership before that.
+            // Only the founder activates the first module, and only while it leads. With a second
+            // voter, the founder could lose leadership before that activation.
             return Err(ProposeError::NoModule.into());
         }
         if self.node.is_retired(id) {
@@ -154,7 +154,8 @@ impl Members {
         Err(MembershipError::CostsQuorum { id, silent })
     }
 
-    /// Asks the node at `raft_addr` for its identity, and invites it if it waits for a cluster.
+    /// Asks the node at `raft_addr` for its identity, and invites it if it is waiting to join a
+    /// cluster.
     async fn probe(&self, id: NodeId, raft_addr: String) -> Result<NodeInfo, MembershipError> {
         let local = &self.node.local;
         if id == local.id {
@@ -197,7 +198,7 @@ impl Members {
 
     async fn wait_caught_up(&self, id: NodeId) -> Result<(), MembershipError> {
         let deadline = Instant::now() + CATCH_UP_DEADLINE;
-        // A state that the leader lacks cannot be expected of the learner.
+        // The learner cannot be expected to have a state that the leader lacks.
         let machines = self.node.machines.all().into_iter();
         let machines = machines.filter(|handle| handle.quarantine().is_none());
         let names = machines.map(|handle| handle.name().clone()).collect();
@@ -231,9 +232,10 @@ impl Members {
         }
     }
 
-    /// Adds a voter, or removes one together with its membership, in a single entry (Raft thesis, section
-    /// 4.1). A joint configuration takes two entries. If the leader fails between them, majorities of both
-    /// the old and the new voters must agree from then on, and of two old voters neither may be missing.
+    /// Adds a voter, or removes one together with its membership, in a single entry (Raft thesis,
+    /// section 4.1). A joint configuration would take two entries. If the leader failed between
+    /// them, majorities of both the old and the new voters would have to agree from then on, so
+    /// with two old voters neither could be down.
     async fn change_voters(
         &self,
         before: &StoredMembership,
@@ -253,7 +255,7 @@ impl Members {
         self.within_timeout(appended).await
     }
 
-    /// Changes members, but no voters.
+    /// Changes the membership without changing the set of voters.
     async fn change(
         &self,
         before: &StoredMembership,
@@ -264,9 +266,9 @@ impl Members {
         self.within_timeout(changed).await
     }
 
-    /// Returns the membership once it is applied on this node, and an entry of this leader's own term as well.
-    /// Before that, two leaders could each change an older membership by one voter, and both find a majority
-    /// (<https://groups.google.com/g/raft-dev/c/t4xj6dJTP6E>).
+    /// Returns the membership once this node has applied both the membership and an entry of its
+    /// own term. Before that, two leaders could each change an older membership by one voter, and
+    /// both find a majority (<https://groups.google.com/g/raft-dev/c/t4xj6dJTP6E>).
     async fn settled_membership(&self) -> Result<StoredMembership, MembershipError> {
         let mut changes = self.node.raft.metrics();
         let settled = async {

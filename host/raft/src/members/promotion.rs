@@ -10,7 +10,8 @@ use crate::node::Disk;
 use rkv_machine::MachineStatus;
 use rkv_types::{LogIndex, MachineName, NodeId};
 
-/// The flush that is running may have begun before the last cut. The one after it has that cut.
+/// A running flush may have begun before the last flush point. The flush after it covers that
+/// point.
 const FLUSHES_TO_WAIT: u64 = 2;
 
 /// The message for an operator, on the learner and on the leader.
@@ -18,7 +19,8 @@ pub(crate) fn stays_learner(id: NodeId, obstacle: &str) -> String {
     format!("node {id} stays a learner for now, because {obstacle}")
 }
 
-/// Why a state machine keeps its node from voting, whatever entry it has reached.
+/// Why a state machine keeps its node from becoming a voter, regardless of how much of the log it
+/// has applied.
 pub(crate) fn obstacle_in(name: &MachineName, machine: &MachineStatus) -> Option<String> {
     if machine.map.as_ref().is_some_and(|map| map.waits_for_room) {
         return Some(format!(
@@ -81,7 +83,7 @@ impl Promotion {
         for (name, machine) in machines {
             let Some(map) = &machine.map else { continue };
             let first = *self.flushes.entry(name.clone()).or_insert(map.flushes);
-            // Under load some cut may always be waiting.
+            // Under load there may always be unflushed writes, so count flushes as well.
             if map.unflushed_bytes > 0 && map.flushes < first + FLUSHES_TO_WAIT {
                 unflushed = Some(name);
             }

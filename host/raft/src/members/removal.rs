@@ -1,9 +1,10 @@
 //! How a node learns that it was removed from its cluster.
 //!
-//! The leader stops replicating to a node as soon as the membership without it is in effect, so a removed node
-//! may never get that entry. But members refuse its handshakes. One refusal is no proof, since a single peer may
-//! be wrong. This node takes itself for removed if the voters that do not refuse it are no majority: without the
-//! others it could not win an election anyway. The conclusion is not stored, and is void once a leader calls.
+//! The leader stops replicating to a node as soon as the membership without it is in effect, so a
+//! removed node may never get that entry. But members refuse its handshakes. One refusal is no
+//! proof, since a single peer may be wrong. A node considers itself removed if the voters that do
+//! not refuse it are not a majority, because it could not win an election anyway. The conclusion is
+//! not stored, and is dropped once a leader calls.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -53,7 +54,8 @@ async fn ask(node: &RaftNode) -> Option<bool> {
     judge(&answers, voters.len())
 }
 
-/// Whether the voters that did not refuse are no majority. `None` if that is open and no voter accepts this node.
+/// Whether so many voters refused this node that the rest are not a majority. `None` if too few
+/// refused it and none accepted it.
 fn judge(refused: &[Option<bool>], voters: usize) -> Option<bool> {
     let count = |answer| refused.iter().filter(|it| **it == Some(answer)).count();
     let (refusals, acceptances) = (count(true), count(false));
@@ -63,8 +65,8 @@ fn judge(refused: &[Option<bool>], voters: usize) -> Option<bool> {
     (acceptances > 0).then_some(false)
 }
 
-/// Whether a peer says that this node was removed. It does so in the handshake. `None` if it does not answer, or
-/// refuses for another reason.
+/// Whether a peer refuses the handshake because this node was removed. `None` if the peer does not
+/// answer, or refuses for another reason.
 async fn refuses(node: &RaftNode, id: NodeId, peer: &NodeInfo) -> Option<bool> {
     let target = Target {
         instance: None,

@@ -1,7 +1,9 @@
-//! Whether a node is still catching up after it has heard from no leader for a while, because it was paused or cut off.
+//! Tracks whether a node is still catching up after an absence: a period without a leader, because
+//! the node was suspended or disconnected.
 //!
-//! Its own commit index does not tell: the first messages that it gets may have waited in its sockets all that time. So it
-//! asks the leader for a read index, and is not ready until it has applied that.
+//! The node's own commit index is no evidence: the first messages that it gets may have waited in
+//! its sockets all that time. So the node asks the leader for a read index, and is not ready until
+//! it has applied that index.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,8 +17,8 @@ use super::read_index::ReadIndex;
 /// The pause after a read index was refused.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long the additional state machines may delay readiness. One that is slow on all nodes must not take the whole
-/// cluster out of service after an election.
+/// How long machines other than `main` may delay readiness. A machine that is slow on all nodes
+/// must not take the whole cluster out of service after an election.
 const OTHER_MACHINES_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Counts the times that this node has lost contact with its leader.
@@ -28,7 +30,7 @@ pub(crate) struct Absences {
 }
 
 impl Absences {
-    /// Notes that a leader calls again.
+    /// Records that an absence has ended, because a leader has called.
     pub(super) fn note_return(&self) {
         self.ended.send_modify(|count| *count += 1);
     }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-/// How often a waiting command looks again.
+/// How often a waiting command checks for room.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The bytes of commands that a leader may propose before it measures the disk again. Unlimited at first.
@@ -39,7 +39,7 @@ impl Allowance {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        // Boxed, or every write would have room for this future.
+        // Boxed, so that this large future does not enlarge the future of every write.
         Box::pin(tokio::time::timeout(timeout, wait)).await.is_ok()
     }
 }

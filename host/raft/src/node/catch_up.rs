@@ -1,4 +1,5 @@
-//! Waits for the cluster's state: members, users, modules and the list of state machines. No machine delays that.
+//! Waits until the cluster state (members, users, modules and the list of machines) is up to date.
+//! A slow machine does not delay this wait.
 
 use std::sync::Arc;
 

@@ -18,7 +18,8 @@ pub struct Checkpoints {
     pub(crate) handle: MachineHandle,
 }
 
-/// The sole right on this node to ask for snapshots, which also ends a hold.
+/// The exclusive right on this node to request snapshots. It is exclusive because such a request
+/// also releases a pin.
 pub(crate) struct SnapshotTurn<'a> {
     pub(crate) checkpoints: &'a Checkpoints,
     _turn: MutexGuard<'a, ()>,
@@ -62,7 +63,8 @@ impl Checkpoints {
             hold: false,
         };
         let proposal = Proposal::Checkpoint(checkpoint);
-        // A snapshot is of all state machines.
+        // A snapshot covers all state machines, so the entry must not be addressed to this machine
+        // alone.
         let proposal = match is_for_all {
             true => proposal,
             false => self.handle.addressed(proposal),

@@ -1,6 +1,6 @@
-//! The room on the disks of the members. All disks fill up together, and a node whose log finds no room stops. So the
-//! leader lets stored machines grow only while a majority of the voters has its reserve. One full disk does not stop the
-//! other nodes.
+//! Tracks the free space on the members' disks. All disks fill up together, and a node stops if its
+//! log finds no room. So the leader lets stored machines grow only while a majority of the voters
+//! still have their reserve free. One full disk does not stop the other nodes.
 //!
 //! Near the reserve, commands first wait while all nodes flush their maps. If that leaves no room, the leader declares a
 //! [`Shortage`]: it refuses commands that grow the state. While the disks are nearly full, each command also tells the
@@ -30,10 +30,11 @@ const CLOSE_BYTES: u64 = 1 << 30;
 /// How long commands wait for flushes before a shortage is declared.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What an entry takes in the log beside its command, in bytes.
+/// The overhead of a log entry in addition to its command, in bytes.
 const ENTRY_BYTES: usize = 64;
 
-/// Earlier releases gave a new stored machine this share of the smallest disk.
+/// Earlier releases gave a new stored machine a quota of the smallest disk's size divided by this
+/// number.
 pub(crate) const EARLIER_DISK_SHARE: u64 = 4;
 
 /// The disk of one member.
@@ -46,7 +47,8 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Older builds report only the space that is free now.
+    /// The disk in a node's status. For older builds, the room is derived from the free space
+    /// alone.
     pub(crate) fn of(status: &NodeStatus) -> Option<Self> {
         let space = status.disk()?;
         Some(Self {
@@ -70,7 +72,7 @@ impl Disk {
     }
 }
 
-/// Most voters have no room for more state.
+/// A shortage: no majority of the voters has room for more state.
 #[derive(Debug, Clone)]
 pub(crate) struct Shortage {
     pub(crate) reason: String,
@@ -95,7 +97,8 @@ impl Disks {
         self.shortage.lock().clone()
     }
 
-    /// Sets the room for commands, and declares or ends a shortage. Commands are never unlimited without a shortage.
+    /// Sets the room for commands, and declares or ends a shortage. Both happen under one lock, so
+    /// that a command never finds unlimited room without also finding the shortage.
     fn follow(&self, room: i64, shortage: Option<Shortage>) {
         let mut declared = self.shortage.lock();
         match (&*declared, &shortage) {
@@ -114,7 +117,8 @@ impl Disks {
     }
 }
 
-/// The disk with the least room among the majority with the most room, as far as the voters have answered.
+/// Takes the majority of voters with the most room, and returns the fullest of their disks. Only
+/// voters that answered count.
 fn limiting_disk(mut disks: Vec<Disk>, voters: usize) -> Option<Disk> {
     disks.sort_by_key(|disk| std::cmp::Reverse(disk.room));
     disks.truncate(voters / 2 + 1);
@@ -171,7 +175,8 @@ impl RaftNode {
         ))
     }
 
-    /// The default of earlier releases is no reason to warn, so that an upgrade leaves a healthy cluster without warnings.
+    /// Warns of a quota that is too large for the disk. The default quota of earlier releases is
+    /// tolerated, so that upgrading a healthy cluster causes no warning.
     fn oversized_quota(&self, Disk { id, space, .. }: Disk) -> Option<String> {
         self.machines.all().iter().find_map(|handle| {
             let quota = handle.active()?.limits.quota_bytes;
@@ -266,7 +271,8 @@ impl RaftNode {
         }
     }
 
-    /// A snapshot flushes all maps. If none can be asked for, the shortage is declared without one.
+    /// Requests a snapshot, which flushes all maps. If the request fails, the shortage is declared
+    /// without a flush.
     async fn ask_for_flushes(self: &Arc<Self>) {
         let checkpoints = Checkpoints {
             node: Arc::clone(self),
@@ -275,7 +281,8 @@ impl RaftNode {
         let _ = tokio::time::timeout(FLUSH_TIMEOUT, checkpoints.propose(true)).await;
     }
 
-    /// The disk that limits growth. Unless this leader `asks` the other members, that is its own.
+    /// The disk that limits growth. If `asks` is false, the other members are not asked and this
+    /// leader's own disk is used.
     async fn limiting_disk(&self, own: Disk, asks: bool) -> Option<Disk> {
         let view = self.view();
         let others = view.membership().nodes();

@@ -1,8 +1,9 @@
-//! How a founder learns that it has lost its data: another cluster calls it as one of its members.
+//! Detects that a founder has lost its data: another cluster calls it as one of its members.
 //!
-//! It has founded a second cluster then, which must not serve. But callers prove nothing, and the old members also call a
-//! node that was restored or recovered on purpose. So a node stops only if its membership has not changed since it
-//! founded the cluster. Otherwise it warns.
+//! Such a node has founded a second cluster, which must not serve clients. But callers are not
+//! authenticated, and the old members also call a node that was restored or recovered on purpose.
+//! So a node stops only if its membership has not changed since it founded the cluster. Otherwise
+//! it warns.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -14,10 +15,11 @@ use tokio::sync::watch;
 
 use super::RaftNode;
 
-/// For this long after its founding, a cluster believes any caller.
+/// For this long after founding a cluster, a node believes any caller that claims it for another
+/// cluster.
 const YOUNG: Duration = Duration::from_secs(60 * 60);
 
-/// How long a call is warned of. Members call several times a second.
+/// How long the warning lasts after a call. Members call several times a second.
 const WARNED_FOR: Duration = Duration::from_secs(30);
 
 /// The calls of other clusters.
@@ -28,7 +30,8 @@ pub(super) struct ForeignCalls {
 }
 
 impl RaftNode {
-    /// Notes that somebody asks for a node of a cluster here. `is_as_member` if it is known to take that for a member.
+    /// Records that a caller expects `node` of `cluster` at this address. `is_as_member` is set if
+    /// the caller is known to consider that node a member.
     pub(crate) fn note_call(&self, node: NodeId, cluster: ClusterId, is_as_member: bool) {
         let local = &self.local;
         if node != local.id || local.cluster().is_none_or(|own| own == cluster) {
@@ -44,7 +47,8 @@ impl RaftNode {
         }
     }
 
-    /// After a restart only the file system knows when the cluster was founded, and not every one records that.
+    /// Whether the cluster was founded within `YOUNG`. After a restart this relies on a folder's
+    /// creation time, which not every file system records.
     fn is_young(&self) -> bool {
         let of_folder = || {
             let folder = fs::metadata(self.snapshots.path()).ok()?;
@@ -54,14 +58,15 @@ impl RaftNode {
         age.or_else(of_folder).is_some_and(|age| age < YOUNG)
     }
 
-    /// Waits until this node finds that it belongs to another cluster, and returns that.
+    /// Waits until this node finds that it belongs to another cluster, and returns that cluster's
+    /// id.
     pub async fn wait_claimed(&self) -> ClusterId {
         let mut believed = self.foreign_calls.believed.subscribe();
         loop {
             if let Some(cluster) = *believed.borrow_and_update() {
                 return cluster;
             }
-            // Fails only without a sender, which this node keeps.
+            // Cannot fail, because `self` owns the sender.
             let _ = believed.changed().await;
         }
     }

@@ -13,7 +13,8 @@ impl RaftNode {
         self.cluster().log_version
     }
 
-    /// Raises the log version to the newest that this build knows, and returns that.
+    /// Raises the log version to the newest that this build knows, and returns the version now in
+    /// use.
     pub async fn finish_upgrade(&self) -> Result<u32, ProposeError> {
         self.raise_log_version(versions::newest_log()).await?;
         Ok(self.log_version())

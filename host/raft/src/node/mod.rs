@@ -54,7 +54,7 @@ pub use start::start;
 /// How long another node may take to report its status.
 const STATUS_DEADLINE: Duration = Duration::from_secs(1);
 
-/// What a [`RaftNode`] is assembled from.
+/// The parts from which a [`RaftNode`] is assembled.
 #[derive(Debug)]
 pub struct NodeParts {
     /// openraft's handle.
@@ -99,7 +99,8 @@ pub struct RaftNode {
     pub(crate) request_timeout: Duration,
     /// A leader that has not heard from a majority for this long refuses proposals.
     pub(crate) quorum_deadline: Duration,
-    /// Whether enough voters refused this node for it to have been removed: see [`crate::members::removal`].
+    /// Whether so many voters have refused this node that it counts as removed: see
+    /// [`crate::members::removal`].
     pub(crate) is_refused: AtomicBool,
     foreign_calls: ForeignCalls,
     /// See [`set_back`].
@@ -113,8 +114,8 @@ pub struct RaftNode {
     max_in_flight: usize,
     in_flight: Semaphore,
     last_leader_contact: Mutex<Instant>,
-    /// Held while the members, the leader or the log version are changed: openraft takes one change at
-    /// a time.
+    /// Locked while the members, the leader or the log version are changed: openraft takes one
+    /// change at a time.
     changes: tokio::sync::Mutex<()>,
     /// See [`SnapshotTurn`].
     snapshot_turn: tokio::sync::Mutex<()>,
@@ -164,7 +165,7 @@ impl RaftNode {
     /// Checks that this node leads, so that a request can be refused before its body is read.
     pub fn expect_leader(&self) -> Result<(), ProposeError> {
         {
-            // Without a copy of the metrics, because every write passes here.
+            // Borrow the metrics instead of copying them, because every write calls this function.
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             if let Err(fatal) = &metrics.running_state {
@@ -193,8 +194,8 @@ impl RaftNode {
         (metrics.current_term, has_quorum)
     }
 
-    /// Waits until `fsm` on this leader has applied everything that is in its log now. Then its view is a basis for
-    /// decisions.
+    /// Waits until the machine `handle` has applied every entry that is now in this leader's log.
+    /// Decisions can then be based on the machine's view.
     pub(crate) async fn wait_for_machine(
         &self,
         handle: &MachineHandle,
@@ -213,7 +214,8 @@ impl RaftNode {
         })
     }
 
-    /// Waits until the cluster's state on this leader has everything that was acknowledged before it led.
+    /// Waits until the cluster state on this leader contains everything that earlier leaders
+    /// acknowledged.
     pub(crate) async fn wait_for_own_term(&self) {
         let mut metrics = self.raft.metrics();
         let is_there = |metrics: &RaftMetrics<TypeConfig>| {
@@ -224,7 +226,8 @@ impl RaftNode {
         while !is_there(&metrics.borrow_watched()) && metrics.changed().await.is_ok() {}
     }
 
-    /// Notes when this process has applied, for the first time, all that a leader of the present term has committed.
+    /// Records when this process has first applied everything that a leader of the current term has
+    /// committed.
     pub(crate) async fn follow_start(self: Arc<Self>) {
         let mut metrics = self.raft.metrics();
         let committed = loop {
@@ -246,23 +249,25 @@ impl RaftNode {
         self.has_joined.send_replace(true);
     }
 
-    /// Whether this process has ever been up to date. Its log may have had more than it knew to be committed.
+    /// Whether this process has ever been up to date. Until then, its log may contain committed
+    /// entries that it does not know to be committed.
     pub(crate) fn has_caught_up(&self) -> bool {
         self.has_caught_up.load(Ordering::Relaxed)
     }
 
-    /// Whether it has ever been up to date. A new member could serve data before that which the next entries protect.
+    /// Whether this node has completed its first catch-up after joining, possibly before a restart.
+    /// Until then, a new member could serve data that later entries protect.
     pub(crate) fn has_joined(&self) -> bool {
         *self.has_joined.borrow()
     }
 
     pub(crate) async fn wait_joined(&self) {
-        // Fails only without a sender, which this node keeps.
+        // Cannot fail, because `self` owns the sender.
         let _ = self.has_joined.subscribe().wait_for(|it| *it).await;
     }
 
-    /// Whether this node leads and `fsm` has applied all commands of earlier leaders. A new leader begins with one entry
-    /// that is not a command.
+    /// Whether this node leads and the machine `handle` has applied all commands of earlier
+    /// leaders. A new leader begins with one entry that is not a command.
     pub(crate) fn has_applied_log(&self, handle: &MachineHandle) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -339,7 +344,7 @@ impl RaftNode {
         self.cluster().retired.contains(&id)
     }
 
-    /// Why this node has no part in its cluster any more, and what to do, if it was removed.
+    /// If this node was removed from its cluster, a message that says so and what to do.
     pub fn removal(&self) -> Option<String> {
         let id = self.local.id;
         let is_refused = self.is_refused.load(Ordering::Relaxed)

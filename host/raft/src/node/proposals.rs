@@ -34,7 +34,7 @@ impl RaftNode {
                     "this needs the rules of the new version: run `rkv upgrade finish` first";
                 return Err(ProposeError::Rejected(reason.to_owned()));
             }
-            // Boxed, or every write would have room for this future.
+            // Boxed, so that this large future does not enlarge the future of every write.
             Box::pin(self.raise_log_version(version)).await?;
         }
         let proposed = self.write(content, timeout).await;
@@ -98,7 +98,7 @@ impl RaftNode {
                 error @ (ClientWriteError::ChangeMembershipError(_)
                 | ClientWriteError::PreconditionFailed(_)),
             ) => ProposeError::Rejected(error.to_string()),
-            // openraft stopped while it held the proposal, which may be in the log.
+            // openraft stopped while it was processing the proposal, which may be in the log.
             RaftError::Fatal(fatal) => ProposeError::Unknown(fatal.to_string()),
         }
     }

@@ -31,7 +31,8 @@ pub(super) struct Proposer {
 }
 
 impl Proposer {
-    /// Works for as long as `tasks` run. `limit` is the number of proposals that are expected at once.
+    /// Starts the batching task on `tasks`. `limit` is the number of proposals that are expected at
+    /// once.
     pub(super) fn start(raft: Raft<TypeConfig, StateMachine>, limit: usize, tasks: &Tasks) -> Self {
         let (queue, queued) = mpsc::channel(limit.max(1));
         tasks.spawn("proposals", propose_all(raft.clone(), queued));
@@ -41,7 +42,7 @@ impl Proposer {
     /// Proposes an entry and waits until it is applied.
     pub(super) async fn propose(&self, content: Content) -> Written {
         let (responder, applied) = ProgressResponder::complete_only();
-        // The future of `send` would hold a second copy of the content.
+        // Use `reserve`, because the future of `send` would contain a second copy of the content.
         match self.queue.reserve().await {
             Ok(place) => place.send((content, responder)),
             // A dropped responder reports that openraft has stopped.
@@ -59,7 +60,8 @@ impl Proposer {
         self.written(applied.await)
     }
 
-    /// The result that a responder has sent. It is dropped without one if openraft stops.
+    /// Converts the result that a responder sent. If openraft stops, it drops the responder without
+    /// sending a result.
     fn written<E>(&self, sent: Result<ClientWriteResult<TypeConfig>, E>) -> Written {
         match sent {
             Ok(result) => result.map_err(RaftError::APIError),

@@ -109,7 +109,7 @@ impl From<RecvError> for ReadError {
     }
 }
 
-/// Why a queue of requests has ended.
+/// The reason that is reported when a request queue is closed.
 const SHUTTING_DOWN: &str = "it is shutting down";
 
 /// Why a node has no read index of its own.
@@ -182,7 +182,7 @@ impl ReadIndex {
         let own =
             own.filter(|vote| vote.committed && vote.leader_id.voted_for == self.node.local.id);
         if let Some(vote) = own {
-            // Any index of this leader will do: the votes confirm it.
+            // A cached index is enough here, because `is_confirmed` confirms the leadership.
             let recent = LinearizerOption::new(None, false).with_wait_timeout(Duration::ZERO);
             if let Ok(index) = self.commit_index(recent).await
                 && self.is_confirmed(vote).await
@@ -227,7 +227,7 @@ impl ReadIndex {
         join_all(asked).await.into_iter().all(confirms)
     }
 
-    /// The voters that are a majority together with this node, the ones that answered last. `None` if
+    /// The most recently answering voters that form a majority together with this node. `None` if
     /// this node does not vote, or during a joint configuration.
     fn smallest_majority(&self) -> Option<Vec<Arc<ControlLane>>> {
         let view = self.node.view();

@@ -26,7 +26,7 @@ impl RaftNode {
         }
     }
 
-    /// Waits until the node that this one follows meets a condition, or this node is shut down.
+    /// Waits until the current leader's id satisfies `condition`, or this node is shut down.
     pub async fn wait_for_leader(&self, condition: impl Fn(Option<NodeId>) -> bool) {
         let mut metrics = self.raft.metrics();
         while !condition(metrics.borrow_watched().current_leader) {

@@ -4,8 +4,9 @@
 //! a second leader in one term, or a leader that lacks committed entries. So it leaves the cluster, like a node that has lost
 //! its disk. The directory itself looks intact, and only other nodes can tell:
 //!
-//! - Each member regularly tells all others what it has on its disk, and they answer with the most that they have seen it
-//!   have ([`Witness`]). A node that starts does so before it votes or accepts entries.
+//! - Each member regularly reports its term and last durable entry to all other members. They
+//!   answer with the highest values that they have seen from it ([`Witness`]). A starting node
+//!   reports before it votes or accepts entries.
 //! - A heartbeat names the last entry that its receiver has acknowledged. A conflict shows both nodes that the entry is lost,
 //!   even if one of them runs an older build.
 //!
@@ -29,7 +30,8 @@ use rkv_wire::{LogId, TypeConfig};
 /// The pause between two reports to the other members.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a member may take to answer a report. A silent member delays the start of a node by this.
+/// How long a member may take to answer a report. A silent member delays the start of a node by
+/// this long.
 const REPORT_DEADLINE: Duration = Duration::from_secs(1);
 
 /// What a node knows about its own data directory.
@@ -38,9 +40,9 @@ pub(super) enum Directory {
     /// The other members have not been asked yet.
     #[default]
     Unchecked,
-    /// No member has seen it have more.
+    /// No member has seen a later term or entry on this node than the directory contains.
     Current,
-    /// This is final.
+    /// A data directory was set back. The state never changes again.
     SetBack(SetBack),
 }
 
@@ -59,7 +61,7 @@ impl RaftNode {
             if let Some(found) = self.set_back() {
                 return found;
             }
-            // Fails only without a sender, which this node keeps.
+            // Cannot fail, because `self` owns the sender.
             let _ = directory.changed().await;
         }
     }
@@ -80,7 +82,8 @@ impl RaftNode {
         }
     }
 
-    /// Whether openraft may get this request. If it contradicts a committed entry, this node stops taking part.
+    /// Whether this request may be passed to openraft. If the request contradicts a committed
+    /// entry, this node stops taking part.
     pub(crate) fn admits(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let (term, committed) = {
             let metrics = self.raft.metrics();
@@ -114,7 +117,8 @@ impl RaftNode {
                 None => self.report_to_members().await,
                 Some(_) => Vec::new(),
             };
-            // Read after the answers, which may include the latest acknowledgements. The metrics could lag behind those.
+            // Read the log's end after the answers arrive, because they may include this node's
+            // latest acknowledgements. The metrics could lag behind those acknowledgements.
             let last = self
                 .raft
                 .with_raft_state(|state| state.log_ids.last().map(|id| id.index));
@@ -205,7 +209,7 @@ impl RaftNode {
             .collect()
     }
 
-    /// What this node still has after any crash.
+    /// The term and the last committed entry that are safely on this node's disk.
     fn durable(&self) -> Durable {
         let committed = self.raft.metrics().borrow_watched().local_committed;
         let flushed = self.raft.watch_log_progress().get();
@@ -228,7 +232,8 @@ fn contradict(one: LogId, other: LogId) -> bool {
     is_out_of_order(one, other) || is_out_of_order(other, one)
 }
 
-/// On the leader, records the committed entries that a member has acknowledged. That is more recent than its reports.
+/// On the leader, records the committed entries that a member has acknowledged. Acknowledgements
+/// are more recent than the member's reports.
 fn note_replicated(view: &ClusterView, witness: &Witness) {
     let committed = view.metrics.local_committed.map(|id| id.index);
     let index = view.matched(witness.peer).min(committed);

@@ -44,9 +44,10 @@ pub fn start(
 
 fn raft_config(id: NodeId, timing: &RaftTiming, keep_entries: u64) -> openraft::Config {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    // openraft starts no elections here, but uses these timeouts otherwise: it grants no vote for
-    // `lease` after the last heartbeat, and waits for `vote_timeout` for votes. The last heartbeats
-    // of a failed leader reach the nodes up to one interval apart, so the lease is shorter by that.
+    // openraft starts no elections here, but still uses these timeouts: it grants no vote for
+    // `lease` after the last heartbeat, and waits `vote_timeout` for votes. The last heartbeats of
+    // a failed leader reach the nodes up to one heartbeat interval apart, so the lease is shortened
+    // by one interval.
     let lease = timing.election_timeout_min - timing.heartbeat;
     let vote_timeout = lease - Duration::from_millis(1);
     openraft::Config {

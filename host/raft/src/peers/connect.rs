@@ -36,7 +36,8 @@ pub(super) async fn connect(addr: &str, deadline: Duration) -> Result<TcpStream,
             source,
         })?;
     let mut addresses: Vec<_> = found.take(MAX_ADDRESSES).collect();
-    // In any order: a call may have no time for a second address, and the next dial begins with another one.
+    // Shuffle: a call may time out before the second address is tried, so the next dial should be
+    // able to begin with another address.
     fastrand::shuffle(&mut addresses);
     let each = until.saturating_duration_since(Instant::now()) / addresses.len().max(1) as u32;
     let mut failures = Vec::new();

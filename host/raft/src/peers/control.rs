@@ -56,9 +56,9 @@ struct ControlConnection {
 
 /// A dial in progress.
 ///
-/// Requests for votes time out after a fraction of a second. A resolver on a busy machine may take that long for
-/// the name alone. If each request dialled from the start, there would be no leader for as long as that lasts.
-/// So the next request continues the dial of the last.
+/// Vote requests time out after a fraction of a second, and on a busy machine name resolution alone
+/// may take that long. If each request started a new dial, no leader could be elected while
+/// resolution is slow. So the next request continues the unfinished dial.
 struct Dialling(BoxFuture<'static, Result<ControlConnection, DialError>>);
 
 impl fmt::Debug for Dialling {
@@ -83,7 +83,7 @@ impl ControlLane {
         self.target.lock().clone()
     }
 
-    /// Changes the address of the peer, if it is another one.
+    /// Updates the peer's address. If the address has changed, drops the idle connections.
     pub(crate) fn retarget(&self, target: Target) {
         let mut current = self.target.lock();
         if *current != target {
@@ -119,7 +119,7 @@ impl ControlLane {
             addr: addr(),
             reason: "its data directory was set back".to_owned(),
         };
-        // A peer with an older build would still answer.
+        // Refuse here, because a peer with an older build would still answer.
         if request.relies_on_votes() && self.witness.set_back().is_some() {
             return Err(set_back());
         }

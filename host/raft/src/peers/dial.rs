@@ -95,7 +95,7 @@ async fn open(local: &Local, target: &Target, cluster: ClusterId) -> Result<NetS
         return Ok(NetStream::Right(open_plain(target).await?));
     }
     match open_secure(local, target, cluster).await {
-        // It may have no certificate yet.
+        // The peer may have no certificate yet.
         Err(DialError::Tls { .. }) if !local.tls.is_required() => {
             Ok(NetStream::Right(open_plain(target).await?))
         }

@@ -22,8 +22,8 @@ use super::handshake::Lane;
 use crate::base::{ClientCommand, Local, ProposeError};
 use rkv_net::stream::{NetStream, socket};
 
-/// Commands of one state machine in flight to the leader, each on a connection of its own. Half of the connections that
-/// a node of commit bfa9e47 accepts from a member.
+/// The most commands of one state machine in flight to the leader, each on its own connection. This
+/// is half the number of connections that a node built from commit bfa9e47 accepts from a member.
 const MAX_IN_FLIGHT: usize = 64;
 
 /// Connections for the commands of all state machines. Three machines can be stuck without delaying a fourth.
@@ -54,7 +54,8 @@ pub(crate) struct Forwarder {
     bytes_in_flight: Semaphore,
 }
 
-/// The connections to the leader. State machines share them, because the leader limits those of the whole node.
+/// The connections to the leader. State machines share them, because the leader limits the
+/// connections per node.
 #[derive(Debug)]
 pub(crate) struct ForwardPool {
     in_use: Semaphore,
@@ -97,14 +98,16 @@ impl Forwarder {
         let permits = async {
             let command = self.in_flight.acquire().await;
             let bytes = self.bytes_in_flight.acquire_many(bytes).await;
-            // Last, so that commands which wait for their own machine take nothing from the others.
+            // Acquire the shared permit last, so that commands waiting for their own machine's
+            // limits do not block other machines.
             (command, bytes, self.pool.in_use.acquire().await)
         };
         let Ok(_permits) = timeout_at(until, permits).await else {
             let limit = MAX_IN_FLIGHT;
             return Ok(Err(ProposeError::Overloaded { limit }));
         };
-        // A command that is on its way when its connection breaks has an unknown outcome.
+        // Skip connections that are about to be closed for their certificate: a command in flight
+        // would have an unknown outcome.
         let is_lasting = |it: &Connection<NetStream>| !self.local.tls.is_outdated(it.get_ref());
         let mut connection = match self.pool.idle_connection(leader).filter(is_lasting) {
             Some(connection) => connection,

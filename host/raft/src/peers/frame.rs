@@ -29,7 +29,8 @@ where
     Framed::new(stream, FrameCodec::new(MAX_HANDSHAKE_BYTES))
 }
 
-/// Cuts a stream into frames. Memory use grows with the bytes that arrive, not with the length field.
+/// Splits a stream into frames. Memory use grows with the bytes that arrive, not with the length
+/// field.
 #[derive(Debug)]
 pub(crate) struct FrameCodec {
     max_bytes: usize,

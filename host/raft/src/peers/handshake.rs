@@ -1,7 +1,7 @@
 //! The first frame in each direction of a connection: the identity and versions of both nodes.
 //!
-//! A peer of another cluster, of an unsupported version, or with another data directory than the membership
-//! has for it is refused. Both nodes log the reason.
+//! A peer is refused if it belongs to another cluster, has an unsupported version, or has a
+//! different data directory from the one recorded in the membership. Both nodes log the reason.
 
 use std::io;
 use std::time::Duration;
@@ -15,15 +15,15 @@ use rkv_types::{ClusterId, InstanceId, NodeId, NodeInfo};
 use rkv_wire::Wire;
 use rkv_wire::versions;
 
-/// A greeting is this, then a message: [`Hello`] or the answer to it. The protocol versions are
-/// fields 1 and 2 of both, in every version.
+/// The prefix of a greeting, followed by [`Hello`] or the answer to it. In every version, the
+/// protocol versions are fields 1 and 2 of both messages.
 const MAGIC: &[u8] = b"rkvR";
 
 /// How long a handshake may take, on both sides.
 pub(crate) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
 
-/// How long the dialling side may take to send its hello. It does so as soon as it is connected, and until then
-/// it occupies one of the places for unauthenticated connections.
+/// How long the dialling side may take to send its hello. A correct peer sends it at once. Until
+/// then, the connection occupies one of the slots for unauthenticated connections.
 const HELLO_DEADLINE: Duration = Duration::from_secs(2);
 
 /// What a connection is for. Each lane has connections of its own, so that a snapshot or a large
@@ -47,7 +47,8 @@ impl Lane {
         match self {
             // Votes, heartbeats without entries, node status.
             Self::Control => 1 << 20,
-            // An entry is at most the largest HTTP body, 32 MiB, and is sent with at most 1 MiB of others.
+            // An entry is at most the largest HTTP body, 32 MiB, and is sent with at most 1 MiB of
+            // other entries.
             Self::Append => 64 << 20,
             // A command is at most the largest HTTP body, 32 MiB.
             Self::Forward => 33 << 20,
@@ -80,7 +81,7 @@ impl Support {
         (self.oldest_protocol, self.newest_protocol)
     }
 
-    /// Whether there is a protocol version that both support. They use the newest such.
+    /// Whether both sides support a common protocol version. They use the newest common version.
     fn overlaps(&self, other: &Self) -> bool {
         self.oldest_protocol <= other.newest_protocol
             && other.oldest_protocol <= self.newest_protocol

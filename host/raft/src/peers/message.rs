@@ -40,7 +40,7 @@ pub(crate) enum ControlRequest {
     Digest {
         subject: Subject,
         index: LogIndex,
-        /// `None` for the main one.
+        /// `None` for the machine `main`.
         machine: Option<MachineName>,
     },
     /// Asks for a snapshot that covers `least`, to replace the state of node `to`. It is sent over the snapshot
@@ -51,7 +51,8 @@ pub(crate) enum ControlRequest {
     },
     /// Asks whether this is the peer's newest vote.
     IsLatest(Vote),
-    /// Asks for what the module of a state machine has logged there, after the message with this id.
+    /// Asks for the messages that a machine's module has logged on the peer, after the message with
+    /// the id `after`.
     Messages {
         machine: MachineName,
         after: u64,
@@ -84,14 +85,14 @@ pub(crate) enum ControlResponse {
     Status(Box<NodeStatus>),
     /// The peer could not answer: the reason in one line.
     Failed(String),
-    /// `None` if the peer does not know it any more, or not yet.
+    /// `None` if the peer has not computed the digest yet, or has discarded it.
     Digest(Option<StateDigest>),
     /// The snapshot is on its way.
     Donating,
     IsLatest(bool),
-    /// An array in JSON.
+    /// A JSON array of log messages.
     Messages(Bytes),
-    /// The most that the peer has seen the sender of a report store.
+    /// The highest term and index that the peer has seen the sender of the report store.
     Seen(Durable),
 }
 
@@ -133,7 +134,7 @@ pub(crate) enum SnapshotPart {
 
 #[derive(Debug)]
 pub(crate) enum SnapshotReply {
-    /// The receiver holds the bytes before this offset already.
+    /// The receiver already has the bytes before this offset.
     Resume(u64),
     /// Everything arrived, and the receiver verifies and installs it. Sent repeatedly until that is done.
     Installing,
@@ -150,8 +151,8 @@ mod tests {
     use rkv_types::Mark;
     use rkv_wire::{Checkpoint, Entry, LogId, Proposal};
 
-    /// The limit of parts in a message must be out of reach for appends: an append above it could never be
-    /// replicated.
+    /// No valid append may exceed the limit on the number of parts in a message, because that
+    /// append could never be replicated.
     #[test]
     fn the_largest_append_with_the_most_parts_is_accepted() {
         const MOST_ENTRIES: u64 = 4_096;

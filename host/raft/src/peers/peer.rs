@@ -34,7 +34,7 @@ use rkv_storage::SnapshotFile;
 use rkv_types::{NodeId, NodeInfo};
 use rkv_wire::{TypeConfig, Vote};
 
-/// The delay before an unreachable peer is tried again. It doubles up to the last.
+/// The delay before an unreachable peer is tried again. It doubles up to `LAST_BACKOFF`.
 const FIRST_BACKOFF: Duration = Duration::from_millis(20);
 const LAST_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -68,8 +68,8 @@ impl Network {
         self.control(id, node);
     }
 
-    /// The control lane to a peer, which is called at the address of `node` from now on. That also applies to
-    /// earlier clients: openraft keeps them when only an address in the membership changes.
+    /// The control lane to a peer. From now on the peer is called at the address in `node`, even by
+    /// existing clients: openraft keeps its clients when only an address in the membership changes.
     pub(crate) fn control(&self, id: NodeId, node: &NodeInfo) -> Arc<ControlLane> {
         let target = Target::of(id, node);
         let mut lanes = self.control.lock();
@@ -133,7 +133,7 @@ pub struct Peer {
     streams_on: Lane,
     metrics: NetworkMetrics,
     copies: SnapshotCopies,
-    /// Times heartbeats.
+    /// Measures the round trip time of heartbeats.
     round_trip: RoundTrip,
     append: Option<AppendConnection>,
 }

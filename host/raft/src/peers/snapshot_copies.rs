@@ -1,7 +1,9 @@
-//! Snapshots for other nodes. Those that a node keeps only name its maps, so it writes a complete one when a peer needs it.
+//! Complete snapshots ("copies") for other nodes. A node's own snapshots only refer to its maps, so
+//! the node writes a complete snapshot when a peer needs one.
 //!
-//! That is newer than the one that openraft offers, and openraft credits the peer only with its own. It goes on with entries
-//! that the peer has already, or offers a later snapshot, which the peer accepts at once if it covers that.
+//! The copy is newer than the snapshot that openraft offers, but openraft assumes that the peer got
+//! the offered snapshot. openraft then sends entries that the peer already has, or offers a later
+//! snapshot, which the peer accepts at once if its state already covers that snapshot.
 
 use std::io;
 use std::sync::Arc;
@@ -14,23 +16,26 @@ use rkv_machine::{
 use rkv_storage::SnapshotFile;
 use rkv_types::NodeId;
 
-/// How long a copy is kept after a transfer that has broken off, which can continue only with the same file.
+/// How long a copy is kept after an interrupted transfer, which can be resumed only with the same
+/// file.
 const KEPT_AFTER_FAILURE: Duration = Duration::from_secs(60);
 
-/// The time for a peer that has got a copy to begin with the log after it.
+/// How long a copy is kept after a transfer, so that the peer can begin to receive the entries
+/// after it.
 const KEPT_AFTER_SUCCESS: Duration = Duration::from_secs(5);
 
-/// A smaller copy takes less time than the log needs to be purged beyond it.
+/// Only copies above this size stop log purging. A smaller copy is transferred before the log can
+/// be purged beyond it.
 const LARGE_BYTES: u64 = 16 << 20;
 
-/// How long the status shows a transfer that was refused. A sender tries again sooner than that.
+/// How long the status shows a refused transfer. A sender retries within this time.
 const REFUSAL_SHOWN: Duration = Duration::from_secs(10);
 
-/// Writes complete snapshots, and keeps the last one for a while. Clones share it.
+/// Writes complete snapshots, and keeps the last one for a while. Clones share that snapshot.
 #[derive(Debug, Clone)]
 pub struct SnapshotCopies {
     machines: Machines,
-    /// Locked while one is written.
+    /// Locked while a copy is written.
     writing: Arc<tokio::sync::Mutex<()>>,
     last: Arc<Mutex<Option<Arc<Copy>>>>,
     /// The last transfer from or to this node that a disk had no room for.
@@ -120,14 +125,14 @@ impl SnapshotCopies {
         reserved.map_err(|shortage| self.refuse_receiver(id, shortage))
     }
 
-    /// Whether a peer needs another file than this snapshot of the node.
+    /// Whether a peer needs a complete copy instead of `own`, because `own` refers to maps.
     pub(crate) async fn is_needed_for(own: &SnapshotFile) -> io::Result<bool> {
         let own = own.clone();
         let maps = tokio::task::spawn_blocking(move || maps_of(&own)).await??;
         Ok(!maps.is_empty())
     }
 
-    /// A snapshot that has all that it needs, and covers at least as much as `own`.
+    /// A self-contained snapshot that covers at least as much as `own`.
     pub(crate) async fn complete(&self, own: &SnapshotFile) -> io::Result<Sending> {
         let state_bytes = self.machines.copy_bytes();
         let new = |file| {
@@ -173,8 +178,9 @@ impl SnapshotCopies {
         Ok(sending(copy))
     }
 
-    /// Deletes the last copy if it is no longer needed. Returns whether the log has to stay as it is: a peer that gets a
-    /// copy needs the entries after it. If the log `is_short` of room, a copy is kept only while it is being sent.
+    /// Deletes the last copy if it is no longer needed. Returns whether the log must not be purged,
+    /// because a peer that gets a copy needs the entries after it. If the log `is_short` of room, a
+    /// copy is kept only while it is being sent.
     pub fn tidy_up(&self, is_short: bool) -> bool {
         let Ok(_turn) = self.writing.try_lock() else {
             return true;

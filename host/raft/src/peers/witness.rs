@@ -1,4 +1,4 @@
-//! What this node has seen a peer store. [`crate::node::set_back`] explains what that is for.
+//! Records what this node has seen a peer store, for [`crate::node::set_back`].
 
 use parking_lot::Mutex;
 
@@ -8,9 +8,9 @@ use rkv_types::{LogIndex, NodeId};
 /// A lower bound of what a node has on its disk. Neither number decreases during the life of a data directory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Durable {
-    /// The term of its vote.
+    /// The term of the node's vote.
     pub(crate) term: u64,
-    /// A committed entry that it has stored.
+    /// A committed entry that the node has stored.
     pub(crate) index: Option<LogIndex>,
 }
 
@@ -44,7 +44,7 @@ impl Witness {
         }
     }
 
-    /// Records what the peer has stored. Returns the most that it has ever had.
+    /// Records what the peer has stored. Returns the highest term and index seen so far.
     pub(crate) fn note_durable(&self, durable: Durable) -> Durable {
         let most = &mut self.seen.lock().durable;
         most.term = most.term.max(durable.term);

@@ -8,17 +8,17 @@ use parking_lot::Mutex;
 use crate::peers::forward;
 use rkv_types::NodeId;
 
-/// Connections of one member: those for forwarded commands, and room for the other lanes.
+/// The most connections of one member: those for forwarded commands, and some for the other lanes.
 const MAX_OF_MEMBER: usize = forward::MAX_CONNECTIONS + 64;
 
-/// Connections of all nodes together that this node does not know as members. A new node is unknown here
-/// until its membership is applied.
+/// The most connections of all non-members together. A new node counts as a non-member until its
+/// membership is applied here.
 const MAX_OF_UNKNOWN: usize = 64;
 
 /// Counts the connections that have completed their handshake.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
-    /// By member; those of unknown nodes under `None`.
+    /// The number of connections of each member. Those of non-members are counted under `None`.
     open: Mutex<HashMap<Option<NodeId>, usize>>,
 }
 

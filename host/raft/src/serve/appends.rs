@@ -17,7 +17,7 @@ use crate::peers::frame::{self, Connection, decode_message};
 use crate::peers::message::{Append, AppendResponse, Envelope};
 use rkv_wire::TypeConfig;
 
-/// Answers that are sent together, of a dozen bytes each.
+/// The most answers that are sent together. Each has about a dozen bytes.
 const MAX_BATCH: usize = 64;
 
 /// The reading half of an append connection, which the streams of successive sessions share.
@@ -87,8 +87,9 @@ where
     }
 }
 
-/// Sends the answers with the ids of their requests, in order. Answers that are ready together are sent together,
-/// because they wake the leader once. Those that waited for the same commit of the log are.
+/// Sends the answers with the ids of their requests, in order. Answers that are ready together,
+/// such as those that waited for the same log commit, are sent together, so that they wake the
+/// leader only once.
 async fn answer<K>(
     results: impl Stream<Item = Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>>,
     ids: &Mutex<VecDeque<u64>>,

@@ -36,7 +36,7 @@ where
         };
         let outcome = tokio::select! {
             outcome = proposed => outcome,
-            // The client of the follower no longer waits.
+            // The follower has closed the connection, because its client has stopped waiting.
             _ = connection.next() => return Ok(()),
         };
         frame::send(&mut connection, &ForwardedOutcome(outcome)).await?;

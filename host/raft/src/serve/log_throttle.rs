@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// The same line is logged once in this time.
+/// Each distinct line is logged at most once per window.
 const WINDOW: Duration = Duration::from_secs(30);
 
-/// The number of different lines in that time. Further ones are only counted.
+/// The most distinct lines per window. Further lines are only counted.
 const MAX_LINES: usize = 100;
 
 /// Logs the reasons of refused and broken connections.

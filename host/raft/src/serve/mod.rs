@@ -41,11 +41,11 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a calling node may take for a TLS handshake, or to send its first byte.
 const TLS_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Connections at once whose handshake is not complete.
+/// The most connections that may be in their handshake at the same time.
 const MAX_HANDSHAKES: usize = 128;
 
-/// Serves the raft protocol on `listener` until the tasks are cancelled. `http` gets the connections on which other nodes
-/// pass requests on.
+/// Serves the Raft protocol on `listener` until the tasks are cancelled. Connections on which other
+/// nodes relay client requests are sent to `http`.
 pub async fn serve(
     listener: TcpListener,
     consensus: Arc<Consensus>,
@@ -155,7 +155,8 @@ impl PeerServer {
             }
             Lane::Forward => serve_forwards(connection, consensus).await,
             Lane::Http => {
-                // Without a server for it, this node is shutting down.
+                // Sending fails only if the HTTP server is gone, which means that this node is
+                // shutting down.
                 let _ = self.http.send(connection.into_inner()).await;
                 Ok(())
             }
@@ -192,7 +193,7 @@ async fn unless_set_back(
     }
 }
 
-/// Fails unless a node has proved to be the one that it says.
+/// Fails unless the caller has proved the identity that its hello claims.
 fn expect_proof(proof: &Proof, hello: &Hello) -> Result<(), Refusal> {
     if proof.allows(hello.from, hello.cluster) {
         return Ok(());
@@ -207,7 +208,8 @@ fn expect_proof(proof: &Proof, hello: &Hello) -> Result<(), Refusal> {
     Err(Refusal::Other(reason.to_owned()))
 }
 
-/// Decides whether a node may connect to this one, which joins the cluster of its first invitation.
+/// Decides whether a caller may connect. A node that is waiting to join adopts the cluster of the
+/// first invitation that it gets.
 async fn admit(hello: &Hello, consensus: &Consensus) -> Result<Welcome, Refusal> {
     let local = &consensus.node.local;
     if hello.to != local.id {
@@ -298,7 +300,8 @@ async fn answer(
         ControlRequest::Heartbeat(append) => {
             node.note_leader_contact();
             let answer = raft.append_entries(append).await;
-            // A heartbeat names an entry that this node has acknowledged.
+            // A heartbeat names an entry that this node has acknowledged, so a conflict means that
+            // the entry was lost.
             if matches!(answer, Ok(AppendEntriesResponse::Conflict)) {
                 node.declare_set_back(SetBack::Node);
             }

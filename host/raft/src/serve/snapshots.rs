@@ -16,7 +16,8 @@ use rkv_storage::{IncomingSnapshot, SnapshotId, SnapshotStore};
 use rkv_types::failpoint;
 use rkv_wire::{SnapshotMeta, TypeConfig};
 
-/// How often the receiver reports that it is still verifying or installing. Every sender waits for longer.
+/// How often the receiver reports that it is still verifying or installing. Shorter than any
+/// sender's timeout.
 const INSTALLING_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long the sender may take for each part. It only has to read 1 MiB from its disk.
@@ -39,7 +40,8 @@ where
     }
     let covered = id.last_log_id.map(|id| id.index);
     if offer.purpose == Purpose::CatchUp && covered <= consensus.node.machines.dispatched() {
-        // openraft checks the vote, and does not look at a snapshot that it has no use for.
+        // The snapshot is not needed, so skip the transfer. openraft checks the vote, and does not
+        // read a snapshot that it has no use for.
         let meta = SnapshotMeta {
             last_log_id: id.last_log_id,
             ..SnapshotMeta::default()
@@ -146,9 +148,10 @@ async fn install(
     let store = &consensus.node.snapshots;
     if offer.purpose == Purpose::Repair {
         let (damaged, repair) = (consensus.damaged(), file.clone());
-        // In a task of its own: a rebuild blocks its task, and the sender waits for messages of this one.
+        // Use a separate task: a rebuild blocks its task, and this task must keep sending progress
+        // reports to the sender.
         let repaired = async move {
-            // One that cannot be repaired must not keep the others from it.
+            // A machine that cannot be repaired must not prevent the repair of the others.
             let mut outcome = Ok(());
             for machine in damaged {
                 outcome = outcome.and(machine.repairs.install(repair.clone()).await);

@@ -5,13 +5,15 @@
 pub enum Check {
     /// No error has stopped the node.
     Running,
-    /// The state machine has not shut down, and is not stuck in a call. It has no thread: the name is that of the probe.
+    /// The machine `main` has not shut down, and is not stuck in a call. It has no thread of its
+    /// own: the name comes from the probe `fsm_thread`.
     MachineThread,
     /// The log writer makes progress.
     LogWriter,
     /// The node knows a leader, or leads.
     Leader,
-    /// A leader has heard from a quorum lately, another node from its leader.
+    /// A leader has recently heard from a quorum; any other node has recently heard from its
+    /// leader.
     Quorum,
     /// The state machine is not far behind the committed log.
     Applied,
@@ -19,7 +21,7 @@ pub enum Check {
     Disk,
     /// A module is active, and no state machine is loading.
     Module,
-    /// The state is that of the majority.
+    /// The machine `main` is not quarantined: its state matches that of the majority.
     Digest,
     /// The node votes.
     Voter,

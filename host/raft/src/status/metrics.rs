@@ -1,4 +1,4 @@
-//! The metrics of a node below its HTTP server.
+//! The metrics of a node, except those of its HTTP server.
 
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use rkv_types::{LogIndex, NodeId};
 /// A peer as its leader sees it.
 struct Follower {
     id: NodeId,
-    /// Entries that it lacks, as far as the leader knows.
+    /// The number of entries that the peer lacks, as far as the leader knows.
     lag: u64,
-    /// Time since it last answered.
+    /// Time since the peer last answered.
     contact_age: Option<Duration>,
 }
 
@@ -149,7 +149,8 @@ fn write_log(log: &LogStore, page: &mut Page) {
     );
 }
 
-/// The figures of all state machines. Those beside the main one have a label with their name.
+/// Writes the metrics of all state machines. Machines other than `main` have a label with
+/// their name.
 fn write_machine(handle: &MachineHandle, status: &NodeStatus, page: &mut Page) {
     handle.metrics().write(page);
     let names = status.machines.keys();
@@ -228,7 +229,7 @@ fn write_machine(handle: &MachineHandle, status: &NodeStatus, page: &mut Page) {
 /// A state machine with its labels.
 type Labelled<'a> = (&'a [(&'static str, &'a str)], &'a MachineStatus);
 
-/// The figures of the stored machines among these.
+/// Writes the metrics of the stored machines among `machines`.
 fn write_maps(machines: &[Labelled<'_>], page: &mut Page) {
     let each = |figure: fn(&MapStatus) -> u64| {
         let row = move |(labels, machine): &(_, &MachineStatus)| {

@@ -30,10 +30,11 @@ const MAX_APPLY_LAG: u64 = 5_000;
 /// disk, and the node would have to read its state from it again.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 
-/// A call of the main state machine that takes longer is stuck. It leaves room for loading a large state.
+/// A call into the machine `main` that takes longer than this counts as stuck. The limit allows for
+/// loading a large state.
 const LONGEST_CALL: Duration = Duration::from_secs(10 * 60);
 
-/// How long a peer may take to tell its time. A login waits for it.
+/// How long a peer may take to report its time. A login waits for the answer.
 const TIME_DEADLINE: Duration = Duration::from_millis(300);
 
 /// Reports the status of this node and of the cluster.
@@ -44,14 +45,14 @@ pub struct Status {
     pub(crate) server: Arc<OnceLock<Box<dyn ServerReport>>>,
 }
 
-/// The HTTP server, which is a layer above, as the status of its node asks it.
+/// Lets the HTTP server, which is in a higher layer, contribute to the node's status.
 pub trait ServerReport: Debug + Send + Sync {
-    /// Its part of the status.
+    /// The server's part of the status.
     fn report(&self) -> Serving;
 }
 
 impl Status {
-    /// Adds the server to the status from now on. A node has one.
+    /// Adds the server to the status from now on. Only the first call has an effect.
     pub fn include(&self, server: Box<dyn ServerReport>) {
         self.server.get_or_init(|| server);
     }
@@ -107,7 +108,7 @@ impl Status {
         self.node.machines.main()
     }
 
-    /// What is wrong with this node as a whole, although it serves requests.
+    /// Problems of this node as a whole that do not keep it from serving requests.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = self.node.local.security.lock().warnings.clone();
         warnings.extend_from_slice(&self.node.local.lost_files.lock());
@@ -173,7 +174,8 @@ impl Status {
         join_all(ask).await
     }
 
-    /// The time that the wall clocks of most voters have reached, in ms since 1970. `None` if too few tell theirs.
+    /// The time that the wall clocks of a majority of the voters have reached, in ms since 1970.
+    /// `None` if too few voters answer.
     pub async fn time_of_majority(&self) -> Option<u64> {
         let view = self.node.view();
         let voters = view.voters();
@@ -217,7 +219,8 @@ impl Status {
         view.membership().nodes().map(server).collect()
     }
 
-    /// Writes the metrics of this node below its HTTP server. Reads the sizes of the snapshots from disk.
+    /// Writes the metrics of this node, except those of its HTTP server. Reads the sizes of the
+    /// snapshots from disk.
     pub fn write_metrics(&self, page: &mut Page) {
         metrics::write(&self.node, self.main(), &self.node(), page);
     }
@@ -257,7 +260,8 @@ impl Status {
     }
 
     fn expect_modules(&self) -> Result<(), String> {
-        // First: the entries that it then has may have added a machine. Without a leader, another check fails.
+        // Read this first: catching up may add a machine that is still loading. Without a leader,
+        // another check fails.
         let is_behind = !self.node.has_caught_up() && self.node.view().leader().is_some();
         if let Some(loading) = self
             .node

@@ -27,7 +27,7 @@ pub struct Baseline<'a> {
     pub snapshot: Vec<u8>,
     /// Fuel that all calls used.
     pub fuel_burnt: u64,
-    /// Why the last entries were omitted, if they were.
+    /// Why the last entries were omitted, if any were.
     pub cut: Option<Cut>,
 }
 

@@ -36,7 +36,7 @@ pub enum Scenario {
     Restarts,
     /// Snapshots are read while entries are applied.
     OpenSnapshots,
-    /// Entries that trapped are omitted, and ticks take the place of refused ones.
+    /// Entries that trapped are omitted, and refused commands are replaced by ticks.
     WithoutRefused,
     /// Snapshots are read and restored in chunks of different sizes.
     Chunks,
@@ -216,8 +216,8 @@ impl Baseline<'_> {
         self.batches(replica, max_batch, rng)
     }
 
-    /// A refused command changes nothing, but what is due by its time happens all the same. So a tick takes
-    /// its place.
+    /// A refused command changes nothing, but timers that are due at its time still fire. So it is
+    /// replaced by a tick.
     fn without_refused(&self, rng: &mut Rng) -> Result<(), Finding> {
         let answered = self.entries.iter().copied().zip(&self.answers);
         let (entries, answers): (Vec<Entry>, Vec<Answer>) = answered

@@ -36,7 +36,7 @@ pub enum Finding {
         /// The bytes that were found.
         found: String,
     },
-    /// The module trapped on what was due, without a command.
+    /// The module trapped on a timer, in an entry without a command.
     #[error("the module fails on what is due at entry {entry}, which has no command: {kind}")]
     Timer {
         /// Number of the entry, from 1.
@@ -95,7 +95,7 @@ pub enum Finding {
         /// How it failed.
         reason: String,
     },
-    /// A stored machine failed on what was due, in all attempts.
+    /// A stored machine failed on a timer in every attempt.
     #[error("`wake` fails three times at entry {entry}, so the machine's clock would stand still")]
     Wake {
         /// Number of the entry, from 1.

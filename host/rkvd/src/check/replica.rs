@@ -94,12 +94,12 @@ impl<'a> Replica<'a> {
         self.applied == self.entries.len()
     }
 
-    /// The results of all entries so far, and the expected ones.
+    /// The results of all entries so far, followed by the expected results of later entries.
     pub(super) fn answers(&self) -> &[Answer] {
         &self.answers
     }
 
-    /// Changes when the instance is replaced, and with it its open snapshots.
+    /// Changes whenever the instance is replaced, which invalidates its open snapshots.
     pub(super) fn generation(&self) -> u64 {
         self.generation + self.state.usage().rebuilds
     }
@@ -135,7 +135,7 @@ impl<'a> Replica<'a> {
         self.reopen(saved.as_ref().map(|(bytes, _)| (bytes.clone(), usize::MAX)))?;
         self.applied = saved.map_or(0, |(_, applied)| applied);
         while self.applied < upto {
-            // A node has recorded these.
+            // Skip the entries that trapped, as a node does: it has recorded them.
             let has_trapped = |answer: &Answer| matches!(answer.kind, AnswerKind::Trapped(_));
             let rest = &self.answers[self.applied..upto];
             match rest.iter().position(has_trapped).unwrap_or(rest.len()) {
@@ -146,7 +146,8 @@ impl<'a> Replica<'a> {
         Ok(())
     }
 
-    /// Replaces the state by that of a snapshot, which is read in chunks of this size, or by an empty one.
+    /// Replaces the state with that of `snapshot` (its bytes and a chunk size), or with an empty
+    /// state.
     fn reopen(&mut self, snapshot: Option<(Bytes, usize)>) -> Result<(), Finding> {
         self.check_fuel()?;
         let size = snapshot.as_ref().map_or(0, |(bytes, _)| bytes.len());
@@ -304,7 +305,7 @@ impl<'a> Replica<'a> {
     }
 }
 
-/// What an error means after `applied` entries, with a snapshot of `size` bytes.
+/// Converts an error that occurred after `applied` entries, with a snapshot of `size` bytes.
 fn finding(doing: &'static str, applied: usize, size: usize, error: StateError) -> Finding {
     let fault = match error {
         StateError::Unreadable(Refusal::Failure(failure)) => {

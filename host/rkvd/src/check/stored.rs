@@ -1,5 +1,6 @@
-//! The check of a stored machine. The host undoes its failures and keeps its state, so less can go wrong than with a memory
-//! machine: it may hide state in its memory, fail on a timer, or lose something on the way to a memory machine and back.
+//! The check of a stored machine. The host keeps its state and undoes its failed calls, so less can
+//! go wrong than with a memory machine. The module may still keep state in its memory, fail on a
+//! timer, or lose data when its state is moved to a memory machine and back.
 
 use std::io::{self, Write};
 
@@ -57,7 +58,8 @@ impl Check<'_> {
         self.entries.last().map(|it| it.context).unwrap_or_default()
     }
 
-    /// Applies the history to an empty map. With a `baseline`, each entry gets a new instance and is compared with that.
+    /// Applies the history to an empty map. With a `baseline`, each entry runs on a new instance,
+    /// and its answer is compared with the baseline's.
     fn run(&self, baseline: Option<&[Answer]>) -> Result<Run, Finding> {
         let state = self.open(None, Context::default());
         let (mut state, mut answers) =
@@ -90,7 +92,8 @@ impl Check<'_> {
         self.answers_alike(&mut baseline.state, &mut again.state)
     }
 
-    /// Asks one instance of `left` and a new one of `right` for each query.
+    /// Compares the answers to queries. `left` keeps its instance, and `right` gets a new instance
+    /// for each query.
     fn answers_alike(&self, left: &mut Stored, right: &mut Stored) -> Result<(), Finding> {
         let entries: Vec<&Entry> = self.entries.iter().collect();
         let (description, rng) = (
@@ -116,7 +119,8 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// `None` if the module has no `transfer`.
+    /// Checks that the state survives being written to a snapshot and restored. `None` if the
+    /// module has no `transfer`.
     fn moves(&self, state: &mut Stored) -> Option<Result<(), Finding>> {
         let snapshot = |state: &Stored| {
             state

@@ -30,14 +30,14 @@ pub(super) struct ConfigFile {
 struct FileSetting {
     /// The first line is 1.
     line: usize,
-    /// As they would be on the command line. Lists can have none or several.
+    /// The values as they would be on the command line. A list can have none or several.
     values: Vec<String>,
 }
 
 /// Why a configuration file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("cannot read the configuration file {}: {source}", path.display())]
     Read {
         /// The file.
@@ -52,7 +52,7 @@ pub enum FileError {
         path: PathBuf,
         /// The first line is 1.
         line: usize,
-        /// What is wrong with it.
+        /// What is wrong with the line.
         reason: String,
     },
 }
@@ -85,7 +85,7 @@ impl ConfigFile {
             .mut_subcommands(|tool| self.apply(tool))
     }
 
-    /// Where the file has the setting of a flag, if it has it.
+    /// The file name and line of a flag's setting, if the file has that setting.
     pub(super) fn position(&self, arg: &Arg) -> Option<String> {
         let line = self.setting(arg)?.line;
         // Quoted, because a path can contain a line break.

@@ -325,7 +325,7 @@ impl Flags {
             .partition(|join| Invitation::is_meant(join));
         let invitations = invitations.iter().map(|text| Invitation::parse(text));
         let invitation = invitations.collect::<Result<Vec<_>, _>>()?.pop();
-        // An invitation is to a cluster with certificates.
+        // Only secure clusters issue invitations.
         let secure = self.secure || invitation.is_some();
         let tls = ClientTls {
             files,

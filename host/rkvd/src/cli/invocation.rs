@@ -196,7 +196,7 @@ fn command() -> Command {
         .subcommand_negates_reqs(true)
         .args_conflicts_with_subcommands(true);
     let command = with_config_flag(command).mut_subcommands(with_config_flag);
-    // Compose files and charts set unused variables to nothing.
+    // Compose files and Helm charts set unused variables to the empty string.
     without_empty_variables(command).mut_subcommands(without_empty_variables)
 }
 
@@ -208,8 +208,8 @@ fn without_empty_variables(command: Command) -> Command {
         if env::var_os(&name).is_none_or(|value| !value.is_empty()) {
             return arg;
         }
-        // clap cannot remove a variable from a flag, only replace it. The new name explains in the help why it has no
-        // value.
+        // clap cannot remove a variable from a flag, only replace it. The new name shows in the
+        // help why the variable is ignored.
         let mut unset = name;
         unset.push(" (empty)");
         arg.env(&unset)

@@ -15,7 +15,7 @@ use rkv_types::config::{Config, ConfigError};
 #[derive(Debug)]
 pub struct Settings {
     flags: Flags,
-    /// What `flags` were made from.
+    /// The parsed arguments from which `flags` was built.
     matches: ArgMatches,
     file: Option<ConfigFile>,
 }
@@ -23,10 +23,10 @@ pub struct Settings {
 /// Why a node cannot use its settings.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
-    /// They are invalid, or contradict each other.
+    /// The settings are invalid, or contradict each other.
     #[error("{error}{origins}")]
     Invalid {
-        /// Names the flags.
+        /// The error, which names the flags.
         error: ConfigError,
         /// Where the values come from, if not from the command line.
         origins: String,
@@ -136,7 +136,8 @@ impl Settings {
     }
 }
 
-/// The value of a setting that defaults to another one, and the name of that.
+/// The default of a setting that is derived from another setting, and the name of
+/// that other setting.
 fn derived_default(key: &str, config: &Config) -> Option<(OsString, &'static str)> {
     // If the system chooses the port, it is not known yet.
     let advertised = |addr: &str| (!addr.ends_with(":0")).then(|| OsString::from(addr));

@@ -24,7 +24,7 @@ use rkv_storage::{
 use rkv_types::config::{Config, MAX_MODULE_BYTES};
 use rkv_wasm::Engine;
 
-/// Connections with requests of other nodes that wait for the HTTP server.
+/// The most relayed connections from other nodes that may wait for the HTTP server.
 const MAX_RELAYED: usize = 16;
 
 /// Why a node did not start.
@@ -84,7 +84,7 @@ pub enum StartError {
     /// The certificate for clients cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The data directory has founded a cluster beside the one that its node belongs to.
+    /// This data directory has founded a second cluster, although its node belongs to another.
     #[error("{0}")]
     SecondCluster(String),
     /// The data directory was set back to an earlier copy.
@@ -95,7 +95,7 @@ pub enum StartError {
     Join(#[from] super::join::JoinError),
 }
 
-/// The running parts of a node, and the listeners that nothing accepts from yet.
+/// The running parts of a node, and the listeners, which do not accept connections yet.
 pub(super) struct Parts {
     pub(super) consensus: Arc<Consensus>,
     pub(super) tasks: Tasks,
@@ -110,7 +110,8 @@ pub(super) struct Parts {
 /// Opens the data directory, listens on the addresses, and starts the state machine and Raft.
 pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
     let data_dir = DataDir::open(&config.data_dir)?;
-    // Older versions have left it to the umask. The folders beside them were always private.
+    // Older versions left the permissions of these files to the umask. The folders next to them
+    // have always been private.
     for file in [data_dir.database(), data_dir.log()] {
         if let Err(error) = fs::set_permissions(&file, Permissions::from_mode(0o600))
             && error.kind() != io::ErrorKind::NotFound
@@ -172,7 +173,8 @@ pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
     let state_machine = StateMachine(machines.clone());
     let raft = rkv_raft::start(config, network.clone(), log.clone(), state_machine).await;
     let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
-    // openraft has passed on the snapshot and the committed log. The other machines load while the node serves.
+    // openraft has passed on the snapshot and the committed log. Only `main` is awaited: the other
+    // machines load while the node serves.
     machines.mark_loading();
     tokio::select! {
         () = machines.main().wait_loaded() => {}
@@ -228,7 +230,8 @@ async fn bind(flag: &'static str, addr: &str) -> Result<(TcpListener, String), S
     Ok((listener, format!("{host}:{port}")))
 }
 
-/// Accepts connections from other nodes. Returns those on which they pass requests of their clients on.
+/// Accepts connections from other nodes. Returns the connections on which those nodes relay client
+/// requests.
 pub(super) fn serve_raft(
     listener: TcpListener,
     consensus: &Arc<Consensus>,

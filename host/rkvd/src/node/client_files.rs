@@ -1,4 +1,6 @@
-//! The folder `client`: what root needs, kept valid. The founder of a secure cluster has it, and any node on request.
+//! The folder `client`, with the credentials of the user root, which the node keeps valid. The
+//! founder of a secure cluster creates it. Any other node fills it if the operator creates it
+//! empty.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -64,7 +66,8 @@ impl ClientFiles {
         self.write(ENVIRONMENT, &script)
     }
 
-    /// Replaces what is outdated. A file that the operator has taken away stays away, but an empty folder is filled.
+    /// Replaces outdated files. A file that the operator has removed is not recreated, but an empty
+    /// folder is filled.
     pub(super) fn refresh(&self, auth: &Auth) -> Result<(), SecureError> {
         let Some(authorities) = &auth.authorities else {
             return Ok(());
@@ -87,7 +90,7 @@ impl ClientFiles {
         let [written, signer] =
             [&certificate, &roots].map(|pem| Contents::all_of(pem).next().unwrap_or_default());
         let renewed = if written.generation != root.generation {
-            // It was revoked, so somebody else may have the key.
+            // The certificate was revoked, so somebody else may have the key.
             let new = issue(
                 &authorities.clients,
                 Purpose::User(root.generation),
@@ -97,7 +100,7 @@ impl ClientFiles {
             self.write(KEY, &new.key())?;
             new
         } else if written.issuer != signer.subject || written.needs_renewal(now()) {
-            // With the same key: two files cannot be replaced at once.
+            // Keep the key, because two files cannot be replaced atomically.
             renew(&authorities.clients, (ROOT, root.generation), &key)?
         } else {
             return Ok(());
@@ -107,7 +110,7 @@ impl ClientFiles {
         Ok(())
     }
 
-    /// Replaces a file at once by one that only this user can read.
+    /// Atomically replaces a file with one that only this user can read.
     #[allow(
         clippy::disallowed_methods,
         reason = "it syncs the file and the folder"

@@ -16,7 +16,7 @@ use rkv_wire::versions;
 /// Pause between two checks whether this node is the leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Additional pause after an error, which may go on.
+/// Additional pause after an error, which may persist.
 const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
 /// Makes this node the only member of a new cluster, unless its log has members.
@@ -110,7 +110,7 @@ async fn try_activate(
     if consensus.main.handle.active().is_some() {
         return Ok(false);
     }
-    // Tests need clusters as older builds have founded them.
+    // Tests use this failpoint to found clusters as older builds did.
     if !failpoint::is_armed("founded-by-old-rules") {
         let raised = consensus
             .node

@@ -18,25 +18,25 @@ use rkv_types::{ClusterId, NodeInfo};
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 
-/// Must be longer than the leader waits for this node to catch up before it answers.
+/// Must exceed the time for which the leader waits for this node to catch up before answering.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why this node cannot join a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// The cluster does not accept it.
+    /// The cluster does not accept this node.
     #[error("cannot join the cluster: {0}")]
     Refused(#[from] Error),
-    /// The cluster has users, and this node no valid token.
+    /// The cluster has users, and this node has no valid token.
     #[error(
         "the cluster has users: give this node a token with --join-token-file. `rkv token add USER NAME` makes one, and \
          USER needs the right `members`"
     )]
     NoToken,
-    /// The file with the invitation has something else in it.
+    /// The invitation file does not contain a valid invitation.
     #[error("--join-token-file: {0}")]
     Invitation(#[from] ConfigError),
-    /// Somebody else answers at the address of the invitation.
+    /// The node at the invitation's address belongs to another cluster.
     #[error(
         "{0} is not a member of the cluster that the invitation is for: its certificate has another fingerprint. A rotation of the CA also ends invitations"
     )]
@@ -52,7 +52,7 @@ pub enum JoinError {
     /// This node cannot make a certificate for itself.
     #[error("cannot make a certificate: {0}")]
     Issue(#[from] rcgen::Error),
-    /// A file with what it needs cannot be read.
+    /// A file with credentials or certificates cannot be read.
     #[error("cannot read {flag} {}: {source}", .path.display())]
     File {
         /// The flag with the file.
@@ -64,16 +64,17 @@ pub enum JoinError {
     },
 }
 
-/// What a cluster may want from a node that joins it, and the node from the cluster.
+/// What a joining node and the cluster need to authenticate each other.
 #[derive(Debug)]
 pub(super) struct Credentials {
-    /// Has a token, if the cluster has users, or an invitation.
+    /// A file with an invitation, or with a token if the cluster has users.
     token_file: Option<PathBuf>,
-    /// Has the CA certificates of members with TLS. `None` for those of the system.
+    /// A file with the CA certificates for verifying members. `None` for the system's certificates.
     ca: Option<PathBuf>,
-    /// To a cluster with certificates of its own.
+    /// An invitation to a secure cluster.
     invitation: Option<Invitation>,
-    /// The node's own certificate, if it demands one of its clients. The members are likely to do the same.
+    /// The node's own certificate, if the node requires client certificates. The members probably
+    /// require them too.
     certificate: Option<TlsFiles>,
 }
 
@@ -91,7 +92,8 @@ impl Credentials {
         }
     }
 
-    /// Reads the file once, so that the node joins by what it has prepared for. Returns whether it has an invitation.
+    /// Reads the invitation now, so that a later change of the file cannot make the node join
+    /// differently from how it was set up. Returns whether there is an invitation.
     pub(super) fn settle(&mut self) -> Result<bool, JoinError> {
         self.invitation = self.invitation()?;
         Ok(self.invitation.is_some())
@@ -99,7 +101,7 @@ impl Credentials {
 
     /// A client for the members at these addresses.
     fn client(&self, local: &Local, members: &[String]) -> Result<Client, JoinError> {
-        // One round, so that each reason is logged.
+        // No retries inside the client, so that `persist` logs each reason.
         let mut client = Client::new(members, ANSWER_TIMEOUT)?.single_round();
         let mut authorities = match &self.ca {
             Some(path) => read("--tls-ca", path)?,
@@ -127,14 +129,14 @@ impl Credentials {
         Ok(client)
     }
 
-    /// What is in the file.
+    /// The trimmed contents of the token file, if there is one.
     fn text(&self) -> Result<Option<String>, JoinError> {
         let text = self.token_file.as_ref();
         let text = text.map(|path| read("--join-token-file", path));
         Ok(text.transpose()?.map(|text| text.trim().to_owned()))
     }
 
-    /// The invitation, wherever it was given.
+    /// The invitation from `--join` or from the token file.
     fn invitation(&self) -> Result<Option<Invitation>, JoinError> {
         if self.invitation.is_some() {
             return Ok(self.invitation.clone());
@@ -155,11 +157,11 @@ fn read(flag: &'static str, path: &Path) -> Result<String, JoinError> {
 
 /// The membership of this node when it starts, according to its log.
 pub(super) enum Standing {
-    /// It is not a member.
+    /// The node is not a member.
     NotMember,
-    /// It is a voter, with its current addresses.
+    /// The node is a voter, and the membership has its current addresses.
     Voter,
-    /// It is a member that was not promoted to a voter yet, or whose addresses have changed.
+    /// The node is a member that was not promoted to a voter yet, or whose addresses have changed.
     /// Contains the other members.
     Pending(Vec<NodeInfo>),
 }
@@ -199,8 +201,8 @@ pub(super) async fn join(
         }
         members.push(format!("https://{}", invitation.addr));
     }
-    // One for each, as a client of several fails for ever if one address now belongs to another cluster. Here the leader
-    // checks which cluster this node is of.
+    // Use one client per member: a client with several addresses fails permanently if one of them
+    // now belongs to another cluster. The leader checks which cluster this node belongs to anyway.
     let clients = members
         .chunks(1)
         .map(|member| credentials.client(local, member));
@@ -231,7 +233,8 @@ async fn accept(
 ) -> Result<(), JoinError> {
     let plain = Client::new([&invitation.addr], ANSWER_TIMEOUT)?.single_round();
     let authority = persist(|| plain.authority()).await?;
-    // It came without TLS, so anybody can have added others.
+    // The certificates came without TLS, so anybody could have added others. Keep only the one with
+    // the invitation's fingerprint.
     let authority = with_fingerprint(&without_marks(&authority), &invitation.fingerprint);
     let authority = authority.ok_or_else(|| JoinError::OtherCluster(invitation.addr.clone()))?;
     let member = format!("https://{}", invitation.addr);

@@ -1,6 +1,7 @@
 //! Notices files that are deleted, replaced or damaged under a running node.
 //!
-//! The node keeps its files open, so it would work until its next start, when it is too late for a backup.
+//! The node keeps its files open, so it would keep working until its next start. By then it would
+//! be too late for a backup.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -31,7 +32,8 @@ pub(super) fn watch(consensus: Arc<Consensus>, paths: [PathBuf; 2]) -> impl Futu
                 replaced.map(|(_, path)| path).chain(snapshot).collect()
             });
             let missing: Vec<PathBuf> = missing.await.unwrap_or_default();
-            // Twice in a row, because the node may just have replaced its snapshot.
+            // Warn only if a file is missing twice in a row, because the node may just have
+            // replaced its snapshot.
             let lost = missing.iter().filter(|path| suspects.contains(*path));
             let warnings: Vec<String> = lost.map(|path| warning(path)).collect();
             let known = std::mem::replace(&mut *node.local.lost_files.lock(), warnings.clone());

@@ -29,17 +29,17 @@ const MODULE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Why a running node cannot go on.
 #[derive(Debug, thiserror::Error)]
 pub enum Failed {
-    /// The cluster refuses it. Only possible for a member that restarted with other addresses or before it became a
-    /// voter, because it has to join again.
+    /// The cluster refuses the node. Only possible for a member that restarted with other addresses
+    /// or before it became a voter, because such a member has to join again.
     #[error(transparent)]
     Refused(JoinError),
-    /// It has lost its data, and founded a cluster beside the one that it belongs to.
+    /// The node has lost its data, and has founded a second cluster although it belongs to another.
     #[error("{0}")]
     SecondCluster(String),
-    /// Its data directory, or those of a majority, were set back to an earlier copy.
+    /// The node's data directory, or those of a majority, were set back to an earlier copy.
     #[error("{0}")]
     SetBack(String),
-    /// An error of its disk, or of consensus. A new process starts from what is on the disk.
+    /// A disk or consensus error. A new process starts from the data on disk.
     #[error("this node cannot go on, and may after a restart: {0}")]
     Stopped(String),
 }
@@ -103,7 +103,7 @@ impl Node {
             );
             certificate = Some(open_certificate()?);
         }
-        // The others use TLS if this one has to.
+        // Assume that the other members use TLS if this node requires it.
         let scheme = match certificate.is_some() && config.tls.clients != TlsClients::Optional {
             true => "https://",
             false => "",
@@ -204,7 +204,8 @@ impl Node {
                 tasks.spawn("rejoin", async move {
                     match join(&asking, &targets, &credentials).await {
                         Ok(()) => {}
-                        // It is a member, and works at its old address or as a learner.
+                        // The node is still a member, and keeps working at its old address or as a
+                        // learner.
                         Err(error @ JoinError::NoToken) => {
                             tracing::error!(%error, "the others do not know the new address of this node");
                         }

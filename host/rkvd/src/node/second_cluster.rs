@@ -1,4 +1,5 @@
-//! Stops a founder that has lost its data, and has founded a second cluster beside its old one.
+//! Stops a founder that has lost its data, and has founded a second cluster in addition to its old
+//! one.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -6,16 +7,17 @@ use std::path::Path;
 
 use rkv_raft::Consensus;
 
-/// The file that keeps the node from starting again. It has the reason.
+/// The file that keeps the node from starting again. It contains the reason.
 const MARK: &str = "SECOND_CLUSTER";
 
-/// Why the node of this directory must not start, if it must not.
+/// The recorded reason why the node of this directory must not start, if there is one.
 pub(crate) fn found_in(data_dir: &Path) -> Option<String> {
     let reason = fs::read_to_string(data_dir.join(MARK)).ok()?;
     Some(reason.trim().to_owned())
 }
 
-/// Waits until the old cluster calls. Then `stop` ends the service, and the reason is recorded and returned.
+/// Waits until the old cluster calls. Then calls `stop` to stop serving clients, and records and
+/// returns the reason.
 pub(super) async fn watch(consensus: &Consensus, data_dir: &Path, stop: impl FnOnce()) -> String {
     let cluster = consensus.node.wait_claimed().await;
     stop();

@@ -1,4 +1,4 @@
-//! Certificates of the cluster's own: makes them, and lets this node use them.
+//! The certificates of a secure cluster: creates them, and puts them into use on this node.
 
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
@@ -17,7 +17,8 @@ use tokio::time::timeout;
 use super::client_files::ClientFiles;
 use super::warnings;
 
-/// How often a node looks at its certificates, and a leader whether the cluster can go a step further.
+/// How often a node checks its certificates, and a leader checks whether it can take the next step
+/// towards requiring them.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Why the cluster has no certificates yet.
@@ -34,7 +35,8 @@ pub(super) enum SecureError {
 /// Gives a new cluster its certificates and the user root.
 pub(super) struct Founder {
     files: ClientFiles,
-    /// Made once: after an attempt with an unknown outcome, the files must still fit.
+    /// Created only once: after an attempt with an unknown outcome, the files already written must
+    /// still match.
     founding: Option<Founding>,
 }
 
@@ -47,7 +49,8 @@ impl Founder {
         })
     }
 
-    /// Founds the security of a cluster that has no module yet, unless that was done.
+    /// Creates the certificate authorities and the user root of a cluster that has no module yet,
+    /// unless they exist.
     pub(super) async fn found(&mut self, consensus: &Consensus) -> Result<(), SecureError> {
         if consensus.auth().authorities.is_some() {
             return Ok(());
@@ -73,8 +76,8 @@ impl Founder {
         })
     }
 
-    /// Prints how to use the cluster and how to add a node. An invitation is a secret, so only a terminal gets one:
-    /// anything else is a log.
+    /// Prints how to use the cluster and how to add a node. An invitation is a secret, so it is
+    /// printed only to a terminal: any other output may end up in a log.
     pub(super) async fn explain(&self, consensus: &Consensus) {
         let invitation = match io::stdout().is_terminal() {
             true => rkv_server::invite(consensus).await,
@@ -113,7 +116,8 @@ fn new_authorities(consensus: &Consensus) -> Result<Authorities, SecureError> {
     })
 }
 
-/// Sets the password that `rkvd reset-root` has left, as soon as the cluster can.
+/// Sets the password that `rkvd reset-root` has stored, retrying until the cluster has applied or
+/// refused the change.
 pub(super) async fn reset_root(consensus: Arc<Consensus>) {
     let local = &consensus.node.local;
     let user = match local.new_password() {
@@ -151,7 +155,8 @@ pub(super) async fn reset_root(consensus: Arc<Consensus>) {
     }
 }
 
-/// The newest authorities that this node knows. One that has joined has stored them before its log gets there.
+/// The newest authorities that this node knows. A node that has just joined stores them before it
+/// applies the log entry that contains them.
 pub(super) fn newest_authorities(
     consensus: &Consensus,
 ) -> Result<Option<Authorities>, StorageError> {
@@ -164,16 +169,16 @@ pub(super) fn newest_authorities(
     )
 }
 
-/// Looks after the certificates of a node.
+/// Keeps the certificates of a node up to date.
 pub(super) struct Keeper {
     consensus: Arc<Consensus>,
     certificate: Option<Arc<Certificate>>,
     files: ClientFiles,
-    /// Whether a cluster without certificates is to get some.
+    /// Whether a cluster without certificates should get them (`--secure`).
     is_wanted: bool,
-    /// Those that are stored, and used for other nodes.
+    /// The authorities that this node has stored, and uses for connections to other nodes.
     used: Option<Authorities>,
-    /// What was logged in the last round.
+    /// The warnings of the last round, which are not logged again.
     logged: Vec<(String, String)>,
 }
 
@@ -211,8 +216,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// Follows the authorities of the cluster, keeps the files of root valid, and takes the cluster further while this
-    /// node leads.
+    /// Follows the cluster's authorities and keeps root's files valid. While this node leads, also
+    /// calls `advance`.
     pub(super) async fn run(mut self) {
         let mut clusters = self.consensus.node.machines.clusters();
         loop {
@@ -268,14 +273,16 @@ impl Keeper {
     }
 }
 
-/// Takes a running cluster one step towards certificates.
+/// Takes the next step in securing a running cluster: first creates the authorities, then requires
+/// certificates between nodes.
 async fn advance(
     consensus: &Consensus,
     authorities: Option<&Authorities>,
     is_wanted: bool,
 ) -> Result<(), SecureError> {
     match authorities {
-        // A new cluster gets them from its founder, with the user root.
+        // Only a cluster that already has a module: a new cluster gets its authorities from its
+        // founder, with the user root.
         None if is_wanted && consensus.main.handle.active().is_some() => {
             let founding = Founding {
                 authorities: new_authorities(consensus)?,

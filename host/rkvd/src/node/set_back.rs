@@ -7,10 +7,11 @@ use std::path::Path;
 use rkv_raft::{RaftNode, SetBack};
 use rkv_types::ClusterId;
 
-/// The file that records it. It has the id of the cluster, so `rkvd recover`, which changes the id, voids it.
+/// The file that records the finding. It contains the cluster id, so `rkvd recover`, which changes
+/// the id, invalidates it.
 const MARK: &str = "SET_BACK";
 
-/// What the node of this directory has found in an earlier run.
+/// The finding that an earlier run has recorded in this directory, if any.
 pub(crate) fn found_in(data_dir: &Path, cluster: ClusterId) -> Option<SetBack> {
     let text = fs::read_to_string(data_dir.join(MARK)).ok()?;
     let mut kinds = [SetBack::Node, SetBack::Majority].into_iter();

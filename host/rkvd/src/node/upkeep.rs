@@ -16,13 +16,13 @@ use rkv_wire::StoredMembership;
 /// Interval of the checks of the cluster and of the log.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Interval of the looks for unused maps.
+/// Interval of the checks for unused maps.
 const MAPS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Updates the addresses of peers from the membership, and logs changes of the leader and the
 /// members.
 pub(super) async fn follow_cluster(consensus: Arc<Consensus>) {
-    // The other metrics change with every write.
+    // Watch only the server metrics, because the full metrics change with every write.
     let mut metrics = consensus.node.raft.server_metrics();
     let mut followed = None;
     let mut leader = None;
@@ -132,7 +132,7 @@ fn observe(
     })
 }
 
-/// `None` if Raft has stopped.
+/// Carries out the policy's actions. Returns `None` if Raft has stopped.
 async fn carry_out(consensus: &Consensus, actions: Actions) -> Option<()> {
     let trigger = consensus.node.raft.trigger();
     if let Some(upto) = actions.purge {
@@ -149,7 +149,7 @@ async fn carry_out(consensus: &Consensus, actions: Actions) -> Option<()> {
     Some(())
 }
 
-/// Frees the disk of the maps of removed machines and of replaced states.
+/// Deletes the maps of removed machines and of replaced states.
 pub(super) async fn delete_unused_maps(consensus: Arc<Consensus>) {
     loop {
         tokio::time::sleep(MAPS_INTERVAL).await;

@@ -1,4 +1,4 @@
-//! What the operator has to know of a node's certificates.
+//! Warnings for the operator about a node's certificates.
 
 use rkv_auth::{Auth, Stage};
 use rkv_net::authority::{Contents, DAY, now};
@@ -6,10 +6,12 @@ use rkv_net::tls::{Certificate, Trouble};
 use rkv_types::NodeId;
 use rkv_types::config::TlsClients;
 
-/// How long before the end of an authority it is warned of, in seconds. Only older versions have made one with an end.
+/// How long before a CA expires the warning appears, in seconds. Only older versions created CAs
+/// that expire.
 const WARNED_FOR: i64 = 365 * DAY;
 
-/// Each warning, with what only the log may add: anybody can read the warnings.
+/// Returns pairs of a warning and its details. The details are only logged, because anybody can
+/// read the warnings.
 pub(super) fn of(
     id: NodeId,
     auth: &Auth,

@@ -1,4 +1,4 @@
-//! A tool that runs as root must not leave files which the user of the node cannot read.
+//! Keeps a tool that runs as root from leaving files that the node's user cannot read.
 
 use std::fs;
 use std::io::{self, Write};
@@ -10,8 +10,8 @@ use rkv_storage::foreign_files;
 use super::error::RecoveryError;
 use super::report::line;
 
-/// Runs a tool on a data directory. What root has created then goes to the owner of the directory or, for a new one, of the
-/// folder in which it is.
+/// Runs a tool on a data directory. Afterwards, files that root created are given to the owner of
+/// the directory or, if the directory is new, to the owner of its nearest existing ancestor.
 ///
 /// # Errors
 /// That of the tool, or if the owner cannot be changed.
@@ -50,7 +50,8 @@ pub fn for_owner<T>(
     result
 }
 
-/// Returns whether anything was root's. Follows no link, as the owner can have put any there.
+/// Changes the owner of root's files below `path`, and returns whether there were any. Follows no
+/// links, because the owner could have planted them.
 fn hand_over(path: &Path, (uid, gid): (u32, u32), foreign: &[PathBuf]) -> io::Result<bool> {
     if foreign.iter().any(|it| it == path) {
         return Ok(false);

@@ -26,7 +26,7 @@ pub(super) struct Plan {
     log: LogSummary,
     /// The last entry that the newest valid snapshot covers.
     covered: Option<LogId>,
-    /// The last entry that another file has, if the log is older than that file.
+    /// The last entry that another file covers, if the log is older than that file.
     pub(super) ahead: Option<LogId>,
     /// Time of the latest command, in ms since 1970.
     written_ms: u64,
@@ -123,18 +123,19 @@ impl Plan {
         (Vote::new(term, id), alone)
     }
 
-    /// The vote and the first entry of the new cluster. Its index is above all that the old one can
-    /// have used.
+    /// The vote and the first entry of the new cluster. The entry's index is above any that the old
+    /// cluster can have used.
     pub(super) fn founding(&self, now_ms: u64) -> (Vote, Entry) {
         let last = self.log.last.max(self.covered).max(self.ahead);
         let last = last.map_or(0, |last| last.index);
         self.alone_at(first_index_after(last, self.written_ms, now_ms))
     }
 
-    /// The same for a node that keeps its log: the entry has the next index.
+    /// The vote and the first entry of the new cluster, for a node that keeps its log: the entry
+    /// has the next index.
     pub(super) fn new_cluster(&self) -> NewCluster {
         // A snapshot from the leader can be ahead of the log, if the node stopped before it purged
-        // that.
+        // the log.
         let ahead = self
             .covered
             .filter(|covered| self.log.last < Some(*covered));

@@ -93,7 +93,7 @@ pub fn recover(options: &RecoverOptions, out: &mut impl Write) -> Result<Outcome
 
 /// Replays the log, then starts a new one far above its end.
 fn found(dir: &DataDir, plan: &Plan) -> Result<(ClusterId, LogIndex), RecoveryError> {
-    // State machines block their threads, which a runtime with only one does not allow.
+    // State machines block their threads, which a single-threaded runtime does not allow.
     crate::node::runtime()?.block_on(async {
         let replica = Replica::open(dir).await?;
         if let Some(ahead) = plan.ahead.filter(|_| plan.has_gap()) {

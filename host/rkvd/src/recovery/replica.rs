@@ -96,7 +96,8 @@ impl Replica {
         self.check()
     }
 
-    /// Fails if the main state machine has lost its state. The snapshot has all that the others need to get theirs back.
+    /// Fails if the machine `main` has lost its state. Other machines can rebuild their states from
+    /// the snapshot later.
     fn check(&self) -> Result<(), RecoveryError> {
         self.machines
             .expect_running()
@@ -142,7 +143,8 @@ impl Replica {
             return Err(StorageError::Refused("the first entry has no members".to_owned()).into());
         };
         let fingerprint = self.machines.main().registry().fingerprint();
-        // First, because a start refuses a snapshot from a later term than the vote.
+        // Save the vote first, because a node refuses to start with a snapshot from a later term
+        // than its vote.
         self.log.save_vote(vote).await?;
         copy.recover(&self.snapshots, (founding.log_id, alone), fingerprint)?;
         failpoint::crash_at("recover-before-purge");

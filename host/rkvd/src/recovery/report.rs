@@ -87,8 +87,7 @@ impl<'o, W: Write> Findings<'o, W> {
 pub(super) enum Fault {
     /// The contents are wrong.
     Damaged(String),
-    /// It could not be checked: the system does not allow to read it, or a newer version of rkvd
-    /// wrote it.
+    /// The item could not be checked: it cannot be read, or a newer version of rkvd wrote it.
     Unread(String),
 }
 

@@ -1,4 +1,5 @@
-//! `rkvd reset-root`: a new password for the user root, for those who can reach the data directory of a member.
+//! `rkvd reset-root`: sets a new password for the user root. Needs access to the data directory of
+//! a member.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -18,7 +19,8 @@ pub struct ResetRootOptions {
     pub data_dir: PathBuf,
 }
 
-/// Prints a new password of root, and leaves its hash to the node, which sets it in its cluster after the next start.
+/// Prints a new password for root and stores its hash. The node sets the password in its cluster
+/// after the next start.
 ///
 /// # Errors
 /// If the data directory cannot be used.

@@ -107,13 +107,13 @@ fn expect_room(dir: &Path, size: u64) -> Result<(), RecoveryError> {
     }
 }
 
-/// The last entry that the new cluster's first snapshot covers. Its index is above all that the old
+/// The last entry that the new cluster's first snapshot covers. Its index is above any that the old
 /// cluster can have used.
 fn last_covered(backup: &Backup) -> LogId {
     let covered = backup.covered();
     let applied_ms = backup.written_ms();
-    // A snapshot that was copied from a data directory has no provenance, but the time of its last
-    // command.
+    // A snapshot that was copied from a data directory has no provenance, so use the time of its
+    // last command.
     let written_ms = backup.provenance().map_or(applied_ms, |from| from.time_ms);
     let index = first_index_after(covered.index, written_ms, now_ms());
     LogId::new_term_index(**covered.committed_leader_id(), index)

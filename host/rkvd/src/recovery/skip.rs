@@ -96,7 +96,8 @@ pub fn skip(options: &SkipOptions, out: &mut impl Write) -> Result<Outcome, Reco
     Ok(Outcome::Good)
 }
 
-/// Describes an entry. The error describes one that cannot be skipped.
+/// Describes an entry. Returns the description as `Err` if the entry cannot be
+/// skipped.
 fn describe(payload: &EntryPayload<Content, u64, NodeInfo>) -> Result<String, &'static str> {
     let proposal = match payload {
         EntryPayload::Blank => return Err("an empty entry of a new leader"),

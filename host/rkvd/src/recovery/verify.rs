@@ -30,7 +30,7 @@ const MAP: &str = "start the node: it takes the state from a healthy member by i
 const BACKUP: &str = "use another copy of the backup, or take a new one";
 const MODULE: &str = "delete it: the node restores it from its snapshot, its log or another node";
 
-/// How many foreign files are named.
+/// The most unrelated files that are listed.
 const MAX_FOREIGN: usize = 20;
 
 /// Options of `rkvd verify`.
@@ -178,7 +178,8 @@ fn describe_log(log: &LogSummary) -> Result<String, Fault> {
     ))
 }
 
-/// Returns the newest valid snapshot. Adds the maps that the valid ones name, each with its latest cut.
+/// Returns the newest valid snapshot. Collects in `maps` the maps that valid snapshots refer to,
+/// each with its latest flush point.
 fn verify_snapshots(
     inspection: &Inspection,
     findings: &mut Findings<'_, impl Write>,

@@ -1,15 +1,15 @@
-//! What a node is given so that it can join a cluster with certificates.
+//! The invitation with which a node joins a secure cluster.
 
 use std::fmt;
 
 use super::{ConfigError, is_host_port};
 
-/// Lets a node join a cluster with certificates of its own. Written as `ADDRESS/FINGERPRINT/SECRET`.
+/// Lets a node join a secure cluster. Written as `ADDRESS/FINGERPRINT/SECRET`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Invitation {
     /// Where clients reach a member.
     pub addr: String,
-    /// The sha256 of the certificate of the authority for clients, in hexadecimal.
+    /// The SHA-256 of the client CA's certificate, in hexadecimal.
     pub fingerprint: String,
     /// Proves that this node was invited.
     pub secret: String,
@@ -43,7 +43,7 @@ impl Invitation {
     }
 }
 
-// Without the secret.
+// Implemented by hand, to keep the secret out of the logs.
 impl fmt::Debug for Invitation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Invitation({})", self.addr)

@@ -14,11 +14,11 @@ use crate::machines::activation_voters::{READY_POLL_INTERVAL, READY_TIMEOUT};
 use crate::machines::modules::ModuleCallError;
 use crate::node::SnapshotTurn;
 
-/// Commands that an activation can list. A message has a limited number of fields.
+/// The most commands that an activation can skip, because a message has a limited number of fields.
 const MAX_SKIPPED: usize = 200_000;
 
 impl SnapshotTurn<'_> {
-    /// Has every node keep the snapshots that it has at the returned entry.
+    /// Makes every node pin the snapshots that it has at the returned index.
     async fn pin(&self) -> Result<LogIndex, ProposeError> {
         let node = &self.checkpoints.node;
         let pin = Proposal::Checkpoint(Checkpoint {
@@ -31,8 +31,9 @@ impl SnapshotTurn<'_> {
 }
 
 impl Activations {
-    /// The snapshot to start from: the newest that every voter has. They keep it for as long as `turn` lives. If there is
-    /// none, they are asked to take one, as the module may have failed to write one at the last checkpoint.
+    /// The snapshot to start from: the newest that every voter has. The voters pin it for as long
+    /// as `turn` lives. If there is none, they are asked to take one, as the module may have failed
+    /// to write one at the last checkpoint.
     pub(in crate::machines) async fn base(
         &self,
         request: &ActivateRequest,
@@ -49,7 +50,8 @@ impl Activations {
             tokio::time::sleep(READY_POLL_INTERVAL).await;
             voters = ask_voters().await?;
         }
-        // A hold ends the snapshots that are being written, and the next request may need them.
+        // Fail before pinning: a pin aborts snapshots that are being written, and the next request
+        // may need them.
         self.choose(request, &voters).await?;
 
         let pinned_at = Some(turn.pin().await?);
@@ -59,7 +61,8 @@ impl Activations {
             let behind = voters.filter(|voter| voter.applied_index < pinned_at);
             let behind: Vec<NodeId> = behind.map(|voter| voter.id).collect();
             if behind.is_empty() {
-                // Asked again: a status is not of one instant.
+                // Ask again: the fields of a status are not read atomically, so the list of
+                // snapshots may predate the pin.
                 return self.choose(request, &ask_voters().await?).await;
             }
             if Instant::now() >= deadline {
@@ -106,7 +109,8 @@ impl Activations {
             .filter(|index| *index >= self.state_begin())
     }
 
-    /// Whether the state began empty, and no voter has saved it since. Then all have every command.
+    /// Whether the state began empty, and no voter has taken a snapshot of it since. All voters
+    /// then still have every command in their logs.
     async fn can_replay_all(&self, voters: &[NodeStatus]) -> bool {
         let since = self.state_begin();
         let has_none = |node: &NodeStatus| {
@@ -118,7 +122,8 @@ impl Activations {
             && self.handle.left_out_after(since).await.is_ok()
     }
 
-    /// The leader's own snapshot, by force. The nodes that lack it halt at the activation, and take the leader's state.
+    /// The leader's own snapshot, which needs `force`. Nodes that lack it halt at the activation,
+    /// and copy the leader's state.
     fn own_snapshot(&self, request: &ActivateRequest) -> Result<LogIndex, ModuleCallError> {
         let (since, own) = (self.state_begin(), self.handle.snapshots().pop());
         let own = own.filter(|own| *own >= since && self.node.can_repair_missing_base());
@@ -135,20 +140,22 @@ impl Activations {
         )))
     }
 
-    /// The entry before which the commands do not belong to the present state.
+    /// The index at which the current state began. Earlier commands do not belong to this state.
     fn state_begin(&self) -> LogIndex {
         let view = self.handle.view();
         let first = view.history.first().or(view.active.as_deref());
         view.state_since.max(first.map_or(0, |first| first.since))
     }
 
-    /// The commands since `base` that had no effect. No further ones may be proposed until the activation is.
+    /// The commands since `base` that had no effect. The caller must keep further commands from
+    /// being proposed until it has proposed the activation.
     pub(in crate::machines) async fn left_out_after(
         &self,
         base: LogIndex,
     ) -> Result<Vec<LogIndex>, ModuleCallError> {
         let term = self.node.term();
-        // Follows every command in the log, also one whose client no longer waits.
+        // The checkpoint is applied after every command in the log, even one whose client has
+        // stopped waiting.
         self.checkpoints.propose(false).await?;
         let skip = self.handle.left_out_after(base).await?;
         if self.node.term() != term {

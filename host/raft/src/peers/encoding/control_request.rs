@@ -50,14 +50,15 @@ enum Question {
     Report(ReportMessage),
 }
 
-/// Also the answer to a report, without `set_back`.
+/// A report. Also used for the answer to a report, without `set_back`.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct ReportMessage {
     #[prost(uint64, tag = "1")]
     term: u64,
     #[prost(uint64, optional, tag = "2")]
     index: Option<u64>,
-    /// 0: nobody, 1: the sender, 2: a majority.
+    /// Whose directory was set back. 0: nobody's, 1: the sender's, 2: a
+    /// majority's.
     #[prost(uint32, tag = "3")]
     set_back: u32,
 }

@@ -30,7 +30,8 @@ struct OutcomeMessage {
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20"
     )]
     outcome: Option<Outcome>,
-    /// With `NoModule`, which is what older builds take it for.
+    /// Marks `ProposeError::Loading`. The outcome is then `NoModule`, which
+    /// older builds understand.
     #[prost(bool, tag = "19")]
     is_loading: bool,
 }

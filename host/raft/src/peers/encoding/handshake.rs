@@ -1,4 +1,4 @@
-//! Greetings.
+//! The messages of the handshake.
 
 use bytes::Bytes;
 use prost::{Message, Oneof};
@@ -56,7 +56,7 @@ struct AnswerMessage {
 
 #[derive(Clone, PartialEq, Message)]
 struct RefusalMessage {
-    /// The reason in words, for a node that does not know its kind.
+    /// The reason as text, for a node that does not know this kind of `reason`.
     #[prost(string, tag = "1")]
     text: String,
     #[prost(oneof = "Reason", tags = "2, 3, 4, 5, 6, 7, 8")]

@@ -1,4 +1,5 @@
-//! The protobuf forms of the messages between nodes. Numbers and types of fields are for good.
+//! The protobuf forms of the messages between nodes. Field numbers and types must never
+//! change.
 
 mod control_request;
 mod control_response;
