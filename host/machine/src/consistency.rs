@@ -2,10 +2,10 @@
 //!
 //! | file | belongs to | evidence |
 //! | --- | --- | --- |
-//! | log | `node.redb` | that has the random id of the log's file |
+//! | log | `node.redb` | `node.redb` has the random id of the log's file |
 //! | snapshot | this cluster | its members have the random ids of their data directories |
 //! | snapshot | the log | the index and term of its last entry |
-//! | map | the snapshot | that has the random name which the map contains (`rkv-map`) |
+//! | map | the snapshot | the snapshot has the random name that the map contains (`rkv-map`) |
 //! | map | the log | the index and term of its last entry |
 //!
 //! A map that is damaged or behind its snapshot only halts its machine, which a peer can repair. All other mismatches mean
@@ -35,7 +35,7 @@ pub enum Mismatch {
     LogBehind {
         /// The other file.
         file: String,
-        /// What the two files have.
+        /// How the two files disagree.
         evidence: String,
         /// The last entry that any file has.
         reached: LogId,
@@ -86,8 +86,8 @@ pub struct NodeFiles<'a> {
 }
 
 impl NodeFiles<'_> {
-    /// Compares the files with each other. `meta_of` reads the head of a map, unless that is damaged. Returns the last
-    /// entry that a map has beyond the snapshot. Changes nothing.
+    /// Compares the files with each other, without changing them. `meta_of` reads the machine metadata in a map, and
+    /// returns `None` if the map is damaged. Returns the last entry in any map that is ahead of the snapshot.
     ///
     /// # Errors
     /// The first mismatch.
@@ -211,7 +211,7 @@ impl NodeFiles<'_> {
             furthest = furthest.max(Some((applied, file)));
         }
         match furthest {
-            // A flush waits until the log is durable up to its cut.
+            // A flush waits until the log is durable up to the flush point, so a map is never ahead of its own log.
             Some((reached, file)) if Some(reached.index) > index(self.log.last()) => {
                 let last = self.log.last().map_or("no entry".to_owned(), entry);
                 Err(Mismatch::LogBehind {
@@ -224,7 +224,7 @@ impl NodeFiles<'_> {
         }
     }
 
-    /// Fails if the log has another entry at the index of `expected`, with which `file` ends.
+    /// Fails if the log has a different entry at the index of `expected`, the last entry of `file`.
     fn compare_entry(&self, file: String, expected: LogId) -> Result<(), Mismatch> {
         match self.log.id_at(expected.index)? {
             Some(found) if found != expected => Err(Mismatch::Foreign {
@@ -263,7 +263,7 @@ impl Stores {
     }
 }
 
-/// Members from before instance ids have the default.
+/// The default id matches any id, because members that joined before instance ids existed have the default.
 fn may_be_equal(left: InstanceId, right: InstanceId) -> bool {
     left == right || [left, right].contains(&InstanceId::default())
 }

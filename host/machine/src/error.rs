@@ -12,7 +12,7 @@ use rkv_wire::versions;
 /// Why this node cannot run the state machine.
 #[derive(Debug, thiserror::Error)]
 pub enum MachineError {
-    /// The cluster runs the module on another engine.
+    /// The module was activated for a different engine than this node has.
     #[error(
         "module {module} was activated for another engine than the one in this build: run the version \
          of rkvd that the other nodes run"
@@ -63,7 +63,7 @@ pub enum MachineError {
     /// Reading or writing the disk failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The map of a stored machine is missing, or does not have what was written.
+    /// The map of a stored machine is missing or corrupted.
     #[error("the state on this node's disk is damaged: {0}")]
     Damaged(String),
     /// A saved state cannot be read, or a map cannot be written.
@@ -90,10 +90,10 @@ pub enum MachineError {
         /// The module's error.
         reason: String,
     },
-    /// A state machine keeps a snapshot from being written.
+    /// A state machine prevents a snapshot from being written.
     #[error("{0}")]
     Unsaved(String),
-    /// The state from before the last activation is needed, but missing.
+    /// The rollback state is needed, but missing.
     #[error("the state from before the activation at log index {0} is missing on this node")]
     NoPrevious(LogIndex),
     /// The snapshot that an activation starts from is missing or damaged.
@@ -103,7 +103,7 @@ pub enum MachineError {
     #[error(transparent)]
     NoRoom(#[from] Shortage),
 
-    /// No snapshot may be added at present.
+    /// The snapshots are pinned, so no snapshot may be added.
     #[error("snapshots are held for an activation that starts from one")]
     Pinned,
     /// This node's state must not be used, or does not exist.

@@ -36,7 +36,7 @@ pub fn read(file: &SnapshotFile) {
     );
 }
 
-/// The header of a snapshot file and a chunk of each kind, to start from.
+/// The fuzzer's initial inputs: the header of a snapshot file, and chunks of various kinds.
 pub fn seeds() -> Vec<Vec<u8>> {
     use std::collections::BTreeMap;
     use std::sync::Arc;

@@ -1,21 +1,22 @@
-//! Applies the log: once to the cluster's state, and to each state machine what is meant for it.
+//! Applies the log: each entry to the cluster state, and to the state machines that the entry concerns.
 //!
 //! ```text
 //! raft_state_machine   openraft's traits
-//! snapshot/            when a snapshot is taken and what it has; backups
-//! consistency          checks at a start that the files of a node belong together
-//! dry_run/             tries a module beside the live one
+//! snapshot/            when a snapshot is taken and what it contains; backups
+//! consistency          checks at startup that the files of a node belong together
+//! dry_run/             tries a module on a copy of the state
 //! dispatch/            gives each state machine its entries
 //! handle/              a state machine as the node uses it: its queue, its published view, its status
-//! apply/               one state machine: applies entries, activates modules, goes on without a state
+//! apply/               one state machine: applies entries, activates modules, halts after errors
 //! catalog/             reads the snapshots of a node, and the log after them
-//! meta/                what the host keeps for a machine: which commands its module gets, replies, the digest
-//! cluster/             the cluster's state, and which machine gets what of an entry
-//! compat/              the rules of earlier log versions, and what only memory machines need
+//! meta/                machine metadata: which commands reach the module, idempotency keys, the digest
+//! cluster/             the cluster state, and the routing of entries to machines
+//! compat/              the rules of earlier log versions, and code that only memory machines need
 //! ```
 //!
-//! Each line uses only those below it. Modules and the recovery from their traps are in `rkv-state`. With [`Pace::ByHand`]
-//! nothing runs unasked, which is how `tests/simulation` repeats a seed.
+//! Each module uses only the modules listed below it. Running WebAssembly modules and recovering from their traps is in
+//! `rkv-state`. With [`Pace::ByHand`] nothing runs in the background, which lets `tests/simulation` reproduce a run
+//! from its seed.
 
 mod apply;
 mod catalog;

@@ -1,4 +1,5 @@
-//! The state machines as openraft drives them. What openraft takes for applied may still wait in their queues.
+//! Implements openraft's state machine traits. An entry that openraft considers applied may still be in a
+//! machine's queue.
 
 use std::io;
 use std::time::Instant;
@@ -14,7 +15,7 @@ use crate::error::MachineError;
 use crate::handle::Responder;
 use crate::snapshot::Purpose;
 
-/// Entries and command bytes that are passed on at once.
+/// The number of entries, and of command bytes, at which a batch is dispatched.
 const APPLY_BATCH_ENTRIES: usize = 1_024;
 const APPLY_BATCH_BYTES: usize = 4 << 20;
 
@@ -104,8 +105,8 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
                 tracing::error!(%error, "cannot write a snapshot");
                 Err(io::Error::other(error))
             }
-            // An error would stop the node. openraft ignores a snapshot without an index, as it has newer ones,
-            // and does not purge the log.
+            // Returning an error would stop the node. Return a snapshot without an index instead: openraft
+            // ignores it as outdated, and does not purge the log.
             Err(error) => {
                 if !matches!(error, MachineError::Pinned) {
                     tracing::error!(%error, "cannot take a snapshot: the log is not purged");

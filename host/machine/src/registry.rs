@@ -24,9 +24,10 @@ struct Shared {
     max_bytes: u64,
     memory: NodeMemory,
     compiled: Mutex<BTreeMap<ModuleId, Module>>,
-    /// The modules that are being compiled, and with the reason those that could not be.
+    /// The modules that are being compiled (`None`), and those that failed to compile (with the reason).
     unready: Mutex<BTreeMap<ModuleId, Option<String>>>,
-    /// The last entry or snapshot that has brought each module to this process. Locked while files come and go.
+    /// For each module, the index of the last entry or snapshot that stored it in this process. Locked while module
+    /// files are written or deleted.
     arrivals: Mutex<BTreeMap<ModuleId, LogIndex>>,
 }
 
@@ -56,7 +57,7 @@ impl Registry {
         }
     }
 
-    /// The same modules for another state machine, which has a log of its own.
+    /// A registry with the same modules for another state machine, with a separate buffer for logged messages.
     pub(crate) fn for_another_machine(&self) -> Self {
         Self {
             engine: self.engine.with_own_messages(),
@@ -96,7 +97,7 @@ impl Registry {
         self.engine.load(bytes, max_bytes)
     }
 
-    /// Writes a module to disk, durably. It has come with the entry or snapshot at `index`.
+    /// Writes a module to disk, durably. `index` is the index of the entry or snapshot that delivered the module.
     pub(crate) fn store(&self, bytes: &[u8], index: LogIndex) -> Result<ModuleId, StorageError> {
         let mut arrivals = self.shared.arrivals.lock();
         let module = self.shared.store.put(bytes)?;
@@ -143,7 +144,7 @@ impl Registry {
                 Ok(_) => drop(unready.lock().remove(&module)),
                 Err(error) => {
                     tracing::error!(%module, %error, "cannot compile a module");
-                    // Unless it was removed meanwhile.
+                    // Record the failure, unless the module was removed meanwhile.
                     unready
                         .lock()
                         .entry(module)
@@ -185,15 +186,15 @@ impl Registry {
         (compiling, failed)
     }
 
-    /// Frees the compiled form of a module that the cluster has removed. Its file stays: a state machine may not have
-    /// reached the activation of it yet.
+    /// Frees the compiled form of a module that the cluster has removed. The file stays, because a slow machine may
+    /// still have to apply an activation of the module.
     pub(crate) fn forget(&self, module: ModuleId) {
         self.shared.compiled.lock().remove(&module);
         self.shared.unready.lock().remove(&module);
     }
 
-    /// Deletes the modules that neither the snapshot at `index` has nor later entries have brought. An older snapshot has
-    /// its own copies, and the log after that has the uploads.
+    /// Deletes the modules that are neither in the snapshot at `index` nor uploaded after it. A restart from an older
+    /// snapshot still works: that snapshot has its own copies, and the log after it has the uploads.
     pub(crate) fn retain(
         &self,
         in_snapshot: &BTreeSet<ModuleId>,

@@ -11,7 +11,7 @@ use crate::Failed;
 /// Why a state cannot be opened, written or used.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
-    /// The module does not take a state.
+    /// The module does not accept a state.
     #[error("the module cannot read its state: {}", .0.failure().message)]
     Unreadable(Refusal),
     /// The module trapped while it wrote its state.
@@ -28,14 +28,14 @@ pub enum StateError {
     Map(#[from] MapError),
 }
 
-/// Why a module does not take a state. With the same limits, that is the same on every node.
+/// Why a module does not accept a state. With the same limits, the reason is the same on every node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    /// It returned an error.
+    /// The module returned an error.
     Failure(Failure),
-    /// It trapped, or ran out of memory.
+    /// The module trapped, or ran out of memory.
     Fault(Fault),
-    /// Its description is not that from its upload.
+    /// The module's description differs from its description at upload.
     Description,
 }
 
@@ -54,14 +54,14 @@ impl Refusal {
 }
 
 impl From<io::Error> for StateError {
-    /// The chunks of a saved state can come from a map.
+    /// Unwraps a `MapError`, which occurs if the chunks of a saved state come from a map.
     fn from(error: io::Error) -> Self {
         error.downcast().map_or_else(Self::Disk, Self::Map)
     }
 }
 
 impl StateError {
-    /// Why a stored machine has not taken a state.
+    /// The error for a stored machine that has not accepted a state.
     pub(crate) fn refused(failed: Failed) -> Self {
         Self::Unreadable(match failed {
             Failed::Refused(failure) => Refusal::Failure(failure),
@@ -69,7 +69,8 @@ impl StateError {
         })
     }
 
-    /// The end of an instance of a stored machine that is given a state, or that has not trapped.
+    /// Converts the halt of a stored machine's instance. A trap counts as a refusal of the state, so callers
+    /// handle the traps of commands and queries first.
     pub(crate) fn halted(halt: Halt) -> Self {
         match halt {
             Halt::Trap(kind) => Self::refused(Failed::Trapped(kind)),
@@ -78,7 +79,7 @@ impl StateError {
         }
     }
 
-    /// A fault of an instance that is given a state.
+    /// Converts the fault of an instance that is restoring a state.
     pub(crate) fn reading(fault: Fault) -> Self {
         match fault {
             Fault::Trap(_) | Fault::Memory => Self::Unreadable(Refusal::Fault(fault)),
@@ -86,7 +87,7 @@ impl StateError {
         }
     }
 
-    /// A fault of an instance that writes its state.
+    /// Converts the fault of an instance that is writing its state.
     pub(crate) fn writing(fault: Fault) -> Self {
         match fault {
             Fault::Trap(kind) => Self::Unwritable(kind),

@@ -1,11 +1,11 @@
-//! A module with its state. Knows neither the log nor the cluster: nodes, activations, dry runs and `rkvd fsm check`
-//! give it commands, and get the same outcomes.
+//! A module with its state. This crate knows neither the log nor the cluster. Nodes, activations, dry runs and
+//! `rkvd fsm check` all apply commands through it, and so get the same outcomes.
 //!
 //! ```text
 //! memory/   State for modules that keep it in their heap, with the recovery from traps
 //! stored/   State for modules that keep it in a map of the host, where each call is a transaction
-//! saved     the bytes of a state, wherever they are
-//! spool     bytes that need not survive the process
+//! saved     a saved state, independent of where its bytes are stored
+//! spool     temporary storage for bytes
 //! ```
 //!
 //! Every call needs a thread with [`rkv_wasm::THREAD_STACK_BYTES`] of stack.
@@ -32,13 +32,14 @@ pub use memory::{Memory, Proof};
 pub use saved::{CHUNK_BYTES, Chunks, Saved};
 pub use stored::{ROLLBACK_MS, Stored, Switch, frozen_map};
 
-/// A module with its state. After an error it must not be used.
+/// A module with its state. Must not be used after a method has returned an error.
 pub trait State: Debug + Send {
-    /// Applies commands in their order, and returns an outcome for at least one, and for none after the first that traps.
-    /// That one is undone. A command fails exactly when it fails alone, however commands are cut into runs.
+    /// Applies commands in order. Returns outcomes for at least one command, and stops after the first command that
+    /// traps, which is undone. A command fails exactly when it would fail on its own, regardless of how commands are
+    /// grouped into runs.
     fn apply(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError>;
 
-    /// Answers queries of one caller. One that traps fails by itself.
+    /// Answers one caller's queries. A query that traps does not affect the others.
     fn query(
         &mut self,
         now: Context,
@@ -46,16 +47,16 @@ pub trait State: Debug + Send {
         queries: &[&[u8]],
     ) -> Result<Vec<Response>, StateError>;
 
-    /// The present state, to be read while commands go on.
+    /// Freezes the current state, so that it can be read while more commands are applied.
     fn freeze(&mut self) -> Result<Box<dyn Frozen>, StateError>;
 
-    /// The present state, for another module. Whether the module traps on that is the same on every node.
+    /// Saves the current state for another module. Whether the module traps during the save is the same on every node.
     fn save(&mut self, rules: Rules) -> Result<Saved, StateError>;
 
-    /// What it uses. Does not call the module.
+    /// The current resource usage. Does not call the module.
     fn usage(&self) -> Usage;
 
-    /// Itself, if it is a stored machine.
+    /// Downcasts to a stored machine. `None` for a memory machine.
     fn stored(&mut self) -> Option<&mut Stored> {
         None
     }
@@ -71,7 +72,7 @@ pub trait Frozen: Debug + Send {
     /// The next piece of the module's snapshot.
     fn read(&mut self) -> Result<Piece, StateError>;
 
-    /// Tells that the snapshot is stored for good, so that what led to it can be forgotten.
+    /// Reports that the snapshot is durably stored as `saved`, so that the commands before it can be dropped.
     fn stored_as(&self, saved: Saved);
 
     /// The map of a stored machine, whose pairs are the pieces.
@@ -80,39 +81,40 @@ pub trait Frozen: Debug + Send {
     }
 }
 
-/// What a [`Frozen`] state has next.
+/// The result of one read from a [`Frozen`] state.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Piece {
     /// At most [`CHUNK_BYTES`].
     Chunk(Vec<u8>),
-    /// The chunks so far are void, and the first one follows again.
+    /// Discard the chunks so far: the snapshot starts over with its first chunk.
     Again,
     /// The snapshot is complete.
     End,
 }
 
-/// What a state runs with.
+/// The module and the resources that a state runs with.
 #[derive(Debug, Clone)]
 pub struct Setup {
     /// The module.
     pub module: Module,
-    /// The limits of its activation.
+    /// The limits from the module's activation.
     pub limits: Limits,
-    /// A folder for files without a name. Without one, everything stays in memory.
+    /// A folder for anonymous temporary files. If `None`, everything stays in memory.
     pub scratch: Option<Arc<Path>>,
-    /// Where a stored machine gets a map that lasts. Without them, it gets one in the scratch folder.
+    /// Where a stored machine creates its persistent map. If `None`, it uses a temporary map in the scratch folder.
     pub maps: Option<Maps>,
-    /// The state machine, for log lines.
+    /// The name of the state machine, for tracing.
     pub machine: Option<Arc<str>>,
 }
 
-/// How limits are applied where that decides an outcome. The log says which rules hold, as all nodes must use the same.
+/// How limits are enforced where they affect an outcome. The log version selects the rules, because all nodes must use
+/// the same ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rules {
     /// Everything must fit into the limits. Near them, the outcome depends on what else a node's heap contains.
     Legacy,
-    /// Writing a state, and a command that has found no memory, get a heap of their own with room to spare. The fuel for
-    /// writing and reading a state grows with it.
+    /// Saving a state, and retrying a command that ran out of memory, use a separate heap with extra room. The fuel for
+    /// writing and reading a state grows with its size.
     Headroom,
     /// As [`Self::Headroom`]. In addition, the host's memory and work for a call of a stored machine are limited.
     Bounded,
@@ -121,9 +123,11 @@ pub enum Rules {
 /// Why a state is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Opening {
-    /// The module takes it over, if it can within its limits, at this entry. That is the same on every node.
+    /// The module takes over the state at this entry, if it can within its limits. The outcome is the same on every
+    /// node.
     Activation(Rules, Context),
-    /// The module has written it. No outcome depends on this, so it gets all the room that it needs.
+    /// The module resumes from a state that it wrote itself. No outcome depends on this, so the module gets extra
+    /// memory and fuel.
     Resumption,
 }
 
@@ -136,7 +140,7 @@ impl Opening {
     }
 }
 
-/// Gives a module a saved state, or an empty one.
+/// Starts a module on a saved state, or on an empty state.
 pub fn open(
     setup: Setup,
     saved: Option<Saved>,
@@ -153,9 +157,9 @@ pub fn open(
 /// A command with everything that its outcome may depend on besides the state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Command {
-    /// Its place and time.
+    /// The command's position in the log, and its time.
     pub context: Context,
-    /// The user who sends it.
+    /// The user who sent the command.
     pub caller: Option<String>,
     /// In the module's own encoding. Empty for a tick.
     pub bytes: Bytes,
@@ -166,19 +170,19 @@ pub struct Command {
 /// How a stored machine applies a command while the disks are nearly full.
 ///
 /// Deleting data can need more disk space instead of less, because a history or the rollback state keeps copies. Such
-/// optional data is given up if the copies do not fit.
+/// optional data is dropped if the copies do not fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskPressure {
     /// The disks have room for any command.
     None,
     /// Once a call has written this many bytes, the module is told that its quota is zero, so that it discards optional
-    /// data. The rollback state is given up if the command adds more than this to it.
+    /// data. The rollback state is dropped if the command adds more than this many bytes to it.
     Room(u64),
-    /// As a room of zero, and the command is undone if it grows the map.
+    /// Like `Room(0)`, and the command is undone if it grows the map.
     NoGrowth,
 }
 
-/// What a module answers to a command or a query.
+/// A module's response to a command or a query.
 pub type Response = Result<Vec<u8>, Failed>;
 
 /// Why a command or query has no response.
@@ -190,16 +194,16 @@ pub enum Failed {
     Trapped(TrapKind),
 }
 
-/// What a command has led to.
+/// The result of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
-    /// For its sender.
+    /// The response for the client.
     pub response: Response,
-    /// For listeners.
+    /// The events for listeners.
     pub events: Vec<Event>,
 }
 
-/// What a state uses.
+/// The resource usage of a state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
     /// Linear memory, in bytes.
@@ -210,21 +214,21 @@ pub struct Usage {
     pub fuel_burnt: u64,
     /// Whether the next call is probably short enough for a thread that has other work.
     pub is_fast: bool,
-    /// How often the state was built again after a fault.
+    /// How often the state was rebuilt after a fault.
     pub rebuilds: u64,
-    /// How long the last command took that had to be undone.
+    /// The duration of the last command that had to be undone.
     pub recovery: Duration,
     /// `None` for a memory machine.
     pub map: Option<MapUsage>,
 }
 
-/// What the map of a stored machine has.
+/// The size of a stored machine's map.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MapUsage {
-    /// The number of its pairs.
+    /// The number of pairs.
     pub pairs: u64,
-    /// What they count as for the quota.
+    /// The bytes that count towards the quota.
     pub used_bytes: u64,
-    /// What the state from before the last activation takes, if the map has that.
+    /// The size of the rollback state in bytes, if the map contains one.
     pub rollback_bytes: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! The snapshot of a module, wherever its bytes are.
+//! A saved state: the snapshot of a module, independent of where its bytes are stored.
 
 use std::fmt;
 use std::io;
@@ -29,7 +29,7 @@ struct Inner {
     description: Description,
     bytes: u64,
     source: Mutex<Source>,
-    /// While the chunks come from a map: that, and the module that has written it.
+    /// The source map and the module that wrote it, as long as the chunks come from a map.
     map: Mutex<Option<(View, Setup)>>,
     trap: Option<TrapKind>,
 }
@@ -63,7 +63,7 @@ impl Saved {
         saved
     }
 
-    /// The map that its chunks come from, if any, and the module that has written that.
+    /// The map that the chunks come from, if any, and the module that wrote the map.
     pub fn map(&self) -> Option<(View, Setup)> {
         self.0.map.lock().clone()
     }
@@ -103,12 +103,12 @@ impl Saved {
         }))
     }
 
-    /// The module that wrote it.
+    /// The description of the module that wrote the snapshot.
     pub fn description(&self) -> &Description {
         &self.0.description
     }
 
-    /// Its size.
+    /// The size in bytes.
     pub fn bytes(&self) -> u64 {
         self.0.bytes
     }
@@ -118,13 +118,14 @@ impl Saved {
         self.0.trap
     }
 
-    /// Reads it from the beginning.
+    /// Reads the snapshot from the beginning.
     pub fn chunks(&self) -> Chunks {
         let source = Arc::clone(&self.0.source.lock());
         source()
     }
 
-    /// From now on reads the same chunks from `copy`, so that the file that has had them can go.
+    /// Reads the chunks from `copy` from now on, so that the original file can be deleted. `copy` must have the same
+    /// chunks.
     pub fn move_to(&self, copy: &Self) {
         let source = Arc::clone(&copy.0.source.lock());
         *self.0.source.lock() = source;

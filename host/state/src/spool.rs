@@ -1,4 +1,4 @@
-//! Blocks of bytes that need not survive the process.
+//! Temporary storage for blocks of bytes, in memory and in a temporary file.
 
 use std::fs::File;
 use std::io;
@@ -8,18 +8,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// Bytes that stay in memory. Later ones go to a file without a name, which is never synced.
+/// The number of bytes that stay in memory. Later blocks go to an anonymous file, which is never
+/// synced.
 const MEMORY_BYTES: u64 = 4 << 20;
 
-/// A list of blocks. Clones share them, and only the original may get more.
+/// A list of blocks. Clones share the blocks, and only the original may add more.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Spool {
     folder: Option<Arc<Path>>,
     file: Option<Arc<File>>,
     blocks: Vec<Block>,
-    /// Of all blocks.
+    /// The size of all blocks.
     bytes: u64,
-    /// Of those in the file.
+    /// The size of the blocks in the file.
     written: u64,
 }
 
@@ -53,7 +54,7 @@ impl Spool {
         self.blocks.push(block);
     }
 
-    /// `None` if the block belongs into memory.
+    /// Writes a block to the file. `None` if the block should stay in memory.
     fn write(&mut self, block: &[u8]) -> io::Result<Option<Block>> {
         let Some(folder) = self.folder.as_ref().filter(|_| self.bytes > MEMORY_BYTES) else {
             return Ok(None);

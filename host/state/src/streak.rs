@@ -3,7 +3,7 @@
 /// Consecutive short calls after which a module counts as fast.
 const SHORT_CALLS: u32 = 64;
 
-/// How many of the last calls took about a millisecond at most.
+/// Counts consecutive short calls, which take about a millisecond at most.
 #[derive(Debug, Default)]
 pub(crate) struct Streak {
     short_in_a_row: u32,

@@ -15,21 +15,21 @@ use crate::meta::{ActiveModule, KnownReplies, Previous};
 /// A state that is ready to become the active one.
 #[derive(Default)]
 pub(super) struct Next {
-    /// `None` if the present one goes on, as the new module has taken over its map.
+    /// `None` if the new module has taken over the map, so that the current state stays in use.
     pub(super) state: Option<Box<dyn State>>,
-    /// The state that it replaces, if that is to be kept.
+    /// The state that is replaced, if it is kept as the rollback state.
     pub(super) previous: Option<Saved>,
-    /// Number of commands whose effect is missing from it.
+    /// The number of commands whose effects are missing from the new state.
     pub(super) dropped: u64,
     /// The replies to commands that were applied again.
     pub(super) replies: Option<KnownReplies>,
 }
 
-/// Why the old module stays.
+/// Why an activation leaves the old module active.
 pub(super) enum NoSwitch {
-    /// On every node.
+    /// The activation is refused, with the same failure on every node.
     Refused(Failure),
-    /// This node has failed.
+    /// An error that is specific to this node.
     Node(MachineError),
 }
 
@@ -50,7 +50,7 @@ impl From<StateError> for NoSwitch {
 }
 
 impl Next {
-    /// Gives a new module a state.
+    /// Starts the new module on the state `saved`, or on an empty state.
     fn open(setup: Setup, saved: Option<Saved>, opening: Opening) -> Result<Self, NoSwitch> {
         Ok(Self {
             state: Some(rkv_state::open(setup, saved, opening)?),
@@ -134,7 +134,7 @@ impl Machine {
         }
     }
 
-    /// Gives the new module the state that the activation asks for. The active one stays as it is.
+    /// Builds the state that the activation asks for, for the new module. Does not replace the active state.
     fn prepare(
         &mut self,
         activation: &Activation,
@@ -177,7 +177,7 @@ impl Machine {
         }
     }
 
-    /// Lets a stored machine take over the map of another, if that has the state that it asks for.
+    /// Lets the new module take over the current map. `None` if the requested state is not in that map.
     fn hand_over_map(
         &mut self,
         activation: &Activation,
@@ -204,7 +204,8 @@ impl Machine {
         }))
     }
 
-    /// The state of the active module, if there is one. A trap is recorded, so that a restart comes to the same outcome.
+    /// Saves the state of the active module, if there is one. Records a trap during the save, so that the activation
+    /// has the same outcome after a restart.
     fn save(&mut self, entry: &MachineEntry) -> Result<Option<Saved>, MachineError> {
         let (Some(state), Some(active)) = (&mut self.state, &self.meta.active) else {
             return Ok(None);
@@ -238,11 +239,12 @@ impl Machine {
             meta.replies = replies;
         }
         if !activation.keep_previous && activation.state == StateSource::Reset {
-            // Nodes without a state can continue from here, but do not know which earlier activations succeeded.
+            // Halted nodes can resume here, but do not know which earlier activations succeeded. So all nodes clear the
+            // history.
             meta.history = Default::default();
         }
         if !activation.keep_previous || matches!(activation.state, StateSource::Snapshot(_)) {
-            // Nodes without a state can continue from here, but do not know the digest.
+            // Halted nodes can resume here, but do not know the digest. So all nodes restart the digest.
             meta.restart_digest(index, activation.module);
         }
         self.state = next.state.or(self.state.take());
@@ -252,7 +254,7 @@ impl Machine {
 
 // The texts are part of the digest that nodes compare, so they must not change.
 
-/// The failure of an activation that has ended the process of every node.
+/// The failure of an activation that has crashed the process of every node.
 fn crashed() -> Failure {
     Failure {
         code: 0,
@@ -271,7 +273,7 @@ fn unreadable(kind: TrapKind) -> Failure {
     }
 }
 
-/// The failure when the active module traps while its state is read to be kept.
+/// The failure when the active module traps while its state is saved as the rollback state.
 fn not_kept(kind: TrapKind) -> Failure {
     Failure {
         code: 0,

@@ -1,7 +1,8 @@
-//! The cuts of a stored machine: where its map and its head are frozen together, for the file of the map.
+//! The flush points of a stored machine: log positions at which its map and its metadata are frozen together, to be
+//! written to the map's file.
 //!
-//! The file may be ahead of the node's snapshots. After a start the machine continues from the file, and skips the steps
-//! that this has.
+//! The map's file may be newer than the node's snapshots. After a restart, the machine resumes from the file and skips
+//! the entries that the file already reflects.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,22 +20,24 @@ use crate::compat;
 use crate::error::MachineError;
 use crate::meta::MachineMeta;
 
-/// What is kept for dry runs, of the writes before the last cut.
+/// Limits on the undo data of earlier flush points, which is kept for dry runs.
 const MAX_EARLIER_BYTES: usize = 32 << 20;
 const MAX_EARLIER_FLUSH_POINTS: usize = 32;
 
-/// The last cuts of a stored machine.
+/// The recent flush points of a stored machine.
 #[derive(Debug, Clone)]
 pub(crate) struct FlushPoints {
-    /// The head at the last one.
+    /// The machine metadata at the last flush point.
     pub(crate) last: MachineMeta,
-    /// The entry of the last cut that goes to the file. The head of an idle machine is ahead of that cut.
+    /// The index of the last flush point that is written to the file. `last` is newer if the machine has been idle
+    /// since.
     pub(crate) in_file: LogIndex,
-    /// Earlier ones of the active module, the latest last: the head, and what takes the map back there from the next.
+    /// Earlier flush points of the active module, oldest first. Each has the metadata, the undo data that reverts the
+    /// map to it from the next flush point, and the size of the undo data in bytes.
     pub(crate) earlier: VecDeque<(MachineMeta, Arc<Undo>, usize)>,
 }
 
-/// A head as the file of a map has it.
+/// Machine metadata as it is stored in a map's file.
 #[derive(Clone, PartialEq, Message)]
 struct FlushedMeta {
     #[prost(bytes = "bytes", tag = "1")]
@@ -57,7 +60,7 @@ fn encode(meta: &MachineMeta) -> Vec<u8> {
     bytes
 }
 
-/// The head that the file of a map has.
+/// Decodes the machine metadata that is stored in a map's file.
 pub fn meta_of_map(bytes: Vec<u8>) -> Result<MachineMeta, MachineError> {
     let read = || {
         let FlushedMeta {
@@ -73,7 +76,7 @@ pub fn meta_of_map(bytes: Vec<u8>) -> Result<MachineMeta, MachineError> {
 }
 
 impl Machine {
-    /// Cuts the map, if the machine has one. [`MachineMeta::applied`] must be the last step.
+    /// Adds a flush point, if the machine has a map. [`MachineMeta::applied`] must already be the last applied entry.
     pub(super) fn add_flush_point(&mut self) -> Result<(), MachineError> {
         let Some(stored) = self.state.as_mut().and_then(|state| state.stored()) else {
             self.flush_points = None;
@@ -81,7 +84,8 @@ impl Machine {
         };
         let (meta, log) = (self.meta.clone(), self.context.catalog.stores.log.clone());
         let stored_meta: EncodeMeta = Box::new(move || {
-            // Otherwise a restart could find the map ahead of its log, and of the rights that belong to it.
+            // Make the log durable first. Otherwise a restart could find the map ahead of the log, and of the access
+            // rights in the log.
             if !failpoint::is_armed("flush-overtakes-log") {
                 futures::executor::block_on(log.flush_committed()).map_err(io::Error::from)?;
             }
@@ -113,8 +117,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Cuts after a step that asks for it. A checkpoint leaves the file of an idle machine alone: the map and the instance
-    /// are as they were at the last cut, and snapshots have the newer head.
+    /// Adds a flush point after an entry that requires one. A checkpoint skips the flush of an idle machine: the map
+    /// and the instance are unchanged since the last flush point, and snapshots store the newer metadata.
     pub(super) fn add_flush_point_after(
         &mut self,
         entry: &MachineEntry,
@@ -130,7 +134,8 @@ impl Machine {
         }
     }
 
-    /// Cuts the map after steps that count, which only an error that stops the node may follow.
+    /// Adds a flush point after entries that already count as applied. Returns only fatal errors: any other error halts
+    /// the machine.
     pub(super) fn add_flush_point_or_halt(&mut self) -> Result<(), MachineError> {
         match self.add_flush_point() {
             Err(error) if !error.is_fatal() => self.halt(error),
@@ -139,12 +144,12 @@ impl Machine {
         Ok(())
     }
 
-    /// The last cut of the map, and the heads there and before.
+    /// The map's last flush point, and the machine metadata at that and at earlier flush points.
     pub(crate) fn last_flush_point(&self) -> Option<(FlushPoint, &FlushPoints)> {
         Some((self.map()?.last_flush_point()?, self.flush_points.as_ref()?))
     }
 
-    /// Takes into the head what commands have changed beside the pairs of the map.
+    /// Copies two changes from the map's stats into the metadata: a paused clock, and a dropped rollback state.
     pub(super) fn follow_map(&mut self) {
         let Some(stats) = self.map().map(|map| *map.stats()) else {
             return;

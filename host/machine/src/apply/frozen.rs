@@ -13,22 +13,23 @@ use crate::meta::MachineMeta;
 /// A state machine as it was after one entry.
 #[derive(Debug)]
 pub(crate) struct FrozenMachine {
-    /// An error is why this node has no state.
+    /// The frozen state, or the reason why this node has none.
     pub(crate) fresh: Result<Fresh, MachineError>,
     /// [`Machine::loads`] at that time.
     pub(crate) loads: u64,
-    /// The entries that no node must apply, because they end its process.
+    /// The entries that no node may apply, because they crash the process.
     pub(crate) crashing: BTreeSet<LogIndex>,
 }
 
-/// Its state.
+/// The metadata and state of a frozen machine that is not halted.
 #[derive(Debug)]
 pub(crate) struct Fresh {
     pub(crate) meta: MachineMeta,
     /// `None` without a module.
     pub(crate) state: Option<(Setup, Box<dyn Frozen>)>,
     pub(crate) previous: Option<Saved>,
-    /// The last cut of a stored machine, with the head there and [`FlushPoints::in_file`](super::FlushPoints::in_file).
+    /// For a stored machine: the last flush point, the metadata at that point, and
+    /// [`FlushPoints::in_file`](super::FlushPoints::in_file).
     pub(crate) flush_point: Option<(FlushPoint, MachineMeta, LogIndex)>,
 }
 

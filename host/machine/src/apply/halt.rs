@@ -1,7 +1,8 @@
-//! A machine without a state follows the log, so that its cluster keeps its quorum, until it gets a state from a snapshot
-//! or an activation.
+//! Halted machines. A halted machine has no state, but still follows the log so that the cluster keeps its quorum. It
+//! resumes when a snapshot or an activation gives it a state.
 //!
-//! It runs no commands or queries. Its head moves on, except for the effects of activations, whose outcome is unknown here.
+//! A halted machine runs no commands or queries. Its metadata still advances, but lacks the effects of activations
+//! whose outcome this node cannot compute.
 
 use rkv_types::Crash;
 use rkv_wire::{Activation, Proposal, Reply, StateSource};
@@ -13,7 +14,7 @@ use crate::error::MachineError;
 /// Why the state of a node must not be used.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quarantine {
-    /// One line for people.
+    /// A one-line, human-readable explanation.
     pub reason: String,
     /// Whether a peer's snapshot can help.
     pub repairable: bool,
@@ -21,21 +22,22 @@ pub struct Quarantine {
     pub crash: Option<Crash>,
 }
 
-/// Why there is no state.
+/// Why a machine is halted.
 #[derive(Debug)]
 pub(super) struct Halt {
     quarantine: Quarantine,
-    /// Whether another module may have been activated since. Only a snapshot can tell.
+    /// Whether an activation with an unknown outcome has passed since the halt. If so, only a snapshot can tell which
+    /// module is active.
     passed_activation: bool,
 }
 
 impl Machine {
-    /// Why there is no state, if there is none.
+    /// Why the machine is halted, or `None` if it is not.
     pub(crate) fn halted(&self) -> Option<&Quarantine> {
         self.halt.as_ref().map(|halt| &halt.quarantine)
     }
 
-    /// Continues without a state.
+    /// Drops the state. The machine follows the log without one from now on.
     pub(super) fn halt(&mut self, error: MachineError) {
         let machine = self.context.label();
         tracing::error!(machine, %error, "the state machine has halted: this node follows the log without a state");
@@ -57,7 +59,7 @@ impl Machine {
         self.crashes.give_up();
     }
 
-    /// Halts if anything has found damage in the map.
+    /// Halts the machine if damage has been found in its map's file.
     pub(crate) fn halt_if_damaged(&mut self) {
         let failure = self.map().and_then(|map| map.file()?.check().err());
         if let Some(error @ MachineError::Damaged(_)) = failure.map(MachineError::from) {
@@ -65,7 +67,7 @@ impl Machine {
         }
     }
 
-    /// Applies a step without a state.
+    /// Applies an entry to a halted machine.
     pub(super) fn follow(&mut self, entry: &MachineEntry) -> Result<Reply, MachineError> {
         let reply = match &entry.proposal {
             Some(Proposal::Activate(activation)) => self.try_to_resume(activation, entry)?,

@@ -1,4 +1,4 @@
-//! Replaces the state of a machine by that of a snapshot and the steps after it.
+//! Replaces the state of a machine with the state from a snapshot and the entries after it.
 
 use rkv_state::{Opening, Saved, StateError, Stored};
 use rkv_storage::{ANY_MODULE, PurgeFloor, SnapshotFile};
@@ -10,7 +10,8 @@ use crate::catalog::{Contents, EntryReader, MapName, Part};
 use crate::error::MachineError;
 
 impl Machine {
-    /// Takes the state after the entry `upto` from `base`, or from the beginning of the log.
+    /// Rebuilds the state up to and including the entry `upto`. Starts from the snapshot `base`, or else from the
+    /// beginning of the log.
     pub(crate) fn load(
         &mut self,
         base: Option<&Contents>,
@@ -20,11 +21,11 @@ impl Machine {
         let end = upto.map_or(0, |id| id.index + 1);
         let mut reader = EntryReader::open(&self.context.catalog, since, base, end)?;
         let part = base.map_or_else(|| Ok(Part::default()), |base| base.part(since))?;
-        // First, so that there are not two heaps.
+        // Drop the old state first, so that two states are never in memory at once.
         (self.state, self.halt, self.flush_points, self.resumed_at) = (None, None, None, None);
         (self.meta, self.previous) = (part.meta, part.previous);
         self.loads += 1;
-        // Nor two maps on the disk.
+        // Likewise, delete the old map before a new one takes disk space.
         self.context.catalog.retain_maps();
         if let Some(base) = base {
             match self.resume(base, reader.log_version(), part.state, part.map) {
@@ -74,7 +75,7 @@ impl Machine {
         }
     }
 
-    /// Continues from the file that a snapshot names, which may have a later cut.
+    /// Resumes from the map that a snapshot refers to. The map's file may be at a later flush point than the snapshot.
     fn resume_map(&mut self, name: MapName) -> Result<(), MachineError> {
         let (map, stored_meta) = self.context.catalog.stores.maps.resume(name.id)?;
         let stored_meta = meta_of_map(stored_meta)?;
@@ -84,7 +85,8 @@ impl Machine {
         let active =
             active.ok_or_else(|| MachineError::Damaged("a map has no module".to_owned()))?;
         let setup = self.context.lasting(self.context.setup_of(active)?);
-        // A whole state is kept only by the activation that makes a map, so the snapshot has it.
+        // A rollback state outside the map comes from the activation that created the map, so the snapshot has it.
+        // Drop it if the newer metadata no longer refers to it.
         self.previous
             .take_if(|_| meta.previous != self.meta.previous);
         self.resumed_at = Some(in_file);
@@ -99,7 +101,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Builds the state again without an earlier entry, which has crashed every node.
+    /// Rebuilds the state without the earlier entry at `index`, which has crashed every node.
     pub(super) fn leave_out(&mut self, index: LogIndex) -> Result<(), MachineError> {
         let catalog = self.context.catalog.clone();
         let is_covered = catalog.parts_of(self.context.since).last() >= Some(&index);
@@ -111,7 +113,7 @@ impl Machine {
         self.load(catalog.newest()?.as_ref(), self.meta.applied)
     }
 
-    /// Replaces this node's snapshots by one of a peer, and builds the state from that.
+    /// Replaces this node's snapshots with a peer's snapshot, and rebuilds the state from it.
     pub(crate) fn repair(&mut self, file: &SnapshotFile) -> Result<(), MachineError> {
         let catalog = self.context.catalog.clone();
         let stores = &catalog.stores;
@@ -120,7 +122,8 @@ impl Machine {
         if covered > applied {
             return unusable("the peer's snapshot is ahead of this node's log");
         }
-        // The log must not be purged up to this node's own snapshots any more. The next snapshot sets the floor again.
+        // This node's own snapshots are about to be deleted, so they no longer justify purging the log. The next
+        // snapshot sets the purge floor again.
         stores.log.set_purge_floor(PurgeFloor::Nothing)?;
         let next = covered.map_or(0, |id| id.index + 1);
         if covered < applied && stores.log.read_blocking(next, next + 1)?.is_empty() {
@@ -130,7 +133,7 @@ impl Machine {
         base.store_modules(&stores.registry)?;
         self.leader_digests.clear();
         if let Err(error) = self.load(Some(&base), applied) {
-            // The state is that of an earlier entry.
+            // The load stopped at an earlier entry, so the state must not be used.
             self.halt(MachineError::Fault(error.to_string()));
             self.advance(applied);
         }

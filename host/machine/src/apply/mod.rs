@@ -1,6 +1,6 @@
-//! One state machine: applies its steps and answers queries. Synchronous, and used by one caller at a time.
+//! One state machine: applies its entries and answers queries. Synchronous, and used by one caller at a time.
 //!
-//! After an error that is specific to this node it goes on without a state ([`halt`]).
+//! After an error that is specific to this node, the machine continues without a state ([`halt`]).
 
 mod activation;
 pub(crate) mod compat;
@@ -31,25 +31,25 @@ use crate::error::MachineError;
 use crate::events::EmittedEvent;
 use crate::meta::{ActiveModule, Executor, MachineMeta};
 
-/// Commands in one call of a replay. Few enough for the fuel of one entry to suffice.
+/// The maximum number of commands in one call of a replay. Small enough for the fuel of one entry to suffice.
 pub(crate) const REPLAY_RUN: usize = 256;
 
-/// Which state machine it is, and what it has of the node.
+/// The identity of a state machine, and its access to the node's stores.
 #[derive(Debug, Clone)]
 pub(crate) struct MachineContext {
     pub(crate) name: MachineName,
-    /// The entry that added it. A later machine can have the same name.
+    /// The index of the entry that added the machine. Unlike the name, it is never reused.
     pub(crate) since: LogIndex,
     pub(crate) catalog: SnapshotCatalog,
 }
 
 impl MachineContext {
-    /// The name as a field of a log line.
+    /// The name as a field for tracing. `None` for the main machine.
     pub(crate) fn label(&self) -> Option<&str> {
         self.name.beside_main().map(MachineName::as_str)
     }
 
-    /// What a module runs with here. Compiles it if that has not been done.
+    /// The setup for running `module` with a temporary map. Compiles the module if necessary.
     pub(crate) fn setup(&self, module: ModuleId, limits: &Limits) -> Result<Setup, MachineError> {
         let stores = &self.catalog.stores;
         Ok(Setup {
@@ -61,7 +61,7 @@ impl MachineContext {
         })
     }
 
-    /// The same for the machine itself, whose map lasts.
+    /// Turns `setup` into a setup for the live machine, whose map is persistent.
     fn lasting(&self, setup: Setup) -> Setup {
         let maps = Some(self.catalog.stores.maps.clone());
         Setup { maps, ..setup }
@@ -84,19 +84,19 @@ impl MachineContext {
 /// A digest of the leader, which a checkpoint brought.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum LeaderDigest {
-    /// The digest of all outcomes, which differs from this node's.
+    /// The leader's digest of all outcomes. Recorded only if it differs from this node's digest.
     Outcomes(Mark),
     /// The digest of the module's part of a snapshot. Not compared yet.
     State(Mark),
 }
 
-/// What steps have led to.
+/// The results of applying a batch of entries.
 #[derive(Debug, Default)]
 pub(crate) struct Applied {
-    /// One for each step.
+    /// One reply for each entry.
     pub(crate) replies: Vec<Reply>,
     pub(crate) events: Vec<EmittedEvent>,
-    /// The step at which the machine has got a state again. It has not seen the events before.
+    /// The entry at which a halted machine resumed. The events before that entry are unknown.
     pub(crate) resumed_at: Option<LogIndex>,
     /// Fuel that commands have used.
     pub(crate) fuel: u64,
@@ -107,16 +107,16 @@ pub(crate) struct Applied {
 pub(crate) struct Machine {
     pub(crate) context: MachineContext,
     pub(crate) meta: MachineMeta,
-    /// `None` without a module, and while it is halted.
+    /// `None` without a module, and while the machine is halted.
     state: Option<Box<dyn State>>,
-    /// The bytes of [`MachineMeta::previous`].
+    /// The bytes of the rollback state that [`MachineMeta::previous`] describes.
     previous: Option<Saved>,
     /// `None` without a map.
     flush_points: Option<FlushPoints>,
-    /// The last step that the map had when it was opened.
+    /// The last entry that the map's file reflected when it was opened.
     resumed_at: Option<LogIndex>,
     halt: Option<Halt>,
-    /// Incremented whenever the state is replaced by that of a snapshot.
+    /// Incremented whenever the state is loaded from a snapshot.
     pub(crate) loads: u64,
     pub(crate) leader_digests: Vec<LeaderDigest>,
     /// The commands that trapped, which are not applied again after a restart.
@@ -154,12 +154,12 @@ impl Machine {
         self.usage().is_fast && self.crashes.suspects().is_empty()
     }
 
-    /// The state from before the last activation, if this node has it.
+    /// The rollback state, if this node has it outside the map.
     pub(crate) fn previous(&self) -> Option<&Saved> {
         self.previous.as_ref()
     }
 
-    /// Whether this node can return to the state from before the last activation.
+    /// Whether this node has the rollback state.
     pub(crate) fn has_previous(&self) -> bool {
         self.previous.is_some() || self.meta.previous.as_ref().is_some_and(|it| it.is_in_map)
     }
@@ -169,7 +169,7 @@ impl Machine {
         self.state.as_ref()?.map()
     }
 
-    /// Whether its map has steps after the entry `index`, which a node has only while it starts.
+    /// Whether the map already reflects entries after `index`. That happens only while a node starts.
     pub(crate) fn is_ahead_of(&self, index: Option<LogIndex>) -> bool {
         self.resumed_at > index
     }
@@ -179,13 +179,14 @@ impl Machine {
         self.meta.applied = self.meta.applied.max(last);
     }
 
-    /// Applies the next steps. An error means that the node has to stop.
+    /// Applies the next entries. An error means that the node has to stop.
     pub(crate) fn apply(&mut self, entries: &[MachineEntry]) -> Result<Applied, MachineError> {
         let mut applied = Applied::default();
         applied.replies.reserve(entries.len());
         let known = entries.partition_point(|entry| Some(entry.index()) <= self.resumed_at);
         if known > 0 && !failpoint::is_armed("flushed-steps-applied-again") {
-            // Nobody should wait for these. Their outcomes are not known here, so none is reported as a success.
+            // No client should be waiting for these entries. Their outcomes are unknown, so none is reported as a
+            // success.
             let skipped = Reply::Unapplied("an earlier process has applied this entry".to_owned());
             applied.replies.resize(known, skipped);
         }
@@ -209,7 +210,8 @@ impl Machine {
         Ok(applied)
     }
 
-    /// Applies commands at the beginning of `entries`, or one other step. After an error none of them counts.
+    /// Applies a run of commands from the start of `entries`, or one entry of another kind. After an error, none of
+    /// these entries counts as applied.
     fn apply_run(
         &mut self,
         entries: &[MachineEntry],
@@ -223,7 +225,8 @@ impl Machine {
         if let (Some(Proposal::Activate(activation)), None) =
             (&first.proposal, &first.cluster_reply)
         {
-            // Compiling takes long. A node that is stopped meanwhile has not crashed at this entry.
+            // Compile before the crash record marks the entry as running. Compiling is slow, and a node that is stopped
+            // meanwhile has not crashed at this entry.
             self.context
                 .catalog
                 .stores
@@ -247,13 +250,13 @@ impl Machine {
         Ok(())
     }
 
-    /// The steps that can be applied together, which are recorded as running. Fails for one at which the process crashed
-    /// twice: a third attempt would not end differently.
+    /// Returns the leading entries that can be applied together, and marks them as running in the crash record. Fails
+    /// for an entry at which the process has crashed twice, because a third attempt would crash too.
     fn begin_run<'a>(
         &mut self,
         entries: &'a [MachineEntry],
     ) -> Result<&'a [MachineEntry], MachineError> {
-        // One that may end the process runs alone, so that the next crash identifies it.
+        // An entry that is suspected of crashing the process runs alone, so that the next crash identifies it.
         let suspects = self.crashes.suspects();
         let can_share =
             |entry: &MachineEntry| entry.command().is_some() && !suspects.contains(entry.index());
@@ -290,13 +293,14 @@ impl Machine {
         applied.fuel += self.usage().fuel_burnt - fuel;
         for (entry, one) in run.iter().zip(handled) {
             let index = entry.index();
-            // A stored machine has to trap again after a restart: that replaces its instance, and what was due stays done.
+            // Traps of a stored machine are not recorded, because the command must run again after a restart: the trap
+            // replaces the instance, and work that was due before the command keeps its effects.
             if let (Reply::Trapped(kind), true) = (&one.reply, one.was_executed)
                 && !self.meta.is_stored()
             {
                 self.record_trap(since, index, *kind)?;
             }
-            // The node that has proposed it logs the index with the id of the request.
+            // The node that proposed the command logs the request id together with the index.
             match entry.command().and_then(|it| it.request_id.as_deref()) {
                 Some(request_id) => tracing::debug!(request_id, index, "applied a command"),
                 None => tracing::debug!(index, "applied a command"),
@@ -325,7 +329,7 @@ impl Machine {
         Ok(reply)
     }
 
-    /// Applies a step that needs no module.
+    /// Applies an entry that does not call the module.
     fn keep_books(&mut self, entry: &MachineEntry) -> Reply {
         match (&entry.proposal, &entry.cluster_reply) {
             (_, Some(reply)) => return reply.clone(),

@@ -33,7 +33,8 @@ pub enum QueryError {
 pub type Answers = Result<Vec<Result<Bytes, QueryError>>, QueryError>;
 
 impl Machine {
-    /// Runs queries of one caller on the present state, at a time that is `ahead_ms` after its last command.
+    /// Runs one caller's queries on the current state. The queries see the time of the last command plus
+    /// `ahead_ms`.
     pub(crate) fn query(
         &mut self,
         caller: Option<&str>,

@@ -22,11 +22,11 @@ pub(crate) struct Contents {
     sections: Arc<[Section]>,
 }
 
-/// The pieces of a section that were not read yet.
+/// A section of a snapshot file, as an iterator over its unread pieces.
 #[derive(Debug, Clone)]
 pub(crate) struct Section {
     pub(crate) label: Label,
-    /// Of all its pieces.
+    /// The total size of all pieces of the section.
     pub(crate) bytes: u64,
     chunks: Chunks,
     left: usize,
@@ -57,10 +57,10 @@ impl Section {
 #[derive(Debug, Default)]
 pub(crate) struct Part {
     pub(crate) meta: MachineMeta,
-    /// `None` without a module, and if the next one has it.
+    /// `None` without a module, and if the state is in `map`.
     pub(crate) state: Option<Saved>,
     pub(crate) map: Option<MapName>,
-    /// `None` also if the node that wrote the file did not have it.
+    /// The rollback state. Also `None` if the node that wrote the file did not have it.
     pub(crate) previous: Option<Saved>,
 }
 
@@ -96,7 +96,7 @@ impl Contents {
         }
     }
 
-    /// The last entry that it covers.
+    /// The last entry that the snapshot covers.
     pub(crate) fn covered(&self) -> Option<LogId> {
         self.file.meta().last_log_id
     }
@@ -137,7 +137,7 @@ impl Contents {
         })
     }
 
-    /// Gives the node all modules of the file.
+    /// Stores all modules of the file in the registry.
     pub(crate) fn store_modules(&self, registry: &Registry) -> Result<(), StorageError> {
         let index = self.covered().map_or(0, |id| id.index);
         for (_, section) in self.modules() {
@@ -146,7 +146,7 @@ impl Contents {
         Ok(())
     }
 
-    /// The last entry that the head and the state of a machine reflect.
+    /// The last entry that a machine's metadata and state in this file reflect.
     pub(crate) fn part_at(&self, since: LogIndex) -> Result<Option<LogId>, StorageError> {
         let Some(suffix_start) = self.section(since, Kind::SuffixStart) else {
             return Ok(self.covered());
@@ -155,7 +155,8 @@ impl Contents {
         (!id.is_empty()).then(|| self.decode(id.into())).transpose()
     }
 
-    /// The same, or for a map that it names the entry of that cut. The machine has had no command in between.
+    /// Like `part_at`, but if the file refers to a map, returns the index of the map's flush point. The
+    /// machine had no command between these two entries.
     pub(crate) fn last_entry(&self, since: LogIndex) -> Result<Option<LogIndex>, StorageError> {
         Ok(match self.section(since, Kind::Map) {
             Some(section) => Some(self.map_name(section)?.flush_point),
@@ -163,7 +164,8 @@ impl Contents {
         })
     }
 
-    /// The state of a machine, without its tail. One that was added later has an empty state.
+    /// The state of a machine, without its log suffix. A machine that was added after the snapshot has an
+    /// empty state.
     pub(crate) fn part(&self, since: LogIndex) -> Result<Part, StorageError> {
         let mut meta = match self.section(since, Kind::Meta) {
             Some(stored_meta) => self.decode(stored_meta.read_all()?.into())?,
@@ -187,7 +189,7 @@ impl Contents {
         })
     }
 
-    /// The maps of this node that it names.
+    /// The maps of this node that the snapshot refers to.
     pub(crate) fn maps(&self) -> Result<Vec<MapName>, StorageError> {
         let sections = self.sections().filter(|it| it.label.kind == Kind::Map);
         sections.map(|section| self.map_name(section)).collect()
@@ -198,7 +200,8 @@ impl Contents {
         name.ok_or_else(|| damaged(&self.file, "the name of a map cannot be read"))
     }
 
-    /// A state that the module with this description has written. An empty one has no section.
+    /// The saved state in a section. `writer` describes the module that wrote it. An empty state has no
+    /// section.
     pub(crate) fn saved(&self, since: LogIndex, kind: Kind, writer: &Description) -> Saved {
         let section = self.section(since, kind);
         let bytes = section.as_ref().map_or(0, |section| section.bytes);
@@ -208,7 +211,7 @@ impl Contents {
         })
     }
 
-    /// The steps of a machine from [`Self::part_at`] to the end of the file.
+    /// The log suffix of a machine: its entries after [`Self::part_at`], up to the snapshot's last entry.
     pub(crate) fn log_suffix(&self, since: LogIndex) -> LogSuffixReader {
         LogSuffixReader::new(self.file.clone(), self.section(since, Kind::LogSuffix))
     }

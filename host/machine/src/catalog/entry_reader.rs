@@ -1,4 +1,5 @@
-//! The one reader of the log: the steps of a state machine after its part of a snapshot, as it got them the first time.
+//! Reads a machine's entries after its part of a snapshot, exactly as the machine first received them. All replays read
+//! the log through this module.
 
 use rkv_types::LogIndex;
 use rkv_wire::LogId;
@@ -7,7 +8,7 @@ use super::{Contents, LogSuffixReader, SnapshotCatalog};
 use crate::cluster::{ClusterState, MachineEntry, Router};
 use crate::error::MachineError;
 
-/// The steps of a state machine up to an entry. A clone continues at the same place.
+/// Reads a machine's entries up to a given index. A clone continues from the same position.
 #[derive(Debug, Clone)]
 pub(crate) struct EntryReader {
     catalog: SnapshotCatalog,
@@ -15,16 +16,17 @@ pub(crate) struct EntryReader {
     /// The first entry that is not read.
     end: LogIndex,
     log_suffix: Option<LogSuffixReader>,
-    /// The cluster after the last entry that was read.
+    /// Tracks the cluster state after the last entry that was read.
     router: Router,
-    /// Steps that were given back.
+    /// Entries that were returned with `give_back`.
     unread: Vec<MachineEntry>,
-    /// The last entry that is left out.
+    /// Entries up to and including this index are skipped.
     after: Option<LogIndex>,
 }
 
 impl EntryReader {
-    /// For the machine that was added at `since`, from its part of `base`, or from the beginning of the log.
+    /// Opens a reader for the machine that was added at `since`. Starts after the machine's part of `base`, or else at
+    /// the beginning of the log.
     pub(crate) fn open(
         catalog: &SnapshotCatalog,
         since: LogIndex,
@@ -43,19 +45,19 @@ impl EntryReader {
         })
     }
 
-    /// Leaves out the steps up to an entry.
+    /// Skips all entries up to and including `entry`.
     #[must_use]
     pub(crate) fn after(mut self, entry: Option<LogId>) -> Self {
         self.after = entry.map(|id| id.index);
         self
     }
 
-    /// The log version of the cluster, as far as it has read.
+    /// The cluster's log version at the reader's current position.
     pub(crate) fn log_version(&self) -> u32 {
         self.router.cluster.log_version
     }
 
-    /// The next steps, at least one. `None` at the end.
+    /// The next entries, at least one. `None` at the end.
     pub(crate) fn next(&mut self) -> Result<Option<Vec<MachineEntry>>, MachineError> {
         let mut machine_entries = std::mem::take(&mut self.unread);
         while machine_entries.is_empty() {
@@ -74,7 +76,7 @@ impl EntryReader {
         Ok(Some(machine_entries))
     }
 
-    /// Makes the rest of the last steps the next ones.
+    /// Returns the unused rest of the last batch to the reader, so that `next` yields it again.
     pub(crate) fn give_back(&mut self, machine_entries: Vec<MachineEntry>) {
         self.unread = machine_entries;
     }

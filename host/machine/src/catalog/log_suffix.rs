@@ -1,4 +1,5 @@
-//! The steps of a state machine in a snapshot file: each with its size as a little-endian u32, cut into chunks anywhere.
+//! The log suffix of a machine in a snapshot file. Each entry is prefixed with its size as a little-endian u32, and may
+//! span chunks.
 
 use bytes::{Buf, BufMut, BytesMut};
 use rkv_state::CHUNK_BYTES;
@@ -12,7 +13,7 @@ use crate::cluster::MachineEntry;
 
 const SIZE_BYTES: usize = 4;
 
-/// Reads the steps of a tail, a chunk's worth at a time.
+/// Reads the entries of a log suffix, about one chunk at a time.
 #[derive(Debug, Clone)]
 pub(crate) struct LogSuffixReader {
     file: SnapshotFile,
@@ -29,7 +30,7 @@ impl LogSuffixReader {
         }
     }
 
-    /// The next steps. None at the end.
+    /// The next entries. Empty at the end.
     pub(crate) fn next(&mut self) -> Result<Vec<MachineEntry>, StorageError> {
         let mut entries = Vec::new();
         while entries.is_empty()
@@ -55,7 +56,7 @@ impl LogSuffixReader {
     }
 }
 
-/// Writes a tail.
+/// Writes a log suffix.
 #[derive(Debug)]
 pub(crate) struct LogSuffixWriter<'a> {
     writer: &'a mut SnapshotWriter,
@@ -78,7 +79,7 @@ impl<'a> LogSuffixWriter<'a> {
 
     pub(crate) fn add(&mut self, entry: &MachineEntry) -> Result<(), StorageError> {
         let entry = entry.to_wire();
-        // An entry of the log is far smaller.
+        // A log entry is far smaller than 4 GiB.
         self.unwritten.put_u32_le(entry.len() as u32);
         self.unwritten.put_slice(&entry);
         if self.unwritten.len() >= CHUNK_BYTES as usize {

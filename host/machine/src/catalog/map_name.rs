@@ -8,12 +8,12 @@ use super::Contents;
 use crate::error::MachineError;
 use crate::meta::MachineMeta;
 
-/// A map of this node, whose file has a cut or a later one.
+/// A reference to a map of this node. The map's file must be at `flush_point` or later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MapName {
     /// The map.
     pub id: MapId,
-    /// The last entry of that cut.
+    /// The index of the flush point that the snapshot needs.
     pub flush_point: LogIndex,
 }
 
@@ -32,8 +32,8 @@ impl MapName {
         })
     }
 
-    /// The head that belongs to the pairs in the file. If the file has no later cut, that is the snapshot's head, which
-    /// also reflects the checkpoints at which the machine was idle.
+    /// The metadata that matches the pairs in the map's file. If the file has no later flush point, this is the
+    /// snapshot's metadata, which also reflects the checkpoints at which the machine was idle.
     pub(crate) fn current_meta(
         self,
         in_file: MachineMeta,
@@ -48,7 +48,8 @@ impl MapName {
         )
     }
 
-    /// Fails if the file, which has this head, is behind the snapshot. The log between them may be gone.
+    /// Fails if the map's file, whose metadata is `stored_meta`, is older than the snapshot requires. The log entries
+    /// in between may have been purged.
     pub fn expect_reached(self, stored_meta: &MachineMeta) -> Result<(), MachineError> {
         match stored_meta.applied.map(|id| id.index) {
             Some(index) if index >= self.flush_point => Ok(()),

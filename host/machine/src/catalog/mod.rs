@@ -1,7 +1,8 @@
 //! The content of snapshot files, and the log after them.
 //!
-//! A file has the cluster's state and a part for each state machine. The part of a machine that could not write its state
-//! is its last good one, with the steps since then as a tail. So is that of a stored machine between two cuts.
+//! A snapshot file has the cluster state and one part for each state machine. If a machine could not write its state,
+//! its part is its last good state plus a log suffix with the entries since then. A stored machine that is between two
+//! flush points also gets a log suffix.
 
 mod contents;
 mod entry_reader;

@@ -2,15 +2,18 @@
 //! consecutive.
 //!
 //! ```text
-//! Provenance               in a backup
-//! Module, Upload           for each module, and each unfinished upload
-//! Head, Previous, State    for each state machine, the main one first. Map instead of State, in the node's own snapshots
-//! Behind, Tail, Module     after those of a machine that lags; the modules that only it still needs
+//! Provenance                       in a backup
+//! Module, Upload                   for each module, and each unfinished upload
+//! Meta, Previous, State            for each machine, the main one first; a node's own snapshots have
+//!                                  Map instead of State for a stored machine
+//! SuffixStart, LogSuffix, Module   after the sections of a machine that lags; Module for each module
+//!                                  that only this machine still needs
 //! ```
 //!
-//! A file for a peer has the tails of its stored machines before all heads.
+//! A file for a peer has the log suffixes of its stored machines before all `Meta` sections.
 //!
-//! Before log version 6 no machine lags, and the main one has its head in the header and no machine in its labels.
+//! Before log version 6, no machine lags. The main machine's metadata is then in the header, and the labels of its
+//! sections name no machine.
 
 use rkv_state::CHUNK_BYTES;
 use rkv_storage::{SnapshotWriter, StorageError};
@@ -35,24 +38,25 @@ pub(crate) enum Kind {
     Upload(ModuleId),
     /// The origin of a backup.
     Provenance,
-    /// The host's part of a machine's state.
+    /// The machine metadata.
     Meta,
-    /// The state from before the last activation.
+    /// The rollback state.
     Previous,
     /// The snapshot of a memory machine, or the pairs of a stored one.
     State,
-    /// Names the file of this node that has the pairs of a stored machine.
+    /// A reference to this node's map file, which has the pairs of a stored machine.
     Map,
-    /// The id of the last entry that head and state reflect, if that is not the one of the file. Empty before the first.
+    /// The id of the last entry that the machine's metadata and state reflect, if they lag behind the snapshot. Empty
+    /// if they reflect no entry.
     SuffixStart,
-    /// The steps after that entry.
+    /// The machine's entries after `SuffixStart`.
     LogSuffix,
 }
 
 /// Names a section.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Label {
-    /// The entry that added the machine which it belongs to.
+    /// The machine that the section belongs to, identified by the index of the entry that added it.
     pub(crate) machine: Option<LogIndex>,
     pub(crate) kind: Kind,
 }

@@ -1,4 +1,4 @@
-//! What the state machines of a node are built from: its snapshots, its log and its modules.
+//! The stores from which a node builds its state machines: its snapshots, its log and its modules.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::{Contents, Kind};
 use crate::cluster::{ClusterState, Router, Seeds};
 use crate::registry::Registry;
 
-/// What all state machines of a node share.
+/// The stores that all state machines of a node share.
 #[derive(Debug, Clone)]
 pub struct Stores {
     /// The uploaded modules.
@@ -36,7 +36,7 @@ pub struct Stores {
 #[derive(Debug, Clone)]
 pub(crate) struct SnapshotCatalog {
     pub(crate) stores: Stores,
-    /// Every request for the status asks for them.
+    /// Caches the contents of the snapshots, because every status request needs them.
     known: Arc<Mutex<Vec<Contents>>>,
 }
 
@@ -46,14 +46,14 @@ impl SnapshotCatalog {
         Self { stores, known }
     }
 
-    /// The same for a state machine, whose modules have a log of their own.
+    /// A clone for one state machine, with a separate buffer for the messages that its modules log.
     pub(crate) fn for_machine(&self) -> Self {
         let mut catalog = self.clone();
         catalog.stores.registry = self.stores.registry.for_another_machine();
         catalog
     }
 
-    /// Applies entries to a state of the cluster.
+    /// A router that applies entries, starting from the state `cluster`.
     pub(crate) fn router(&self, cluster: ClusterState) -> Router {
         Router {
             cluster,
@@ -66,7 +66,7 @@ impl SnapshotCatalog {
     pub(crate) fn contents(&self, file: SnapshotFile) -> Result<Contents, StorageError> {
         let kept = self.stores.snapshots.unverified();
         let mut known = self.known.lock();
-        // An open file would keep its place on the disk.
+        // Drop deleted snapshots from the cache: an open file keeps its disk space.
         known.retain(|known| kept.iter().any(|file| file.id() == known.file.id()));
         if let Some(known) = known.iter().find(|known| known.file.id() == file.id()) {
             return Ok(known.clone());
@@ -93,7 +93,7 @@ impl SnapshotCatalog {
         })
     }
 
-    /// The snapshot in which the state of a machine is that after the entry at `index`.
+    /// The snapshot whose part for the machine added at `since` is the state after the entry at `index`.
     pub(crate) fn with_part_at(
         &self,
         since: LogIndex,
@@ -110,8 +110,8 @@ impl SnapshotCatalog {
         Ok(None)
     }
 
-    /// Where the steps of a machine after the entry `after` can be read: from a snapshot on, or from the beginning of the
-    /// log. `None` if they are gone.
+    /// Finds a starting point for reading a machine's entries after `after`: a snapshot, or `Some(None)` for the
+    /// beginning of the log. `None` if the entries have been purged.
     pub(crate) fn base_for(
         &self,
         since: LogIndex,
@@ -126,7 +126,7 @@ impl SnapshotCatalog {
         Ok(self.stores.log.continues(None).then_some(None))
     }
 
-    /// The entries after which the snapshots have the state of a machine, oldest first.
+    /// The log indexes at which the snapshots have a state of the machine, oldest first.
     pub(crate) fn parts_of(&self, since: LogIndex) -> Vec<LogIndex> {
         let part_at = |contents: Contents| Some(contents.part_at(since).ok()??.index);
         let bases = self.unverified().filter(|it| self.is_base(it));
@@ -136,12 +136,13 @@ impl SnapshotCatalog {
         indexes
     }
 
-    /// Whether a replay can begin at a snapshot. One from the leader leaves a gap in the log after the node's own.
+    /// Whether a replay can start at a snapshot. Installing the leader's snapshot leaves a gap in the log after the
+    /// node's older snapshots.
     fn is_base(&self, contents: &Contents) -> bool {
         self.stores.log.continues(contents.covered())
     }
 
-    /// The last entry that no machine of this node will ever apply again.
+    /// The index up to which no machine of this node will ever apply an entry again.
     pub(crate) fn never_again(&self) -> Option<LogIndex> {
         let PurgeFloor::Upto(floor) = self.stores.snapshots.purge_floor() else {
             return None;
@@ -158,7 +159,8 @@ impl SnapshotCatalog {
         Some(lowest)
     }
 
-    /// The machines of which the snapshots have something, by the entries that added them. With repetitions.
+    /// The machines that have a section in any snapshot, as the indexes of the entries that added them. May contain
+    /// duplicates.
     pub(crate) fn machines(&self) -> impl Iterator<Item = LogIndex> {
         self.unverified().flat_map(|contents| {
             let machines = contents.sections().filter_map(|it| it.label.machine);
@@ -189,8 +191,8 @@ impl SnapshotCatalog {
         states.map(|state| state.bytes).max().unwrap_or_default()
     }
 
-    /// Deletes the snapshots before `newest`, unless the log leads from them to `newest`. Their maps can then be deleted
-    /// before new ones are filled, so that the disk never needs room for both.
+    /// Deletes the snapshots before `newest`, unless the log connects them to `newest`. Their maps can then be deleted
+    /// before new maps are filled, so that the disk never needs room for both.
     pub(crate) fn discard_unreachable(&self, newest: &Contents) -> Result<(), StorageError> {
         let Some(covered) = newest.covered() else {
             return Ok(());
@@ -206,7 +208,7 @@ impl SnapshotCatalog {
         Ok(())
     }
 
-    /// Whether all snapshots of the node, and at least one, name this map for a machine or have no state of it.
+    /// Whether the newest snapshot refers to the map `id`, and no snapshot has a full copy of the machine's state.
     pub(crate) fn is_named(&self, since: LogIndex, id: MapId) -> bool {
         let names = |it: &Contents| it.maps().is_ok_and(|all| all.iter().any(|it| it.id == id));
         let snapshots: Vec<Contents> = self.unverified().collect();

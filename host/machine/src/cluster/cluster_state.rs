@@ -1,4 +1,4 @@
-//! What a cluster has once, whatever state machines it runs.
+//! The cluster state: the replicated state that belongs to no machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,18 +8,20 @@ use rkv_types::{LogIndex, MachineName, ModuleId, NodeId, UnknownFields};
 use rkv_wire::{LogId, StoredMembership, versions};
 use sha2::{Digest, Sha256};
 
-/// Concurrent uploads. Each can take as much memory as the largest module.
+/// The maximum number of concurrent uploads. Each can take as much memory as the largest module.
 const MAX_UPLOADS: usize = 4;
 
-/// State machines beside the main one. Each has an instance, and a part of each snapshot.
+/// The maximum number of state machines besides the main one. Each costs an instance, and a part of
+/// every snapshot.
 const MAX_MACHINES: usize = 100;
 
-/// Stands for the entry that added the main state machine.
+/// The `since` index of the main state machine, which no entry has added.
 pub(crate) const MAIN: LogIndex = 0;
 
 /// The replicated state of the cluster itself.
 ///
-/// What seldom changes is shared with the published view, so that a view costs no copy.
+/// Fields that seldom change are shared with the published `Cluster`, so that publishing does not
+/// copy them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterState {
     /// The last entry applied. Stored in the snapshot's metadata, as the membership is.
@@ -38,7 +40,7 @@ pub struct ClusterState {
     pub machines: Arc<BTreeMap<MachineName, LogIndex>>,
     /// Modules of which only a part was uploaded so far.
     pub uploads: BTreeMap<ModuleId, Vec<u8>>,
-    /// Fields that a newer build added to the head of a snapshot. Written back unchanged.
+    /// Fields that a newer build added to the header of a snapshot. Written back unchanged.
     pub unknown: UnknownFields,
 }
 

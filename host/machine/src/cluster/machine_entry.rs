@@ -1,4 +1,4 @@
-//! An entry as one state machine gets it: with all that it has to know of the cluster.
+//! Machine entries: log entries as one machine receives them, with all that the machine needs from the cluster state.
 
 use prost::{Message, Oneof};
 use rkv_state::Rules;
@@ -7,23 +7,23 @@ use rkv_wire::{Command, LogId, Proposal, Reply, WireError, impl_wire, schema};
 
 use crate::compat::rules_of;
 
-/// An entry as one state machine gets it. Applying it needs neither the cluster's state nor its id, so a snapshot can carry
-/// it to another node, and a backup to another cluster.
+/// A log entry as one state machine receives it. Applying it needs neither the cluster state nor the cluster id, so a
+/// snapshot can carry it to another node, and a backup to another cluster.
 ///
-/// | proposal | verdict | |
+/// | `proposal` | `cluster_reply` | meaning |
 /// | --- | --- | --- |
-/// | some | none | the machine carries it out |
-/// | some | some | the cluster has refused the command or activation |
+/// | some | none | the machine executes the proposal |
+/// | some | some | the cluster has rejected the command or activation |
 /// | none | some | an entry about the cluster, whose reply is part of the machine's digest |
 /// | none | none | the cluster was restored or recovered here, and may have lost entries |
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct MachineEntry {
     pub(crate) id: LogId,
-    /// That of the cluster after the entry.
+    /// The cluster's log version after this entry.
     pub(crate) log_version: u32,
     pub(crate) proposal: Option<Proposal>,
     pub(crate) cluster_reply: Option<Reply>,
-    /// For a command, and for `adopt` at an activation.
+    /// The random seed for a command, or for the `adopt` call of an activation.
     pub(crate) seed: u64,
 }
 
@@ -36,7 +36,7 @@ impl MachineEntry {
         self.proposal.as_ref()?.command()
     }
 
-    /// Whether a stored machine is cut after it.
+    /// Whether a stored machine adds a flush point after this entry.
     pub(crate) fn is_flush_point(&self) -> bool {
         use Proposal::{Activate, Checkpoint, DropPrevious};
         matches!(
@@ -49,7 +49,7 @@ impl MachineEntry {
         rules_of(self.log_version)
     }
 
-    /// Its memory while it waits, in bytes.
+    /// The memory that the entry takes in a queue, in bytes.
     pub(crate) fn weight(&self) -> usize {
         size_of::<Self>() + self.command().map_or(0, |command| command.bytes.len())
     }
@@ -96,7 +96,7 @@ impl From<&MachineEntry> for MachineEntryMessage {
             }
             Reply::RightsChanged => ClusterReply::RightsChanged(schema::Nothing {}),
             Reply::Trapped(kind) => ClusterReply::Trapped((&kind).into()),
-            // The others are replies of a machine.
+            // Apart from `Done`, the remaining replies only come from machines, never from the cluster.
             _ => ClusterReply::Done(schema::Nothing {}),
         });
         Self {

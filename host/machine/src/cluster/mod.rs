@@ -1,4 +1,5 @@
-//! What the entries of the log mean: for the cluster, and as steps of its state machines.
+//! Interprets log entries: their effect on the cluster state, and the machine entries that they
+//! produce.
 
 mod cluster_state;
 mod machine_entry;

@@ -1,5 +1,5 @@
-//! Applies an entry to the cluster's state, and decides which state machines get what of it. The dispatcher does that with
-//! the node's state, and each replay with a copy from a snapshot.
+//! Applies an entry to the cluster state, and decides which state machines receive it and in which form. The dispatcher
+//! does this with the live cluster state, and each replay with a copy from a snapshot.
 
 use std::sync::Arc;
 
@@ -23,25 +23,26 @@ pub(crate) struct Router {
 /// The state machines that get an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum To {
-    /// The one that was added at this index.
+    /// The machine that was added at this index.
     One(LogIndex),
     All,
     Nobody,
 }
 
-/// What an entry has led to.
+/// The result of routing an entry.
 #[derive(Debug)]
 pub(crate) struct Routed {
     to: To,
     machine_entry: MachineEntry,
-    /// The answer to its sender, unless a state machine gives that.
+    /// The reply to the client. `None` if a state machine computes the reply.
     pub(crate) reply: Option<Reply>,
-    /// A module that it has completed. The node must store it before a machine gets a later step.
+    /// The module whose upload the entry has completed. The node must store the module before any machine receives a
+    /// later entry.
     pub(crate) upload: Option<Vec<u8>>,
 }
 
 impl Routed {
-    /// The only machine that gets it, if it is for one.
+    /// The machine that receives the entry, if the entry is addressed to a single machine.
     pub(crate) fn addressee(&self) -> Option<LogIndex> {
         match self.to {
             To::One(since) => Some(since),
@@ -49,12 +50,12 @@ impl Routed {
         }
     }
 
-    /// The step of its [`Self::addressee`].
+    /// The machine entry for [`Self::addressee`].
     pub(crate) fn into_entry(self) -> MachineEntry {
         self.machine_entry
     }
 
-    /// The step of the machine that was added at `since`, if that gets one.
+    /// The machine entry for the machine that was added at `since`, if that machine receives one.
     pub(crate) fn entry_for(&self, since: LogIndex) -> Option<MachineEntry> {
         let exists = since == MAIN
             || since < self.machine_entry.index()
@@ -65,13 +66,13 @@ impl Routed {
             (self.to, &mut machine_entry.proposal)
             && since != MAIN
         {
-            // The digests in it are those of the main one.
+            // The digests in the checkpoint belong to the main machine.
             (checkpoint.outcomes, checkpoint.state) = (None, None);
         }
         Some(machine_entry)
     }
 
-    /// Whether every node takes a snapshot after it.
+    /// Whether every node takes a snapshot after this entry.
     pub(crate) fn asks_for_snapshot(&self) -> bool {
         self.to == To::All && matches!(self.machine_entry.proposal, Some(Proposal::Checkpoint(_)))
     }
@@ -91,7 +92,7 @@ impl Router {
                 return Ok(self.settled(id, To::All, Reply::Done));
             }
         };
-        // Which machines have the reply to an entry of the cluster in their digests must not change.
+        // The recipients of each kind of entry must not change, because they add the reply to their digests.
         let done =
             |result: Result<(), String>| result.map_or_else(Reply::Rejected, |()| Reply::Done);
         let cluster = &mut self.cluster;
@@ -158,7 +159,7 @@ impl Router {
         Ok(self.settled(id, to, reply))
     }
 
-    /// An entry that a machine carries out, unless the cluster refuses it.
+    /// Routes an entry to the machine that executes it, and attaches a rejection if the cluster rejects the entry.
     fn for_machine(
         &mut self,
         id: LogId,
@@ -169,7 +170,7 @@ impl Router {
         let mut machine_entry = self.machine_entry(id);
         match &proposal {
             Proposal::Command(command) => {
-                // 0: nothing had to be checked.
+                // A revision of 0 means that no rights had to be checked.
                 if (1..cluster.auth.revision()).contains(&command.auth_revision) {
                     machine_entry.cluster_reply = Some(Reply::RightsChanged);
                 }
@@ -182,7 +183,7 @@ impl Router {
             Proposal::Activate(_) if compat::seeds_activations(cluster.log_version) => {
                 machine_entry.seed = self.seeds.at(id.index)?;
             }
-            // In tests this build can stand for the next one, which knows the entry.
+            // In tests, this build can pose as the next release, which knows the entry.
             Proposal::Unknown if !versions::is_next() => {
                 machine_entry.log_version =
                     machine_entry.log_version.max(versions::newest_log() + 1);
@@ -198,7 +199,7 @@ impl Router {
         })
     }
 
-    /// An entry that the cluster has carried out.
+    /// Routes an entry that the cluster has already executed, with the result `reply`.
     fn settled(&self, id: LogId, to: To, reply: Reply) -> Routed {
         Routed {
             to,
@@ -224,7 +225,7 @@ impl Router {
 
 /// Changes users, roles or tokens.
 fn change_auth(cluster: &mut ClusterState, change: Change) -> Reply {
-    // A change without a kind is of a newer build, and does not get here.
+    // A change without a kind comes from a newer build, and never reaches this function.
     let Some(kind) = change.kind else {
         return Reply::Done;
     };

@@ -10,9 +10,9 @@ use crate::error::MachineError;
 #[derive(Debug, Clone)]
 pub(crate) struct Seeds {
     database: Database,
-    /// Read from the database at the first entry: a new node has no cluster yet.
+    /// Read from the database on first use, because a new node has no cluster id yet.
     cluster: Option<ClusterId>,
-    /// The last seed and its index. All queries at one index use the same.
+    /// The last seed and its index, cached because all queries at one index use the same seed.
     last: Option<(LogIndex, u64)>,
 }
 

@@ -1,4 +1,4 @@
-//! The rules of earlier log versions, and what only memory machines need.
+//! The rules of earlier log versions, and code that only memory machines need.
 //!
 //! An entry is always applied by the rules of its log version, so these rules must never change. The rest of the crate
 //! does not compare log versions with `versions::HAS_*`: it calls a function of this module that names the rule.

@@ -1,7 +1,7 @@
 //! Keeps the snapshots of a node as they are, while the leader chooses one for `from=snapshot`.
 //!
-//! A hold begins and ends in the log, and no snapshot is of an entry in between. So a restart finds it again, and no file
-//! has to record it.
+//! A pin begins and ends at log entries, and no snapshot is taken at an entry in between. A restart therefore replays
+//! the entry that began the pin, and no file has to record the pin.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,14 +13,14 @@ const PINNED: LogIndex = LogIndex::MAX;
 /// Decides which snapshots may be added to those that the node keeps.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotPin {
-    /// The first entry of which a snapshot may be kept.
+    /// The lowest index at which a snapshot may be added. `PINNED` if none may be added.
     first: AtomicU64,
-    /// Locked while one is added.
+    /// Locked while a snapshot is added.
     adding: Mutex<()>,
 }
 
 impl SnapshotPin {
-    /// Returns once no further snapshot can be added. Waits for the disk if one is being added.
+    /// Begins the pin. Blocks until a snapshot that is currently being added is on disk.
     pub(crate) fn begin(&self) {
         let _adding = self.adding.lock();
         if !failpoint::is_armed("snapshots-not-held") {
@@ -28,8 +28,8 @@ impl SnapshotPin {
         }
     }
 
-    /// Allows snapshots from the entry `first` on. An earlier one may still be under way, and could replace the base of an
-    /// activation that a slow machine has not reached.
+    /// Ends the pin, and allows snapshots from the entry `first` on. An earlier snapshot may still be in progress, and
+    /// must not replace the base of an activation that a slow machine has not reached yet.
     pub(crate) fn end(&self, first: LogIndex) {
         if self.is_pinned() {
             self.first.store(first, Ordering::SeqCst);
@@ -40,7 +40,7 @@ impl SnapshotPin {
         self.first.load(Ordering::SeqCst) == PINNED
     }
 
-    /// The right to add the snapshot of the entry `index`, for as long as the guard lives.
+    /// Permits adding the snapshot at `index` while the guard lives. `None` if that snapshot must not be added.
     pub(crate) fn admit(&self, index: LogIndex) -> Option<MutexGuard<'_, ()>> {
         let adding = self.adding.lock();
         (index >= self.first.load(Ordering::SeqCst)).then_some(adding)

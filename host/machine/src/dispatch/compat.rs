@@ -1,4 +1,4 @@
-//! The dispatcher's share of [`crate::compat`]: pinned snapshots, and the removal of modules before log version 6.
+//! The dispatcher's part of [`crate::compat`]: pinned snapshots, and the removal of modules before log version 6.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::{Dispatch, Machines};
 use crate::compat::{SnapshotPin, v5};
 
 impl Dispatch {
-    /// The module that `entry` removes, if the main machine has a say in that.
+    /// The module that `entry` removes, if the log version lets the main machine prevent the removal.
     pub(super) fn v5_removal(&self, entry: &Entry) -> Option<ModuleId> {
         match proposal_of(entry) {
             Some(Proposal::RemoveModule { module }) => {
@@ -22,7 +22,7 @@ impl Dispatch {
 }
 
 impl Machines {
-    /// Whether this node adds no snapshot until a checkpoint asks for one.
+    /// Whether the snapshots are pinned: this node adds no snapshot until a checkpoint asks for one.
     pub fn pins_snapshots(&self) -> bool {
         self.0.pin.is_pinned()
     }

@@ -1,6 +1,7 @@
-//! The dispatcher: applies each entry to the cluster's state, and gives the state machines their steps.
+//! The dispatcher: applies each entry to the cluster state, and queues the machine entries for the state machines.
 //!
-//! It waits for no machine, unless too much waits for one. Each has a queue and a task, so that its troubles delay no other.
+//! Each machine has its own queue and task, so that a slow machine delays no other. The dispatcher waits for a machine
+//! when the machine's queue is full.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,17 +18,18 @@ use crate::compat::v5;
 use crate::error::MachineError;
 use crate::handle::{Batch, MachineHandle, Responder};
 
-/// What entries have led to, before it is passed on.
+/// Machine entries and replies that are routed, but not yet passed on.
 #[derive(Default)]
 struct Unsent {
     batches: BTreeMap<LogIndex, Batch>,
     replies: Vec<(Responder, Reply)>,
-    /// Whether there was anything but commands.
+    /// Whether any entry was not a command, so that the cluster state may have changed.
     has_news: bool,
 }
 
 impl Machines {
-    /// Applies the next entries to the cluster's state, and passes them on. Each machine answers for its own.
+    /// Applies the next entries to the cluster state, and queues them for the machines. Each machine sends the replies
+    /// to its own entries.
     ///
     /// # Errors
     /// Why the node must stop.
@@ -40,7 +42,8 @@ impl Machines {
             self.0.catalog.stores.registry.store(&module, index)?;
         }
         if entries.iter().any(|(entry, _)| must_outlast_restart(entry)) {
-            // After a restart the node applies what it knows to be committed, and then serves.
+            // After a restart, the node serves once it has applied the entries that it knows to be committed. These
+            // entries must be among them.
             self.0.catalog.stores.log.flush_committed().await?;
         }
         let mut unsent = Unsent::default();
@@ -174,7 +177,7 @@ impl Machines {
         }
     }
 
-    /// Starts the machines that the cluster has gained, and ends those that it has lost, after their last steps.
+    /// Starts the machines that were added to the cluster, and stops the removed ones after their last entries.
     fn follow_machines(
         &self,
         dispatch: &mut Dispatch,
@@ -215,11 +218,12 @@ impl Machines {
         Ok(())
     }
 
-    /// Publishes the cluster's state, gives the machines their steps, and answers for the cluster.
+    /// Publishes the cluster state, queues the machine entries, and sends the replies that the cluster has computed.
     fn send(&self, dispatch: &mut Dispatch, unsent: Unsent) {
         let upto = dispatch.router.cluster.applied;
         if unsent.has_news {
-            // First: what a machine answers is checked against rights that are at least as new.
+            // Publish first, so that a machine's responses are checked against rights that are at least as new as the
+            // machine's state.
             self.0.cluster.send_replace(dispatch.published());
         }
         let has_skipped = unsent.batches.len() < dispatch.machines.len();
@@ -254,7 +258,8 @@ impl Machines {
         let dispatch = &mut *self.0.dispatch.lock().await;
         let catalog = &self.0.catalog;
         block_in_place(|| {
-            // The file has to be durable before the state is replaced: openraft then purges the log before it.
+            // The file must be durable before the state is replaced, because openraft then purges the log up to the
+            // snapshot.
             let contents = catalog.contents(catalog.stores.snapshots.keep(file)?)?;
             catalog.discard_unreachable(&contents)?;
             contents.store_modules(&catalog.stores.registry)?;
@@ -292,7 +297,7 @@ fn is_command(entry: &Entry) -> bool {
     command_of(entry).is_some()
 }
 
-/// Whether a node that has applied the entry must not come back from a restart without it.
+/// Whether the entry, once applied, must be applied again after a restart before the node serves.
 fn must_outlast_restart(entry: &Entry) -> bool {
     matches!(
         proposal_of(entry),

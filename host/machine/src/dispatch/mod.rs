@@ -22,16 +22,16 @@ use crate::compat::SnapshotPin;
 use crate::error::MachineError;
 use crate::handle::{MachineHandle, Neighbourhood};
 
-/// Who does the work of the state machines.
+/// Who drives the state machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pace {
-    /// Each has a task. Needs a tokio runtime with several threads.
+    /// Each machine has its own task. Needs a multi-threaded tokio runtime.
     Tasks,
     /// The caller, with [`MachineHandle::work`] or [`Machines::settle`].
     ByHand,
 }
 
-/// The published state of the cluster. A state machine may be behind it, and is never ahead.
+/// The published cluster state. A state machine may be behind this state, but is never ahead of it.
 #[derive(Debug, Default)]
 pub struct Cluster {
     /// The uploaded modules with their sizes in bytes.
@@ -56,7 +56,7 @@ struct Shared {
     pace: Pace,
     main: MachineHandle,
     neighbourhood: Arc<Neighbourhood>,
-    /// Locked while entries are passed on, so that all machines can be frozen after the same one.
+    /// Locked while entries are dispatched, so that all machines can be frozen after the same entry.
     dispatch: Mutex<Dispatch>,
     cluster: watch::Sender<Arc<Cluster>>,
     applied: watch::Sender<Option<LogIndex>>,
@@ -68,19 +68,20 @@ struct Shared {
 #[derive(Debug)]
 struct Dispatch {
     router: Router,
-    /// By the entries that added them.
+    /// The machines, keyed by the index of the entry that added them.
     machines: BTreeMap<LogIndex, MachineHandle>,
-    /// The states at the last checkpoint that asked for a snapshot, until that is begun.
+    /// The states frozen at the last checkpoint that asked for a snapshot. Taken when that snapshot begins.
     due: Option<Freezing>,
     /// The machines whose queues are full. The dispatcher waits for them before it takes more entries.
     full: BTreeSet<LogIndex>,
-    /// Without tasks: the machines that were removed, until they have done their last work.
+    /// With `Pace::ByHand`: removed machines that still have work in their queues.
     removed: Vec<MachineHandle>,
     /// With the deliberate bug `activation-overtakes-upload`: modules that are stored too late.
     late: Vec<(Vec<u8>, LogIndex)>,
 }
 
-/// The cluster after one entry, and its machines as soon as they have got there. The main one is the first.
+/// The cluster state after one entry, and a receiver for each machine's state after the same entry. The main machine
+/// comes first.
 #[derive(Debug)]
 pub(crate) struct Freezing {
     pub(crate) cluster: ClusterState,
@@ -134,7 +135,7 @@ impl Machines {
         Arc::clone(&self.0.cluster.borrow())
     }
 
-    /// The state of the cluster, whenever it may have changed.
+    /// A receiver that is notified whenever the cluster state may have changed.
     pub fn clusters(&self) -> watch::Receiver<Arc<Cluster>> {
         self.0.cluster.subscribe()
     }
@@ -147,7 +148,7 @@ impl Machines {
     /// Waits until [`Self::cluster`] reflects the entry at `index`.
     pub async fn wait_dispatched(&self, index: LogIndex) {
         let mut applied = self.0.applied.subscribe();
-        // Fails only without a sender, which this value keeps.
+        // Cannot fail, because `self` owns the sender.
         let _ = applied.wait_for(|applied| *applied >= Some(index)).await;
     }
 
@@ -161,8 +162,8 @@ impl Machines {
         self.maps().budget()
     }
 
-    /// Deletes the maps that neither a snapshot nor a machine needs. Each snapshot does that too, but one may be in use
-    /// for a moment longer. Blocks on the disk.
+    /// Deletes the maps that neither a snapshot nor a machine needs. Taking a snapshot does this too, but skips maps
+    /// that are still in use at that moment. Blocks on the disk.
     pub fn delete_unused_maps(&self) {
         if self.maps().has_idle() {
             self.catalog().retain_maps();
@@ -196,8 +197,8 @@ impl Machines {
         (cluster.applied, cluster.membership.clone())
     }
 
-    /// Freezes everything after the last checkpoint that asked for a snapshot, if this one `is_kept` and that was not
-    /// written yet. Or else after the present entry.
+    /// Freezes the cluster and all machines after the current entry. For a snapshot that the node keeps (`is_kept`),
+    /// uses the states of the last checkpoint instead, if its snapshot has not been written yet.
     pub(crate) async fn freeze(&self, is_kept: bool) -> Result<Freezing, MachineError> {
         let mut dispatch = self.0.dispatch.lock().await;
         if is_kept && self.pins_snapshots() {
@@ -209,14 +210,15 @@ impl Machines {
         Ok(due.unwrap_or_else(|| dispatch.freeze()))
     }
 
-    /// Lets each machine serve only once it has applied everything so far, which an earlier process or the cluster has.
+    /// Marks each machine as loading until it has applied all entries dispatched so far. An earlier process or the
+    /// cluster has already applied these entries, so the machine must not serve before then.
     pub fn mark_loading(&self) {
         for machine in self.all() {
             machine.0.queue.mark_loading();
         }
     }
 
-    /// Ends all machines once their present calls have ended.
+    /// Stops all machines after their current calls.
     pub async fn close(&self) {
         self.maps().stop_waiting();
         for machine in self.all() {
@@ -224,7 +226,7 @@ impl Machines {
         }
     }
 
-    /// Does everything that waits for the machines.
+    /// Runs all work in the queues of the machines.
     pub async fn settle(&self) {
         let removed = std::mem::take(&mut self.0.dispatch.lock().await.removed);
         for machine in removed.into_iter().chain(self.all()) {
@@ -234,7 +236,8 @@ impl Machines {
 
     /// Waits until each machine has applied its entries up to `index`.
     pub async fn wait_applied(&self, index: LogIndex) {
-        // After that, no machine is listed that was removed before the entry and would never reach it.
+        // Wait for the dispatcher first, so that the list has no machine that was removed before `index` and would
+        // never reach it.
         self.wait_dispatched(index).await;
         for machine in self.all() {
             machine.wait_applied(index).await;
@@ -265,7 +268,7 @@ impl Dispatch {
     }
 }
 
-/// Starts the machine of this name that was added at this entry.
+/// Starts the machine `name`, which was added at the index `since`.
 fn start(
     catalog: &SnapshotCatalog,
     pace: Pace,

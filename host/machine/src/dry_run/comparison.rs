@@ -10,10 +10,10 @@ use sha2::{Digest, Sha256};
 
 use crate::meta::Handled;
 
-/// Differences that are described. The others are counted.
+/// The maximum number of differences that are described. Further differences are only counted.
 const MAX_DESCRIBED: usize = 10;
 
-/// Characters of a description.
+/// The maximum length of a description, in characters.
 const MAX_CHARS: usize = 200;
 
 /// The results of the newest commands in the active module and in a new one.
@@ -21,23 +21,23 @@ const MAX_CHARS: usize = 200;
 pub struct Comparison {
     /// Log index of the first command.
     pub from: LogIndex,
-    /// Log index of the last one.
+    /// Log index of the last command.
     pub to: LogIndex,
     /// Commands that both modules got.
     pub commands: u64,
     /// Commands with different results.
     pub differences: u64,
-    /// The first of these.
+    /// The first few differences.
     pub first: Vec<Difference>,
     /// Whether the two modules end with different snapshots, although they have the same schema.
     pub state_differs: bool,
-    /// Whether a command that the new module refuses changes its state all the same.
+    /// Whether a command that the new module refuses still changes the module's state.
     pub refusals_change_state: bool,
     /// How long the active module took, in ms.
     pub old_ms: u64,
-    /// How long the new one took.
+    /// How long the new module took, in ms.
     pub new_ms: u64,
-    /// Why there are fewer commands than wanted, or none, if that is not due to the log.
+    /// Why the replay ended early or did not begin. `None` if the log merely had too few commands.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -45,13 +45,13 @@ pub struct Comparison {
 /// A command with different results.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Difference {
-    /// Its log index.
+    /// The log index of the command.
     pub index: LogIndex,
-    /// What differs.
+    /// The part of the result that differs.
     pub what: Differing,
-    /// That of the active module, for people.
+    /// The active module's result, in human-readable form.
     pub old: String,
-    /// That of the new one.
+    /// The new module's result, in human-readable form.
     pub new: String,
 }
 
@@ -67,7 +67,7 @@ pub enum Differing {
     Trap,
 }
 
-/// A result without most of its bytes.
+/// The result of a command, reduced to hashes and short excerpts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Record {
     index: LogIndex,
@@ -76,7 +76,7 @@ pub(super) struct Record {
     events: Digested,
 }
 
-/// The digest of some bytes, and how they begin.
+/// The hash of some bytes, and their beginning as text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Digested {
     sha256: [u8; 32],
@@ -184,7 +184,7 @@ fn is_long(text: &str) -> bool {
     text.len() > MAX_CHARS * char::MAX.len_utf8()
 }
 
-/// Adds bytes until the text is long. What is no text is escaped.
+/// Appends `bytes` to `text` until `is_long` is true. Escapes control characters and invalid UTF-8.
 fn push(text: &mut String, bytes: &[u8]) {
     for chunk in bytes.utf8_chunks() {
         for letter in chunk.valid().chars() {

@@ -26,14 +26,14 @@ pub use comparison::{Comparison, Difference, Differing};
 pub struct Candidate {
     /// The module.
     pub module: ModuleId,
-    /// Its limits.
+    /// The limits that the module would run under.
     pub limits: Limits,
-    /// That of the cluster, which decides the rules.
+    /// The cluster's log version, which selects the rules.
     pub log_version: u32,
 }
 
 impl Candidate {
-    /// What it runs with, beside the live module. A stored machine that has got no quota has no limit.
+    /// The setup for running the candidate next to the live module. A quota of 0 means no limit.
     fn setup(&self, context: &MachineContext) -> Result<Setup, MachineError> {
         let mut setup = context.setup(self.module, &self.limits)?;
         if setup.limits.quota_bytes == 0 {
@@ -52,25 +52,25 @@ impl Candidate {
 pub struct DryRun {
     /// Whether the module restored the state.
     pub accepted: bool,
-    /// Why it did not.
+    /// Why the module was not accepted.
     pub reason: Option<String>,
-    /// Whether it restored the state, but cannot read the snapshot that it writes of it.
+    /// Whether the module restored the state, but cannot read its own snapshot of that state.
     #[serde(skip)]
     pub cannot_read_itself: bool,
-    /// Bytes of the live state's snapshot that the module got, or of its map.
+    /// The size in bytes of the live state that the module received: its snapshot, or its map.
     pub state_bytes: u64,
-    /// Size of its own snapshot of the same state in bytes.
+    /// The size in bytes of the module's own snapshot of the same state.
     pub migrated_bytes: u64,
     /// Whether that snapshot differs from the live one, although both have the same schema.
     pub state_changed: bool,
-    /// Linear memory that it uses then, in bytes.
+    /// The linear memory that the module uses after the restore, in bytes.
     pub memory_bytes: u64,
     /// Duration in ms. An activation takes about as long.
     pub elapsed_ms: u64,
-    /// What it makes of the newest commands, if that was asked for and there are any.
+    /// The comparison on the newest commands, if a replay was requested and there are commands.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replay: Option<Comparison>,
-    /// What the activation does to the tables of a module that has some.
+    /// How the activation would change the tables, if the module has tables.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tables: Option<Outlook>,
 }
@@ -80,7 +80,7 @@ fn in_ms(duration: Duration) -> u64 {
 }
 
 impl MachineHandle {
-    /// Tries whether a module can read the snapshot that it writes of an empty state.
+    /// Checks whether a module can read its own snapshot of an empty state.
     ///
     /// # Errors
     /// If this node cannot try it.
@@ -120,7 +120,8 @@ impl MachineHandle {
     }
 }
 
-/// Restores a state into a new instance, and the snapshot of that into another one. There is one at a time.
+/// Restores a state into a new instance, then restores that instance's snapshot into a second instance.
+/// Only one of the two instances exists at a time.
 fn restore(
     setup: &Setup,
     saved: Option<Saved>,
@@ -159,7 +160,8 @@ fn restore(
     Ok(tried)
 }
 
-/// The module's own snapshot of a state, and its memory in bytes.
+/// Restores `saved` into the module. Returns the module's own snapshot of the state, and its memory use in
+/// bytes.
 fn migrate(
     setup: &Setup,
     saved: Option<Saved>,
@@ -177,7 +179,8 @@ fn has_tables(state: &Saved) -> bool {
     state.description().speaks(rkv_schema::PROTOCOL)
 }
 
-/// What a module with tables has written when it took over the state.
+/// Reads the schema and the catalog that a module with tables wrote when it took over the state. `None` for
+/// other modules.
 fn outlook(migrated: &Saved) -> Result<Option<Result<Outlook, rkv_schema::Broken>>, StateError> {
     let Some((view, _)) = migrated.map().filter(|_| has_tables(migrated)) else {
         return Ok(None);
@@ -206,9 +209,10 @@ fn refusal(error: StateError) -> Result<Refusal, MachineError> {
     }
 }
 
-/// Whether two complete snapshots of the same schema have other bytes.
+/// Whether two complete snapshots of the same schema have different contents.
 fn differ(left: &Saved, right: &Saved) -> Result<bool, StateError> {
-    // The schema is part of the map, and the module itself refuses what it would misread.
+    // With tables, the schema is stored in the map, and the module itself refuses a state that it would
+    // misread.
     if has_tables(right) {
         return Ok(false);
     }

@@ -1,4 +1,4 @@
-//! One module applies commands again, beside the live state machine.
+//! Replays commands with one module, separately from the live state machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -14,23 +14,23 @@ use crate::cluster::MachineEntry;
 use crate::compat::rules_of;
 use crate::meta::{Executor, Handled};
 
-/// A module with a copy of an earlier state. Its traps are recorded nowhere.
+/// A module that runs on a copy of an earlier state. Its traps are not recorded.
 pub(super) struct Rehearsal {
-    /// Where it is.
+    /// The current position in the log, and the metadata at that position.
     at: Start,
     player: Player,
-    /// The commands that it does not get.
+    /// The commands that count as trapped, and are not passed to the module.
     traps: BTreeMap<LogIndex, TrapKind>,
-    /// Traps during this replay.
+    /// The number of traps during this replay.
     trapped: usize,
     deadline: Deadline,
-    /// Time in which it applied commands.
+    /// The time spent applying commands.
     pub(super) took: Duration,
 }
 
 struct Player {
     state: Box<dyn State>,
-    /// The commands whose place a tick takes.
+    /// The commands that are replaced with ticks.
     ticks: BTreeSet<LogIndex>,
 }
 
@@ -55,7 +55,7 @@ impl Rehearsal {
         deadline: Deadline,
     ) -> Result<Self, Stop> {
         let active = start.meta.active.as_ref().map(|active| active.module);
-        // A map is the module's own only after `adopt`, which may be the first that it sees of this state.
+        // A stored machine that is not the active module has not seen this map, so it must `adopt` the map first.
         let opening = match setup.module.description().stored && active != Some(setup.module.id()) {
             true => Opening::Activation(rules_of(start.reader.log_version()), start.meta.now()),
             false => Opening::Resumption,
@@ -73,13 +73,14 @@ impl Rehearsal {
         })
     }
 
-    /// Lets ticks take the place of these commands: what is due by their time happens all the same.
+    /// Replaces these commands with ticks, so that work that is due at their time still runs.
     pub(super) fn without(mut self, commands: BTreeSet<LogIndex>) -> Self {
         self.player.ticks = commands;
         self
     }
 
-    /// Commands before its present place, as [`MachineMeta::commands`](crate::MachineMeta::commands) counts them.
+    /// The number of commands before the current position, as
+    /// [`MachineMeta::commands`](crate::MachineMeta::commands) counts them.
     pub(super) fn commands(&self) -> u64 {
         self.at.meta.commands
     }
@@ -119,12 +120,12 @@ impl Rehearsal {
         Ok(Some(handled))
     }
 
-    /// Its present state.
+    /// Saves the current state.
     pub(super) fn save(&mut self) -> Result<Saved, Stop> {
         Ok(self.player.state.save(Rules::Headroom)?)
     }
 
-    /// Its present place and state, for others to begin with.
+    /// Turns the current position and state into the starting point for other rehearsals.
     pub(super) fn into_start(mut self) -> Result<Start, Stop> {
         let saved = self.save()?;
         if let Some(kind) = saved.trap() {

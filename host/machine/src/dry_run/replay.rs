@@ -1,5 +1,5 @@
-//! Replays the newest commands with the active module and with a new one, one after the other: there is never more than
-//! one instance beside the live one.
+//! Replays the newest commands with the active module, and then with a new module. At most one instance exists besides
+//! the live one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -42,7 +42,7 @@ impl MachineHandle {
     }
 }
 
-/// Why a replay ended early, with the module that it is about.
+/// Why a replay ended early, and with which module: `active` or `new`.
 type Ended = (&'static str, Stop);
 
 fn compare(
@@ -64,7 +64,7 @@ fn compare(
     let old_state = rehearse(old(), most, &mut took, |it| records.push(Record::from(it)));
     comparison.old_ms = in_ms(took);
 
-    // What ended the process of a node must not run again, whichever module is active.
+    // A command that crashed a node's process must not run again, with any module.
     let mut crashing: BTreeMap<LogIndex, TrapKind> = source.traps.clone();
     crashing.retain(|_, kind| *kind == TrapKind::Crash);
     let new = || {

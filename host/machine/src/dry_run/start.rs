@@ -1,4 +1,4 @@
-//! Where a replay begins: a state of the active module, and the place in the log after it.
+//! The starting point of a replay: an earlier state of the active module, and the matching position in the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use crate::apply::{FlushPoints, Machine, MachineContext};
 use crate::catalog::{Contents, EntryReader, Part};
 use crate::meta::{ActiveModule, MachineMeta};
 
-/// What a replay needs of a live state machine, as of one moment.
+/// The data that a replay needs from the live state machine, captured at one moment.
 pub(super) struct Source {
     pub(super) context: MachineContext,
     pub(super) active: Arc<ActiveModule>,
-    /// How commands have trapped.
+    /// The commands that have trapped, with the kind of each trap.
     pub(super) traps: BTreeMap<LogIndex, TrapKind>,
     meta: MachineMeta,
     previous: Option<Saved>,
-    /// A stored machine at its last cut.
+    /// For a stored machine: the map at its last flush point, and the recent flush points.
     flush_point: Option<(View, FlushPoints)>,
 }
 
@@ -47,12 +47,12 @@ impl Source {
 pub(super) struct Start {
     pub(super) reader: EntryReader,
     pub(super) meta: MachineMeta,
-    /// `None` for an empty one.
+    /// `None` for an empty state.
     pub(super) state: Option<Saved>,
 }
 
 impl Start {
-    /// A state with `wanted` commands after it, or with fewer if this node has no older one.
+    /// Finds a state with `wanted` commands after it, or with fewer if this node has no state that is old enough.
     pub(super) fn find(source: &Source, wanted: u64) -> Result<Self, Stop> {
         let deadline = Deadline::start();
         let before = source.meta.commands.saturating_sub(wanted);
@@ -60,7 +60,7 @@ impl Start {
             return Self::at_flush_point(source, view, flush_points, before)?
                 .forward(source, before, deadline);
         }
-        // Newest first, down to the first that is old enough, or to the beginning of the log.
+        // Collect snapshots, newest first, until one is old enough. The last resort is the beginning of the log.
         let mut bases = Vec::new();
         for contents in source.context.catalog.all().map(Some).chain([None]) {
             let contents = contents.transpose()?;
@@ -73,7 +73,8 @@ impl Start {
             }
         }
         let mut reason = Stop::NoState(source.active.since);
-        // A newer one may do if the log is purged, or the module was replaced after the first choice.
+        // Try the oldest first. A newer snapshot may still work if the log was purged, or if the module was replaced
+        // after the older one.
         for (contents, part) in bases.into_iter().rev() {
             match Self::at(source, contents.as_ref(), part, deadline) {
                 Ok(start) => return start.forward(source, before, deadline),
@@ -83,8 +84,8 @@ impl Start {
         Err(reason)
     }
 
-    /// A map has no earlier state in a snapshot. It is taken back cut by cut, until no more than `before` commands are
-    /// before it.
+    /// Snapshots have no earlier state of a map. So this reverts the map one flush point at a time, until at most
+    /// `before` commands precede it.
     fn at_flush_point(
         source: &Source,
         view: &View,
@@ -160,14 +161,14 @@ impl Start {
         }
     }
 
-    /// With the state that the active module began with.
+    /// Continues from the state that the active module got at its activation.
     fn after_activation(mut self, source: &Source, state: StateSource) -> Result<Self, Stop> {
         let (live, since) = (&source.meta, source.active.since);
         let is_kept = live.previous.as_ref().is_some_and(|it| it.until == since);
         self.state = match state {
             StateSource::Reset => None,
             StateSource::Migrate if is_kept && source.previous.is_some() => source.previous.clone(),
-            // The first module.
+            // The first module had no state to migrate.
             StateSource::Migrate if live.history.is_empty() => None,
             _ => return Err(Stop::NoState(since)),
         };
@@ -177,7 +178,7 @@ impl Start {
         Ok(self)
     }
 
-    /// Moves on to the place with `before` commands before it, if that is later. Stops earlier if it takes long.
+    /// Applies commands until `before` commands precede the position. Stops early once half of the time is used up.
     fn forward(self, source: &Source, before: u64, deadline: Deadline) -> Result<Self, Stop> {
         if self.meta.commands >= before {
             return Ok(self);

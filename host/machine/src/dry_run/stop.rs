@@ -8,10 +8,11 @@ use rkv_types::{LogIndex, TrapKind};
 
 use crate::error::MachineError;
 
-/// How long the replay with one module may take. A call that is under way then still ends by its fuel.
+/// The time limit for the replay with one module. A call in progress is not interrupted, but its fuel
+/// bounds it.
 const LONGEST: Duration = Duration::from_secs(3);
 
-/// Commands on which a module may trap. After each, its state is built again.
+/// The maximum number of traps in one replay. Each trap causes a rebuild of the state.
 pub(super) const MAX_TRAPS: usize = 10;
 
 /// Why a replay ended, or did not begin.

@@ -1,6 +1,6 @@
 //! Which keys a listener has chosen.
 
-/// A range of keys: from `start` on, up to but without `end`.
+/// A range of keys from `start` (inclusive) to `end` (exclusive).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRange {
     start: Vec<u8>,
@@ -15,14 +15,14 @@ impl KeyRange {
         Self::between(start, Some(end))
     }
 
-    /// All keys with a prefix. All keys, if that is empty.
+    /// All keys with a prefix. An empty prefix matches every key.
     pub fn prefix(prefix: impl Into<Vec<u8>>) -> Self {
         let start = prefix.into();
         let end = end_of_prefix(&start);
         Self::between(start, end)
     }
 
-    /// All keys from `start` on, up to but without `end`.
+    /// All keys from `start` (inclusive) to `end` (exclusive). `None` means no upper bound.
     pub fn between(start: Vec<u8>, end: Option<Vec<u8>>) -> Self {
         Self { start, end }
     }
@@ -44,7 +44,7 @@ impl KeyRange {
     }
 }
 
-/// The first key behind all keys with a prefix, if there can be one.
+/// The smallest key that sorts after all keys with the prefix. `None` if there is no such key.
 fn end_of_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte < 0xff)?;
     let mut end = prefix[..=last].to_vec();

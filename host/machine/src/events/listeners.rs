@@ -1,4 +1,5 @@
-//! Wakes the listeners of an event, and only those: there can be thousands on other keys.
+//! Wakes only the listeners whose range contains an event's key. There can be thousands of listeners on other
+//! keys.
 
 use std::sync::Arc;
 
@@ -56,8 +57,8 @@ impl Subscription {
         &self.range
     }
 
-    /// Completes once there was an event since the last call, or since the subscription began. Can also complete
-    /// without one.
+    /// Completes once there has been an event since the last call, or since the subscription began. May also
+    /// complete spuriously.
     pub async fn changed(&self) {
         self.woken.notified().await;
     }

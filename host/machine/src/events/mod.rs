@@ -1,7 +1,7 @@
 //! The newest events that commands emitted, in a ring buffer in memory.
 //!
 //! Event ids are the same on all nodes. Each node fills its own ring as it applies entries. The ring remembers the
-//! last event that it may lack: it dropped the event, or got a snapshot in place of the entry.
+//! id up to which events may be missing, because it dropped them or because a snapshot replaced their entries.
 
 mod key_range;
 mod listeners;
@@ -32,7 +32,7 @@ struct RingLimits {
     bytes: usize,
 }
 
-/// Some seconds of a busy cluster, so that a reader can reconnect or be slow for a moment.
+/// Enough for a few seconds of a busy cluster, so that a reader can reconnect or fall behind briefly.
 const RING: RingLimits = RingLimits {
     events: 65_536,
     bytes: 16 << 20,
@@ -45,7 +45,7 @@ const READ_BYTES: usize = 256 << 10;
 
 /// The position of an event: the index of its log entry, and its number among the events of that entry.
 ///
-/// As text `INDEX.POSITION`. `INDEX` alone is the position after all events of the entry.
+/// The text form is `INDEX.POSITION`. `INDEX` alone is the position after all events of the entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EventId {
     index: LogIndex,
@@ -97,7 +97,7 @@ impl FromStr for EventId {
     type Err = InvalidEventId;
 
     fn from_str(text: &str) -> Result<Self, InvalidEventId> {
-        // The parser of integers accepts a sign.
+        // `u64::from_str` would accept a leading `+`.
         if text.contains('+') {
             return Err(InvalidEventId);
         }
@@ -117,7 +117,7 @@ pub struct EmittedEvent {
     pub time_ms: u64,
     /// What the event is about. Readers filter by it.
     pub key: Vec<u8>,
-    /// The module's own encoding.
+    /// The payload, in the module's own encoding.
     pub data: Vec<u8>,
 }
 
@@ -250,7 +250,7 @@ impl Ring {
     }
 }
 
-/// The events of this node. Clones share them.
+/// The recent events of one state machine on this node. Clones share the events.
 #[derive(Debug, Clone)]
 pub struct Events(Arc<Shared>);
 
@@ -305,7 +305,7 @@ impl Events {
         self.0.listeners.subscribe(range)
     }
 
-    /// Reads the events of these keys after an id, or without one only new events.
+    /// Returns a reader for the events in `range` after the id `after`. Without an id, reads only new events.
     ///
     /// # Errors
     /// If this node no longer has all of them.
@@ -326,12 +326,13 @@ impl Events {
     }
 }
 
-/// What a reader receives.
+/// The result of one read.
 #[derive(Debug, PartialEq, Eq)]
 pub enum EventNews {
     /// The next events, at least one.
     Events(Vec<Arc<EmittedEvent>>),
-    /// Events up to this id may be missing, because the reader or this node was too slow. It continues after them.
+    /// Events up to this id may be missing, because the reader or this node was too slow. The reader continues
+    /// after this id.
     Missed(EventId),
 }
 
@@ -375,8 +376,8 @@ impl EventReader {
             } else if is_late {
                 return None;
             } else {
-                // The next read finds out what ended the wait. It also ends if there was an event since the
-                // last read.
+                // Ignore the result: the next read shows whether there is an event. An event since the last read
+                // ends this wait at once.
                 let _ = timeout_at(deadline, self.subscription.changed()).await;
             }
         }

@@ -2,18 +2,19 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::key_range::KeyRange;
 
-/// Values by the id that they got.
+/// Values, keyed by the id that `insert` assigned.
 type ById<T> = BTreeMap<u64, T>;
 
-/// Values of ranges of keys. Finds those of a key without a look at all others: there can be thousands.
+/// Maps key ranges to values. Finds the values for a key without scanning all single keys and prefixes,
+/// of which there can be thousands.
 #[derive(Debug)]
 pub struct RangeMap<T> {
     next_id: u64,
-    /// Values of one key.
+    /// The values whose range is a single key.
     keys: HashMap<Vec<u8>, ById<T>>,
-    /// Values of all keys with a prefix, by its length.
+    /// The values whose range is a prefix, grouped by the length of the prefix.
     prefixes: BTreeMap<usize, HashMap<Vec<u8>, ById<T>>>,
-    /// All others.
+    /// The values of all other ranges, which every lookup scans.
     ranges: ById<(KeyRange, T)>,
 }
 
@@ -98,7 +99,8 @@ impl<T> RangeMap<T> {
         values.flat_map(BTreeMap::values).chain(ranges)
     }
 
-    /// Where the values of a key or a prefix are. `None` for another range.
+    /// The bucket for a range that is a single key or a prefix, created if necessary. `None` for other
+    /// ranges.
     fn context(&mut self, range: &KeyRange) -> Option<&mut ById<T>> {
         if let Some(key) = range.single() {
             Some(self.keys.entry(key.to_vec()).or_default())

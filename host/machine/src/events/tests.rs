@@ -25,7 +25,7 @@ fn id(text: &str) -> EventId {
     text.parse().unwrap()
 }
 
-/// The ids of all that a reader finds now, a gap as `missed ID`.
+/// The ids of all events that the reader can read now. A gap appears as `missed ID`.
 async fn drain(reader: &mut EventReader) -> Vec<String> {
     let mut found = Vec::new();
     while let Some(news) = reader.next(Duration::ZERO).await {
@@ -195,7 +195,7 @@ async fn a_reader_gets_the_events_of_its_keys_and_its_cursor_moves_past_others()
         bytes: 16 << 20,
     });
     apply(&events, 1, 1, "lock");
-    // More than one read returns.
+    // More events than a single read returns.
     let many = u32::try_from(3 * READ_EVENTS).unwrap();
     apply(&events, 2, many, "locks");
     apply(&events, 3, 1, "lock");

@@ -36,7 +36,7 @@ use crate::events::Events;
 use crate::meta::ActiveModule;
 use crate::registry::Registry;
 
-/// The keys and values of one page of [`MachineHandle::pairs`], in bytes.
+/// The maximum size of the keys and values in one page of [`MachineHandle::pairs`], in bytes.
 const MAX_PAGE_BYTES: usize = 4 << 20;
 
 /// Keys with their values, and whether more follow.
@@ -51,7 +51,7 @@ pub(crate) struct Inner {
     pub(crate) context: MachineContext,
     pub(crate) queue: Queue,
     pub(crate) published: Published,
-    /// `None` during a call, after a call that panicked, and once it has ended.
+    /// `None` during a call, after a call that panicked, and once the machine has stopped.
     machine: Mutex<Option<Box<Machine>>>,
     pulse: Pulse,
     neighbourhood: Arc<Neighbourhood>,
@@ -78,12 +78,12 @@ impl MachineHandle {
         &self.0.context.name
     }
 
-    /// The log entry by which this machine, and no other, gets `proposal`.
+    /// Wraps `proposal` so that it is addressed to this machine.
     pub fn addressed(&self, proposal: Proposal) -> Proposal {
         proposal.for_machine(self.name())
     }
 
-    /// The log entry that added it, 0 for the main one.
+    /// The index of the entry that added the machine. 0 for the main machine.
     pub fn since(&self) -> LogIndex {
         self.0.context.since
     }
@@ -103,12 +103,12 @@ impl MachineHandle {
         self.0.published.views.borrow().active.clone()
     }
 
-    /// Why the state of this node must not be used, if that is so.
+    /// Why this node's state of the machine must not be used, or `None` if it can be used.
     pub fn quarantine(&self) -> Option<Quarantine> {
         self.0.published.views.borrow().quarantine().cloned()
     }
 
-    /// Runs queries of one caller on the present state, at a time that is `ahead_ms` after its last command.
+    /// Runs one caller's queries on the current state. The queries see the time of the last command plus `ahead_ms`.
     pub async fn query(&self, caller: Option<&str>, queries: Vec<Bytes>, ahead_ms: u64) -> Answers {
         if let Some(quarantine) = self.quarantine() {
             return Err(QueryError::Quarantined(quarantine.reason));
@@ -118,22 +118,22 @@ impl MachineHandle {
         answers.map_err(|error| QueryError::Stopped(error.to_string()))?
     }
 
-    /// The last entry that needs nothing more from this machine.
+    /// The index up to which this machine has processed the log, including entries for other machines.
     pub fn applied(&self) -> Option<LogIndex> {
         self.0.queue.done()
     }
 
-    /// Whether its view tells nothing yet: it restores a snapshot, applies the log after a start or a join, or has not reached
-    /// the activation of its first module.
+    /// Whether the view is not meaningful yet: the machine is restoring a snapshot, is catching up after a start or a
+    /// join, or has not reached the activation of its first module.
     pub fn is_loading(&self) -> bool {
         let queue = &self.0.queue;
-        // Before the view, which then has everything that was in the queue.
+        // Check the queue before the view. If the queue is idle, the view already reflects all its work.
         let is_idle = queue.is_idle();
         let is_empty = |view: &View| view.active.is_none() && !view.is_halted();
         !is_idle && (queue.is_loading() || is_empty(&self.0.published.views.borrow()))
     }
 
-    /// Waits until it is not loading.
+    /// Waits until the machine has finished loading.
     pub async fn wait_loaded(&self) {
         self.wait_until(|| !self.is_loading()).await;
     }
@@ -145,7 +145,7 @@ impl MachineHandle {
 
     async fn wait_until(&self, condition: impl Fn() -> bool) {
         while !condition() {
-            // Created before the check, so that news in between is not lost.
+            // Create the futures before checking again, so that no notification in between is lost.
             let progress = self.0.queue.progress.notified();
             let skipped = self.0.neighbourhood.dispatched.skipped.notified();
             if !condition() {
@@ -157,7 +157,7 @@ impl MachineHandle {
     /// Waits until the published view meets a condition.
     pub async fn wait_for(&self, condition: impl Fn(&View) -> bool) {
         let mut views = self.0.published.views.subscribe();
-        // Fails only without a sender, which this handle keeps.
+        // Cannot fail, because this handle owns the sender.
         let _ = views.wait_for(|view| condition(view)).await;
     }
 
@@ -166,13 +166,14 @@ impl MachineHandle {
         &self.0.context.catalog.stores.registry
     }
 
-    /// The entries after which this node's snapshots have the state of this machine, oldest first.
+    /// The log indexes at which this node's snapshots have a state of this machine, oldest first.
     pub fn snapshots(&self) -> Vec<LogIndex> {
         self.0.context.catalog.parts_of(self.since())
     }
 
-    /// The first pairs of a stored machine with a prefix, after a key: at least one if there is any, and then no more than
-    /// `most` or 4 MiB. Also tells whether more follow. `None` for a memory machine.
+    /// Reads a page of a stored machine's pairs whose keys have `prefix` and sort after `after`. A page has at most
+    /// `most` pairs and 4 MiB, but at least one pair if any matches. Also returns whether more pairs follow. `None` for
+    /// a memory machine.
     ///
     /// # Errors
     /// If this node has no state that it can use.
@@ -208,14 +209,15 @@ impl MachineHandle {
         page.inspect_err(|error| self.suspect(error))
     }
 
-    /// Has the map scrubbed if a reader other than the module has found damage. The machine halts if the scrub does, too.
+    /// Starts a scrub of the map if `error`, from a reader other than the module, reports damage. The machine halts if
+    /// the scrub confirms the damage.
     pub(crate) fn suspect(&self, error: &MachineError) {
         if let (MachineError::Damaged(_), Some(file)) = (error, &self.view().file) {
             file.scrub();
         }
     }
 
-    /// Halts the machine if its map is known to be damaged. Otherwise only its next command or query would.
+    /// Halts the machine now if its map is known to be damaged, instead of at its next command or query.
     pub async fn halt_if_damaged(&self) {
         let file = self.view().file.clone();
         if file.is_some_and(|file| file.check().is_err()) {
@@ -246,7 +248,7 @@ impl MachineHandle {
             .map_or(true, |slot| slot.is_some())
     }
 
-    /// How long the present call has run, since this was first asked during it.
+    /// How long the current call has been running, measured from the first `busy_for` during that call.
     pub fn busy_for(&self) -> Duration {
         self.0.pulse.busy_for(Instant::now())
     }
@@ -258,7 +260,7 @@ impl MachineHandle {
         self.0.queue.more.notify_one();
     }
 
-    /// Sets why the state of this node differs from that of the majority. `None` if it does not.
+    /// Records why this node's state differs from the majority's state. `None` clears the record.
     pub fn set_diverged(&self, diverged: Option<Quarantine>) {
         self.change_view(|view| view.set_diverged(diverged));
     }
@@ -268,7 +270,7 @@ impl MachineHandle {
         self.0.published.divergences.subscribe()
     }
 
-    /// What an activation from the snapshot at `base` must skip: the commands since then that had no effect.
+    /// The commands that an activation from the snapshot at `base` must skip, because they had no effect.
     ///
     /// # Errors
     /// If this node does not have that snapshot, or the state machine has stopped.
@@ -284,7 +286,7 @@ impl MachineHandle {
         list.await
     }
 
-    /// Replaces this node's snapshots by one of a peer, and rebuilds the state from that.
+    /// Replaces this node's snapshots with a peer's snapshot, and rebuilds the state from it.
     ///
     /// # Errors
     /// Why this node still has no state that it can use.

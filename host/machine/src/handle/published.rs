@@ -1,4 +1,4 @@
-//! What others can know of a state machine without waiting for it.
+//! The data of a state machine that other tasks can read without locking the machine.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(crate) struct Published {
 }
 
 impl Published {
-    /// Publishes what a call has changed.
+    /// Publishes the machine's state after a call.
     pub(super) fn publish(&self, machine: &mut Machine) {
         let is_new_module = {
             let view = self.views.borrow();
@@ -40,7 +40,7 @@ impl Published {
         }
         self.views
             .send_modify(|view| *view = Arc::new(view.next(machine)));
-        // After the view: it has the digests of this node.
+        // Compare after publishing the view, because the view has this node's digests.
         for digest in std::mem::take(&mut machine.leader_digests) {
             self.compare(digest);
         }

@@ -1,16 +1,17 @@
-//! Tells a machine that is busy from one that is stuck in a call. Both hold its lock.
+//! Distinguishes a busy machine from one that is stuck in a single call. The machine is locked in
+//! both cases.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Counts calls. Only those who ask read a clock.
+/// Counts calls. Only the observer reads the clock, so that calls stay cheap.
 #[derive(Debug, Default)]
 pub(super) struct Pulse {
-    /// Beginnings and ends, so it is odd during a call.
+    /// Incremented when a call begins and when it ends, so it is odd during a call.
     beats: AtomicU64,
-    /// When it was first seen with this count.
+    /// The last observed value of `beats`, and when that value was first observed.
     seen: Mutex<Option<(u64, Instant)>>,
 }
 
@@ -20,7 +21,7 @@ impl Pulse {
         self.beats.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How long the present call has run at least.
+    /// A lower bound for how long the current call has been running.
     pub(super) fn busy_for(&self, now: Instant) -> Duration {
         let beats = self.beats.load(Ordering::Relaxed);
         let mut seen = self.seen.lock();

@@ -1,4 +1,4 @@
-//! What waits for one state machine while others go on.
+//! The work queue of one state machine, which lets the other machines proceed independently.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,19 +13,20 @@ use crate::apply::FrozenMachine;
 use crate::catalog::Contents;
 use crate::cluster::MachineEntry;
 
-/// Steps that are applied in one call. Queries and snapshots run between calls.
+/// The maximum number of entries that are merged into one call. Queries and snapshots run between calls.
 const MAX_BATCH_ENTRIES: usize = 1_024;
 
-/// Bytes above which batches are not joined.
+/// The maximum size in bytes up to which batches are merged.
 const MAX_BATCH_BYTES: usize = 4 << 20;
 
-/// Commands of one machine that wait in memory, in bytes. Above that, all machines wait for it.
+/// The maximum size of one machine's queued entries, in bytes. Above this size the dispatcher blocks, which delays all
+/// machines.
 const MAX_WAITING_BYTES: usize = 256 << 20;
 
-/// Gets the reply to an entry. Dropped without a call if this node cannot tell it.
+/// Receives the reply to an entry. Dropped without being called if this node cannot know the reply.
 pub type Responder = Box<dyn FnOnce(Reply) + Send>;
 
-/// Steps of a machine, each with its responder if somebody waits for it.
+/// Entries for one machine, each with a responder if a client waits for the reply.
 #[derive(Default)]
 pub(crate) struct Batch {
     pub(crate) entries: Vec<MachineEntry>,
@@ -40,7 +41,7 @@ impl Batch {
         self.responders.push(responder);
     }
 
-    /// Whether it has nothing but commands.
+    /// Whether all entries are commands.
     pub(crate) fn has_only_commands(&self) -> bool {
         self.entries.iter().all(|entry| entry.command().is_some())
     }
@@ -48,25 +49,26 @@ impl Batch {
 
 pub(crate) enum Work {
     Apply(Batch),
-    /// Take the state of a snapshot.
+    /// Load the state from a snapshot.
     Install(Contents),
-    /// Freeze the state after all entries before.
+    /// Freeze the state after all earlier entries.
     Freeze(oneshot::Sender<FrozenMachine>),
     /// The machine was removed.
     End,
 }
 
-/// How far the dispatcher is. All queues share it, so that an entry costs nothing for the machines that do not get it.
+/// The dispatcher's position in the log. All queues share it, so that an entry costs nothing for the machines that do
+/// not receive it.
 #[derive(Debug, Default)]
 pub(crate) struct Dispatched {
     /// The index after the last entry that was passed on.
     next: AtomicU64,
-    /// Notified when entries were passed on of which some machine got none.
+    /// Notified after a dispatch in which some machine received no entry.
     pub(crate) skipped: Notify,
 }
 
 impl Dispatched {
-    /// Must be called after all steps up to the entry `upto` are in their queues.
+    /// Must be called only after all machine entries up to `upto` are in their queues.
     pub(crate) fn advance(&self, upto: Option<LogId>) {
         let next = upto.map_or(0, |id| id.index + 1);
         self.next.store(next, Ordering::SeqCst);
@@ -80,13 +82,15 @@ impl Dispatched {
 #[derive(Default)]
 struct Waiting {
     dispatched: Arc<Dispatched>,
-    /// Each with the last entry of the log that is done after it, whichever machine that is for.
+    /// Each item comes with the last log entry that is done once the item is done. That entry may be for another
+    /// machine.
     work: VecDeque<(Work, Option<LogId>)>,
     bytes: usize,
     is_busy: bool,
-    /// The last entry that needs nothing more, as of the last work that has ended or was added.
+    /// The last entry that is done, as of the last time that work was finished or added.
     done: Option<LogIndex>,
-    /// Until this entry is done, the machine has no state or one that is older than it had before.
+    /// The machine is loading until this entry is done. Before that, its state is missing or older than a state that it
+    /// has already had.
     loads_until: Option<LogIndex>,
 }
 
@@ -95,7 +99,7 @@ impl Waiting {
         self.work.is_empty() && !self.is_busy
     }
 
-    /// The last entry of the log after which the machine has done everything. Never goes back.
+    /// The index up to which the machine has done all its work. Never decreases.
     fn done(&self) -> Option<LogIndex> {
         match self.is_idle() {
             true => self.dispatched.last().max(self.done),
@@ -109,7 +113,7 @@ impl Waiting {
     }
 }
 
-/// The work of a state machine. Only who holds the machine takes from it.
+/// The work queue of a state machine. Only the owner of the machine's lock takes work from it.
 pub(crate) struct Queue {
     waiting: Mutex<Waiting>,
     /// Wakes the task of the machine.
@@ -141,14 +145,14 @@ impl Queue {
         }
     }
 
-    /// Passes the machine its steps among the entries up to `upto`.
+    /// Queues the machine's share of the log entries up to `upto`.
     pub(crate) fn pass(&self, batch: Batch, upto: Option<LogId>) {
         let mut waiting = self.waiting.lock();
         waiting.bytes += batch.bytes;
         waiting.add(Work::Apply(batch), upto);
     }
 
-    /// Replaces what waits by a snapshot.
+    /// Replaces all queued work with the installation of a snapshot.
     pub(crate) fn install(&self, contents: Contents) {
         let covered = contents.covered();
         let mut waiting = self.waiting.lock();
@@ -160,7 +164,7 @@ impl Queue {
         self.more.notify_one();
     }
 
-    /// Freezes the state after the entry `upto`. Without an answer if a snapshot is installed before.
+    /// Queues a freeze after the entry `upto`. The sender is dropped if a snapshot is installed first.
     pub(crate) fn freeze(&self, upto: Option<LogId>) -> oneshot::Receiver<FrozenMachine> {
         let (answer, frozen) = oneshot::channel();
         self.add(Work::Freeze(answer), upto);
@@ -183,7 +187,7 @@ impl Queue {
         waiting.loads_until = waiting.dispatched.last();
     }
 
-    /// Whether the machine has not got to where this node or its cluster was at the start.
+    /// Whether the machine has yet to reach the index that `mark_loading` or `install` has set.
     pub(crate) fn is_loading(&self) -> bool {
         let waiting = self.waiting.lock();
         waiting.done() < waiting.loads_until
@@ -197,19 +201,20 @@ impl Queue {
         self.waiting.lock().bytes > MAX_WAITING_BYTES
     }
 
-    /// The last entry of the log after which the machine is known to have done everything.
+    /// The index up to which the machine is known to have done all its work.
     pub(crate) fn done(&self) -> Option<LogIndex> {
         self.waiting.lock().done()
     }
 
-    /// Whether there is one batch, of commands.
+    /// Whether the queue has exactly one batch, and that batch has only commands.
     pub(crate) fn has_only_commands(&self) -> bool {
         let waiting = self.waiting.lock();
         let first = waiting.work.front().filter(|_| waiting.work.len() == 1);
         matches!(first, Some((Work::Apply(batch), _)) if batch.has_only_commands())
     }
 
-    /// The next work, with all steps that fit into one call. [`Self::finish`] must follow, unless the machine has ended.
+    /// Takes the next work, and merges as many batches as fit into one call. The caller must call [`Self::finish`]
+    /// afterwards, unless the machine has stopped.
     pub(crate) fn next(&self) -> Option<(Work, Option<LogId>)> {
         let mut waiting = self.waiting.lock();
         let (mut next, mut upto) = waiting.work.pop_front()?;
@@ -239,7 +244,7 @@ impl Queue {
         self.progress.notify_waiters();
     }
 
-    /// Drops what waits for a machine that has ended. Nothing more counts as done.
+    /// Drops the queued work of a machine that has stopped. `done` no longer advances after this.
     pub(crate) fn abandon(&self) {
         let mut waiting = self.waiting.lock();
         waiting.done = waiting.done();

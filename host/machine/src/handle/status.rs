@@ -1,4 +1,4 @@
-//! Figures of the state machine for `/stats`. Also sent to peers.
+//! The status of a state machine, for `/stats`. Also sent to peers.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,28 +9,28 @@ use serde::{Deserialize, Serialize};
 use super::MachineHandle;
 use super::view::View;
 
-/// Figures of the state machine.
+/// The status of a state machine on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MachineStatus {
     /// The active module.
     pub module: Option<ModuleId>,
-    /// Its name.
+    /// The name of the active module.
     pub name: Option<String>,
-    /// Its version.
+    /// The version of the active module.
     pub version: Option<String>,
-    /// The log index of its activation.
+    /// The log index of the module's activation.
     pub since: Option<LogIndex>,
-    /// Linear memory that it uses, in bytes.
+    /// The linear memory that the module uses, in bytes.
     pub memory_bytes: u64,
-    /// Its memory limit in bytes.
+    /// The module's memory limit in bytes.
     pub memory_limit_bytes: u64,
     /// Memory that this node has for a module, in bytes.
     pub memory_available_bytes: u64,
-    /// The map, if it is a stored machine.
+    /// The status of the map, for a stored machine.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub map: Option<MapStatus>,
-    /// Whether it restores its state, and serves nothing yet.
+    /// Whether the machine is still restoring its state, and serves nothing yet.
     pub loading: bool,
     /// Commands applied since this process started.
     pub commands: u64,
@@ -40,54 +40,54 @@ pub struct MachineStatus {
     pub traps: u64,
     /// Queries answered since this process started.
     pub queries: u64,
-    /// The digest of all outcomes at the last entry applied. That may be one of another machine, so that nodes at rest
-    /// name the same entry however they have cut the log into batches.
+    /// The digest of all outcomes at the last applied entry. That entry may be for another machine, so that idle nodes
+    /// report the same index regardless of how they batched the log.
     pub digest: Option<Mark>,
     /// The sha256 of the module's part of the newest snapshot, if this process wrote it.
     pub state_digest: Option<Mark>,
-    /// Why this node serves no queries and commands, if that is so.
+    /// Why this node serves no queries and commands for the machine. `None` if it serves them.
     pub quarantine: Option<String>,
     /// The entry that this node skips because its process crashed there twice.
     pub crashed_at: Option<Crash>,
-    /// What is wrong with the module although commands can be served.
+    /// Problems with the module that do not prevent it from serving commands.
     pub warnings: Vec<String>,
     /// How often this node's state was replaced by a snapshot of a peer.
     pub repairs: u64,
-    /// The entries after which this node's snapshots have its state.
+    /// The log indexes at which this node's snapshots have a state of the machine.
     pub snapshots: Vec<LogIndex>,
     /// The activation that this node can roll back.
     pub previous: Option<LogIndex>,
     /// The modules that are compiled.
     pub ready: Vec<ModuleId>,
-    /// Those that are being compiled.
+    /// The modules that are being compiled.
     pub compiling: Vec<ModuleId>,
-    /// Those that this node could not compile, with the reason.
+    /// The modules that this node could not compile, with the reason.
     pub failed: BTreeMap<ModuleId, String>,
     /// Identifies everything in this node's engine that results depend on.
     pub fingerprint: ModuleId,
 }
 
-/// Figures of the map of a stored machine.
+/// The status of a stored machine's map.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MapStatus {
-    /// The number of its pairs.
+    /// The number of pairs.
     pub pairs: u64,
-    /// What they count as for the quota, in bytes.
+    /// The bytes that count towards the quota.
     pub used_bytes: u64,
     /// The quota in bytes.
     pub quota_bytes: u64,
-    /// What the state from before the last activation takes, if the map has that.
+    /// The size of the rollback state in bytes, if the map contains one.
     pub previous_bytes: Option<u64>,
-    /// What its file takes of this node's disk.
+    /// The disk space of the map's file on this node, in bytes.
     pub file_bytes: u64,
-    /// Memory of the cuts that are not in the file yet.
+    /// The memory used by flush points that are not yet written to the file, in bytes.
     pub unflushed_bytes: u64,
     /// Whether a flush waits for room on the disk.
     pub waits_for_room: bool,
     /// Flushes since this process opened the file.
     pub flushes: u64,
-    /// Scrubs that have found nothing since then.
+    /// Scrubs that have found no damage since this process opened the file.
     pub scrubs: u64,
 }
 
@@ -111,9 +111,10 @@ impl MapStatus {
 }
 
 impl MachineStatus {
-    /// The present figures of a state machine.
+    /// The current status of a state machine.
     pub fn of(handle: &MachineHandle) -> Self {
-        // Before the view, which then has all entries of this machine up to there.
+        // Read the applied index before the view, so that the view reflects all of this machine's entries up to that
+        // index.
         let (completed, loading) = (handle.applied(), handle.is_loading());
         let (view, counters) = (handle.view(), &handle.0.published.counters);
         let registry = handle.registry();

@@ -1,4 +1,4 @@
-//! The published state of a state machine: what the rest of the node may know without waiting for it.
+//! The published state of a state machine, which the rest of the node can read without locking the machine.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,7 +18,7 @@ const SOFT_PERCENT: u64 = 90;
 /// Number of snapshots whose digest is remembered.
 const MAX_SNAPSHOT_DIGESTS: usize = 4;
 
-/// What two nodes compare.
+/// The kind of digest that two nodes compare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Subject {
     /// The digest of all outcomes up to a checkpoint.
@@ -43,17 +43,17 @@ pub struct View {
     pub applied: Option<LogIndex>,
     /// The active module.
     pub active: Option<Arc<ActiveModule>>,
-    /// The modules that were active before, the latest last.
+    /// The modules that were active before, oldest first.
     pub history: Arc<Vec<ActiveModule>>,
-    /// The state that was kept from before the last activation.
+    /// The description of the rollback state, if one is kept.
     pub previous: Option<Arc<Previous>>,
-    /// Whether this node has its bytes.
+    /// Whether this node has the data of the rollback state.
     pub has_previous: bool,
     /// The last activation that did not migrate the state.
     pub state_since: LogIndex,
-    /// Number of commands since the cluster was founded.
+    /// The number of commands that this machine has received since it was added.
     pub commands: u64,
-    /// When this node applied the last of them.
+    /// When this node applied the last command.
     pub last_command_at: Option<Instant>,
     /// The digest of all outcomes at the last entry applied.
     pub digest: StateDigest,
@@ -63,32 +63,34 @@ pub struct View {
     pub steady_ms: u64,
     /// The wall clock of that entry, in ms since 1970.
     pub wall_ms: u64,
-    /// The steady time at which the module's clock stands still, because it traps on what is due after it.
+    /// The steady time at which the module's clock is paused, because the module traps on work that is due after that
+    /// time.
     pub paused_ms: Option<u64>,
-    /// A warning, if the module could not write its last snapshot or read that back.
+    /// A warning, if the module could not write its last snapshot or could not read it back.
     pub(crate) snapshot_fault: Option<String>,
     /// Warnings about the timers and jobs of a module with tables.
     of_tables: Vec<String>,
-    /// The activation of which this process has read back a large snapshot.
+    /// The index of the last activation for which this process has successfully read back a snapshot. Large snapshots
+    /// are read back only once for each activation.
     pub(crate) proven_since: Option<LogIndex>,
-    /// What the module uses, and when it wants to run next.
+    /// The module's resource usage, and when the module wants to run next.
     pub usage: Usage,
     /// The file of a stored machine.
     pub file: Option<Arc<MapFile>>,
-    /// Incremented whenever the state is replaced by that of a snapshot.
+    /// Incremented whenever the state is loaded from a snapshot.
     pub(crate) loads: u64,
     /// The modules that are active, or needed for a rollback.
     needed: [Option<ModuleId>; 3],
-    /// Why there is no state.
+    /// Why the machine is halted.
     halted: Option<Quarantine>,
-    /// Why the state differs from that of the majority.
+    /// Why the state differs from the majority's state.
     diverged: Option<Quarantine>,
     /// The digests of the module's part of the last snapshots that this process wrote, the latest last.
     snapshots: Arc<Vec<Mark>>,
 }
 
 impl View {
-    /// Whether it has everything of `machine` that others care about.
+    /// Whether this view is up to date with `machine`.
     pub(crate) fn is_current(&self, machine: &Machine) -> bool {
         let usage = machine.usage();
         self.applied == machine.meta.applied.map(|id| id.index)
@@ -98,11 +100,11 @@ impl View {
             && self.halted.as_ref() == machine.halted()
     }
 
-    /// The next view, of the present state of `machine`.
+    /// Builds the next view from the current state of `machine`.
     pub(crate) fn next(&self, machine: &Machine) -> Self {
         let meta = &machine.meta;
         let (applied, usage) = (meta.applied.map(|id| id.index), machine.usage());
-        // Timers and jobs change in a wake, and the last wake of a series asks for another time.
+        // Timers and jobs change only when the module wakes, and the last wake of a series changes `wake_ms`.
         let has_same_tables = (self.usage.wake_ms, self.loads) == (usage.wake_ms, machine.loads)
             && self.active.as_ref().map_or(0, |it| it.since) == meta.active_since();
         Self {
@@ -144,7 +146,7 @@ impl View {
         self.diverged.as_ref()
     }
 
-    /// Why the state must not be used, if that is so.
+    /// Why the state must not be used, or `None` if it can be used.
     pub fn quarantine(&self) -> Option<&Quarantine> {
         self.halted.as_ref().or(self.diverged.as_ref())
     }
@@ -176,7 +178,7 @@ impl View {
         active.is_some_and(|active| active.description.stored)
     }
 
-    /// What the state uses and its limit, in bytes: of the quota for a stored machine, or else of memory.
+    /// The used bytes and their limit. The limit is the quota for a stored machine, and the memory limit otherwise.
     pub fn room(&self) -> (u64, u64) {
         match (&self.active, self.usage.map) {
             (None, _) => (0, u64::MAX),
@@ -195,13 +197,13 @@ impl View {
         self.room().0 > self.soft_limit()
     }
 
-    /// Whether the kept state has effects of commands that the present one lacks.
+    /// Whether the rollback state has effects of commands that the current state lacks.
     pub fn is_previous_the_last_copy(&self) -> bool {
         let previous = self.previous.as_deref();
         previous.is_some_and(|kept| kept.until == self.state_since && kept.commands > 0)
     }
 
-    /// What is wrong with the module although commands can be served, in one line each.
+    /// Problems with the module that do not prevent it from serving commands, one line each.
     pub fn warnings(&self) -> Vec<String> {
         let timers = self.paused_ms.map(|paused_ms| {
             format!(
@@ -244,7 +246,7 @@ impl View {
         self.snapshots.last().copied()
     }
 
-    /// The digest of the module's part of the snapshot at `index`, if this process wrote that lately.
+    /// The digest of the module's part of the snapshot at `index`, if this process wrote that snapshot recently.
     pub fn snapshot_digest(&self, index: LogIndex) -> Option<StateDigest> {
         digest_at(&self.snapshots, index)
     }
@@ -256,8 +258,8 @@ impl View {
         snapshots.drain(..surplus);
     }
 
-    /// Sets why the state differs from that of the majority. Forgets the digests of snapshots, which may be of
-    /// another state.
+    /// Records why the state differs from the majority's state. Clears the snapshot digests, which may belong to a
+    /// different state.
     pub(crate) fn set_diverged(&mut self, diverged: Option<Quarantine>) {
         self.diverged = diverged;
         self.snapshots = Arc::default();

@@ -1,8 +1,8 @@
-//! Who runs a state machine, and on which thread.
+//! Runs calls into a state machine, and decides on which thread they run.
 //!
-//! Callers take turns by an async lock, and a call runs on the thread of its caller: waking another thread takes longer than
-//! most commands. Before one that may take long, the caller's other tasks are handed to another thread of the runtime.
-//! Anybody may do the work in the queue. Usually that is the machine's own task.
+//! Callers take turns through an async lock. A call runs on its caller's thread, because waking another thread takes
+//! longer than most commands. Before a call that may be slow, the caller's other tasks are handed to another thread of
+//! the runtime. Any task may run the work in the queue, but usually the machine's own task does.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -20,13 +20,14 @@ use super::queue::{Batch, Dispatched, Responder, Work};
 use crate::apply::{Answers, Machine};
 use crate::error::{MachineError, with_module_stack};
 
-/// What the state machines of a node know of each other.
+/// State that all machines of a node share.
 #[derive(Debug, Default)]
 pub(crate) struct Neighbourhood {
-    /// With several, no call keeps a thread of the runtime: a command that never ends would delay the others.
+    /// Whether there are several machines. If so, no call may block a worker thread of the runtime, because an endless
+    /// command would delay the other machines.
     pub(crate) has_several: AtomicBool,
     pub(crate) dispatched: Arc<Dispatched>,
-    /// Why one of them cannot go on, so that the node must stop.
+    /// Why a machine cannot continue, so that the node must stop.
     pub(crate) failure: watch::Sender<Option<String>>,
 }
 
@@ -36,7 +37,7 @@ type Slot<'a> = MutexGuard<'a, Option<Box<Machine>>>;
 type Replies = Vec<(Responder, Reply)>;
 
 impl MachineHandle {
-    /// Does what comes, until the machine has ended.
+    /// Runs queued work until the machine has stopped.
     pub(crate) async fn serve(self) {
         loop {
             while self.work().await {}
@@ -58,7 +59,8 @@ impl MachineHandle {
         while self.applied() < index && self.work().await {}
     }
 
-    /// Applies the batch that was just passed, if nothing else waits and it is short. Or else wakes the machine's task.
+    /// Applies the batch that was just queued on this thread, if it is the only work and is expected to be fast.
+    /// Otherwise wakes the machine's task.
     pub(crate) fn work_if_short(&self) {
         match self.0.machine.try_lock() {
             Ok(slot) if self.0.queue.has_only_commands() && self.is_fast(&slot) => {
@@ -79,7 +81,7 @@ impl MachineHandle {
         };
         if matches!(work, Work::End) {
             *slot = None;
-            // Those who wait for the removal itself, or for the entries before it, can go on.
+            // Wake the tasks that wait for the removal, or for earlier entries.
             queue.finish(upto);
             return true;
         }
@@ -126,7 +128,8 @@ impl MachineHandle {
                 self.replacing_state(machine, |machine| machine.load(Some(&contents), upto))?;
                 failpoint::crash_at("install-after");
             }
-            // Without a receiver, a later snapshot has taken its place. Without an answer, the snapshot begins again.
+            // A closed receiver means that a later snapshot has superseded this one. If no answer is sent, the snapshot
+            // starts over.
             Work::Freeze(answer)
                 if !answer.is_closed() && !machine.is_ahead_of(upto.map(|id| id.index)) =>
             {
@@ -164,7 +167,8 @@ impl MachineHandle {
         if let Some(index) = applied.resumed_at {
             published.events.jump(index);
         }
-        // A listener's copy of the rows has changes that the state has lost.
+        // The state was set back, so a listener's copy of the rows has changes that the state has lost. Report a gap in
+        // the events.
         if machine.meta.set_back_at != set_back_at && machine.meta.has_tables() {
             published.events.jump(machine.meta.set_back_at);
         }
@@ -212,7 +216,8 @@ impl MachineHandle {
             && slot.as_ref().is_some_and(|machine| machine.is_fast())
     }
 
-    /// Makes a call, and publishes what it has changed. `short` names one that is short if the module is fast.
+    /// Makes a call, and publishes its changes. `short` is the name, for warnings, of a call that may run directly on
+    /// this thread if the module is fast.
     fn run<R: Send>(
         &self,
         slot: &mut Slot<'_>,

@@ -1,4 +1,5 @@
-//! Which commands a module gets, and with which context. Nodes, replays for an activation and dry runs all come here.
+//! Decides which commands reach a module, and with which context. Used by live machines, by replays for an activation,
+//! and by dry runs.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -31,13 +32,13 @@ impl Executor for Box<dyn State> {
     }
 }
 
-/// What has become of a command.
+/// The result of handling a command.
 #[derive(Debug)]
 pub(crate) struct Handled {
     pub(crate) context: Context,
     pub(crate) reply: Reply,
     pub(crate) events: Vec<Event>,
-    /// Whether the module got it.
+    /// Whether the command reached the module.
     pub(crate) was_executed: bool,
 }
 
@@ -46,17 +47,17 @@ struct Planned<'a> {
     command: &'a rkv_wire::Command,
     context: Context,
     time: Time,
-    /// The steady time by which its key ages.
+    /// The steady time from which the age of the idempotency key is measured.
     key_ms: u64,
-    /// Its key, if the reply is to be remembered.
+    /// The idempotency key, if the reply is to be remembered.
     key: Option<Cow<'a, str>>,
-    /// `None` if the module gets it.
+    /// The reply, if it is known without calling the module.
     reply: Option<Reply>,
 }
 
 impl MachineMeta {
-    /// Handles the commands at the beginning of `entries`: at least one, and none after one that traps. `left_out` has the
-    /// reply to a command that must not reach the module. After an error nothing has changed here.
+    /// Handles commands from the start of `entries`: at least one, and none after a command that traps. `left_out`
+    /// returns the reply for a command that must not reach the module. After an error, the metadata is unchanged.
     pub(crate) fn admit(
         &mut self,
         entries: &[MachineEntry],
@@ -103,7 +104,7 @@ impl MachineMeta {
                 events,
                 was_executed,
             });
-            // A cut may be due now, and must not move with the length of a batch.
+            // A flush point may be due now, and its position must not depend on how the log is batched.
             let may_need_flush_point = was_executed && outcomes.len() == 0 && self.is_stored();
             if has_trapped || may_need_flush_point {
                 break;
@@ -112,7 +113,8 @@ impl MachineMeta {
         Ok(handled)
     }
 
-    /// The commands that can be handled with one call. A key whose fate depends on the commands before it begins a run.
+    /// Plans the commands that one call can handle. A command whose idempotency check depends on earlier commands of
+    /// the run starts a new run.
     fn plan<'a>(
         &self,
         entries: &'a [MachineEntry],
@@ -185,7 +187,7 @@ impl Planned<'_> {
     }
 }
 
-/// What one user was told is not for another one who knows the key.
+/// The idempotency key, scoped by user so that a reply cannot leak to another user who knows the key.
 fn key_of(command: &rkv_wire::Command) -> Option<Cow<'_, str>> {
     let key = command.idempotency_key.as_deref()?;
     Some(match &command.caller {

@@ -1,4 +1,4 @@
-//! Idempotency keys whose replies were dropped. They still keep a command from being applied twice.
+//! Idempotency keys whose replies were dropped. Such a key still prevents its command from being applied twice.
 //!
 //! ```text
 //! each, oldest first   16 bytes of the key's sha256, 8 of the command's, then little-endian: u64 index, u64 steady time,
@@ -32,7 +32,7 @@ enum Ending {
     Trapped(TrapKind),
 }
 
-/// Cheap to clone.
+/// The keys without replies. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct BareKeys {
     by_key: OrdMap<KeyHash, Bare>,
@@ -45,7 +45,7 @@ impl BareKeys {
         self.order.len()
     }
 
-    /// The reply to `command` if its key was used before `steady_ms`.
+    /// The reply to a retry of `command`, if `key` is known and has not expired at `steady_ms`.
     pub(super) fn find(&self, key: &str, command: &[u8], steady_ms: u64) -> Option<Reply> {
         if self.order.is_empty() {
             return None;
@@ -67,7 +67,7 @@ impl BareKeys {
         })
     }
 
-    /// Adds a key that is newer than all others, and not among them.
+    /// Adds a key, which must be newer than all present keys and distinct from them.
     pub(super) fn add(&mut self, key: &str, known: &KnownReply) {
         let bare = Bare {
             command: beginning(&known.command),
@@ -88,7 +88,7 @@ impl BareKeys {
         }
     }
 
-    /// The steady time of the oldest.
+    /// The steady time of the oldest key.
     pub(super) fn oldest_ms(&self) -> Option<u64> {
         Some(self.by_key.get(self.order.front()?)?.steady_ms)
     }
@@ -99,7 +99,7 @@ impl BareKeys {
         }
     }
 
-    /// Forgets those from `index` on.
+    /// Removes the keys of the commands from `index` on.
     pub(super) fn truncate(&mut self, index: LogIndex) {
         while let Some(key) = self.order.back().copied()
             && self.by_key.get(&key).is_none_or(|bare| bare.index >= index)

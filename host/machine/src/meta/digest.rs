@@ -1,5 +1,5 @@
-//! The running digest: a sha256 chain over every entry and its outcome. Nodes that computed the same
-//! outcomes have the same digest at the same index, however they cut the log into batches.
+//! The running digest: a sha256 chain over every entry and its outcome. Nodes that computed the same outcomes
+//! have the same digest at the same index, regardless of how they batched the log.
 
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ impl MachineMeta {
         self.digest = StateDigest(hash.finalize().into());
     }
 
-    /// Adds the sum of the pairs of a map, so that nodes also compare what no outcome has shown.
+    /// Adds the hash of a map's pairs, so that nodes also compare state that no outcome has exposed.
     pub(crate) fn fold_map(&mut self, hash: u128) {
         let hash = Sha256::new()
             .chain_update(self.digest.0)
@@ -62,8 +62,8 @@ impl MachineMeta {
         self.digest = StateDigest(hash.finalize().into());
     }
 
-    /// Restarts the digest at an activation from which nodes without a state can continue: their digest is not
-    /// the one of the others.
+    /// Restarts the digest at an activation at which halted nodes can resume. Their digest differs from the
+    /// digest of the other nodes until then.
     pub(crate) fn restart_digest(&mut self, index: LogIndex, module: ModuleId) {
         let seed = Sha256::new()
             .chain_update(module.0)

@@ -1,4 +1,4 @@
-//! The heads in a snapshot file: the host's part of the state as protobuf messages.
+//! The protobuf encoding of machine metadata, and of the header of a snapshot file.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,13 +17,15 @@ use rkv_wire::{Wire, WireError, array, put, schema, take, unknown_fields, versio
 /// The header of a snapshot file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Header {
-    /// What the cluster has once.
+    /// The cluster state.
     pub cluster: ClusterState,
-    /// Before log version 6, the head of the main state machine. It has a part like the others from then on.
+    /// Before log version 6, the metadata of the main machine. In later versions, the main machine has its
+    /// own part like every other machine.
     pub main: MachineMeta,
 }
 
-/// One message for both, since the header began as the head of the only state machine.
+/// Encodes both `Header` and `MachineMeta`, because the header was originally the metadata of the only
+/// machine.
 #[derive(Clone, PartialEq, Message)]
 struct MetaMessage {
     #[prost(uint64, tag = "1")]

@@ -1,4 +1,4 @@
-//! What the host keeps for a state machine.
+//! Machine metadata: the host's replicated data about one state machine.
 
 use std::sync::Arc;
 
@@ -9,15 +9,15 @@ use rkv_wire::{Activation, LogId, StateSource};
 
 use super::replies::KnownReplies;
 
-/// Earlier active modules that are remembered.
+/// The maximum number of earlier modules in the history.
 const MAX_HISTORY: usize = 64;
 
-/// An active module, or one that was.
+/// A module that is active, or was active earlier.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ActiveModule {
-    /// Its id.
+    /// The module's id.
     pub module: ModuleId,
-    /// Its name, version and protocols.
+    /// The module's name, version and protocols.
     pub description: Description,
     /// The limits that it runs under.
     pub limits: Limits,
@@ -40,29 +40,31 @@ impl ActiveModule {
     }
 }
 
-/// The state that the last activation replaced. Snapshots have its bytes, unless it is in the map.
+/// Describes the rollback state: the state that the last activation replaced. Its data is in the snapshots, or in
+/// the map.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Previous {
     /// The module that the state belongs to.
     pub active: ActiveModule,
     /// The activation that replaced it. The state includes all entries before this index.
     pub until: LogIndex,
-    /// Size of its snapshot in bytes.
+    /// The size of the saved state in bytes.
     pub bytes: u64,
     /// Value of [`MachineMeta::commands`] at that time.
     pub commands: u64,
-    /// Whether the map of a stored machine has it, as the old values of the keys that have changed since.
+    /// Whether the state is in a stored machine's map, as the old values of the keys that have changed since.
     pub is_in_map: bool,
 }
 
 /// The host's part of the replicated state of one state machine.
 ///
-/// What seldom changes is shared with the published view, so that a view costs no copy.
+/// Fields that seldom change are shared with the published view, so that publishing does not copy them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MachineMeta {
-    /// The last entry that it reflects, whichever machine that was for. Stored apart from the rest.
+    /// The last entry that the metadata reflects, which may be for another machine. Encoded separately from the
+    /// other fields.
     pub applied: Option<LogId>,
-    /// The clocks at its last command.
+    /// The clocks at the machine's last command.
     pub time: Time,
     /// The active module, if there is one.
     pub active: Option<Arc<ActiveModule>>,
@@ -71,15 +73,15 @@ pub struct MachineMeta {
     /// The last activation that did not migrate the state. The active module cannot start from older
     /// snapshots.
     pub state_since: LogIndex,
-    /// Log index of the last rollback, reset or restore: the state lacks results from before it that clients have
+    /// The log index of the last rollback, reset or restore. The state may lack earlier writes that clients have
     /// seen.
     pub set_back_at: LogIndex,
-    /// The steady time at which the active module's clock stands still, because the module trapped on what was due
-    /// after it.
+    /// The steady time at which the active module's clock is paused, because the module trapped on work that was
+    /// due after that time.
     pub paused_ms: Option<u64>,
-    /// The state from before the last activation, if it was kept.
+    /// The rollback state, if one is kept.
     pub previous: Option<Arc<Previous>>,
-    /// Number of commands since the cluster was founded.
+    /// The number of commands that this machine has received since it was added.
     pub commands: u64,
     /// Replies to the last commands with an idempotency key.
     pub(crate) replies: KnownReplies,
@@ -123,13 +125,13 @@ impl MachineMeta {
         active.is_some_and(|active| active.description.speaks(rkv_schema::PROTOCOL))
     }
 
-    /// The context of an activation that is only tried.
+    /// The context for an activation in a dry run.
     pub(crate) fn now(&self) -> Context {
         let id = self.applied.unwrap_or(LogId::new_term_index(0, 0));
         self.context(id, self.time, 0)
     }
 
-    /// The context of an activation, once that has succeeded.
+    /// The context that the new module sees: as if the activation had already succeeded.
     pub(crate) fn at_activation(&self, activation: &Activation, id: LogId, seed: u64) -> Context {
         let mut now = self.context(id, self.time, seed);
         now.time = self.time;
@@ -140,7 +142,7 @@ impl MachineMeta {
         now
     }
 
-    /// Makes a module the active one. `previous` is the state that it replaces, if that is kept.
+    /// Makes `next` the active module. `previous` is the new rollback state, if one is kept.
     pub(crate) fn activate(
         &mut self,
         next: ActiveModule,
@@ -154,7 +156,8 @@ impl MachineMeta {
             }
         }
         match (state, &self.previous) {
-            // A repeated command was not applied to the new state. After a replay, the caller sets the replies.
+            // Forget the replies to commands that the new state lacks, so that a retry applies them. After a
+            // replay, the caller sets the replies.
             (StateSource::Reset | StateSource::Snapshot(_), _) => self.replies.truncate(0),
             (StateSource::Previous, Some(restored)) => self.replies.truncate(restored.until),
             (StateSource::Previous, None) | (StateSource::Migrate, _) => {}

@@ -1,4 +1,5 @@
-//! The head of a state machine: what the host keeps for it beside the module's state. Plain data and its rules.
+//! Machine metadata: the data that the host keeps for a machine besides the module's state, and the rules for
+//! updating it.
 
 mod admission;
 mod bare_keys;

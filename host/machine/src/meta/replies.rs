@@ -1,7 +1,8 @@
 //! Replies to commands with an idempotency key. A command that is repeated with its key is answered again, and
 //! not applied again.
 //!
-//! The newest replies are kept whole. From log version 6, the keys of older ones stay without them ([`BareKeys`]).
+//! The newest replies are kept in full. From log version 6, the keys of older replies are kept without the replies
+//! ([`BareKeys`]).
 
 use std::sync::Arc;
 
@@ -23,13 +24,13 @@ pub(super) const KEPT_MS: u64 = 10 * 60 * 1_000;
 /// How long a key is kept in any case.
 const GUARANTEED_MS: u64 = 60 * 1_000;
 
-/// The number of keys above which those older than [`GUARANTEED_MS`] go.
+/// Above this number of keys, keys older than [`GUARANTEED_MS`] are dropped.
 const ROOM: usize = 250_000;
 
-/// The number of keys above which new ones are refused: more than 20,000 a second for `GUARANTEED_MS`.
+/// The number of keys at which new keys are rejected. Allows more than 20,000 keys a second for `GUARANTEED_MS`.
 pub const MAX_KEYS: usize = 1_250_000;
 
-/// Memory of all whole replies. The oldest are dropped above it.
+/// The memory limit for all full replies. Above it, the oldest replies are dropped.
 const MAX_BYTES: usize = 8 << 20;
 
 /// The largest response that is kept.
@@ -38,7 +39,7 @@ const MAX_RESPONSE_BYTES: usize = 16 << 10;
 /// Memory of a reply without its key and response.
 const OVERHEAD_BYTES: usize = 128;
 
-/// Replies in one message, which has a limited number of fields.
+/// The maximum number of replies in one message, because a message may only have a limited number of fields.
 const REPLIES_PER_MESSAGE: usize = 1_000;
 
 /// The reply to a command.
@@ -59,12 +60,12 @@ pub(crate) struct KnownReplies {
     by_key: OrdMap<Arc<str>, KnownReply>,
     by_index: OrdMap<LogIndex, Arc<str>>,
     bytes: usize,
-    /// All older than the whole replies.
+    /// The keys whose replies were dropped. All are older than the full replies.
     bare: BareKeys,
 }
 
 impl KnownReplies {
-    /// The reply to `command` if its key was used before `steady_ms`.
+    /// The reply to a retry of `command`, if `key` is known and has not expired at `steady_ms`.
     pub(crate) fn find(&self, key: &str, command: &[u8], steady_ms: u64) -> Option<Reply> {
         let Some(known) = self.by_key.get(key) else {
             return self.bare.find(key, command, steady_ms);
@@ -80,7 +81,7 @@ impl KnownReplies {
         })
     }
 
-    /// Whether there is room for this many keys more, at any time from now on.
+    /// Whether `keys` more keys fit, even if no key expires.
     pub(crate) fn has_room_for(&self, keys: usize) -> bool {
         self.by_key.len() + self.bare.len() + keys <= MAX_KEYS
     }

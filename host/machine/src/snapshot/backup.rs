@@ -100,7 +100,7 @@ pub struct Backup {
     covered: LogId,
     provenance: Option<Provenance>,
     cluster: ClusterState,
-    /// The heads of the state machines, by the entries that added them.
+    /// The metadata of each machine, keyed by the index of the entry that added the machine.
     metas: BTreeMap<LogIndex, MachineMeta>,
 }
 
@@ -181,7 +181,7 @@ impl Backup {
             if let Some(module) = needed.iter().find(|module| !modules.contains_key(module)) {
                 return Err(of(format!("the active module {module} is missing")));
             }
-            // The node that wrote the file may not have had it.
+            // A missing rollback state is allowed, because the writing node may not have had it. A partial one is not.
             if part.previous.is_none() && contents.section(*since, Kind::Previous).is_some() {
                 let reason = "the state from before the last activation is truncated";
                 return Err(of(reason.into()));
@@ -202,7 +202,7 @@ impl Backup {
         })
     }
 
-    /// The maps that it only names, as the snapshots in a data directory do.
+    /// The maps that the file refers to without containing their pairs, as a node's own snapshots do.
     ///
     /// # Errors
     /// If the file cannot be read.
@@ -210,7 +210,7 @@ impl Backup {
         self.contents.maps()
     }
 
-    /// Fails if it cannot be restored without the data directory that it is from.
+    /// Fails if the file cannot be restored without the data directory that it comes from.
     ///
     /// # Errors
     /// What to do instead.
@@ -226,27 +226,28 @@ impl Backup {
         })
     }
 
-    /// The last entry that it covers.
+    /// The last entry that the backup covers.
     pub fn covered(&self) -> LogId {
         self.covered
     }
 
-    /// Its origin. `None` for a snapshot that was copied from a data directory.
+    /// The origin of the backup. `None` for a snapshot that was copied from a data directory.
     pub fn provenance(&self) -> Option<&Provenance> {
         self.provenance.as_ref()
     }
 
-    /// The state of its cluster.
+    /// The cluster state in the backup.
     pub fn cluster(&self) -> &ClusterState {
         &self.cluster
     }
 
-    /// The head of the main state machine.
+    /// The metadata of the main state machine.
     pub fn main(&self) -> &MachineMeta {
         &self.metas[&MAIN]
     }
 
-    /// The heads of all state machines, with their names. One that lags has an earlier entry as [`MachineMeta::applied`].
+    /// The names and metadata of all state machines. For a machine that lags, [`MachineMeta::applied`] is earlier than
+    /// the backup's last entry.
     pub fn machines(&self) -> impl Iterator<Item = (&MachineName, &MachineMeta)> {
         let names = self.cluster.machines.iter();
         names.filter_map(|(name, since)| Some((name, self.metas.get(since)?)))
@@ -385,21 +386,21 @@ impl Backup {
     }
 }
 
-/// How a new cluster begins.
+/// The parameters of a new cluster that is created from a snapshot.
 #[derive(Debug, Clone, Copy)]
 struct Founding {
-    /// Its log continues after this entry.
+    /// The new log continues after this entry.
     last: LogId,
-    /// All its nodes get their states from one file, so the engine that computed them does not matter. Otherwise a backup
-    /// could not be restored after an upgrade of rkvd.
+    /// The new cluster's engine, which replaces the recorded one so that a backup can be restored after an upgrade of
+    /// rkvd. This is safe because all new nodes get their state from the same file.
     fingerprint: [u8; 32],
 }
 
 impl Founding {
     fn meta(self, old: &MachineMeta, lags: bool) -> MachineMeta {
         let mut meta = old.clone();
-        // The old cluster may have applied commands after this backup, and clients have seen their results. A machine
-        // that lags learns that at the end of its tail.
+        // The old cluster may have applied commands after this backup, and clients have seen their results. For a
+        // machine that lags, the last entry of its log suffix sets this field.
         if !lags {
             meta.set_back_at = self.last.index;
         }

@@ -1,4 +1,5 @@
-//! The writer's share of [`crate::compat`]: the file layout before log version 6, and the base of `from=snapshot`.
+//! The snapshot writer's part of [`crate::compat`]: the file layout before log version 6, and the base of
+//! `from=snapshot`.
 
 use rkv_types::LogIndex;
 use rkv_wire::{Proposal, StateSource};
@@ -19,7 +20,7 @@ impl Output {
 }
 
 impl PartWriter {
-    /// The head, for the header of a file in which no machine can lag.
+    /// The machine metadata, for the header of a file in which no machine can lag.
     pub(super) fn meta(&mut self) -> Result<MachineMeta, MachineError> {
         match &self.frozen.fresh {
             Ok(fresh) => Ok(fresh.meta.clone()),
@@ -27,7 +28,7 @@ impl PartWriter {
         }
     }
 
-    /// The error of a file in which no machine can lag.
+    /// The error with which this machine fails the whole snapshot, if no machine can lag.
     pub(super) fn blocks_all(&self, error: &MachineError) -> MachineError {
         let Some(name) = self.machine.name().beside_main() else {
             return match error {
@@ -45,7 +46,8 @@ impl PartWriter {
     }
 }
 
-/// The snapshot from which an activation after `newest` starts, if the node has it. The part has to begin there.
+/// Finds the first activation with `from=snapshot` after `newest`, and returns its base snapshot if the node has
+/// it. The machine's part must start from that base.
 pub(super) fn base_of_replay(
     context: &MachineContext,
     newest: Option<&Contents>,

@@ -1,4 +1,5 @@
-//! The part of a state machine that is behind its file: an earlier state, and the steps since then as a tail.
+//! The part of a machine that lags behind the snapshot: an earlier state, and a log suffix with the entries
+//! since then.
 
 use std::collections::BTreeSet;
 
@@ -15,10 +16,10 @@ use crate::catalog::{Contents, EntryReader, Kind, Label, LogSuffixWriter};
 use crate::error::MachineError;
 use crate::meta::MachineMeta;
 
-/// Writes such a part.
+/// Writes the part of a machine that lags.
 pub(super) struct LaggingPart<'a> {
     pub(super) context: &'a MachineContext,
-    /// The entries that no node must apply, because they end its process.
+    /// The entries that no node may apply, because they crash the process.
     pub(super) crashing: &'a BTreeSet<LogIndex>,
 }
 
@@ -32,7 +33,8 @@ impl LaggingPart<'_> {
         Label { machine, kind }
     }
 
-    /// Copies the part of the newest snapshot, and adds the steps since. `reason` is why the machine has failed.
+    /// Copies the machine's part from the newest snapshot, and adds the entries since then. `reason` is why the
+    /// machine has failed.
     pub(super) fn write_last_good(
         &self,
         output: &mut Output,
@@ -72,7 +74,8 @@ impl LaggingPart<'_> {
         self.write_log_suffix_from(output, base, &meta)
     }
 
-    /// Adds the steps after the head `fsm`, which is not behind the newest snapshot.
+    /// Adds the entries after `meta.applied`. `meta` must not be older than the machine's part of the newest
+    /// snapshot.
     pub(super) fn write_log_suffix(
         &self,
         output: &mut Output,
@@ -121,7 +124,8 @@ impl LaggingPart<'_> {
         log_suffix.finish()?;
         let registry = &catalog.stores.registry;
         for module in modules {
-            // The loss of that file may be why the machine has no state.
+            // The machine may have halted because the module's file was lost. Restore the file from the
+            // snapshot.
             if let Some(base) = base.as_ref().filter(|_| !registry.has(module)) {
                 base.store_modules(registry)?;
             }

@@ -7,8 +7,8 @@
 //! 5. The file becomes part of the [`catalog`](crate::catalog). Unused maps are deleted, and the log is purged up to the
 //!    snapshot before.
 //!
-//! A backup and a snapshot for a peer take only steps 3 and 4, after [`space`] has reserved the disk for them. [`backup`]
-//! checks such a file, and founds a cluster from it.
+//! A backup and a snapshot for a peer are only written (step 4), after [`space`] has reserved disk space for them.
+//! [`backup`] verifies such a file, and creates a cluster from it.
 
 mod backup;
 mod compat;

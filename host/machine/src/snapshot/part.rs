@@ -1,6 +1,6 @@
 //! Writes the part of one state machine, as its plan says.
 //!
-//! If the machine cannot write its state or read that back, the part is planned again: as its last good one, with the
+//! If the machine cannot write its state or read it back, the part is planned again, as the last good state plus the
 //! entries since then. The other machines still get their snapshots and backups, and this machine loses nothing.
 
 use std::time::Instant;
@@ -39,7 +39,8 @@ pub(super) struct PartWriter {
     pub(super) frozen: FrozenMachine,
     purpose: Purpose,
     plan: Plan,
-    /// For [`Content::MapRef`]: the last cut that goes to the file of the map, and its entry.
+    /// For [`Content::MapRef`]: the last flush point, and the index of the last flush point that is written to the
+    /// map's file.
     flush_point: Option<(FlushPoint, LogIndex)>,
     /// `None` before the first step.
     writing: Option<Writing>,
@@ -47,13 +48,13 @@ pub(super) struct PartWriter {
 
 #[derive(Debug)]
 struct Writing {
-    /// Where the part begins.
+    /// The position in the file at which the part begins.
     from: WriterPosition,
     digest: Sha256,
     proof: Option<Proof>,
 }
 
-/// A machine without a state counts as one in memory, until the first attempt to write it fails.
+/// A halted machine counts as `InMemory`, until the first attempt to write it fails.
 fn condition_of(frozen: &FrozenMachine) -> Condition {
     let Ok(Fresh {
         meta,
@@ -100,13 +101,13 @@ impl PartWriter {
         })
     }
 
-    /// Whether its state has been replaced, or found to be wrong, since it was frozen.
+    /// Whether the machine's state has been replaced, or found to be wrong, since it was frozen.
     pub(super) fn is_outdated(&self) -> bool {
         let view = self.machine.view();
         self.frozen.fresh.is_ok() && (view.loads > self.frozen.loads || view.diverged().is_some())
     }
 
-    /// Writes what has to precede the states of all machines.
+    /// Writes the log suffix, if the plan puts it before the states of all machines.
     pub(super) fn begin(&self, output: &mut Output) -> Result<Stepped, MachineError> {
         match self.plan.suffix {
             Suffix::First => unless_purged(self.write_log_suffix(output)),
@@ -135,7 +136,7 @@ impl PartWriter {
         }
     }
 
-    /// For a machine that cannot write its state, because of `error`.
+    /// Falls back to the last good part, after `error` has prevented the machine from writing its state.
     fn write_last_good(
         &mut self,
         output: &mut Output,
@@ -189,7 +190,8 @@ impl PartWriter {
         let label = |kind| Label { machine, kind };
         let Some(writing) = &mut self.writing else {
             if let Some(active) = fresh.meta.active.as_ref().filter(|_| output.has_parts()) {
-                // The leader removes no module that is active. Even so, the file must never lack it.
+                // The leader never removes an active module. Add the module anyway, because the file must never lack
+                // it.
                 output.add_module(self.machine.registry(), active.module)?;
             }
             let from = output.writer()?.position();
@@ -204,7 +206,7 @@ impl PartWriter {
                 (self.plan.content, &self.flush_point)
             {
                 let id = match flush_point.flushed() {
-                    // A snapshot of a peer replaces the map, and has ended its wait for room.
+                    // A peer's snapshot is replacing the map, and has cancelled the flush that waited for disk space.
                     Err(MapError::Unwritable(_)) if self.machine.view().file.is_none() => {
                         return Ok(Stepped::Outdated);
                     }
@@ -221,7 +223,7 @@ impl PartWriter {
                 return Ok(Stepped::Done);
             }
             let is_proven = view.proven_since == Some(fresh.meta.active_since());
-            // Tests need what a build has written that did not read its snapshots.
+            // The failpoint lets tests produce the snapshots of a build that did not read its snapshots back.
             let is_trusted = is_proven && view.usage.memory_bytes > ALWAYS_READ_BYTES
                 || fresh.meta.is_stored()
                 || failpoint::is_armed("snapshots-unread");
@@ -262,7 +264,7 @@ impl PartWriter {
         Ok(Stepped::Pending)
     }
 
-    /// Tells the machine that the node keeps the file.
+    /// Tells the machine that its state is now stored in `contents`, a snapshot that the node keeps.
     pub(super) fn stored_in(self, contents: &Contents) {
         let (Ok(fresh), Some(writing)) = (self.frozen.fresh, self.writing) else {
             return;
@@ -282,7 +284,7 @@ impl PartWriter {
         }
     }
 
-    /// Lets the machine warn until its next good snapshot.
+    /// Publishes a warning for the machine, which stays until its next good snapshot.
     fn warn(&self, error: &MachineError, has_parts: bool) {
         let consequence = match has_parts {
             true => "Snapshots keep its last good state and all its commands since, and grow",
@@ -305,7 +307,7 @@ fn unless_purged(stepped: Result<Stepped, MachineError>) -> Result<Stepped, Mach
     }
 }
 
-/// Writes the head, unless that is in the header, and the state from before the last activation.
+/// Writes the machine metadata, unless it is in the header, and the rollback state.
 fn write_beside_state(
     fresh: &Fresh,
     output: &mut Output,
@@ -321,7 +323,7 @@ fn write_beside_state(
     Ok(())
 }
 
-/// The error of a module that reads what it writes.
+/// Converts an error that occurs while a module reads back its own snapshot.
 fn unreadable(module: ModuleId) -> impl Fn(StateError) -> MachineError {
     move |error| match error {
         StateError::Unreadable(refusal) => MachineError::Unreadable {

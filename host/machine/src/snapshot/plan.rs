@@ -1,15 +1,18 @@
-//! Decides what a snapshot file has of one state machine. The writer carries the plan out, and decides nothing.
+//! Decides what a snapshot file contains for one state machine. The writer only executes the plan.
 
 use super::backup::Provenance;
 
 /// What a snapshot is written for.
 #[derive(Debug, Clone)]
 pub enum Purpose {
-    /// This node keeps it. It has the state at the last checkpoint that asked for one, or else the present one.
+    /// A snapshot that this node keeps. It has the state at the last checkpoint that asked for a snapshot, or else
+    /// the current state.
     Keep,
-    /// A copy of the present state, which is deleted when its last reader closes it. A backup says where it is from.
+    /// A copy of the current state, which is deleted when its last reader closes it. A backup also records its
+    /// origin.
     Copy(Option<Provenance>),
-    /// Such a copy for another node of the cluster, which has to start its stored machines at their last cuts.
+    /// A temporary copy for another node of the cluster, which has to start its stored machines at their last flush
+    /// points.
     Transfer,
 }
 
@@ -20,7 +23,7 @@ pub(super) enum Condition {
     InMemory,
     /// The state is in a map.
     Stored {
-        /// What the machine has applied since the last cut of the map.
+        /// What the machine has applied since the map's last flush point.
         since_flush_point: SinceFlushPoint,
     },
     /// The machine has no state, or has failed to write it or to read it back.
@@ -32,7 +35,7 @@ pub(super) enum Condition {
     },
 }
 
-/// What a stored machine has applied since its last cut.
+/// What a stored machine has applied since its last flush point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SinceFlushPoint {
     Nothing,
@@ -48,15 +51,15 @@ pub(super) enum Content {
     Heap,
     /// The pairs of the map at the entry of the snapshot.
     Pairs,
-    /// The pairs of the map at its last cut.
+    /// The pairs of the map at its last flush point.
     PairsAtFlushPoint,
-    /// The name of the map's file, which has at least the last cut.
+    /// A reference to the map's file, which is at the last flush point or later.
     MapRef,
     /// The machine's part of the node's newest snapshot.
     LastGood(LastGoodMap),
 }
 
-/// What becomes of a map that the last good part refers to.
+/// How to handle a map that the last good part refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LastGoodMap {
     /// The file refers to the map again.
@@ -71,7 +74,8 @@ pub(super) enum LastGoodMap {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Suffix {
     None,
-    /// Before all states. By the end of a large map, newer snapshots may have let the log be purged.
+    /// Before the states of all machines, because newer snapshots may let the log be purged while a large map is
+    /// written.
     First,
     /// After the state of the machine.
     Last,
@@ -105,9 +109,10 @@ pub(super) fn plan(
     let (content, suffix) = match (condition, purpose) {
         (InMemory, _) => (Content::Heap, Suffix::None),
 
-        // All nodes of a restored cluster start from the same file, so a backup need not be at a cut.
+        // All nodes of a restored cluster start from the same file, so a backup need not be at a flush point.
         (Stored { .. }, Copy(_)) => (Content::Pairs, Suffix::None),
-        // A peer starts a new instance of the module. That is correct only where the other nodes have a new one, too.
+        // The peer starts a new instance of the module. That is only correct at a position where the other nodes also
+        // have a new instance: a flush point.
         (Stored { since_flush_point }, Transfer) => match since_flush_point {
             SinceFlushPoint::Commands => (Content::PairsAtFlushPoint, Suffix::First),
             SinceFlushPoint::Nothing | SinceFlushPoint::OtherEntries => {

@@ -1,31 +1,31 @@
 //! Decides when a node takes a snapshot and purges its log. The daemon and the simulation observe the node, call
 //! [`Policy::decide`], and carry out the actions.
 //!
-//! Usually the leader decides: it proposes a checkpoint, at which every node takes a snapshot. A node takes a snapshot on
-//! its own only if the leader's checkpoints do not serve it.
+//! Usually the leader decides: it proposes a checkpoint, at which every node takes a snapshot. A node takes a snapshot
+//! on its own only if the leader's checkpoints are not enough for it.
 
 use rkv_types::LogIndex;
 use rkv_types::config::SnapshotPolicy;
 
-/// Snapshots only refer to maps, and are small. The log still grows to this share of the maps, so that a node that was
-/// away for a while needs no copy of them.
+/// Snapshots only refer to maps, so they are small. The log may still grow to the size of the maps divided by this
+/// number, so that a node that was briefly down can catch up without copying the maps.
 const MAP_SHARE: u64 = 4;
 
-/// A map of this size is filled in a moment, and so is one that has had this many entries.
+/// A restart refills a map quickly if the map is below this size, and the log has fewer than this many new entries.
 const QUICK_BYTES: u64 = 4 << 20;
 const QUICK_ENTRIES: u64 = 10_000;
 
 /// The number of decisions after which a snapshot that has not appeared is requested again, if the log is short of room.
 const RETRY_ROUNDS: u32 = 25;
 
-/// What the policy knows of a node. Sizes are in bytes.
+/// The policy's input: measurements of a node. Sizes are in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Observed {
     /// Whether the node is the leader.
     pub is_leader: bool,
     /// Whether a peer is getting a snapshot, and will need the log after it.
     pub is_sending: bool,
-    /// Whether snapshots are held for an activation with `from=snapshot`. An activation that fails leaves them held.
+    /// Whether snapshots are pinned for an activation with `from=snapshot`. A failed activation leaves them pinned.
     pub is_pinned: bool,
     /// Whether a snapshot keeps the state of a removed machine on the disk.
     pub keeps_removed: bool,
@@ -53,7 +53,7 @@ pub struct Observed {
     pub snapshot_bytes: u64,
     /// The data in all maps.
     pub map_bytes: u64,
-    /// The largest map that a start would have to fill anew, or of which a snapshot still has a copy.
+    /// The size of the largest map that a restart would have to refill, or of which a snapshot still has a copy.
     pub refill_bytes: Option<u64>,
 }
 
@@ -75,7 +75,7 @@ pub struct Actions {
     pub snapshot: bool,
 }
 
-/// The settings of the policy, and what it remembers of earlier decisions.
+/// The settings of the policy, and its state from earlier decisions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
     max_entries: u64,
@@ -125,7 +125,7 @@ impl Policy {
         let frees_log = is_short
             && node.bytes_after_older >= 2 * node.interval
             && (is_settled || self.rounds >= RETRY_ROUNDS);
-        // One snapshot at a time, until both that had the machine are replaced.
+        // Take one snapshot at a time, until both snapshots that contain the removed machine are replaced.
         let frees_disk = node.keeps_removed && is_settled;
         // With a snapshot after an activation, a restart need not repeat the activation.
         let has_switched = node.last_switch > covered;
@@ -147,7 +147,7 @@ impl Policy {
         let before_older = node.log_bytes.saturating_sub(node.bytes_after_older);
         let has_excess = before_older > min_bytes || is_short && before_older > 0;
 
-        // A requested snapshot is of its checkpoint, which may be much earlier than the last entry.
+        // A requested snapshot is taken at its checkpoint, which may be much earlier than the last applied entry.
         let is_attempt = checkpoint || is_own && !is_requested;
         let actions = Actions {
             purge: node.older.filter(|_| has_excess),

@@ -8,7 +8,7 @@ use super::plan::Purpose;
 use crate::dispatch::Machines;
 use crate::handle::MachineHandle;
 
-/// What a file reserves at a time once it has outgrown its estimate, in bytes.
+/// The size in bytes of each further reservation, once a file has outgrown its estimate.
 const STEP_BYTES: u64 = 1 << 20;
 
 /// The space of a backup or of a snapshot for a peer, while the file is written.

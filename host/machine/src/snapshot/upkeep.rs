@@ -18,9 +18,9 @@ impl Machines {
         stores.log.set_purge_floor(stores.snapshots.purge_floor())
     }
 
-    /// Observes this node, whose newest complete snapshot is of the entry `snapshot`. The caller adds
-    /// [`Observed::is_leader`] and [`Observed::is_sending`]. Every member stores the log, so the log must fit
-    /// the `smallest` disk.
+    /// Observes this node, whose newest complete snapshot is at the index `snapshot`. The caller adds
+    /// [`Observed::is_leader`] and [`Observed::is_sending`]. Every member stores the log, so the log must fit the
+    /// `smallest` disk.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -60,7 +60,7 @@ impl Machines {
         })
     }
 
-    /// The size of a machine's map, if a start would have to fill the map anew or a snapshot still has a copy of it.
+    /// The size of a machine's map, if a restart would have to refill the map or a snapshot still has a copy of it.
     fn refill_bytes(&self, machine: &MachineHandle) -> Option<u64> {
         let (view, catalog) = (machine.view(), self.catalog());
         let id = view.file.as_ref()?.id()?;

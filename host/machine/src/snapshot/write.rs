@@ -18,26 +18,28 @@ use crate::error::{MachineError, on_thread, with_module_stack};
 use crate::meta::{Header, MachineMeta};
 use crate::registry::Registry;
 
-/// Attempts to write a snapshot. One fails if the states are replaced by those of another snapshot in the meantime.
+/// The maximum number of attempts to write a snapshot. An attempt fails if another snapshot replaces the states
+/// meanwhile.
 const ATTEMPTS: usize = 5;
 
 /// The pause after each chunk, as a multiple of the time that the chunk took. Commands need the same lock and the same disk.
 const LONG_PAUSE: u32 = 9;
 
-/// The pause if the snapshot must not take longer.
+/// The pause, as the same multiple, for a snapshot that has to finish soon.
 const SHORT_PAUSE: u32 = 1;
 
-/// A chunk that took longer has waited for something else.
+/// Caps the time of a chunk when the pause is computed. A slower chunk was waiting for something else.
 const LONGEST_CHUNK: Duration = Duration::from_millis(100);
 
-/// How far a snapshot is.
+/// The progress of a snapshot.
 #[derive(Debug)]
 pub enum Progress {
     /// More is to be written.
     Pending,
-    /// It is complete.
+    /// The snapshot is complete.
     Done(SnapshotFile),
-    /// States were replaced by those of another snapshot in the meantime, or snapshots were held. It has to begin again.
+    /// The snapshot has to start over, because another snapshot replaced a state or the snapshots were pinned
+    /// meanwhile.
     Outdated,
 }
 
@@ -60,7 +62,7 @@ pub(super) struct Output {
     /// `None` before the first step and after the last.
     writer: Option<SnapshotWriter>,
     modules: BTreeSet<ModuleId>,
-    /// The time of the last step for which commands may have waited.
+    /// How long the last step may have blocked commands.
     pub(super) busy: Duration,
 }
 
@@ -85,10 +87,12 @@ impl Output {
 }
 
 impl Machines {
-    /// Freezes all states after the same entry. The machines get there first.
+    /// Begins a snapshot by freezing all machines after the same entry. Each machine first applies its queued entries
+    /// up to there.
     ///
     /// # Errors
-    /// If a machine has stopped, snapshots are held, the disk has no room for a copy, or this build cannot tell what the log means.
+    /// If a machine has stopped, snapshots are pinned, the disk has no room for a copy, or this build is too old for
+    /// the log version.
     pub async fn begin_snapshot(&self, purpose: Purpose) -> Result<SnapshotJob, MachineError> {
         let reserved = Reserved::of(self, &purpose)?;
         let freezing = self.freeze(matches!(purpose, Purpose::Keep)).await?;
@@ -177,7 +181,7 @@ impl SnapshotJob {
         Ok(Progress::Pending)
     }
 
-    /// Writes everything, with pauses for commands. `None` if it is outdated.
+    /// Writes the whole snapshot, with pauses for commands. `None` if the snapshot became outdated.
     fn run(mut self) -> Result<Option<SnapshotFile>, MachineError> {
         loop {
             let (started, applied) = (Instant::now(), self.machines.dispatched());
@@ -193,8 +197,8 @@ impl SnapshotJob {
         }
     }
 
-    /// If the log grows faster than the snapshot, long pauses would let it grow without bound. And a client waits for a
-    /// backup.
+    /// Pauses are short if the log grows faster than the snapshot, because long pauses would let it grow without bound.
+    /// They are also short for a copy, for which a client or a peer is waiting.
     fn pause_factor(&mut self) -> Result<u32, MachineError> {
         let index = self.output.cluster.applied.map(|id| id.index);
         let grown = self.machines.catalog().stores.log.bytes_after(index)?;
@@ -205,7 +209,7 @@ impl SnapshotJob {
         })
     }
 
-    /// Writes everything that belongs to the cluster.
+    /// Creates the file, and writes the cluster state and the modules.
     fn begin_file(&mut self) -> Result<(), MachineError> {
         let (stores, output) = (&self.machines.catalog().stores, &mut self.output);
         let main = match self.unwritten.front_mut() {

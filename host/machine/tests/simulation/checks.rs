@@ -16,10 +16,10 @@ use crate::rows::{Op, SUMMARY, is_summary};
 use crate::store::{Store, text};
 use crate::world::{Record, addressed, at};
 
-/// The indexes that a restored cluster leaves out.
+/// The number of log indexes that a restored cluster skips.
 const RESTORE_GAP: LogIndex = 1_000_000;
 
-/// Without the padding of a large reply.
+/// Truncates the debug output, to omit the padding of a large reply.
 fn short(value: &impl Debug) -> String {
     format!("{value:?}").chars().take(300).collect()
 }
@@ -59,7 +59,7 @@ pub(crate) fn reply(index: LogIndex, reply: &Reply, record: &mut Record<'_>) -> 
     Ok(())
 }
 
-/// Checks a node that has applied all up to `index`.
+/// Checks a node that has applied all entries up to `index`.
 pub(crate) fn settled(
     node: &mut Node,
     id: NodeId,
@@ -104,7 +104,8 @@ pub(crate) fn settled(
     Ok(())
 }
 
-/// Checks a node that has just written a snapshot of all that it was handed.
+/// Checks that a node has only the map files that its snapshots refer to. The node must have just
+/// written a snapshot of all its entries.
 pub(crate) fn no_unused_maps(node: &Node, files: Vec<String>) -> Checked {
     let [files, named] = [files, node.named_maps()?].map(BTreeSet::from_iter);
     equal("the list of maps", &files, &named)
@@ -155,10 +156,11 @@ fn same_state(node: &mut Node, name: Name, machine: &Machine) -> Checked {
     equal(&format!("the kept state of {name}"), &status.kept, &kept)
 }
 
-/// Restores a backup into a new directory. Each machine must have its state, and go on from it.
+/// Restores a backup into a new directory. Each machine must have the expected state, and must
+/// apply the next command correctly.
 pub(crate) fn restores(backup: &Transfer, record: &Record<'_>) -> Checked {
     let (state, engine) = (&record.states[at(backup.index())], &record.modules.engine);
-    // A restore syncs a dozen times.
+    // Prefer a file system in memory, because a restore syncs a dozen times.
     let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
     let folder = folder.map_err(text)?;
     let path = folder.path().join("node");
@@ -170,7 +172,7 @@ pub(crate) fn restores(backup: &Transfer, record: &Record<'_>) -> Checked {
     node.settle()?;
     same_machines(&node, state)?;
     for (name, machine) in &state.machines {
-        // The older rules do not notice that a backup cannot be read.
+        // The older rules do not detect that a backup is unreadable, so skip such machines.
         if machine.is_quarantined || machine.is_troubled() && !state.has_new_rules {
             continue;
         }
@@ -183,7 +185,7 @@ pub(crate) fn restores(backup: &Transfer, record: &Record<'_>) -> Checked {
     Ok(())
 }
 
-/// Only the count is compared: the new cluster has other seeds.
+/// Sends one more command. Only the count is compared, because the new cluster has different seeds.
 fn counts_on(node: &mut Node, name: Name, machine: &Machine, log_id: LogId) -> Checked {
     let note = Proposal::Command(Command {
         bytes: Op::Note.json().into(),

@@ -10,13 +10,13 @@ use crate::operator::{TIGHT, is_light};
 use crate::rows::{Context, Op, WAKE_ATTEMPTS};
 use crate::world::{World, addressed};
 
-/// Far below the tenth of [`TIGHT`] that a leader keeps free.
+/// The command that fills memory. It adds far less than the tenth of [`TIGHT`] that a leader keeps free.
 const FILLING: Op = Op::Add {
     rows: 64,
     bytes: 4_000,
 };
 
-/// So many keyed commands with such replies are more than a machine keeps the texts of.
+/// Enough commands with idempotency keys and large replies that a machine has to drop older replies.
 const FLOOD: (usize, Op) = (600, Op::Answer { bytes: 15_000 });
 
 impl World<'_> {
@@ -27,7 +27,7 @@ impl World<'_> {
             0..8 if self.troubles.full_memory && has_new_rules => self.fill(name)?,
             8..14 if self.troubles.floods && has_new_rules => self.flood(name),
             14..18 => self.pause(),
-            // It was on its way while its machine was removed.
+            // A command that was in flight while its machine was removed.
             18..21 => {
                 let removed = self.rng.choice(&self.model.removed).copied();
                 self.send(removed.unwrap_or(name), Request::plain(Op::Note));
@@ -72,7 +72,7 @@ impl World<'_> {
                 rows: rng.u64(1..40),
                 bytes: rng.u64(..200),
             },
-            // A snapshot of several chunks.
+            // Enough data for a snapshot of several chunks.
             15..18 => Op::Add {
                 rows: 300,
                 bytes: 4_000,
@@ -118,7 +118,7 @@ impl World<'_> {
         }
     }
 
-    /// Whether the rules say what becomes of a command, without a look at the leader's memory.
+    /// Whether the model can predict the outcome of a command without knowing the leader's memory use.
     fn is_predictable(&self, name: Name, op: Op) -> bool {
         let machine = &self.model.state.machines[name];
         match op {
@@ -129,13 +129,15 @@ impl World<'_> {
             Op::Add { .. } | Op::Answer { .. } => {
                 is_light(machine.rows.bytes() + op.bytes(), machine.memory_limit)
             }
-            // A node moves the state to a new heap before it gives up on a command, and a broken one cannot be moved.
+            // Before a command fails for lack of memory, a node moves the state to a new heap. A broken state cannot be
+            // moved.
             Op::Eat => machine.rows.is_stored() || !machine.rows.is_broken(),
             _ => true,
         }
     }
 
-    /// Outdated now and then, but not where another reason to refuse the command competes with that.
+    /// Picks the auth revision of a command. It is sometimes outdated, but never if the command could also be rejected
+    /// for another reason.
     fn some_revision(&mut self, name: Name, request: Request) -> u64 {
         let keys = &self.model.keys[name];
         let is_known = request
@@ -195,7 +197,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Repeats a command and a refusal after many others. Once in a run, because each later snapshot has their replies.
+    /// Retries a command and a refused command after many other commands. At most once in a run, because every later
+    /// snapshot contains all these replies.
     fn flood(&mut self, name: Name) {
         let (commands, op) = FLOOD;
         if !self.is_predictable(name, op) {
@@ -290,7 +293,7 @@ impl World<'_> {
             steady_ms: self.steady_ms,
             caller: request.caller,
         };
-        // Afterwards, so that what was decided about a key holds for this command.
+        // Advance the time only now, so that the caller's decision about a key's age is valid for this command.
         self.steady_ms += self.rng.u64(..20);
         let command = Command {
             wall_ms: context.steady_ms,

@@ -61,7 +61,8 @@ impl World<'_> {
         Ok(actions.checkpoint || actions.snapshot)
     }
 
-    /// Without further commands, the policy must free what removed machines have left, and then ask for nothing more.
+    /// Without further commands, the policy must free the disk space of removed machines, and then request nothing
+    /// more.
     pub(crate) fn come_to_rest(&mut self) -> Checked {
         self.checkpoint_with_snapshot()?;
         for _ in 0..MAX_ROUNDS {

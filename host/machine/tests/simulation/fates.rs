@@ -15,7 +15,7 @@ impl World<'_> {
         if !replica.is_running() {
             return replica.start(record);
         }
-        // Otherwise a snapshot of many chunks would seldom come to an end.
+        // Without this extra step, a snapshot of many chunks would seldom finish.
         if rng.bool() {
             replica.step_job(record)?;
         }
@@ -48,7 +48,7 @@ impl World<'_> {
         self.append(None, Expected::DONE);
     }
 
-    /// Sends the leader's snapshot to a replica, if that is behind it.
+    /// Sends the leader's snapshot to a replica, if the replica is behind the snapshot.
     fn install(&mut self, place: usize) -> Checked {
         match self.lead()?.snapshot_for_peer()? {
             Some(transfer) => self.replicas[place].install(&transfer, &mut self.record),
@@ -58,7 +58,8 @@ impl World<'_> {
 
     /// A new node with an empty disk takes the place of a replica.
     fn replace(&mut self, place: usize) -> Checked {
-        // A node that applies an activation with `from=snapshot` needs its base, which a new one does not get.
+        // Applying an activation with `from=snapshot` needs the base snapshot, which a new node does not get.
+        // So the node must join from a later snapshot.
         let needs_snapshot = self.last_replay.is_some() || self.rng.bool();
         if needs_snapshot && self.lead()?.covered() <= self.last_replay {
             self.replicas[self.leader].write_now(Purpose::Kept, &mut self.record)?;

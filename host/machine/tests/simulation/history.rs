@@ -1,12 +1,12 @@
-//! What has happened in a run: lines for people, and their kinds for the test of coverage.
+//! The history of a run: human-readable lines, and the kinds of events for the coverage tests.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
-/// Lines that a failure prints.
+/// The number of lines that a failure prints.
 const SHORT: usize = 40;
 
-/// All that must happen in the gate.
+/// The kinds of events that must occur in the runs of `GATE`.
 #[rustfmt::skip]
 pub(crate) const KINDS: &[&str] = &[
     // Commands.
@@ -16,16 +16,16 @@ pub(crate) const KINDS: &[&str] = &[
     "upload", "remove module", "add machine", "add machine again", "remove machine", "migrate", "reset", "forced reset",
     "roll back", "previous", "from snapshot", "foreign engine", "drop previous", "rights", "checkpoint", "hold",
     "raise",
-    // Fates.
+    // Events on a single replica.
     "new leader", "hand over", "work", "settle", "trapping query", "shutdown", "kill", "power failure", "start",
     "begin snapshot", "begin backup", "snapshot", "snapshot held", "restore", "install",
     "join by log", "join by snapshot",
-    // What was compared.
+    // Comparisons and replies.
     "equal digests", "Done", "Response", "Refused", "Trapped", "NoModule", "Rejected", "Activated", "Unapplied",
     "AlreadyApplied", "KeyReused", "RightsChanged",
 ];
 
-/// All that must happen in the gate's runs with stored machines.
+/// The kinds of events that must occur in the runs of `GATE_WITH_MAPS`.
 #[rustfmt::skip]
 pub(crate) const KINDS_WITH_MAPS: &[&str] = &[
     "hidden", "bad timer", "held clock", "OverQuota", "repetition", "rights",
@@ -34,7 +34,7 @@ pub(crate) const KINDS_WITH_MAPS: &[&str] = &[
     "flush", "torn flush", "lost map", "repair", "shutdown", "restore", "install",
 ];
 
-/// All that must happen in the gate's runs with faulty disks.
+/// The kinds of events that must occur in the runs of `GATE_WITH_DISKS`.
 #[rustfmt::skip]
 pub(crate) const KINDS_WITH_DISKS: &[&str] = &[
     "due checkpoint", "due snapshot", "short disk", "full disk", "full install", "flipped bit",
@@ -43,7 +43,7 @@ pub(crate) const KINDS_WITH_DISKS: &[&str] = &[
     "halt for memory",
 ];
 
-/// Has nothing that differs between two runs of a seed, such as paths or times.
+/// The history of a run. Contains nothing that differs between two runs of a seed, such as paths or times.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     lines: Vec<String>,
@@ -56,7 +56,7 @@ impl History {
         self.lines.push(format!("{kind:>18}  {details}"));
     }
 
-    /// For what is too frequent to have a line.
+    /// Records a kind of event without a line, for events that are too frequent to list.
     pub(crate) fn count(&mut self, kind: &'static str) {
         self.kinds.insert(kind);
     }

@@ -9,13 +9,13 @@ use crate::rows::{Context, Op};
 
 /// A key is remembered for at least this long.
 const SURE_MS: u64 = 60_000;
-/// And for at most this long.
+/// A key is remembered for at most this long.
 pub(crate) const LONGEST_MS: u64 = 600_000;
 
-/// Keys belong to their callers.
+/// An idempotency key, scoped by its caller.
 pub(crate) type Key = (Option<&'static str>, u64);
 
-/// What a machine knows of a key.
+/// Whether a machine remembers a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Memory {
     Known,
@@ -24,7 +24,7 @@ pub(crate) enum Memory {
     Uncertain,
 }
 
-/// The last command with a key that the module got.
+/// The most recent command with a given key that reached the module.
 #[derive(Debug)]
 pub(crate) struct First {
     pub(crate) op: Op,
@@ -65,15 +65,16 @@ impl Keys {
         self.0.insert(key, first);
     }
 
-    /// Follows an activation. `until` is the one that has replaced the kept state.
+    /// Updates the keys for an activation. For a rollback, `until` is the index of the activation
+    /// that replaced the restored state.
     pub(crate) fn activate(&mut self, state: StateSource, until: LogIndex) {
         for first in self.0.values_mut() {
             first.memory = match (state, first.memory) {
                 (StateSource::Reset, _) => Memory::Forgotten,
                 (StateSource::Previous, _) if first.index >= until => Memory::Forgotten,
-                // The effect is back, but nothing promises that the key is.
+                // The command's effect is restored, but its key is not guaranteed to be.
                 (StateSource::Previous, Memory::Forgotten) => Memory::Uncertain,
-                // The new module has not got the command.
+                // The replay skips a command that trapped, so the new module has not seen it.
                 (StateSource::Snapshot(_), _) if matches!(first.reply, Reply::Trapped(_)) => {
                     Memory::Uncertain
                 }

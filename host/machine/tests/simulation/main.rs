@@ -1,16 +1,16 @@
-//! A seeded simulation of the applying side: one random log, several replicas of the real code with a fate of their own
-//! each, and a plain model that applies each entry once. `tests/README.md` says how to run it.
+//! A seeded simulation of applying the log. It has one random log, several replicas of the real code that each suffer
+//! their own faults, and a simple model that applies each entry once. `tests/README.md` says how to run it.
 //!
 //! ```text
-//! golden                        a fixed log, whose results are pinned for each log version
+//! golden                        a fixed log, whose results are recorded for each log version
 //! world                         the log, the model and the replicas; picks the steps
 //! clients  operator  fates      the steps: commands, administration, what happens to one replica
-//! maps  scenes                  with stored machines: flushes, lost files, repairs; fixed walks
+//! maps  scenes                  with stored machines: flushes, lost files, repairs; scripted scenarios
 //! disks                         with faulty disks: the snapshot policy, full disks, flipped bits, copies, no memory
 //! replica  checks               drives one node, and compares it with the model
-//! model  keys  rows             what should happen: to machines, idempotency keys, the guest
+//! model  keys  rows             the expected behaviour of machines, idempotency keys and the guest
 //! node                          the only file that knows the code under test
-//! store  modules  history       the disk and log of a node, the guest's versions, what has happened
+//! store  modules  history       the disk and log of a node, the guest's versions, the history of a run
 //! ```
 
 mod checks;
@@ -43,7 +43,7 @@ use world::{FIRST_WITH_DISKS, FIRST_WITH_MAPS, World, simulate};
 /// The error is one line about what went wrong.
 type Checked<T = ()> = Result<T, String>;
 
-/// The seeds of the gate with memory machines alone, with both kinds, and also with faulty disks.
+/// The seeds of a normal test run: with memory machines only, with both kinds of machine, and with faulty disks too.
 const GATE: Range<u64> = 0..16;
 const GATE_WITH_MAPS: Range<u64> = FIRST_WITH_MAPS..FIRST_WITH_MAPS + 8;
 const GATE_WITH_DISKS: Range<u64> = FIRST_WITH_DISKS..FIRST_WITH_DISKS + 6;
@@ -58,7 +58,8 @@ fn passing(seed: u64, modules: &Modules) -> History {
     simulate(seed, modules, World::walk).unwrap_or_else(|report| panic!("{report}"))
 }
 
-/// Runs all of the seeds, since several failures tell more than the first. Returns the kinds of what has happened.
+/// Runs all seeds even after a failure, since several failures tell more than one. Returns the kinds of events that
+/// occurred.
 fn run(seeds: impl Iterator<Item = u64>) -> BTreeSet<&'static str> {
     let modules = Modules::new();
     let (mut kinds, mut failed) = (BTreeSet::new(), Vec::new());
@@ -96,7 +97,8 @@ fn the_seeds_with_faulty_disks_reach_every_fault() {
     reach(GATE_WITH_DISKS, KINDS_WITH_DISKS);
 }
 
-/// A node gets a snapshot from the leader, and `from=snapshot` follows while it still has an older one of its own.
+/// A node installs the leader's snapshot, and `from=snapshot` follows while the node still has an older snapshot of its
+/// own.
 #[test]
 fn a_snapshot_before_a_gap_in_the_log_is_no_base_of_a_replay() {
     run(331..332);
@@ -134,7 +136,7 @@ fn a_seed_repeats_its_history() {
     }
 }
 
-/// The seeds that the environment asks for, or else one after those of the gate.
+/// Runs the seeds that the environment selects, or else one seed after `GATE_WITH_MAPS`.
 #[test]
 fn chosen_seeds() {
     let first = number("RKV_SEED");
@@ -157,7 +159,7 @@ fn a_state_of_600_000_rows_is_restored_and_activated() {
     walked.unwrap_or_else(|report| panic!("{report}"));
 }
 
-/// Faults that were mended are put back, to show that the gate's seeds would find them again.
+/// Reintroduces fixed bugs through failpoints, to show that the seeds of a normal test run would find them again.
 #[cfg(feature = "failpoints")]
 mod deliberate_bugs {
     use std::process::Command;
@@ -198,7 +200,7 @@ mod deliberate_bugs {
         let mut seeds = (first..gate.end).chain(gate.start..first);
         let seed = seeds.find(|seed| simulate(*seed, &modules, World::walk).is_err());
         let seed = seed.unwrap_or_else(|| panic!("no seed of the gate finds {failpoint}"));
-        // Otherwise any other fault would pass for this one.
+        // The seed must pass without the failpoint, or an unrelated bug could be mistaken for this one.
         fail::remove(failpoint);
         passing(seed, &modules);
         println!("{failpoint} was found by seed {seed}");

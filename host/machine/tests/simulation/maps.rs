@@ -40,10 +40,10 @@ impl World<'_> {
         }
     }
 
-    /// What the leader sends for a repair.
+    /// The snapshot that the leader sends for a repair.
     pub(crate) fn donation(&mut self) -> Checked<Transfer> {
         self.lead()?;
-        // The first may be that of an earlier checkpoint.
+        // Write two snapshots, because the first may be taken at an earlier checkpoint.
         for _ in 0..2 {
             self.replicas[self.leader].write_now(Purpose::Kept, &mut self.record)?;
         }
@@ -51,7 +51,7 @@ impl World<'_> {
         transfer.ok_or_else(|| "the leader has no snapshot for a repair".to_owned())
     }
 
-    /// Gives a replica a snapshot of the leader instead of its own, while the log goes on.
+    /// Repairs a replica from the leader's snapshot, while the log keeps growing.
     pub(crate) fn repair(&mut self, place: usize) -> Checked {
         let transfer = self.donation()?;
         for _ in 0..self.rng.u32(..3) {

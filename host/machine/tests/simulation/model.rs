@@ -11,19 +11,20 @@ use crate::rows::{Context, Op, Rows, is_summary};
 
 pub(crate) type Name = &'static str;
 
-/// How long a map keeps the state from before an activation.
+/// How long a map keeps the rollback state.
 pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// The replies that are right for an entry.
+/// The replies that are correct for an entry.
 #[derive(Debug, Clone)]
 pub(crate) enum Expected {
     Exactly(Reply),
-    /// That of the command at this index, or what stands for it once its text was dropped.
+    /// The reply of the original command at this index, or its substitute once the full reply was
+    /// dropped.
     Repeated(LogIndex, Reply),
     Refused,
     Rejected,
     Unapplied,
-    /// A machine without a state cannot tell.
+    /// Any reply, because a halted machine cannot know the outcome.
     Anything,
 }
 
@@ -80,7 +81,7 @@ impl Request {
     }
 }
 
-/// The state from before the last activation.
+/// The rollback state.
 #[derive(Debug, Clone)]
 pub(crate) struct Kept {
     pub(crate) module: ModuleId,
@@ -88,12 +89,13 @@ pub(crate) struct Kept {
     pub(crate) rows: Rows,
     commands: u64,
     pub(crate) is_in_map: bool,
-    /// The time of the first command since.
+    /// The time of the first command after the activation.
     first_ms: Option<u64>,
 }
 
 impl Kept {
-    /// Notes the time of a command.
+    /// Whether the rollback state has expired at a command at `steady_ms`. The first call starts the
+    /// period.
     fn has_expired(&mut self, steady_ms: u64) -> bool {
         self.is_in_map && steady_ms - *self.first_ms.get_or_insert(steady_ms) >= DAY_MS
     }
@@ -101,7 +103,7 @@ impl Kept {
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Machine {
-    /// The entry that added it. Its name may have been used before.
+    /// The index of the entry that added the machine. The name may have been used before.
     pub(crate) since: LogIndex,
     pub(crate) module: Option<ModuleId>,
     /// The module that was active before.
@@ -111,18 +113,18 @@ pub(crate) struct Machine {
     pub(crate) kept: Option<Kept>,
     /// The last activation that did not migrate the state, or has replaced a stored machine.
     pub(crate) first_base: LogIndex,
-    /// By an activation for another engine, the only cause that is injected.
+    /// Set by an activation for another engine, the only cause of a quarantine that the model covers.
     pub(crate) is_quarantined: bool,
     commands: u64,
 }
 
 impl Machine {
-    /// Whether no node can save its state and read it again.
+    /// Whether no node can save the machine's state and read it back.
     pub(crate) fn is_troubled(&self) -> bool {
         self.is_quarantined || self.rows.is_broken() && !self.rows.is_stored()
     }
 
-    /// Whether a leader would keep the module for it.
+    /// Whether a leader would refuse to remove `module` because of this machine.
     pub(crate) fn needs(&self, module: ModuleId) -> bool {
         let kept = self.kept.as_ref().map(|kept| kept.module);
         self.is_quarantined || [self.module, self.before, kept].contains(&Some(module))
@@ -160,7 +162,7 @@ impl Machine {
     }
 }
 
-/// What replicas are compared with after an entry.
+/// The expected state after an entry, with which replicas are compared.
 #[derive(Debug, Clone)]
 pub(crate) struct State {
     pub(crate) machines: BTreeMap<Name, Machine>,
@@ -169,7 +171,8 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Whether the older rules let a snapshot fail here.
+    /// Whether a snapshot is allowed to fail here, because the older rules apply and a machine cannot be
+    /// saved.
     pub(crate) fn excuses_snapshots(&self) -> bool {
         !self.has_new_rules && self.machines.values().any(Machine::is_troubled)
     }

@@ -54,7 +54,8 @@ fn versions(engine: &Engine, cache: &Path, package: &str, count: u8) -> Vec<(Mod
     let original = guest(package);
     let id = engine.load(&original, MAX_MODULE_BYTES).unwrap().id();
     let versions: Vec<_> = (0..count).map(|n| version(&original, n)).collect();
-    // A custom section changes no code, so the versions share the entry of the original. That saves seconds.
+    // A custom section changes no code, so all versions can share the original's entry in the compilation cache. That
+    // saves seconds.
     let entries: Vec<_> = fs::read_dir(cache).unwrap().flatten().collect();
     for entry in entries {
         let name = entry.file_name().into_string().unwrap();

@@ -1,4 +1,4 @@
-//! The code under test behind a synchronous interface. No other file names `rkv_machine`.
+//! The code under test behind a synchronous interface. No other file uses `rkv_machine`.
 
 use std::fs;
 use std::path::Path;
@@ -30,26 +30,26 @@ pub(crate) const MAX_JOB_STEPS: usize = 10_000;
 /// The beginning of the error of a node whose files do not belong together.
 pub(crate) const MISMATCH: &str = "its files do not match";
 
-/// Small, so that a run has several snapshots that are due.
+/// Small limits, so that several snapshots become due in each run.
 const SNAPSHOTS: SnapshotPolicy = SnapshotPolicy {
     entries: 40,
     bytes: 256 << 10,
     keep_entries: 0,
 };
 
-/// What a node says about one of its machines.
+/// A node's status for one of its machines.
 #[derive(Debug)]
 pub(crate) struct Status {
     /// The digest of all outcomes. Once the node is settled, its index is that of the last entry handed over.
     pub(crate) digest: Option<Mark>,
     pub(crate) quarantine: Option<String>,
-    /// How a checkpoint of the leader has differed.
+    /// The difference from the leader that a checkpoint has shown, if any.
     pub(crate) divergence: Option<String>,
     pub(crate) module: Option<ModuleId>,
     pub(crate) memory_bytes: u64,
     pub(crate) wake_ms: Option<u64>,
     pub(crate) paused_ms: Option<u64>,
-    /// The activation whose previous state this node has.
+    /// The activation whose rollback state this node has.
     pub(crate) kept: Option<LogIndex>,
     /// The bases that this node offers for `from=snapshot`.
     pub(crate) snapshots: Vec<LogIndex>,
@@ -64,7 +64,7 @@ pub(crate) enum Purpose {
     Peer,
 }
 
-/// A snapshot or backup as it travels.
+/// The bytes of a snapshot or backup, as they are sent to another node.
 pub(crate) struct Transfer {
     id: SnapshotId,
     bytes: Vec<u8>,
@@ -82,7 +82,7 @@ impl Transfer {
         &self.bytes
     }
 
-    /// The last entry that it covers.
+    /// The last entry that the snapshot covers.
     pub(crate) fn index(&self) -> LogIndex {
         self.id.last_log_id.map_or(0, |id| id.index)
     }
@@ -97,7 +97,7 @@ pub(crate) enum Progress {
     Failed(String),
 }
 
-/// A snapshot that is being written. It is dropped before its node, and before an installation.
+/// A snapshot that is being written. Must be dropped before its node is dropped or installs a snapshot.
 pub(crate) struct Job {
     purpose: Purpose,
     machines: Machines,
@@ -150,7 +150,7 @@ impl Job {
     }
 }
 
-/// The applying side of one process. Dropping it is the end of the process.
+/// The part of a node's process that applies the log. Dropping it simulates the end of the process.
 pub(crate) struct Node {
     machines: Machines,
     snapshots: SnapshotStore,
@@ -159,7 +159,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts from the newest snapshot. Also returns the last entry that need not be handed over.
+    /// Starts from the newest snapshot. Also returns the last entry that the snapshot covers.
     pub(crate) fn open(store: Store, engine: &Engine) -> Checked<(Self, Option<LogIndex>)> {
         let (_, last) = store.bounds()?;
         let modules = ModuleStore::open(&store.dir).map_err(text)?;
@@ -218,12 +218,13 @@ impl Node {
         }
     }
 
-    /// What a node does before its process ends in good order.
+    /// Shuts down cleanly.
     pub(crate) fn shut_down(&mut self) {
         block_on(self.machines.close());
     }
 
-    /// Applies the cluster's part of entries that are in the log, and queues those of the machines.
+    /// Dispatches entries that are already in the log: applies them to the cluster state, and queues them for the
+    /// machines.
     pub(crate) fn hand_over(
         &mut self,
         entries: &[Entry],
@@ -243,14 +244,14 @@ impl Node {
         block_on(applied).map_err(text)
     }
 
-    /// One machine applies one batch. Returns whether it had one.
+    /// Lets one machine apply one batch. Returns whether a batch was queued.
     pub(crate) fn work(&mut self, machine: &str) -> Checked<bool> {
         let has_worked = block_on(self.machine(machine)?.work());
         self.machines.expect_running().map_err(text)?;
         Ok(has_worked)
     }
 
-    /// All machines apply all that they were handed.
+    /// Lets all machines apply all their queued entries.
     pub(crate) fn settle(&mut self) -> Checked {
         block_on(self.machines.settle());
         self.machines.expect_running().map_err(text)
@@ -294,7 +295,7 @@ impl Node {
         self.snapshots.indexes().last().copied()
     }
 
-    /// What it would send to a node that is behind.
+    /// The snapshot that this node would send to a node that is behind.
     pub(crate) fn snapshot_for_peer(&mut self) -> Checked<Option<Transfer>> {
         let Some(file) = self.snapshots.newest_good().map_err(text)? else {
             return Ok(None);
@@ -305,7 +306,8 @@ impl Node {
         self.begin_snapshot(Purpose::Peer).finish().map(Some)
     }
 
-    /// The files of maps that its snapshots need. The names differ between two runs of a seed, but not their order.
+    /// The map files that the node's snapshots refer to. The names differ between two runs of a seed, but their
+    /// order does not.
     pub(crate) fn named_maps(&self) -> Checked<Vec<String>> {
         let mut names = Vec::new();
         for file in self.snapshots.unverified() {
@@ -315,7 +317,8 @@ impl Node {
         Ok(names)
     }
 
-    /// Flushes the cuts of all maps, and does a step of their other work. Returns whether there was any.
+    /// Writes the pending flush points of all maps, and runs one step of their other background work. Returns
+    /// whether there was any work.
     pub(crate) fn flush(&self) -> bool {
         self.machines.maps().work()
     }
@@ -325,7 +328,7 @@ impl Node {
         self.take_state(self.receive(transfer)?)
     }
 
-    /// Builds a machine again, from a snapshot that is not ahead of any.
+    /// Rebuilds a machine from a snapshot, which must not be ahead of any machine.
     pub(crate) fn repair(&mut self, machine: &str, transfer: &Transfer) -> Checked {
         block_on(self.machine(machine)?.repair(self.receive(transfer)?)).map_err(text)
     }
@@ -386,7 +389,7 @@ impl Node {
         })
     }
 
-    /// What a leader puts into [`Activation::skip`].
+    /// The list that a leader puts into [`Activation::skip`].
     pub(crate) fn left_out_after(
         &mut self,
         machine: &str,
@@ -403,7 +406,7 @@ impl Node {
     }
 }
 
-/// Waits for a future without a runtime. Only the writer of the log has a thread of its own.
+/// Waits for a future without a runtime. Only the log writer has its own thread.
 fn block_on<T>(future: impl Future<Output = T>) -> T {
     struct Unpark(Thread);
     impl Wake for Unpark {

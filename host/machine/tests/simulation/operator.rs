@@ -15,20 +15,20 @@ use crate::world::{World, addressed};
 /// The machines that come and go.
 const NAMES: [Name; 3] = ["a", "b", "c"];
 
-/// A limit of memory that is soon reached.
+/// A memory limit that is soon reached.
 pub(crate) const TIGHT: u64 = 8 << 20;
-/// One that is never reached.
+/// A memory limit that is never reached.
 const ROOMY: u64 = 64 << 20;
 
 /// A quota that is soon reached.
 const SMALL_QUOTA: u64 = 48 << 10;
-/// One that is never reached.
+/// A quota that is never reached.
 const LARGE_QUOTA: u64 = 1 << 30;
 
-/// The fuel after which a map is cut, at the newest log version.
+/// The fuel after which a flush point is due, at the newest log version.
 const CUT_FUEL: u64 = 300_000_000;
 
-/// Whether rows of so many bytes leave room for several copies of them, as the older rules need.
+/// Whether rows of `bytes` leave room for several copies within `limit`, as the older rules require.
 pub(crate) fn is_light(bytes: u64, limit: u64) -> bool {
     bytes <= limit / 16
 }
@@ -101,7 +101,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Some version, which is uploaded first if the cluster lacks it.
+    /// Picks a random version of the module, and uploads it first if the cluster lacks it.
     fn some_module(&mut self) -> Checked<ModuleId> {
         let modules = self.record.modules;
         let may_be_stored = self.record.has_maps && self.model.state.has_new_rules;
@@ -151,7 +151,7 @@ impl World<'_> {
         }
     }
 
-    /// `PUT /machines/NAME`, which may end before its activation.
+    /// Simulates `PUT /machines/NAME`, which may be interrupted before its activation.
     pub(crate) fn add_machine(&mut self) -> Checked {
         let name = self.rng.choice(NAMES).unwrap();
         let active = self.model.state.machines.get(name).and_then(|it| it.module);
@@ -165,7 +165,7 @@ impl World<'_> {
         );
         match active {
             None if self.chance(85) => self.give_first_module(name)?,
-            // A leader whose machine is still loading takes it for a new one.
+            // A leader whose machine is still loading mistakes it for a new machine.
             Some(module) if self.troubles.repeated_additions && self.model.state.has_new_rules => {
                 let is_quarantined = self.model.machine(name).is_quarantined;
                 let activation = Node::only_if_new(Activation {
@@ -216,7 +216,7 @@ impl World<'_> {
         if too_many && !rows.is_stored() && activation.limits.quota_bytes > 0 && self.chance(30) {
             activation.limits.quota_bytes = SMALL_QUOTA;
         }
-        // Mostly another one is active.
+        // Usually a different module is active, so that the activation is rejected.
         activation.expect = self.chance(10).then_some(module);
         self.activate("migrate", name, activation);
         Ok(())
@@ -348,7 +348,7 @@ impl World<'_> {
         self.checkpoint_with_snapshot()
     }
 
-    /// One replica writes all the snapshots that it may, while the log grows and perhaps after a power failure.
+    /// One replica writes as many snapshots as the pin allows, while the log grows and perhaps after a power failure.
     fn try_to_replace_snapshots(&mut self) -> Checked {
         let place = self.rng.usize(..self.replicas.len());
         if self.chance(25) {
@@ -377,7 +377,7 @@ impl World<'_> {
             .filter(|base| *base >= since))
     }
 
-    /// An activation with enough memory for rows of so many bytes.
+    /// An activation with enough memory for rows of `bytes`.
     fn activation(&mut self, module: ModuleId, state: StateSource, bytes: u64) -> Activation {
         let is_tight = is_light(bytes, TIGHT) && self.chance(65);
         let mut limits = Limits {
@@ -387,7 +387,7 @@ impl World<'_> {
         if self.record.modules.is_stored(module) {
             let is_small = bytes <= SMALL_QUOTA / 2 && self.chance(40);
             limits.quota_bytes = if is_small { SMALL_QUOTA } else { LARGE_QUOTA };
-            // A trap counts with all its fuel, so a cut comes a few commands after each.
+            // A trap is charged the full fuel limit, so a flush point comes a few commands after each trap.
             limits.fuel_per_entry = CUT_FUEL - self.rng.u64(..2_000_000);
         }
         Activation {
@@ -424,7 +424,8 @@ impl World<'_> {
     }
 }
 
-/// The kind of an activation in the history, if it has to do with a map. `stored` is said of the old and the new module.
+/// The kind of an activation in the history, if it involves a map. `stored` tells whether the old and the new module
+/// are stored machines.
 fn change_of(state: StateSource, stored: (bool, bool), reply: &Expected) -> Option<&'static str> {
     Some(match (reply, state, stored) {
         (Expected::Refused, _, (true, true)) => "refused adoption",

@@ -12,19 +12,20 @@ use crate::store::CLUSTER;
 pub(crate) const SUMMARY: &[u8] = br#""summary""#;
 pub(crate) const PANIC: &[u8] = br#""panic""#;
 
-/// About the memory of a row without its value.
+/// The approximate memory of a row without its value.
 const ROW_BYTES: u64 = 128;
 
-/// What a row counts as for a quota, without its value.
+/// The bytes that a row counts towards the quota, without its value.
 const PAIR_BYTES: u64 = 66;
 
-/// More than all the other pairs of a map count as.
+/// An upper bound for the bytes that all other pairs of a map count towards the quota.
 const OTHER_PAIRS_BYTES: u64 = 6 << 10;
 
-/// So many traps of `wake` in a row hold the clock.
+/// The number of consecutive traps of `wake` that pauses the clock.
 pub(crate) const WAKE_ATTEMPTS: u32 = 3;
 
-/// Stands for the hash in a summary, once that has taken in what a module hides in its memory.
+/// A wildcard for the hash in a summary, used once the hash includes state that the module hides in its
+/// memory.
 const ANY_HASH: char = '?';
 
 /// A command.
@@ -86,7 +87,7 @@ impl Op {
         }
     }
 
-    /// About the memory that it adds to the state.
+    /// The approximate memory that the command adds to the state.
     pub(crate) fn bytes(self) -> u64 {
         match self {
             Self::Add { rows, bytes } => rows * (bytes + ROW_BYTES),
@@ -109,13 +110,14 @@ pub(crate) struct Rows {
     pub(crate) count: u64,
     hash: u64,
     fired: u64,
-    /// The model does not count fuel, so it cannot tell when an instance is replaced.
+    /// Whether the hash includes hidden state, and so is unknown. The model does not count fuel, so it
+    /// cannot tell when an instance is replaced.
     has_hidden: bool,
-    /// How often each traps, by its time.
+    /// For each timer's due time, how often the timer traps.
     timers: BTreeMap<u64, u32>,
     /// The number of rows and the size of their values, for each addition.
     added: VecDeque<(u64, u64)>,
-    /// The most that [`Self::bytes`] has been: a replay passes through it again.
+    /// The highest value that [`Self::bytes`] has had. A replay reaches that value again.
     pub(crate) peak_bytes: u64,
     pub(crate) is_unwritable: bool,
     pub(crate) is_unreadable: bool,
@@ -123,7 +125,7 @@ pub(crate) struct Rows {
     /// `None` in a memory machine.
     pub(crate) quota: Option<u64>,
     pub(crate) paused_ms: Option<u64>,
-    /// The wake time that the host has set when it held the clock, until the module sets another.
+    /// The wake time that the host set when it paused the clock, until the module sets another.
     overdue_ms: Option<u64>,
 }
 
@@ -187,7 +189,7 @@ impl Rows {
             .into()
     }
 
-    /// About the memory of its rows.
+    /// The approximate memory of the rows.
     pub(crate) fn bytes(&self) -> u64 {
         let bytes = |&(rows, bytes): &(u64, u64)| Op::Add { rows, bytes }.bytes();
         self.added.iter().map(bytes).sum()
@@ -201,7 +203,7 @@ impl Rows {
         self.quota.is_some()
     }
 
-    /// The time that the module and its keys see.
+    /// The steady time that the module sees, which stands still while the clock is paused.
     pub(crate) fn clock(&self, steady_ms: u64) -> u64 {
         self.paused_ms.unwrap_or(steady_ms)
     }
@@ -231,7 +233,7 @@ impl Rows {
         self
     }
 
-    /// Whether its snapshots fail.
+    /// Whether writing or reading a snapshot of this state fails.
     pub(crate) fn is_broken(&self) -> bool {
         self.is_unwritable || self.is_unreadable
     }
@@ -273,7 +275,7 @@ impl Rows {
     }
 }
 
-/// Whether a summary is the one of the model, as far as that knows it.
+/// Whether a summary matches the model's summary, which may have a wildcard for the hash.
 pub(crate) fn is_summary(found: &[u8], expected: &[u8]) -> bool {
     let unknown = expected.iter().position(|it| char::from(*it) == ANY_HASH);
     match unknown {

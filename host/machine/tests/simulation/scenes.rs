@@ -1,4 +1,4 @@
-//! Walks with stored machines that chance would seldom take.
+//! Scripted scenarios with stored machines, which a random walk would seldom reach.
 
 use rkv_types::MAIN_MACHINE;
 
@@ -20,8 +20,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// A cut falls due between commands that the module does not get, on two nodes with other batches. Then one
-    /// continues the snapshot of the other from its own cut.
+    /// A flush point becomes due between commands that do not reach the module, on two nodes that batch the log
+    /// differently. One node then continues from its own flush point with the other node's snapshot.
     pub(crate) fn walk_with_cut_before_refusal(&mut self) -> Checked {
         self.found_with_map()?;
         self.add_machine()?;
@@ -47,7 +47,7 @@ impl World<'_> {
         self.finish()
     }
 
-    /// A node takes its own snapshots, and purges its log, while it writes one for a peer.
+    /// A node takes its own snapshots and purges its log while it writes a snapshot for a peer.
     pub(crate) fn walk_with_slow_transfer(&mut self) -> Checked {
         self.found_with_map()?;
         self.send(MAIN_MACHINE, Request::plain(Op::Note));

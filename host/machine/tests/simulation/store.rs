@@ -33,7 +33,7 @@ pub(crate) struct Store {
     pub(crate) database: Database,
     pub(crate) dir: DataDir,
     pub(crate) maps: Maps,
-    /// Only waits for the log's thread.
+    /// Used only to wait for the log's thread.
     runtime: Runtime,
 }
 
@@ -73,7 +73,8 @@ impl Store {
         Ok((index(state.last_purged_log_id), index(state.last_log_id)))
     }
 
-    /// The log, for a write. By itself it would add the committed id to some writes, as the clock decides.
+    /// The log, ready for a write. Flushes the committed id first, because the log would otherwise add it to some
+    /// writes depending on the clock.
     fn for_writing(&self) -> Checked<LogStore> {
         let flushed = self.runtime.block_on(self.log.flush_committed());
         flushed.map(|()| self.log.clone()).map_err(text)
@@ -109,7 +110,7 @@ impl Store {
         Ok(committed.map_err(text)?.map(|id| id.index))
     }
 
-    /// Not durable before the log's next write.
+    /// Sets the committed id, which becomes durable with the log's next write.
     pub(crate) fn commit(&self, id: LogId) -> Checked {
         if Some(id.index) <= self.committed()? {
             return Ok(());
@@ -127,7 +128,7 @@ impl Store {
             if let Some(upto) = upto {
                 log.purge(upto).await?;
             }
-            // A purge is only queued, and a vote is awaited.
+            // A purge is only queued. Saving a vote waits for the log's thread, and so for the purge.
             let vote = log.vote().unwrap_or(Vote::new(1, 1));
             log.save_vote(&vote).await
         };

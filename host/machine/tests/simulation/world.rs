@@ -21,7 +21,8 @@ use crate::replica::Replica;
 const REPLICAS: NodeId = 3;
 const STEPS: usize = 240;
 
-/// The runs from this seed on have stored machines. Earlier ones stay as they were when they found their faults.
+/// The runs from this seed on have stored machines. Lower seeds stay unchanged, so that they still reproduce the
+/// bugs that they found.
 pub(crate) const FIRST_WITH_MAPS: u64 = 1_000;
 
 /// The runs from this seed on also have faulty disks, and the real snapshot policy.
@@ -30,12 +31,13 @@ pub(crate) const FIRST_WITH_DISKS: u64 = 1_000_000;
 /// The log version that each cluster begins with: the first one with several machines.
 const OLD_VERSION: u32 = 5;
 
-/// The log, and all that is right for each of its entries.
+/// The log, and the expected reply and state for each entry.
 pub(crate) struct Record<'a> {
     pub(crate) entries: Vec<Entry>,
     pub(crate) expected: Vec<Expected>,
     pub(crate) states: Vec<State>,
-    /// By the `since` of a machine and an index: the first replica that has settled there, and its digest.
+    /// Keyed by a machine's `since` and a log index: the first replica that settled at that index, and its
+    /// digest.
     pub(crate) digests: BTreeMap<(LogIndex, LogIndex), (NodeId, StateDigest)>,
     pub(crate) history: History,
     pub(crate) modules: &'a Modules,
@@ -50,12 +52,13 @@ impl Record<'_> {
     }
 }
 
-/// The place of an entry in the lists of a [`Record`].
+/// The position of an entry in the lists of a [`Record`].
 pub(crate) fn at(index: LogIndex) -> usize {
     usize::try_from(index).unwrap()
 }
 
-/// The troubles that a run has. Each is left out of some, since one that is always there hides others.
+/// The kinds of faults that a run injects. Each kind is left out of some runs, because a fault that is always
+/// present can hide others.
 #[derive(Debug)]
 pub(crate) struct Troubles {
     pub(crate) traps: bool,
@@ -68,7 +71,7 @@ pub(crate) struct Troubles {
     pub(crate) repeated_additions: bool,
     /// Without many snapshots, replays are long and cross many activations.
     pub(crate) many_snapshots: bool,
-    /// After it, the model no longer knows the hash of a machine.
+    /// Whether commands use hidden state, after which the model no longer knows the machine's hash.
     pub(crate) hidden_state: bool,
     pub(crate) repairs: bool,
     pub(crate) faulty_disks: bool,
@@ -80,17 +83,17 @@ pub(crate) struct World<'a> {
     pub(crate) model: Model,
     pub(crate) record: Record<'a>,
     pub(crate) replicas: Vec<Replica>,
-    /// Its place among the replicas.
+    /// The leader's position in `replicas`.
     pub(crate) leader: usize,
     pub(crate) term: u64,
     pub(crate) steady_ms: u64,
-    /// The commands with a key, for repetitions.
+    /// The sent commands that have an idempotency key, for retries.
     pub(crate) sent: Vec<(Name, Request)>,
     /// The last activation with `from=snapshot`.
     pub(crate) last_replay: Option<LogIndex>,
 }
 
-/// Runs `walk` in a new world. The error is a report for people.
+/// Runs `walk` in a new world. The error is a human-readable report.
 pub(crate) fn simulate<'a>(
     seed: u64,
     modules: &'a Modules,
@@ -183,7 +186,7 @@ impl<'a> World<'a> {
         self.finish()
     }
 
-    /// A state whose size, and not the walk, is the difficulty.
+    /// A short, fixed walk that tests a very large state.
     pub(crate) fn walk_with_many_rows(&mut self) -> Checked {
         self.replicas.truncate(1);
         self.found()?;
@@ -203,7 +206,7 @@ impl<'a> World<'a> {
         self.give_first_module(MAIN_MACHINE)
     }
 
-    /// Whatever is wrong with a replica or its disk shows at the latest here.
+    /// The final checks, which expose any remaining fault of a replica or its disk.
     pub(crate) fn finish(&mut self) -> Checked {
         if self.troubles.faulty_disks {
             self.come_to_rest()?;
@@ -276,7 +279,7 @@ impl<'a> World<'a> {
     }
 }
 
-/// The entry by which one machine gets `proposal`.
+/// Wraps `proposal` so that it is addressed to the machine `name`.
 pub(crate) fn addressed(name: Name, proposal: Proposal) -> Proposal {
     let name = (name != MAIN_MACHINE).then(|| name.parse().unwrap());
     proposal.for_machine(&name.unwrap_or_else(rkv_types::MachineName::main))

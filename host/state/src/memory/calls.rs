@@ -1,4 +1,4 @@
-//! Calls into an instance that take several steps, or have a rule of ours.
+//! Operations on an instance that take several calls, or to which the host adds a rule.
 
 use rkv_types::{Description, Failure};
 use rkv_wasm::{Allowance, ApplyEntry, Fault, Instance, Restore, Snapshot};
@@ -17,8 +17,8 @@ pub(super) fn instantiate(setup: &Setup, allowance: Allowance) -> Result<Instanc
 
 /// Applies commands in one call.
 ///
-/// Returns [`Fault::Memory`] also if the module has coped with a refused allocation: another node may have granted it, and
-/// then the states would differ.
+/// Returns [`Fault::Memory`] even if the module has handled a refused allocation: another node may have granted the
+/// allocation, and then the states would differ.
 pub(super) fn apply(instance: &mut Instance, run: &[Command]) -> Result<Vec<Outcome>, Fault> {
     let entries = run.iter().map(|command| ApplyEntry {
         context: command.context,
@@ -48,7 +48,7 @@ pub(super) fn restore(instance: Instance, saved: &Saved) -> Result<Instance, Sta
     }
 }
 
-/// The next chunk of an open snapshot. Closes that at its end.
+/// Reads the next chunk of the snapshot in `open`. Closes the snapshot at its end.
 pub(super) fn next_chunk(
     instance: &mut Instance,
     open: &mut Option<Snapshot>,
@@ -65,7 +65,8 @@ pub(super) fn next_chunk(
     Ok(Some(chunk))
 }
 
-/// The state of an instance, as far as the module writes it. After a trap the instance cannot be used.
+/// Saves the state of an instance. If the module traps, the result has the chunks so far and the trap, and the instance
+/// cannot be used any more.
 pub(super) fn save(setup: &Setup, instance: &mut Instance) -> Result<Saved, StateError> {
     let mut spool = Spool::new(setup.scratch.clone());
     let mut write = || {
@@ -84,8 +85,8 @@ pub(super) fn save(setup: &Setup, instance: &mut Instance) -> Result<Saved, Stat
     Ok(Saved::spooled(description, spool, trap))
 }
 
-/// Reads a snapshot while it is written, as a restart would. Otherwise the log could be purged for a state that nobody can
-/// read.
+/// Checks that a snapshot is readable by restoring it while it is written, as a restart would. Otherwise the log could
+/// be purged although no module can read the state.
 #[derive(Debug)]
 pub struct Proof {
     instance: Instance,
@@ -110,7 +111,7 @@ impl Proof {
         accepted(self.instance.restore_chunk(&self.restore, chunk))
     }
 
-    /// Fails unless the module takes the state.
+    /// Fails unless the module accepts the state.
     pub fn finish(self) -> Result<(), StateError> {
         self.into_instance().map(drop)
     }

@@ -1,7 +1,8 @@
-//! A state that is read while commands go on.
+//! A frozen state of a memory machine, which is read while more commands are applied.
 //!
-//! It is read from the live instance. If that is replaced meanwhile, or has no memory for it, the state is built once more
-//! in an instance apart, which has room to spare. So neither traps nor a full heap keep a state from being saved.
+//! The chunks normally come from the live instance. If that instance is replaced meanwhile, or runs out of memory, the
+//! state is rebuilt in a separate instance with extra memory. So neither traps nor a full heap prevent a state from
+//! being saved.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ pub(super) struct FrozenMemory {
     shared: Arc<Shared>,
     past: Past,
     moment: Moment,
-    /// What was read at once.
+    /// The chunks that `read_ahead` has already read.
     ready: VecDeque<Vec<u8>>,
     source: Source,
 }
@@ -32,7 +33,7 @@ enum Source {
 }
 
 impl FrozenMemory {
-    /// Freezes the state of the live instance. That may trap, and must be rebuilt then.
+    /// Freezes the state of the live instance. The instance may trap, and the caller must then rebuild it.
     pub(super) fn begin(shared: &Arc<Shared>, instance: &mut Instance) -> Self {
         let (moment, past) = {
             let mut past = shared.past.lock();
@@ -68,7 +69,7 @@ impl FrozenMemory {
 
     fn leave_live(&mut self, fault: &Fault) {
         if *fault != Fault::Poisoned {
-            // Each further attempt there would cost the commands another rebuild.
+            // Each further attempt in the live instance would cause another rebuild, which delays commands.
             self.shared.writes_apart.store(true, Ordering::Relaxed);
         }
         self.ready.clear();
@@ -104,7 +105,7 @@ impl Frozen for FrozenMemory {
             }
         };
         let Some(chunk) = chunk else {
-            // Frees the instance apart.
+            // Frees the separate instance.
             self.source = Source::Live(None);
             return Ok(Piece::End);
         };
@@ -118,7 +119,7 @@ impl Frozen for FrozenMemory {
 
 impl Drop for FrozenMemory {
     fn drop(&mut self) {
-        // Closed by the next call: this thread may have no stack for the module.
+        // Leave closing the snapshot to the next call, because this thread may lack the stack to call the module.
         if let Source::Live(open) = &mut self.source {
             self.shared.abandoned.lock().extend(open.take());
         }

@@ -1,4 +1,4 @@
-//! The commands that an instance has applied, in the runs in which it got them.
+//! A journal of the commands that an instance has applied, grouped into the same runs.
 //!
 //! ```text
 //! run       u64 commands, then each command
@@ -20,7 +20,7 @@ use crate::spool::Spool;
 /// Runs are collected until they have this many bytes.
 const BLOCK_BYTES: usize = 1 << 20;
 
-/// Runs of commands. Clones are for reading.
+/// Runs of commands. Clones must only be read.
 #[derive(Debug, Clone)]
 pub(super) struct Journal {
     spool: Spool,
@@ -64,7 +64,7 @@ impl Journal {
         }
     }
 
-    /// Makes clones cheap.
+    /// Moves the buffered runs into the spool, which makes clones cheap.
     pub(super) fn seal(&mut self) {
         if !self.open.is_empty() {
             self.spool.push(std::mem::take(&mut self.open));
@@ -78,7 +78,7 @@ impl Journal {
     ) -> Result<(), E> {
         let open = Ok(Bytes::copy_from_slice(&self.open));
         for block in self.spool.blocks().chain([open]) {
-            // This process has written it, and the spool has checked it.
+            // No bounds checks are needed: this process wrote the block, and the spool has verified its checksum.
             let mut block = block?;
             while block.has_remaining() {
                 let run = (0..block.get_u64_le()).map(|_| read_command(&mut block));

@@ -1,7 +1,7 @@
 //! A state that lives in the heap of its module.
 //!
-//! A trap leaves that heap half changed. So the commands since the last snapshot are kept ([`past`]), and the state is
-//! built again from those in a new instance.
+//! A trap leaves the heap partly modified. The commands since the last snapshot are therefore kept ([`past`]), and
+//! after a trap the state is rebuilt from the snapshot and these commands in a new instance.
 
 mod calls;
 mod frozen;
@@ -43,7 +43,7 @@ pub struct Memory {
     singly: usize,
 }
 
-/// What frozen states share with the live one.
+/// The data that frozen states share with the live state.
 #[derive(Debug)]
 struct Shared {
     setup: Setup,
@@ -51,11 +51,11 @@ struct Shared {
     past: Mutex<Past>,
     /// Open snapshots that nobody reads any more.
     abandoned: Mutex<Vec<Snapshot>>,
-    /// Whether writing the state has failed in the live instance.
+    /// Whether writing the state has failed in the live instance. If so, later snapshots use a separate instance.
     writes_apart: AtomicBool,
 }
 
-/// What a call has returned, or why the instance is lost.
+/// The result of a call, or the fault that made the instance unusable.
 type Called<T> = Result<T, Fault>;
 
 impl Memory {
@@ -105,7 +105,8 @@ impl Memory {
         let mut instance = shared.instance.lock();
         let abandoned = std::mem::take(&mut *shared.abandoned.lock());
         for snapshot in abandoned {
-            // After a trap the instance is lost. A snapshot of an earlier one is gone already.
+            // Errors can be ignored: a trap leads to the rebuild below, and a snapshot of an earlier instance no longer
+            // exists.
             let _ = instance.close_snapshot(snapshot);
         }
         if is_lost(&instance) {
@@ -131,12 +132,12 @@ impl Memory {
         let (setup, started) = (&shared.setup, Instant::now());
         let machine = setup.machine.as_deref();
         tracing::info!(machine, "rebuilding the state machine");
-        // First, so that there are not two heaps.
+        // Free the old heap first, so that two heaps never exist at once.
         instance.discard();
         let built = shared.past.lock().build(setup)?;
         let wants_shortcut = built.wants_shortcut && !shared.writes_apart.load(Ordering::Relaxed);
         self.replace(instance, built.instance);
-        // Otherwise commands that trap again and again would repeat the same long replay.
+        // Save the rebuilt state, or each further trap would repeat the same long replay.
         if wants_shortcut {
             let saved = calls::save(setup, instance)?;
             if saved.trap().is_some() || is_lost(instance) {
@@ -176,13 +177,13 @@ impl Memory {
         Ok(applied)
     }
 
-    /// Applies a command by itself. Heaps differ between nodes, so a lack of memory counts only in one that is the same
-    /// on all.
+    /// Applies a single command. Heaps differ between nodes, so running out of memory only counts in a compacted heap,
+    /// which is the same on all nodes.
     fn apply_alone(&mut self, command: &Command, rules: Rules) -> Result<Vec<Outcome>, StateError> {
         let run = slice::from_ref(command);
         let mut applied = self.attempt(run)?;
         if applied == Err(Fault::Memory) {
-            // The rebuild has dropped what snapshots and queries had left.
+            // Retry, because the rebuild frees the memory that snapshots and queries left behind.
             applied = self.attempt(run)?;
         }
         if applied == Err(Fault::Memory) {
@@ -197,7 +198,7 @@ impl Memory {
         })
     }
 
-    /// Applies a command in an instance that has done nothing but read the state.
+    /// Applies a command in a new instance that has only restored the state, so that its heap is the same on all nodes.
     fn attempt_compacted(
         &mut self,
         run: &[Command],
@@ -215,7 +216,7 @@ impl Memory {
         let empty = calls::instantiate(setup, room::spare(&setup.limits))?;
         let (new, saved) = match calls::restore(empty, &saved) {
             Ok(compacted) => (compacted, Some(saved)),
-            // The module fails on its own state. That is no reason to stop its commands.
+            // The module cannot save or restore its own state. Use an uncompacted heap, so that commands still run.
             Err(StateError::Unreadable(_) | StateError::Unwritable(_)) => {
                 (past.build(setup)?.instance, None)
             }
@@ -235,7 +236,8 @@ impl Memory {
         let applied = self.attempt(run)?;
         shared.instance.lock().allow(room::live(&setup.limits));
         if let (Ok(_), Some(saved)) = (&applied, saved) {
-            // The commands before have left what did not fit.
+            // Later rebuilds must start from the compacted state, because the command did not fit into the heap that
+            // the earlier commands left.
             shared.past.lock().add_shortcut(now, saved);
         }
         Ok(applied)
@@ -308,7 +310,7 @@ impl State for Memory {
 
     fn freeze(&mut self) -> Result<Box<dyn Frozen>, StateError> {
         let shared = Arc::clone(&self.shared);
-        // A long call, which says nothing about the next commands.
+        // Freezing is a long call that says nothing about the next commands, so keep it out of the streak.
         let fuel = std::mem::take(&mut self.fuel);
         let frozen = self.with_instance(|instance| FrozenMemory::begin(&shared, instance))?;
         self.fuel = fuel;
@@ -335,7 +337,7 @@ impl State for Memory {
     }
 
     fn usage(&self) -> Usage {
-        // Locked while a chunk of a snapshot is written.
+        // The instance is locked while it writes a chunk of a snapshot.
         let is_ready = |instance: parking_lot::MutexGuard<'_, Instance>| !is_lost(&instance);
         Usage {
             is_fast: self.fuel.is_fast() && self.shared.instance.try_lock().is_some_and(is_ready),

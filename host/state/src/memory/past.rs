@@ -1,4 +1,5 @@
-//! What a state can be built from again: a snapshot, and the commands that the module has applied since.
+//! The data from which a state can be rebuilt: a snapshot, and the commands that the module has applied
+//! since.
 
 use std::collections::VecDeque;
 
@@ -14,10 +15,11 @@ pub(super) type Moment = u64;
 /// A snapshot and the commands after it. Clones are for [`Past::build`].
 #[derive(Debug, Clone)]
 pub(super) struct Past {
-    /// The state before the first journal, which the module has read before. `None` is an empty one.
+    /// The state before the first journal, which the module is known to be able to read. `None` for an
+    /// empty state.
     origin: Option<Saved>,
     first: Moment,
-    /// A later state, which the module may not be able to read.
+    /// A later state that makes rebuilds faster. The module may not be able to read it.
     shortcut: Option<(Moment, Saved)>,
     sealed: VecDeque<Journal>,
     open: Journal,
@@ -27,7 +29,7 @@ pub(super) struct Past {
 pub(super) struct Built {
     /// With the allowance of [`room::spare`].
     pub(super) instance: Instance,
-    /// Whether the commands took longer than writing the state would.
+    /// Whether replaying the commands took longer than saving the state would.
     pub(super) wants_shortcut: bool,
 }
 
@@ -50,7 +52,7 @@ impl Past {
         self.open.add(run);
     }
 
-    /// The present moment.
+    /// Returns the current moment. Starts a new journal unless the open one is empty.
     pub(super) fn now(&mut self, setup: &Setup) -> Moment {
         if !self.open.is_empty() {
             self.open.seal();
@@ -61,7 +63,7 @@ impl Past {
         self.first + self.sealed.len() as u64
     }
 
-    /// Forgets everything before a moment, at which the state was `saved`.
+    /// Makes `saved`, the state at `moment`, the new origin, and drops everything before it.
     pub(super) fn begin_at(&mut self, moment: Moment, saved: Saved) {
         let Some(journals) = moment.checked_sub(self.first) else {
             return;
@@ -71,14 +73,14 @@ impl Past {
         self.shortcut.take_if(|(at, _)| *at <= moment);
     }
 
-    /// Notes that the state was `saved` at a moment.
+    /// Records `saved`, the state at `moment`, as the shortcut.
     pub(super) fn add_shortcut(&mut self, moment: Moment, saved: Saved) {
         if moment >= self.first {
             self.shortcut = Some((moment, saved));
         }
     }
 
-    /// The present state in a new instance.
+    /// Rebuilds the current state in a new instance.
     pub(super) fn build(&self, setup: &Setup) -> Result<Built, StateError> {
         if let Some((moment, saved)) = &self.shortcut {
             match self.build_from(setup, *moment, Some(saved)) {

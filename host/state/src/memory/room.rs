@@ -1,4 +1,4 @@
-//! What an instance may use, by what it does.
+//! The memory and fuel that an instance may use for each kind of work.
 
 use rkv_types::Limits;
 use rkv_wasm::Allowance;
@@ -8,16 +8,16 @@ use crate::Rules;
 /// Fuel for writing or reading a state, for each byte of memory. JSON needs about a quarter of that.
 const FUEL_PER_BYTE: u64 = 1_000;
 
-/// Memory for writing or reading a state, beside the limit: this many times the limit, and at least [`MIN_SPARE_BYTES`].
-/// A module that encodes its state at once holds it twice, in a buffer that doubles.
+/// Extra memory for writing or reading a state: this many times the limit, and at least [`MIN_SPARE_BYTES`]. A module
+/// that encodes its whole state at once needs a second copy of it, in a buffer that grows by doubling.
 const SPARE_FACTOR: u64 = 3;
 const MIN_SPARE_BYTES: u64 = 256 << 20;
 
-/// Fuel for a run of commands that is applied again, as a multiple of the limit. The heap differs, and with it the work
-/// of the allocator.
+/// Fuel for replaying a run of commands, as a multiple of the limit. The heap differs from the original run, so the
+/// allocator may need more fuel.
 const REPEAT_FACTOR: u64 = 2;
 
-/// The limits as they are, with the fuel for the state that these rules give.
+/// The module's limits, plus the fuel for writing and reading a state that `rules` allow.
 pub(super) fn limited(limits: &Limits, rules: Rules) -> Allowance {
     Allowance {
         fuel_per_byte: match rules {
@@ -28,13 +28,13 @@ pub(super) fn limited(limits: &Limits, rules: Rules) -> Allowance {
     }
 }
 
-/// For the instance that gets commands. It never grows beyond the limit for a snapshot, or later commands would find
-/// memory there that other nodes do not have.
+/// The allowance of the instance that applies commands. Its heap must not grow beyond the limit even for a snapshot, or
+/// later commands could use memory that other nodes do not have.
 pub(super) fn live(limits: &Limits) -> Allowance {
     limited(limits, Rules::Headroom)
 }
 
-/// For work that has no outcome of its own: writing a state, reading it, and applying commands again.
+/// The allowance for work that decides no outcome: writing a state, reading it, and replaying commands.
 pub(super) fn spare(limits: &Limits) -> Allowance {
     let spare_bytes = limits.memory_bytes.saturating_mul(SPARE_FACTOR);
     let spare_bytes = spare_bytes.max(MIN_SPARE_BYTES);
@@ -45,11 +45,12 @@ pub(super) fn spare(limits: &Limits) -> Allowance {
     }
 }
 
-/// For the last attempt of a command that has found no memory, in an instance of `heap_bytes` that has just read a state
-/// of `state_bytes`. That is the same on every node.
+/// The allowance for the last attempt of a command that ran out of memory. The instance has just restored a state of
+/// `state_bytes` into a heap of `heap_bytes`. Both sizes are the same on every node.
 ///
-/// Another node may have had room for the command, so it must succeed here if it can anywhere: it gets the whole limit
-/// for itself. Not if the state alone is above the limit, or there would be none.
+/// Another node may have had room for the command, and then it must succeed here too. So the command gets the whole
+/// limit on top of the heap. This does not apply if the state alone exceeds the limit, or the state could grow without
+/// bound.
 pub(super) fn last_attempt(
     limits: &Limits,
     rules: Rules,

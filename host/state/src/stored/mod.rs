@@ -1,8 +1,9 @@
 //! A state that lives in a map of the host.
 //!
-//! Each call is a transaction. The instance for commands is replaced at each *cut*, and only commands decide where those
-//! are. A node starts only at a cut, so whatever a module hides in its memory is the same on all nodes, and so are its fuel
-//! and whether it finds memory. Queries have an instance of their own.
+//! Each call is a transaction. The instance for commands is replaced at each *flush point*, and the positions of flush
+//! points depend only on the log. A node only ever resumes at a flush point. So any state that a module hides in its
+//! memory is the same on all nodes, as are its fuel use and whether it runs out of memory. Queries use a separate
+//! instance.
 
 mod takeover;
 #[cfg(test)]
@@ -24,19 +25,20 @@ use crate::{
     Saved, Setup, State, StateError, Usage,
 };
 
-// A cut is due after either of these, or when the map needs one. They decide results, so other values need a new log version.
+// A flush point is due after this many commands or this much fuel, or when the map needs one. These values affect
+// results, so changing them needs a new log version.
 const FLUSH_POINT_COMMANDS: u64 = 32_768;
 const FLUSH_POINT_FUEL: u64 = 2_000_000_000;
-/// With [`Rules::Bounded`]. A start after a crash applies up to three cuts again.
+/// The fuel between flush points with [`Rules::Bounded`]. A restart after a crash replays up to three such intervals.
 const BOUNDED_FLUSH_POINT_FUEL: u64 = 300_000_000;
 
-/// How often `wake` may trap in a row before the clock stands still.
+/// The number of consecutive traps of `wake` after which the clock is paused.
 const WAKE_ATTEMPTS: u32 = 3;
 
-/// How long the state from before an activation is kept, in steady time from the first command after that.
+/// How long the rollback state is kept, in steady time from the first command after the activation.
 pub const ROLLBACK_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// Calls may wait for the disk, so their fuel does not tell whether they are short.
+/// The longest call that counts as short. Calls may wait for the disk, so fuel does not show whether they are short.
 const SHORT_CALL: Duration = Duration::from_millis(2);
 
 /// A module that keeps its state in a map of the host.
@@ -45,19 +47,19 @@ pub struct Stored {
     setup: Setup,
     /// `None` only during a call.
     access: Option<Box<Access>>,
-    /// `None` until it is needed, as is the next.
+    /// Both instances are created on first use.
     for_commands: Option<StoredInstance>,
     for_queries: Option<StoredInstance>,
-    /// Since the last cut.
+    /// The commands and the fuel since the last flush point.
     commands: u64,
     fuel: u64,
-    /// Of all calls so far.
+    /// The fuel of all calls so far.
     fuel_burnt: u64,
     recovery: Duration,
     streak: Streak,
 }
 
-/// What a transaction has returned, or why it was undone.
+/// The result of a transaction, or the reason why it was undone.
 type Done<T> = Result<Result<T, Failed>, StateError>;
 
 impl Stored {
@@ -84,7 +86,7 @@ impl Stored {
         self.access.as_mut().expect("each call gives it back")
     }
 
-    /// Whether a cut has to come before the next command. If the caller makes none, [`State::apply`] does.
+    /// Whether a flush point must come before the next command. If the caller adds none, [`State::apply`] does.
     pub fn is_flush_point_due(&self) -> bool {
         let max_fuel = match self.map().is_bounded() {
             true => BOUNDED_FLUSH_POINT_FUEL,
@@ -95,7 +97,7 @@ impl Stored {
             || self.map().needs_flush_point()
     }
 
-    /// Replaces the instances, and cuts the map: see [`Map::flush_point`].
+    /// Drops the instances, and adds a flush point to the map: see [`Map::add_flush_point`].
     pub fn add_flush_point(
         &mut self,
         meta: Option<EncodeMeta>,
@@ -105,7 +107,7 @@ impl Stored {
         Ok(self.access().map.add_flush_point(meta)?)
     }
 
-    /// Gives up the state from before the last activation.
+    /// Drops the rollback state.
     pub fn drop_rollback_state(&mut self) {
         self.access().map.drop_rollback_state();
     }
@@ -153,7 +155,8 @@ impl Stored {
         }
     }
 
-    /// Does what is due. If the module fails on that again and again, its clock stands still from `now` on.
+    /// Calls the module's `wake` to run the work that is due. After `WAKE_ATTEMPTS` failures, pauses the clock at
+    /// `now`.
     fn wake(&mut self, now: Context) -> Result<Vec<Event>, StateError> {
         let quota_bytes = self.setup.limits.quota_bytes;
         let quota_bytes = quota_bytes.saturating_add(quota_bytes / 10);
@@ -168,7 +171,7 @@ impl Stored {
             }
         }
         let map = &mut self.access().map;
-        // Still due, for the next module.
+        // Keep the work due, so that the next module runs it.
         map.wake_at(Some(now.time.steady_ms));
         map.pause_clock(Some(now.time.steady_ms));
         Ok(Vec::new())
@@ -227,7 +230,7 @@ impl Stored {
         Ok(Outcome { response, events })
     }
 
-    /// The present state, without the one from before the last activation.
+    /// The current state, without the rollback state.
     fn saved(&self) -> Saved {
         Saved::of_map(self.map().view(), self.setup.clone())
     }
@@ -255,13 +258,14 @@ fn in_instance<T>(
 }
 
 impl State for Stored {
-    /// Also ends after a command with which a cut is due, or the clock has stopped.
+    /// Also stops after a command that makes a flush point due, or that pauses the clock.
     fn apply(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError> {
         self.check()?;
         if self.is_flush_point_due() {
             self.add_flush_point(None)?;
         }
-        // Not earlier, or new rules could make a cut due that the caller has not seen.
+        // Switch rules only after the check above, or the new rules could make a flush point due that the caller has
+        // not seen.
         self.follow(rules);
         let (started, paused_ms) = (Instant::now(), self.map().stats().paused_ms);
         let mut outcomes = Vec::with_capacity(run.len());

@@ -7,12 +7,12 @@ use rkv_wasm::Context;
 use super::{Stored, transfer};
 use crate::{Opening, Rules, Saved, Setup, StateError};
 
-/// What happens to a map when another module takes it over.
+/// Options for handing a map to another module.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Switch {
-    /// It first returns to its state from before the last activation, which the new module has written.
+    /// Whether the map first reverts to its rollback state, which the new module wrote.
     pub goes_back: bool,
-    /// It can later return to its present state.
+    /// Whether the current state is kept as the new rollback state.
     pub keeps: bool,
 }
 
@@ -23,7 +23,7 @@ fn empty_map(setup: &Setup) -> Result<Map, StateError> {
     })
 }
 
-/// A map of its own with the pairs of a stored machine.
+/// A separate map with the pairs from the saved state of a stored machine.
 fn copy_of(saved: &Saved, setup: &Setup) -> Result<Map, StateError> {
     if let Some((view, _)) = saved.map().filter(|_| setup.maps.is_none()) {
         return Ok(view.into());
@@ -36,7 +36,8 @@ fn copy_of(saved: &Saved, setup: &Setup) -> Result<Map, StateError> {
 }
 
 impl Stored {
-    /// As [`open`](crate::open). The caller cuts the map before the first command, unless nobody will resume it.
+    /// As [`open`](crate::open). If the map is to be resumed later, the caller must add a flush point before the first
+    /// command.
     pub fn open(setup: Setup, saved: Option<Saved>, opening: Opening) -> Result<Self, StateError> {
         let map = match &saved {
             Some(saved) if saved.description().stored => copy_of(saved, &setup)?,
@@ -47,7 +48,8 @@ impl Stored {
         if let Opening::Activation(rules, now) = opening {
             stored.follow(rules);
             stored.drop_rollback_state();
-            // Never undone, since a refusal drops the map. But only the writes of a transaction are counted.
+            // Begin a transaction, because only writes in a transaction are counted. It is never undone: a refusal
+            // drops the whole map.
             stored.access().map.mark();
             stored.adopt(now, saved.as_ref().map(Saved::description))?;
         }
@@ -55,13 +57,13 @@ impl Stored {
         Ok(stored)
     }
 
-    /// Continues with a map at a cut that this module has made.
+    /// Resumes from a map that this module wrote, and that is at a flush point.
     pub fn resume(setup: Setup, map: Map) -> Self {
         Self::on(map, setup)
     }
 
-    /// Hands the map to another module, at the activation `now`. The old one is not called. If the new one refuses, all is
-    /// as before. In both cases the caller cuts the map before the next command.
+    /// Hands the map to another module, at the activation `now`. The old module is not called. If the new module
+    /// refuses, nothing changes. In both cases the caller must add a flush point before the next command.
     pub fn switch(
         &mut self,
         setup: Setup,
@@ -88,7 +90,7 @@ impl Stored {
         })
     }
 
-    /// Returns what it ran with before.
+    /// Switches to `setup`, and returns the previous setup.
     fn run_with(&mut self, setup: Setup) -> Setup {
         (self.for_commands, self.for_queries) = (None, None);
         self.access().limits = setup.limits.clone();

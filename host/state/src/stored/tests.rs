@@ -113,7 +113,7 @@ fn a_command_that_fails_in_any_way_is_undone() {
 #[test]
 fn the_rules_of_each_command_decide_whether_it_is_stopped_before_its_end() {
     with_rows(|_, mut state| {
-        // It writes until its fuel ends, which is after 100 MB.
+        // The command writes until it runs out of fuel, which happens after 100 MB.
         let fill = [command(1, r#"{"add":{"rows":1000,"bytes":1000000}}"#)];
         let mut trap = |rules| trap_of(state.apply(&fill, rules).unwrap().remove(0).response);
         assert_eq!(trap(Rules::Headroom), Some(TrapKind::OutOfFuel));
@@ -163,7 +163,7 @@ fn a_query_cannot_write_and_its_trap_does_not_touch_the_instance_for_commands() 
 #[test]
 fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_cut() {
     with_rows(|modules, mut state| {
-        // Each trap counts with all its fuel, so a cut is due after three.
+        // Each trap is charged the full fuel limit, so a flush point is due after three traps.
         let text = |number| {
             if number % 3 == 0 {
                 r#""panic""#
@@ -225,7 +225,7 @@ fn a_timer_gets_three_attempts_and_then_the_clock_stands_still_until_an_activati
     with_rows(|modules, mut state| {
         apply(&mut state, 1, r#"{"bad_timer":{"in_ms":10,"traps":2}}"#);
         apply(&mut state, 2, r#"{"bad_timer":{"in_ms":20,"traps":3}}"#);
-        // What was due stays done, although the command after it traps.
+        // The timer keeps its effects, although the command after it traps.
         let outcome = apply(&mut state, 15, r#""panic""#);
         assert_eq!((outcome.events.len(), outcome.response.is_err()), (1, true));
         assert!(summary(&mut state).contains(r#""rows":0,"fired":1"#));

@@ -1,4 +1,4 @@
-//! The bridges between a map and the snapshots of memory machines.
+//! Converts between a map and the snapshot format of memory machines.
 
 use rkv_map::Map;
 use rkv_types::{Failure, TrapKind};
@@ -57,7 +57,8 @@ pub(super) fn restore(
 }
 
 impl Stored {
-    /// The present state as a memory machine reads it, of at most `max_bytes`. `None` if the module has no `transfer`.
+    /// The current state in the format of a memory machine, of at most `max_bytes`. `None` if the module does not
+    /// export `transfer`.
     pub fn portable_state(&self, max_bytes: u64) -> Result<Option<Saved>, StateError> {
         let instance = self.setup.module.instantiate_stored(&self.setup.limits);
         let is_portable = instance.map_err(StateError::halted)?.is_portable();
@@ -67,7 +68,8 @@ impl Stored {
     }
 }
 
-/// A state as a memory machine reads it. A stored machine is asked for its snapshot, of at most `max_bytes`.
+/// Converts a state to the format of a memory machine. For a stored machine, asks the module for a snapshot of at most
+/// `max_bytes`.
 pub(crate) fn for_memory(saved: Saved, max_bytes: u64, rules: Rules) -> Result<Saved, StateError> {
     if !saved.description().stored {
         return Ok(saved);

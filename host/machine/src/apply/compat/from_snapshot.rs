@@ -1,8 +1,8 @@
-//! State for a new module from an earlier snapshot and the commands after it. For an active module that is broken: it is
-//! not called.
+//! Activation with `from=snapshot`: builds the new module's state from an earlier snapshot and the commands after it.
+//! The active module is not called, so this works even if that module is broken.
 //!
-//! A node without a state does not know which commands have trapped. So the leader lists all that had no effect in the
-//! activation, and every node goes by that list alone.
+//! A halted node does not know which commands have trapped. The leader therefore lists all commands without an effect
+//! in the activation entry, and every node skips the commands in that list.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -17,7 +17,8 @@ use crate::cluster::MachineEntry;
 use crate::error::MachineError;
 use crate::meta::{Executor, Handled, MachineMeta};
 
-/// The state of a machine after the entry `base`, and its steps from there to before `end`. `live` is its present head.
+/// Returns the machine's state after the entry `base`, and a reader for its entries from there up to `end` (exclusive).
+/// `live` is the machine's current metadata.
 fn open(
     context: &MachineContext,
     live: &MachineMeta,
@@ -30,7 +31,8 @@ fn open(
     Ok((contents.part(context.since)?, reader))
 }
 
-/// For a module that has broken before its first snapshot: `base` is the activation that gave it an empty state.
+/// Like `open`, for a module that broke before its first snapshot. `base` must be the activation that gave the module
+/// an empty state.
 fn open_at_reset(
     context: &MachineContext,
     live: &MachineMeta,
@@ -58,7 +60,8 @@ fn open_at_reset(
     Err(MachineError::NoSnapshot(base))
 }
 
-/// Calls `handle` with the next commands until none are left. It returns how many it has handled.
+/// Calls `handle` with runs of commands until none are left. `handle` returns how many commands of the run it has
+/// handled.
 fn for_each_run(
     mut reader: EntryReader,
     mut handle: impl FnMut(&[MachineEntry]) -> Result<usize, MachineError>,
@@ -75,7 +78,8 @@ fn for_each_run(
 }
 
 impl MachineMeta {
-    /// The first entry whose snapshot a replay can start from: none from before the present state, or of a stored machine.
+    /// The earliest index of a snapshot that a replay can start from. The snapshot must not be from before the current
+    /// state began, or from a time when a stored machine was active.
     pub(in crate::apply) fn first_base(&self) -> LogIndex {
         let active = self.active.as_deref();
         let successors = self.history.iter().skip(1).chain(active);
@@ -98,16 +102,16 @@ impl Machine {
         let (part, reader) = open(&self.context, &self.meta, (base, entry.index()))?;
         let (mut meta, rules) = (part.meta, entry.rules());
         let mut now = self.meta.at_activation(activation, entry.id, entry.seed);
-        // The commands that follow are of that time, and of the state as it was.
+        // The replayed commands ran at the snapshot's time and on the snapshot's state, so start with that context.
         (now.time, now.state_since) = (meta.time, meta.set_back_at);
         let mut state = rkv_state::open(setup, part.state, Opening::Activation(rules, now))?;
         let mut next = Next::default();
-        // The clock of the module that trapped was held, not that of the new one.
+        // A paused clock belongs to the module that trapped. The new module's clock runs.
         meta.paused_ms = None;
         let left_out = |command: &MachineEntry| {
             let is_listed = activation.skip.binary_search(&command.index()).is_ok();
             let has_trapped = self.traps.get(entry.index(), command.index()).is_some();
-            // A reply that is not remembered.
+            // `Reply::Done` skips the command, and is not stored for its idempotency key.
             (is_listed || has_trapped).then_some(Reply::Done)
         };
         for_each_run(reader, |run| {
@@ -115,7 +119,7 @@ impl Machine {
             if let Some(last) = handled.last().filter(|last| last.was_executed)
                 && matches!(last.reply, Reply::Trapped(_))
             {
-                // Its client was told otherwise, so a repetition is not told this.
+                // The client got a different reply originally, so a retry must not get this trap.
                 meta.replies.truncate(last.context.index);
                 next.dropped += u64::from(rules != Rules::Legacy);
             }
@@ -126,7 +130,7 @@ impl Machine {
     }
 }
 
-/// Stands for a module whose responses do not matter.
+/// A stand-in for the module, for when its responses do not matter.
 struct Silent;
 
 impl Executor for Silent {
@@ -139,7 +143,7 @@ impl Executor for Silent {
     }
 }
 
-/// The commands after the snapshot at `base` and before `end` that had no effect, and that a replay would apply.
+/// The commands that a replay must skip: those after the snapshot at `base` and before `end` that had no effect.
 pub(crate) fn left_out_after(
     (context, live): (&MachineContext, &MachineMeta),
     (base, end): (LogIndex, LogIndex),
@@ -150,7 +154,7 @@ pub(crate) fn left_out_after(
         let trap = || traps.get(&entry.index()).copied().map(Reply::Trapped);
         entry.cluster_reply.clone().or_else(trap)
     };
-    // A replay finds other repetitions by itself, but does not know the keys of commands that it skips.
+    // A replay detects reused idempotency keys by itself, except for the keys of the commands that it skips.
     let mut trapped_keys = HashSet::new();
     let mut indexes = Vec::new();
     for_each_run(reader, |run| {

@@ -1,4 +1,5 @@
-//! What only memory machines need. A stored machine hands its map to the next module, and is never replayed.
+//! Code that only memory machines need. A stored machine hands its map to the next module, and is never
+//! replayed.
 
 mod from_snapshot;
 

@@ -1,4 +1,4 @@
-//! The fixed log. An entry that is added must be limited to log versions that are not released.
+//! The fixed log. A new entry must be limited to log versions that are not released yet.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -123,7 +123,7 @@ impl Log {
         Ok(())
     }
 
-    /// The host words these failures, and the digest has their texts.
+    /// The texts of these failures come from the host, and are hashed into the digest.
     fn failed_activations(&mut self, name: Name) -> Checked {
         let migrate = self.activation(MEMORY, StateSource::Migrate);
         let mut small = migrate.clone();
@@ -183,7 +183,7 @@ impl Log {
         self.activate(name, migrate.clone())?;
         self.commands(name)?;
 
-        // The hidden state is lost at each cut, so these replies show where the cuts are.
+        // The hidden state is lost at each flush point, so these replies show where the flush points are.
         let (rows, bytes) = (300, 40_000);
         let mut ops = vec![Op::Panic, Op::Note, Op::Note];
         for _ in 0..3 {
@@ -208,7 +208,7 @@ impl Log {
         self.activate(name, self.activation(STORED, StateSource::Previous))
     }
 
-    /// This module is built anew, so no pinned file may have it. The digest has only the refusal.
+    /// This module is rebuilt from source, so no golden snapshot may contain it. Only the refusal enters the digest.
     fn module_without_transfer(&mut self) -> Checked {
         let service = guest("rkv-example-seats");
         self.upload(&service)?;
@@ -217,7 +217,7 @@ impl Log {
         self.activate(MAIN, activation)
     }
 
-    /// So many keyed commands that the machine drops the text of an earlier refusal.
+    /// Sends enough commands with idempotency keys that the machine drops the text of an earlier refusal.
     fn dropped_replies(&mut self) -> Checked {
         self.pin(MAIN, "key d", self.command(Op::Refuse, Some("d")))?;
         for key in 0..600 {
@@ -227,7 +227,8 @@ impl Log {
         self.pin(MAIN, "key d", self.command(Op::Refuse, Some("d")))
     }
 
-    /// Pins a snapshot of each purpose. The node's own one has the random names of its maps, so only its size is fixed.
+    /// Records a snapshot of each purpose. The node's own snapshot contains the random names of its maps, so only its
+    /// size is recorded.
     fn files(&mut self, has_maps: bool) -> Checked {
         let checkpoint = Checkpoint {
             snapshot: true,
@@ -239,7 +240,7 @@ impl Log {
                 self.send(name, Op::Note)?;
             }
         }
-        // The first one is of the checkpoint. The second one has the steps since the last cut of each map.
+        // The first snapshot is taken at the checkpoint. The second has the entries since each map's last flush point.
         let purposes = [Purpose::Kept, Purpose::Kept, Purpose::Peer, Purpose::Backup];
         for purpose in purposes {
             let file = self.node.begin_snapshot(purpose).finish()?;

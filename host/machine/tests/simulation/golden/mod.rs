@@ -1,4 +1,4 @@
-//! Pins the replies, digests and snapshot bytes of a fixed log, for each log version.
+//! Checks the replies, digests and snapshot bytes of a fixed log against golden files, for each log version.
 //!
 //! Nodes of different releases compare digests, and several error texts of the host are hashed into them. If one of these
 //! tests fails for a released log version, the change would quarantine nodes during a rolling upgrade. Put the change

@@ -1,4 +1,4 @@
-//! What happens to the disk of a replica: it fills up, loses a bit, or is replaced by a copy.
+//! Faults of a replica's disk: it fills up, has a flipped bit, or is replaced with a copy.
 
 use fastrand::Rng;
 use rkv_storage::TestDisk;
@@ -26,7 +26,8 @@ impl Replica {
         is_leader: bool,
         record: &mut Record<'_>,
     ) -> Checked<Actions> {
-        // A real node runs the policy only after it has applied its committed log, and writes backups beside snapshots.
+        // A real node runs the policy only after it has applied its committed log. It also writes backups and snapshots
+        // concurrently, so a backup must not block the policy here.
         self.hand_over(self.committed, self.committed, record)?;
         self.finish_job(record)?;
         let actions = self.node().decide(is_leader)?;
@@ -43,7 +44,8 @@ impl Replica {
         Ok(actions)
     }
 
-    /// With a short disk, copies are refused before they begin. The node's own snapshots go on, since they free the log.
+    /// When disk space is short, backups and snapshots for peers are refused before they begin. The node's own
+    /// snapshots continue, since they free the log.
     pub(crate) fn refuse_copies(&mut self, record: &mut Record<'_>) -> Checked {
         self.disk.report_free(Some(1 << 20));
         self.step(("short disk", ""), record, |process, _| {
@@ -71,7 +73,7 @@ impl Replica {
         self.step(("full disk", details), record, |process, _| {
             process.node.flush();
             if Some(process.handed) > process.node.covered().map_or(Some(0), |it| Some(it + 1)) {
-                // Either outcome is allowed. The start that follows checks what is left.
+                // The snapshot may succeed or fail. The following restart checks what is left on the disk.
                 drop(process.node.begin_snapshot(Purpose::Kept).finish());
             }
             Ok(())
@@ -112,7 +114,7 @@ impl Replica {
         self.start(record)
     }
 
-    /// Starts again with one wrong bit in a map, and follows the log. A repair must come next.
+    /// Restarts with one flipped bit in a map, and follows the log. A repair must come next.
     pub(crate) fn flip_bit(&mut self, rng: &mut Rng, record: &mut Record<'_>) -> Checked {
         let Some(name) = rng.choice(self.node().named_maps()?) else {
             return Ok(());
@@ -121,7 +123,7 @@ impl Replica {
         let file = self.disk.maps().open(&name).map_err(text)?;
         let mut bytes = vec![0; at(file.len().map_err(text)?)];
         file.read(0, &mut bytes).map_err(text)?;
-        // Most of a file is unused, and most of its used bytes are the filling of rows.
+        // Pick a byte that matters: most of a file is unused, and most used bytes are the padding of rows.
         let is_telling = |at: &usize| ![0, b'v', 0xff].contains(&bytes[*at]);
         let places: Vec<usize> = (0..bytes.len()).filter(is_telling).collect();
         let (place, bit) = (rng.u64(..), rng.u8(..8));
@@ -176,7 +178,8 @@ impl Replica {
         self.start(record)
     }
 
-    /// Returns to the copy. The applying side must simply catch up; whether the node may still vote is up to Raft.
+    /// Reverts the disk to the earlier copy. The machines must simply catch up. Whether the node may still vote is
+    /// Raft's concern.
     pub(crate) fn set_back(&mut self, record: &mut Record<'_>) -> Checked {
         self.kill(record)?;
         let earlier = self.earlier.take().expect("the disk was copied");
@@ -185,8 +188,8 @@ impl Replica {
         self.start(record)
     }
 
-    /// Starts from a copy that was made file by file: the log is from the earlier copy, and all else is from now. The node
-    /// must either refuse to start, or be correct from then on.
+    /// Starts from a copy that was made file by file: the log is from the earlier copy, and all other files are
+    /// current. The node must either refuse to start, or be correct from then on.
     pub(crate) fn start_from_mixed_copy(
         &mut self,
         rng: &mut Rng,

@@ -1,4 +1,4 @@
-//! What happens to the files of a replica's maps.
+//! Flushes of a replica's maps, and damage to their files.
 
 use std::io;
 
@@ -36,7 +36,7 @@ impl Replica {
         }
     }
 
-    /// Starts again with damage to a map that its snapshots name, and follows the log. A repair must come next.
+    /// Restarts with damage to a map that the snapshots refer to, and follows the log. A repair must come next.
     pub(crate) fn lose_map(&mut self, rng: &mut Rng, record: &mut Record<'_>) -> Checked {
         let Some(name) = rng.choice(self.node().named_maps()?) else {
             return Ok(());
@@ -56,7 +56,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Repairs the machine `doubted`, or after damage all of them: a map may not have shown that yet.
+    /// Repairs the machine `doubted`. After damage, repairs all machines, because the damage to a map may not
+    /// have been detected yet.
     pub(crate) fn repair(
         &mut self,
         doubted: Name,
@@ -92,10 +93,10 @@ impl Replica {
         Ok(())
     }
 
-    /// Writes a snapshot, after which there must be no other files than those that the snapshots name.
+    /// Writes a snapshot, and checks that only the map files that the snapshots refer to remain.
     pub(crate) fn check_files(&mut self, record: &mut Record<'_>) -> Checked {
         self.write_now(Purpose::Kept, record)?;
-        // A file that is being shrunk has a copy.
+        // Finish the background work first, because a file that is being shrunk has a temporary copy.
         while self.node().flush() {}
         let files = self.disk.maps().list().map_err(text)?;
         self.step(("count files", files.len()), record, |process, _| {
@@ -104,7 +105,7 @@ impl Replica {
     }
 }
 
-/// Returns what has become of the file.
+/// Damages a file at random, and returns a description of the damage.
 fn damage(folder: &dyn Folder, name: &str, rng: &mut Rng) -> io::Result<&'static str> {
     let file = folder.open(name)?;
     let size = file.len()?;
@@ -114,7 +115,7 @@ fn damage(folder: &dyn Folder, name: &str, rng: &mut Rng) -> io::Result<&'static
         2 => file.set_len(size / 2).map(|()| "cut short"),
         3 => file.write(0, &[0x55; 8_192]).map(|()| "overwritten"),
         part => {
-            // Every call reads the tally. Only a copy of the map reads the rows.
+            // Every call reads the tally, but the rows are only read when the map is copied.
             let (text, how) = match part {
                 4 => (b"tally", "wrong in its tally"),
                 _ => (b"vvvvv", "wrong in its rows"),

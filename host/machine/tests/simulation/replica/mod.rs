@@ -23,14 +23,14 @@ use crate::{Checked, checks};
 struct Writing {
     job: Job,
     purpose: Purpose,
-    /// The first entry whose state it may have.
+    /// The lowest index at which the snapshot may be taken.
     from: LogIndex,
 }
 
 /// The replies of a node, with the indexes of their entries.
 type Replies = (Sender<(LogIndex, Reply)>, Receiver<(LogIndex, Reply)>);
 
-/// What a crash loses.
+/// The in-memory state of a replica, which a crash loses.
 struct Process {
     writing: Option<Writing>,
     node: Node,
@@ -42,10 +42,11 @@ struct Process {
     checked: Option<LogIndex>,
     /// Entries that were handed over and have no reply yet.
     awaited: BTreeSet<LogIndex>,
-    /// Those that a snapshot has covered meanwhile. A machine that was removed before still answers them.
+    /// Awaited entries that an installed snapshot has covered meanwhile. A machine that was removed before the snapshot
+    /// still replies to them.
     overtaken: BTreeSet<LogIndex>,
     replies: Replies,
-    /// The first entry that its maps cannot have had when it started.
+    /// The first entry that the maps cannot have reflected when the process started.
     resumed: LogIndex,
     /// Whether a machine may have a damaged map, or none.
     is_damaged: bool,
@@ -55,7 +56,7 @@ pub(crate) struct Replica {
     pub(crate) id: NodeId,
     process: Option<Process>,
     disk: TestDisk,
-    /// The most that any of its processes was handed.
+    /// The highest value of `handed` in any process of this replica.
     committed: LogIndex,
     earlier: Option<disk::EarlierDisk>,
 }
@@ -124,7 +125,7 @@ impl Replica {
 
     pub(crate) fn kill(&mut self, record: &mut Record<'_>) -> Checked {
         self.step(("kill", ""), record, |_, _| Ok(()))?;
-        // First, so that no destructor tidies up.
+        // Kill the disk first, so that no destructor can clean up.
         self.disk.kill();
         self.process = None;
         Ok(())
@@ -138,7 +139,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Gets some more of the log, and hands over a part of what it has.
+    /// Appends more of the log, and hands over a part of the appended entries.
     pub(crate) fn receive(&mut self, rng: &mut Rng, record: &mut Record<'_>) -> Checked {
         let from = self.process().handed;
         let most = rng.choice([1, 4, 16, 64, 1_024]).unwrap();
@@ -163,7 +164,7 @@ impl Replica {
             process.awaited.extend(from..to);
             process.handed = to;
             let replies = process.replies.0.clone();
-            // Nobody listens to what a process says while it is dropped.
+            // Ignore send errors: the receiver may be gone while the process is being dropped.
             let on_reply = move |index, reply| drop(replies.send((index, reply)));
             process
                 .node
@@ -180,7 +181,7 @@ impl Replica {
         })
     }
 
-    /// Applies all that was handed over, and compares the node with the model and with the others.
+    /// Applies all entries that were handed over, and compares the node with the model and with the other nodes.
     pub(crate) fn settle(&mut self, record: &mut Record<'_>) -> Checked {
         let (id, process) = (self.id, self.process());
         let handed = process.handed;
@@ -216,7 +217,7 @@ impl Replica {
         self.settle(record)
     }
 
-    /// Makes the node build the state of a machine again, wherever that is in its queue.
+    /// Makes the node rebuild a machine's state, at whatever position the machine has reached in its queue.
     pub(crate) fn send_trapping_query(
         &mut self,
         machine: Name,
@@ -243,7 +244,7 @@ impl Replica {
                 process.writing = None;
                 process.node.install(transfer)?;
                 process.node.purge()?;
-                // What was still queued is given up.
+                // The installation drops the entries that were still queued.
                 process.check_replies(record)?;
                 process.overtaken.append(&mut process.awaited);
                 (process.logged, process.handed) = (index + 1, index + 1);
@@ -254,11 +255,11 @@ impl Replica {
 
     pub(crate) fn begin_job(&mut self, purpose: Purpose, record: &mut Record<'_>) -> Checked {
         let (committed, process) = (self.committed, self.process());
-        // After a start, a node first applies what it knows to be committed.
+        // After a restart, a node first applies the entries that it knows to be committed.
         let is_replaying = process.handed < committed.max(1);
         let next = process.node.covered().map_or(0, |index| index + 1);
         let (kind, from) = match purpose {
-            // It may be that of a checkpoint.
+            // The snapshot may be taken at an earlier checkpoint.
             Purpose::Kept => ("begin snapshot", next),
             Purpose::Backup | Purpose::Peer => ("begin backup", process.handed.saturating_sub(1)),
         };
@@ -338,12 +339,12 @@ impl Process {
     fn start(disk: &TestDisk, id: NodeId, record: &Record<'_>) -> Checked<Self> {
         let store = Store::on_test_disk(disk, id)?;
         let (purged, last) = store.bounds()?;
-        // Memory machines are right wherever a node stops to apply its log again. Read before the start, which would raise
-        // the marker to a map that was flushed too early, and so hide that.
+        // Only stored machines need the log to be applied up to the committed marker. Read the marker before the start,
+        // because the start would raise it to a map that was flushed too early, and so hide that bug.
         let committed = store.committed()?.filter(|_| record.has_maps);
         let (mut node, applied) = Node::open(store, &record.modules.engine)?;
         if applied > last {
-            // As openraft does, if the last process has ended between storing a snapshot and purging the log.
+            // Purge as openraft does if the last process ended between storing a snapshot and purging the log.
             node.purge()?;
         }
         if purged > applied {
@@ -366,7 +367,7 @@ impl Process {
 
     fn check_replies(&mut self, record: &mut Record<'_>) -> Checked {
         let mut replies: Vec<_> = self.replies.1.try_iter().collect();
-        // The first one that is wrong is nearest to the cause.
+        // Sort, because the first wrong reply is closest to the cause.
         replies.sort_by_key(|(index, _)| *index);
         for (index, reply) in replies {
             let is_overtaken = self.overtaken.remove(&index);
@@ -374,9 +375,9 @@ impl Process {
                 return Err(format!("#{index} has a second reply"));
             }
             let is_excused = match reply {
-                // A machine skips the steps that its map has.
+                // A machine skips the entries that its map already reflects.
                 Reply::Unapplied(_) if index < self.resumed => true,
-                // The snapshot that has overtaken a removed machine may have replaced what that needs.
+                // The installed snapshot may have replaced files that a removed machine needs.
                 Reply::Unapplied(_) => self.is_damaged || is_overtaken,
                 _ => false,
             };
