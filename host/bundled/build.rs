@@ -55,7 +55,8 @@ fn bundle() -> Result<(), String> {
                     workspace.join(source).display()
                 );
             }
-            // OUT_DIR is {target}/{profile}/build/{package}/out, and another one for each profile and for clippy.
+            // OUT_DIR is {target}/{profile}/build/{package}/out, and differs for each profile and
+            // for clippy. Build below {target}, so that they all share the component.
             let target = out_dir.ancestors().nth(4).unwrap_or(&out_dir);
             rkv_guest_build::build(workspace, "rkv-kv-stored", &target.join(SHARED_FOLDER))
                 .map_err(|error| {

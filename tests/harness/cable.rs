@@ -8,7 +8,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// How a client asks for the members. It would find its way around the cable.
+/// The request with which a client discovers the members. It is blocked, or the client would bypass
+/// the proxies.
 const MEMBERS: &[u8] = b"GET /servers ";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +28,7 @@ pub struct Cable {
 }
 
 impl Cable {
-    /// A sound cable to these nodes.
+    /// Starts proxies to these nodes, which initially forward everything.
     ///
     /// # Panics
     ///
@@ -54,12 +55,12 @@ impl Cable {
         }
     }
 
-    /// What the client connects to.
+    /// The addresses of the proxies, which the client uses instead of those of the nodes.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 
-    /// Holds all bytes back. They arrive when the cable is mended.
+    /// Delays all bytes until `mend` is called.
     pub fn cut(&self) {
         self.state.send_replace(State::Cut);
     }

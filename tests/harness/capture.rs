@@ -15,7 +15,7 @@ use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 /// More than the longest packet.
 const MAX_PACKET: usize = 1 << 17;
 
-/// Keeps all packets from and to an address, until it is asked what is in them.
+/// Records all packets from and to an address, until `find` is called.
 #[derive(Debug)]
 pub struct Capture {
     must_end: Arc<AtomicBool>,
@@ -23,7 +23,7 @@ pub struct Capture {
 }
 
 impl Capture {
-    /// Begins to read.
+    /// Starts the capture.
     ///
     /// # Panics
     ///
@@ -33,7 +33,8 @@ impl Capture {
         let protocol = Protocol::from(i32::from(all));
         let socket = Socket::new(Domain::from(AF_PACKET), Type::RAW, Some(protocol));
         let mut socket = socket.expect("reading packets needs root");
-        // The kernel drops packets when nobody reads them quickly enough, so it must not keep those of other tests.
+        // The kernel drops packets when the reader falls behind, so filter out those of other
+        // tests.
         socket
             .attach_filter(&only(address))
             .expect("a valid filter");
@@ -54,13 +55,13 @@ impl Capture {
         Self { must_end, reader }
     }
 
-    /// Those of these texts that were in a packet.
+    /// Stops the capture, and returns the `texts` that occurred in any packet.
     ///
     /// # Panics
     ///
-    /// If the reader did.
+    /// If the reader thread panicked.
     pub fn find(self, texts: &[&str]) -> Vec<String> {
-        // What was sent before is in the buffer of the socket.
+        // Give the reader time to drain the socket's buffer.
         std::thread::sleep(Duration::from_millis(300));
         self.must_end.store(true, Ordering::Relaxed);
         let packets = self.reader.join().expect("the reader ends");
@@ -76,7 +77,7 @@ impl Capture {
     }
 }
 
-/// A program for the kernel that accepts IPv4 packets from and to this address.
+/// A BPF filter that accepts IPv4 packets from and to this address.
 fn only(address: Ipv4Addr) -> [SockFilter; 8] {
     const SOURCE: u32 = 26;
     const DESTINATION: u32 = 30;

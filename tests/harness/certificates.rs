@@ -42,14 +42,14 @@ impl Ca {
         self.folder.join("ca.crt")
     }
 
-    /// Writes a certificate for a node at this address, and its key. Replaces the last ones.
+    /// Writes a certificate and its key for a node at this address. Replaces the previous files.
     ///
     /// # Panics
     ///
     /// If it cannot write.
     pub fn issue(&self, address: IpAddr) {
         let mut params = CertificateParams::new([address.to_string()]).expect("an address");
-        // OpenSSL takes a certificate with the name of its issuer for self-signed.
+        // OpenSSL treats a certificate as self-signed if it has the same name as its issuer.
         params.distinguished_name = DistinguishedName::new();
         let key = KeyPair::generate().expect("a key");
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate");
@@ -90,7 +90,7 @@ impl Ca {
         [certificate.pem(), key.serialize_pem()]
     }
 
-    /// Adds a list with a revoked certificate to [`Ca::file`].
+    /// Writes [`Ca::file`] with a revocation list that contains the certificate `serial`.
     ///
     /// # Panics
     ///

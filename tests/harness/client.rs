@@ -108,7 +108,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// What it answers instead.
+    /// The node's response, or the reason why there was none.
     pub async fn passes(&self, check_path: &str) -> Result<(), String> {
         let answer = self.try_send(Method::GET, check_path, "").await;
         let answer = answer.map_err(|error| error.to_string())?;

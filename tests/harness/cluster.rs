@@ -111,11 +111,12 @@ impl Cluster {
         self.failpoints = failpoints;
     }
 
-    /// Lets the first node begin with the store that keeps its keys in memory, as those of earlier versions did.
+    /// Makes the first node start with the in-memory key-value store, as clusters of earlier
+    /// releases did.
     ///
     /// # Panics
     ///
-    /// If its file cannot be written.
+    /// If the module's file cannot be written.
     pub fn found_in_memory(&mut self) {
         let file = self.folder().join("memory-store.wasm");
         std::fs::write(&file, crate::guest("rkv-kv")).expect("a file");
@@ -123,7 +124,7 @@ impl Cluster {
             .extend(["--fsm".to_owned(), file.display().to_string()]);
     }
 
-    /// The same, and at the log version of those.
+    /// Like `found_in_memory`, and also starts the cluster at the log version of those releases.
     pub fn found_by_old_rules(&mut self) {
         self.found_in_memory();
         self.set_failpoints(Some("founded-by-old-rules=return".to_owned()));
@@ -307,7 +308,7 @@ impl Cluster {
                 check(stats.status != 503, || stats.to_string())?;
                 let stats: crate::views::Stats = stats.expect(200).json();
                 let leads = stats.state == "Leader";
-                // Exactly the leader names itself as the leader.
+                // A node names itself as the leader if and only if its state is `Leader`.
                 check(leads == (stats.leader == Some(id)), || format!("{stats:?}"))?;
                 leaders.push(stats.leader);
             }
@@ -353,7 +354,8 @@ impl Cluster {
         let client = self.client(id);
         let mut answer = client.try_send(Method::GET, PROBE, "").await;
         if answer.as_ref().is_ok_and(|answer| answer.status == 501) {
-            // The module has no store. Any query needs the same, even one that the module refuses.
+            // The module is not a key-value store. Any query also needs a leader with a quorum,
+            // even one that the module refuses.
             answer = client.try_send(Method::POST, "/fsm/query", "").await;
         }
         let answer = answer.map_err(|error| error.to_string())?;

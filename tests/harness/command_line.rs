@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 use crate::binary::rkvd;
 use crate::cluster::Cluster;
 
-/// The program with the addresses of these nodes.
+/// The command that runs `rkv` with `arguments` against these nodes.
 pub fn command(nodes: &[SocketAddr], arguments: &[&str]) -> Command {
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     let mut command = Command::new(rkvd().with_file_name("rkv"));
@@ -46,17 +46,17 @@ pub async fn run(nodes: &[SocketAddr], arguments: &[&str], input: &[u8]) -> Outp
     ended.await.expect("a thread")
 }
 
-/// What the program prints.
+/// Runs `rkv` and returns its standard output.
 ///
 /// # Panics
 ///
-/// If it ends with another code.
+/// If the exit code is not `code`.
 pub async fn said(nodes: &[SocketAddr], arguments: &[&str], code: i32) -> String {
     let output = run_expecting(nodes, arguments, code).await;
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// What the program says on standard error. Fails unless it ends with this code.
+/// Runs `rkv` and returns its standard error. Panics if the exit code is not `code`.
 pub async fn warned(nodes: &[SocketAddr], arguments: &[&str], code: i32) -> String {
     let output = run_expecting(nodes, arguments, code).await;
     String::from_utf8_lossy(&output.stderr).into_owned()

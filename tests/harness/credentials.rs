@@ -21,15 +21,15 @@ pub struct Credentials {
     pub ca: String,
     /// The certificate of the user.
     pub certificate: String,
-    /// Its key.
+    /// The user's private key.
     pub key: String,
 }
 
 impl Credentials {
-    /// Those of root, from the data directory of the node that has founded the cluster.
+    /// Reads root's credentials from the data directory of the node that founded the cluster.
     pub(crate) fn of_root(data_dir: &Path) -> io::Result<Self> {
         let read = |name| fs::read_to_string(data_dir.join("client").join(name));
-        // Written last, so the others are complete.
+        // The node writes `env` last, so the other files are complete once it exists.
         read("env")?;
         Ok(Self {
             ca: read("ca.crt")?,
@@ -67,7 +67,7 @@ impl Credentials {
     }
 }
 
-// Without the key.
+// Omits the private key.
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credentials").finish_non_exhaustive()

@@ -1,4 +1,4 @@
-//! State machines of this workspace.
+//! The modules that this workspace builds.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -29,9 +29,9 @@ pub fn guest_target() -> PathBuf {
     target.join(SHARED_FOLDER)
 }
 
-/// Creates the target folder for a module outside of this workspace, with the procedural macros of [`guest_target`],
-/// which take a minute to compile. The code for WebAssembly is not shared: its flags contain the workspace's path, so
-/// each workspace would overwrite that of the other.
+/// Creates the target folder for a module outside of this workspace, sharing the procedural macros
+/// of [`guest_target`], which take a minute to compile. The WebAssembly artifacts are not shared:
+/// their flags contain the workspace's path, so the workspaces would overwrite each other's.
 ///
 /// # Panics
 ///
@@ -39,7 +39,7 @@ pub fn guest_target() -> PathBuf {
 pub fn share_macros(target: &Path) {
     fs::create_dir_all(target).expect("a folder");
     let link = target.join("release");
-    // Removes only a link. It is wrong if the target folder was moved.
+    // Remove an old link, which dangles if the target folder was moved. A real folder stays.
     let _ = fs::remove_file(&link);
     if !link.exists() {
         symlink(guest_target().join("release"), link).expect("a link");

@@ -1,7 +1,7 @@
 //! Finds quarantines and repairs in the logs of a cluster.
 //!
-//! A repair hides a wrong state: afterwards the digests are equal, and a restart resets the counter in `/stats`. The logs
-//! keep it, also for nodes that are gone.
+//! A repair hides a wrong state: afterwards the digests are equal, and a restart resets the counter
+//! in `/stats`. Only the logs still show the repair, also for nodes that are gone.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -23,18 +23,18 @@ const MESSAGES: [(&str, IncidentKind); 3] = [
 /// What has happened to a state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IncidentKind {
-    /// It has no state, or a wrong one.
+    /// The machine's state was missing or wrong.
     Quarantine,
-    /// Its state was replaced by that of another node.
+    /// The machine's state was replaced by that of another node.
     Repair,
 }
 
-/// A line of a log that tells of a quarantine or a repair.
+/// A log line that reports a quarantine or a repair.
 #[derive(Debug, Clone)]
 pub struct Incident {
     /// The node that has logged it.
     pub node: u64,
-    /// The state machine. [`MAIN`] if the line names none, as those about repairs do.
+    /// The machine. [`MAIN`] if the line names none, which is always the case for repairs.
     pub machine: String,
     /// What has happened.
     pub kind: IncidentKind,
@@ -59,7 +59,7 @@ impl Incidents {
         }
     }
 
-    /// Those that were logged since the last call.
+    /// The incidents that were logged since the last call.
     ///
     /// # Panics
     ///
@@ -73,7 +73,7 @@ impl Incidents {
             let mut log = BufReader::new(File::open(&path).expect("a log"));
             log.seek(SeekFrom::Start(*read)).expect("a log");
             let mut line = Vec::new();
-            // A line without its end is still being written.
+            // A line without a newline is still being written.
             while log.read_until(b'\n', &mut line).expect("a log") > 0 && line.ends_with(b"\n") {
                 *read += line.len() as u64;
                 incidents.extend(incident(node, String::from_utf8_lossy(&line).trim_end()));
@@ -89,7 +89,7 @@ impl Cluster {
     ///
     /// # Panics
     ///
-    /// If a log or the statistics of a running node tell of one.
+    /// If a log or the statistics of a running node report a quarantine or a repair.
     pub async fn assert_no_repairs(&mut self) {
         let incidents = Incidents::in_folder(self.folder()).take();
         assert!(incidents.is_empty(), "{incidents:#?}");
@@ -133,7 +133,7 @@ mod tests {
         })
     }
 
-    /// Otherwise a new wording would turn the check off, and nobody would notice.
+    /// Without this test, rewording a message would silently disable the check.
     #[test]
     fn the_daemon_has_the_messages_that_are_looked_for() {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("../host");

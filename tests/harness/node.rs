@@ -103,8 +103,8 @@ impl NodeSpec {
         command
     }
 
-    /// Saves the node the seconds that it takes to compile a module. Leaves alone a cache that has entries, and a folder
-    /// that is not a data directory.
+    /// Fills the node's cache with precompiled modules, which saves seconds at startup. Does
+    /// nothing if the cache has entries, or if the folder is not a data directory.
     fn link_compiled(&self) {
         let is_empty =
             |folder| fs::read_dir(folder).map_or(true, |mut files| files.next().is_none());

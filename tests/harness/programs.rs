@@ -1,4 +1,4 @@
-//! Programs of others that tests use.
+//! Third-party programs that tests use.
 
 use std::env;
 use std::path::PathBuf;

@@ -54,7 +54,7 @@ impl Cluster {
         }
     }
 
-    /// Changes over to TLS between the nodes, one after the other. Clients go on without it.
+    /// Restarts the nodes one by one with TLS between them. Clients continue without TLS.
     pub async fn secure(&mut self) {
         let flags = ["--secure", "--tls-clients", "optional"].map(str::to_owned);
         self.flags.extend(flags.clone());
@@ -66,7 +66,8 @@ impl Cluster {
         }
     }
 
-    /// Gives a node that is not started yet an invitation, if the nodes know each other by certificates.
+    /// Gives an invitation to a node that is not started yet. Does nothing unless the cluster uses
+    /// `--secure`.
     ///
     /// # Panics
     ///

@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::cluster::Cluster;
 
-/// Only a machine that stands still for this long causes an election.
+/// Election timeouts so long that only a stall of the whole test host causes an election.
 const FLAGS: [&str; 4] = [
     "--election-timeout-min-ms",
     "10000",

@@ -47,8 +47,9 @@ impl Unreachable {
 #[derive(Debug, Clone)]
 pub(crate) enum Transport {
     Plain,
-    /// By hyper, because reqwest's own TLS needs further crates. Connections are kept: a handshake for each request
-    /// would cost more than the request, and none would wait in the socket of a paused node.
+    /// Uses hyper, because reqwest's own TLS needs further crates. Connections are pooled: a
+    /// handshake for each request would cost more than the request, and no request would ever be
+    /// queued in the socket of a paused node.
     Tls(Box<Pool<Connector, Body>>),
 }
 
@@ -68,7 +69,7 @@ impl Transport {
         }
     }
 
-    /// Sends a request, and waits for the head of the response. `request` describes it in messages.
+    /// Sends a request, and waits for the response headers. `request` describes it in messages.
     pub(crate) async fn open(
         &self,
         request: &str,

@@ -109,9 +109,9 @@ pub struct Stats {
     pub voters: Vec<u64>,
     /// The ids of the learners.
     pub learners: Vec<u64>,
-    /// The state machine.
+    /// The machine `main`.
     pub fsm: FsmStats,
-    /// Those beside the main one. Missing if there are none.
+    /// The other machines. Missing from the JSON if there are none.
     #[serde(default)]
     pub machines: BTreeMap<String, FsmStats>,
 }
@@ -124,7 +124,7 @@ impl Stats {
     }
 }
 
-/// The state machine in [`Stats`].
+/// One machine in [`Stats`].
 #[derive(Debug, Clone, Deserialize)]
 pub struct FsmStats {
     /// The digest of the results of all applied commands.
@@ -169,7 +169,7 @@ pub struct NodeStats {
     pub id: u64,
     /// Whether it answered.
     pub reachable: bool,
-    /// Its statistics.
+    /// The node's statistics.
     #[serde(deserialize_with = "present")]
     pub stats: Option<Stats>,
 }

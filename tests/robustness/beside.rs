@@ -1,4 +1,5 @@
-//! State machines beside the store in one cluster: a ledger and a queue with clients, and one that is always in trouble.
+//! The machines that run beside the store: a ledger and a queue, both with clients, and a machine
+//! whose commands trap.
 
 use std::sync::Arc;
 
@@ -43,7 +44,7 @@ impl Beside {
         self.jobs.start_clients(run, seed, tasks);
     }
 
-    /// Checks the histories and what is left.
+    /// Checks the histories and the final state.
     pub(crate) async fn check(&self, run: &Run, cluster: &mut Cluster) {
         self.ledger.check(run, cluster).await;
         self.jobs.check(run, cluster).await;

@@ -16,7 +16,7 @@ use crate::checker::Timestamp;
 use crate::history::{History, Request};
 use crate::run::Run;
 
-/// Timeout of a request. Longer than the nodes' own, which is not kept while a node is paused.
+/// Timeout of a request. Longer than the nodes' own timeout, which a paused node cannot enforce.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Pause before a request is repeated.
@@ -38,7 +38,7 @@ pub(crate) struct Caller {
 pub(crate) struct Reply {
     pub(crate) invoked: Timestamp,
     pub(crate) returned: Timestamp,
-    /// A read is never unknown.
+    /// Never `Unknown` for a read.
     pub(crate) outcome: Outcome,
     pub(crate) answer: Option<Answer>,
 }
@@ -72,7 +72,7 @@ impl Caller {
         }
     }
 
-    /// Another client, whose requests by HTTP are those of root.
+    /// Another client, which sends its HTTP requests as root.
     pub(crate) fn fork_root(&mut self) -> Self {
         Self {
             http: self.run.users.root.clone(),
@@ -190,7 +190,7 @@ impl Caller {
     }
 }
 
-/// Checks that a read has failed only for now, or only on this node.
+/// Asserts that a failed read is retryable, or failed because the node was removed.
 pub(crate) fn expect_temporary(refused: &Answer) {
     let problem = refused.problem(refused.status);
     assert!(problem.retryable || problem.code == "removed", "{refused}");

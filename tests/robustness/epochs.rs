@@ -1,4 +1,4 @@
-//! Begins and checks epochs.
+//! Starts and checks epochs: periods in which clients use the same keys.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -75,7 +75,7 @@ pub(crate) async fn run_epochs(run: Arc<Run>, history: Arc<History>, seed: u64) 
 }
 
 impl Open {
-    /// The current epoch, whose changes all follow the revision `after`.
+    /// Starts the watchers of the current epoch, whose changes all follow the revision `after`.
     fn new(caller: &mut Caller, after: i64) -> Self {
         let epoch = caller.run.epoch();
         let mut watchers = JoinSet::new();
@@ -88,7 +88,7 @@ impl Open {
         Self { epoch, watchers }
     }
 
-    /// Writes the last key, and waits until all watchers know it.
+    /// Writes the epoch's last key, and waits until all watchers have received it.
     async fn end(mut self, caller: &mut Caller) {
         let path = key_path(&keys::end(self.epoch));
         caller.insist("put", Method::PUT, &path, &[], "").await;

@@ -29,8 +29,9 @@ pub(crate) async fn watch(mut caller: Caller, epoch: u64, watcher: u32, after: i
         };
         while let Ok(Ok(Some(response))) = timeout_at(until, stream.message()).await {
             if response.canceled {
-                // There are fewer changes than the store keeps. After a restore or `from=snapshot`, the history begins
-                // anew: the watchers by HTTP read the state then.
+                // An epoch has fewer changes than the store's history keeps, so only a restore or
+                // `from=snapshot` may cancel a watch. This watcher then stops, while the HTTP
+                // watchers reread the state.
                 if !caller.run.may_lose_history(epoch) {
                     let violation = format!("watcher {watcher} was cancelled: {response:?}");
                     caller.run.violation(violation);
@@ -41,7 +42,7 @@ pub(crate) async fn watch(mut caller: Caller, epoch: u64, watcher: u32, after: i
             caller.count("gRPC change", caller.run.now(), Outcome::Acknowledged);
             let is_end =
                 |event: &Event| event.kv.as_ref().is_some_and(|kv| kv.key == end.as_bytes());
-            // Leases can still delete keys after the end, also in the same response.
+            // Expiring leases can still delete keys after the end key, even in the same response.
             let has_ended = response.events.iter().any(is_end);
             learn(&mut span, response);
             if has_ended {

@@ -1,4 +1,4 @@
-//! The state machines of the scenarios.
+//! The modules that the scenarios run.
 
 use bytes::Bytes;
 use rkv_tests::guest;

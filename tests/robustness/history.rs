@@ -15,13 +15,13 @@ use crate::run::lock;
 pub(crate) enum Action {
     /// Wrote a register. Each value is written once.
     Put { register: u32, value: Value },
-    /// Replaced what a register had.
+    /// Replaced the expected value of a register.
     Swap {
         register: u32,
         expected: Option<Value>,
         value: Value,
     },
-    /// Did not replace it, because the register had another revision than expected.
+    /// A swap that failed, because the register's revision was not the expected one.
     Kept {
         register: u32,
         expected: i64,
@@ -67,7 +67,7 @@ pub(crate) struct Revisions {
     pub(crate) moments: Vec<Moment>,
     /// Acknowledged writes with their revisions.
     pub(crate) writes: Vec<(i64, Changes)>,
-    /// What watchers were told.
+    /// The changes that watchers received.
     pub(crate) spans: Vec<Span>,
 }
 

@@ -18,7 +18,7 @@ use crate::checker::JobRules;
 use crate::history::Request;
 use crate::run::{Run, lock};
 
-/// Those who add jobs, and as many workers.
+/// The number of clients that add jobs, and also of workers.
 const CLIENTS: u32 = 3;
 
 const MAX_PAUSE_MS: u64 = 40;
@@ -174,7 +174,7 @@ impl Jobs {
         (outcome, answer)
     }
 
-    /// Finishes what is left, and checks that no job is missing.
+    /// Finishes the remaining jobs, and checks that no job is missing.
     pub(crate) async fn check(&self, run: &Run, cluster: &mut Cluster) {
         let leader = cluster.leader().await;
         let client = cluster.client(leader);
@@ -200,7 +200,8 @@ impl Jobs {
     }
 }
 
-/// The answer of the module, whose type the cluster does not know.
+/// Parses the module's JSON response. `Answer::json` would fail, because the host does not know the
+/// content type.
 fn parsed<T: DeserializeOwned>(answer: &Answer) -> T {
     serde_json::from_slice(&answer.body).unwrap_or_else(|error| panic!("{error}: {answer}"))
 }

@@ -25,10 +25,10 @@ use crate::traffic::{
     register_path, register_read,
 };
 
-/// Users of the client library, for each thing that they do.
+/// The number of `rkv-client` tasks that count, and also of those that lock.
 const LIBRARY_USERS: u32 = 2;
 
-/// Clients for each holder of leases.
+/// One lease holder runs for this many clients.
 const CLIENTS_PER_HOLDER: u32 = 3;
 
 pub(crate) async fn run(options: Options, failovers: usize) -> Report {
@@ -77,7 +77,7 @@ fn start_clients(run: &Arc<Run>, history: &Arc<History>, options: &Options) -> J
     let mut tasks = JoinSet::new();
     let shared = || (Arc::clone(run), Arc::clone(history));
     for number in 0..options.clients {
-        // Before the first check of the epoch.
+        // Register the client before the first check, or the epoch could look complete.
         history.enter(number, run.epoch());
         let (run, history) = shared();
         tasks.spawn(client(run, history, number, random.u64(..)));
@@ -130,7 +130,7 @@ async fn read_everything(run: &Arc<Run>, history: &Arc<History>) {
     }
 }
 
-/// Waits until all leases have ended, because their keys would disappear during a comparison.
+/// Waits until all leases have expired, because their keys would disappear during a comparison.
 async fn wait_for_leases(cluster: &Cluster) {
     let client = cluster.client(cluster.ids()[0]);
     until("all leases have ended", TIMEOUT, async || {

@@ -8,7 +8,7 @@ use crate::checker::Value;
 const LONG_EVERY: u64 = 16;
 const LONG_BYTES: usize = 8 << 10;
 
-/// The beginning of all keys of an epoch.
+/// The prefix of all keys of an epoch.
 pub(crate) fn prefix(epoch: u64) -> String {
     format!("{epoch}-")
 }
@@ -29,7 +29,7 @@ pub(crate) fn counter(epoch: u64, counter: u32) -> String {
     format!("{epoch}-counter-{counter}")
 }
 
-/// The beginning of all accounts.
+/// The key prefix of all accounts.
 pub(crate) fn accounts(epoch: u64) -> String {
     format!("{epoch}-account-")
 }

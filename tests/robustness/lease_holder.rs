@@ -1,4 +1,4 @@
-//! Clients that hold leases, and see when they end.
+//! Clients that hold leases, and observe when they expire.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::run::Run;
 /// TTLs in seconds.
 const TTL: std::ops::RangeInclusive<u64> = 2..=3;
 
-/// How long a lease is renewed.
+/// How long a lease keeps being renewed, in nanoseconds.
 const HELD: std::ops::Range<Timestamp> = 0..4_000_000_000;
 
 /// The longest pause between two requests.
@@ -47,7 +47,7 @@ async fn pause(caller: &mut Caller) {
     sleep(Duration::from_millis(pause)).await;
 }
 
-/// Holds a lease with one key until that is gone.
+/// Holds a lease with one key until the key is gone.
 async fn hold(caller: &mut Caller, key: &str) -> Result<(), String> {
     let ttl = caller.random.u64(TTL);
     let Some((id, granted)) = grant(caller, ttl).await else {
@@ -100,7 +100,7 @@ fn renewed(caller: &Caller, reply: &Reply) -> Sign {
     }
 }
 
-/// That there is no such lease or key.
+/// `Sign::Gone` if the reply says that there is no such lease or key.
 fn gone(reply: &Reply) -> Option<Sign> {
     let at = reply.returned;
     (reply.status() == Some(404)).then_some(Sign::Gone { at })

@@ -20,12 +20,12 @@ const TTL: Duration = Duration::from_secs(3);
 
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// A client that knows all members at first, and later ones by itself.
+/// A client that starts with the current members, and discovers later ones by itself.
 struct User {
     run: Arc<Run>,
     history: Arc<History>,
     client: Client,
-    /// The cluster that the client is for: another one has other addresses.
+    /// The number of restores when `client` was created. A restored cluster has other addresses.
     restores: u64,
 }
 
@@ -82,7 +82,8 @@ fn connect(run: &Run) -> Client {
     client.expect("a certificate")
 }
 
-/// Adds 1 again and again to a counter of its own. Each addition takes effect once, unless its outcome is unknown.
+/// Repeatedly adds 1 to the client's own counter. Each addition must take effect once, unless its
+/// outcome is unknown.
 pub(crate) async fn count(run: Arc<Run>, history: Arc<History>, number: u32) {
     let mut user = User::new(&run, &history);
     let key = format!("{PREFIX}{number}");
@@ -109,7 +110,7 @@ pub(crate) async fn count(run: Arc<Run>, history: Arc<History>, number: u32) {
     }
 }
 
-/// Watches all counters: a change that is missing or told twice leaves a gap in their values.
+/// Watches all counters, and checks by their versions that no change is missing or delivered twice.
 pub(crate) async fn watch(run: Arc<Run>, history: Arc<History>) {
     while !run.is_over() {
         let restores = run.restores();
@@ -120,7 +121,7 @@ pub(crate) async fn watch(run: Arc<Run>, history: Arc<History>) {
     }
 }
 
-/// Waits for the end of the run or of the cluster.
+/// Waits until the run is over or the cluster is replaced by a restore.
 async fn changed(run: &Run, restores: u64) {
     while !run.is_over() && run.restores() == restores {
         sleep(PAUSE).await;
@@ -133,7 +134,7 @@ async fn follow(run: &Run, history: &History, restores: u64) {
     let mut may_begin_again = restores > 0;
     let mut replays = run.replays();
     let report = async |what: String| {
-        // Not while the cluster is replaced: the new one has another history.
+        // Report nothing if the cluster is being replaced: the new one has another history.
         let _request = run.request_gate.read().await;
         if run.restores() == restores {
             run.violation(what);
@@ -143,11 +144,11 @@ async fn follow(run: &Run, history: &History, restores: u64) {
         let changes = match watch.next().await {
             Ok(News::Changed(changes)) => changes,
             Ok(News::Begin) if is_complete => {
-                // The first write after a restore ends the history before it.
+                // The first write after a restore discards the earlier history.
                 if may_begin_again {
                     may_begin_again = false;
                 } else if replays < run.replays() {
-                    // So does each activation with `from=snapshot`.
+                    // Each activation with `from=snapshot` also discards the history.
                     replays += 1;
                 } else {
                     report("a watch of the library has lost its position".to_owned()).await;
@@ -163,8 +164,8 @@ async fn follow(run: &Run, history: &History, restores: u64) {
                 continue;
             }
             Ok(News::Begin) => continue,
-            // No node could continue it in time, and the next call does. While the cluster is replaced, no node is known:
-            // then this fails at once.
+            // No node resumed the watch in time, and the next call tries again. While the cluster
+            // is being replaced, no node is known and the call fails at once, so pause.
             Err(_) => {
                 sleep(PAUSE).await;
                 continue;
@@ -207,7 +208,7 @@ pub(crate) async fn lock(run: Arc<Run>, history: Arc<History>, newest: Arc<Atomi
                 ));
             }
             sleep(PAUSE).await;
-            // Without an answer it is free after its TTL.
+            // If the release fails, the lock expires after its TTL.
             let _ = user
                 .call("library unlock", async |_| lock.release().await)
                 .await;

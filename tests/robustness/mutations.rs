@@ -10,7 +10,8 @@ use crate::scenario::{Options, run_scenario};
 struct Mutation {
     bug: &'static str,
     failpoints: &'static str,
-    /// The faults that show it, if too few of a random order would. Empty: all.
+    /// The faults that reveal the bug, if they are too rare in a random order. Empty means all
+    /// faults.
     faults: &'static [Fault],
 }
 

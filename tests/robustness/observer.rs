@@ -57,7 +57,7 @@ pub(crate) async fn observe(run: Arc<Run>) {
     }
 }
 
-/// Looks once more for repairs after the last checks, which a repair would have helped to pass.
+/// Checks for repairs once more at the end, because a repair could have made the final checks pass.
 pub(crate) async fn observe_last(run: &Run, cluster: &mut Cluster) {
     let mut all_stats = Vec::new();
     for id in cluster.running() {

@@ -1,14 +1,14 @@
 //! Decides whether a quarantine or a repair has a cause that was injected.
 //!
-//! Only one fault gives a node a reason to take the state of another: it was killed twice while it applied the same
-//! entry, and so takes that entry for one that ends its process.
+//! Only one fault justifies a repair: a node that is killed twice while it applies the same entry
+//! concludes that the entry crashes its process.
 
 use std::collections::BTreeMap;
 
 use rkv_tests::views::Stats;
 use rkv_tests::{Incident, IncidentKind};
 
-/// In the reason of such a quarantine.
+/// Part of the reason that the node gives for such a quarantine.
 const KILLED_TWICE: &str = "crashed twice at log entry";
 
 /// The quarantines with a cause. Each excuses one repair.
@@ -19,9 +19,9 @@ pub(crate) struct Repairs {
 
 #[derive(Debug, Default)]
 struct Excused {
-    /// By state machine.
+    /// The number of excused quarantines of each machine.
     quarantines: BTreeMap<String, u64>,
-    /// Of all machines, because the log does not say which one was repaired.
+    /// The number of repairs of all machines, because the log does not say which one was repaired.
     repairs: u64,
 }
 
@@ -49,7 +49,8 @@ impl Repairs {
         }
     }
 
-    /// Judges the statistics of a node. Its log must have been read after they were taken.
+    /// Checks the statistics of a node. Its log must have been read after the statistics were
+    /// fetched.
     pub(crate) fn check_stats(&self, stats: &Stats) -> Result<(), String> {
         let id = stats.id;
         let quarantines = self.nodes.get(&id).map(|node| &node.quarantines);

@@ -32,11 +32,12 @@ pub(crate) struct Run {
     starts: Mutex<BTreeMap<u64, u64>>,
     /// How often each node was killed, or has exited at a failpoint.
     kills: Mutex<BTreeMap<u64, u64>>,
-    /// The logs of the nodes, and what they have told so far.
+    /// The reader of the nodes' logs, and the quarantines and repairs found so far.
     repairs: Mutex<(Incidents, Repairs)>,
     /// How often a cluster was created from a backup. Terms and members start again with it.
     restores: AtomicU64,
-    /// The epoch of each activation of the main machine with `from=snapshot`, which ends the history of the store.
+    /// The epoch of each activation of `main` with `from=snapshot`, which discards the store's
+    /// history.
     replays: Mutex<Vec<u64>>,
     uptime: Mutex<Uptime>,
     /// Clients hold a read lock during a request. A write lock blocks all requests.
@@ -44,10 +45,11 @@ pub(crate) struct Run {
     violations: Mutex<Vec<Violation>>,
 }
 
-/// The longest time between two acknowledged writes for which the cluster certainly had a leader.
+/// If two acknowledged writes are at most this far apart, the cluster certainly had a leader
+/// between them. In nanoseconds.
 const SHORT_SILENCE: Timestamp = 250_000_000;
 
-/// How long the cluster has worked.
+/// The time during which the cluster certainly had a leader.
 #[derive(Debug, Default)]
 struct Uptime {
     total: Timestamp,
@@ -136,7 +138,7 @@ impl Run {
         uptime.last_write = now;
     }
 
-    /// How long the cluster has had a leader, at least.
+    /// A lower bound for how long the cluster has had a leader.
     pub(crate) fn uptime(&self) -> Timestamp {
         lock(&self.uptime).total
     }

@@ -20,8 +20,9 @@ pub(crate) const NODES: u64 = 3;
 /// Early purges, and a request timeout below that of the clients.
 const FLAGS: [&str; 4] = ["--keep-entries", "20", "--request-timeout-ms", "2000"];
 
-/// Entries between two snapshots. A longer run has one for each of its seconds: its state grows, and a node has to restore
-/// a snapshot before the log after it is purged.
+/// The minimum number of entries between two snapshots. A longer run uses its duration in seconds
+/// instead: its state grows, and a node must finish restoring a snapshot before the log after it is
+/// purged.
 const MIN_SNAPSHOT_ENTRIES: u64 = 200;
 
 /// Size of the small disk. The fault fills what the node leaves free.
@@ -101,7 +102,8 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    /// Starts all nodes but the last. That one gets a small disk, if that is to be filled.
+    /// Starts all nodes but the last. The last one gets a small disk if the run includes
+    /// `Fault::FullDisk`.
     pub(crate) async fn start(options: &Options, flags: &[&str]) -> Self {
         let links = Links::default();
         let entries = MIN_SNAPSHOT_ENTRIES
@@ -122,7 +124,8 @@ impl Setup {
         }
     }
 
-    /// Lets the last node join, which so has to replay what the scenario has set up. Then begins the run.
+    /// Starts the last node, which has to replay what the scenario has set up, and then begins the
+    /// run.
     pub(crate) async fn finish(mut self, options: &Options, probe: Probe) -> (Arc<Run>, Nemesis) {
         self.cluster.grow_to(NODES).await;
         let incidents = Incidents::in_folder(self.cluster.folder());

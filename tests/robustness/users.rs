@@ -2,7 +2,7 @@
 
 use rkv_tests::{Client, Cluster, Connector, Credentials};
 
-/// The user, and its role, whose rights come and go.
+/// The name of the user, and of its role, whose rights are granted and revoked.
 pub(crate) const VISITOR: &str = "visitor";
 
 /// A client for each user. [`Client::at`] chooses the node.
@@ -10,7 +10,8 @@ pub(crate) const VISITOR: &str = "visitor";
 pub(crate) struct Users {
     /// Injects faults and observes.
     pub(crate) root: Client,
-    /// Makes the load. It may use all keys and call all machines. Not root, whose rights need no check.
+    /// Generates the load. May use all keys and call all machines. It is not root, because root's
+    /// rights are not checked.
     pub(crate) app: Client,
     /// The same user for gRPC.
     pub(crate) app_connector: Connector,
@@ -21,7 +22,7 @@ pub(crate) struct Users {
 }
 
 impl Users {
-    /// Adds them to a secure cluster.
+    /// Adds the users to a secure cluster.
     pub(crate) async fn add(cluster: &mut Cluster) -> Self {
         let rights = ["keys?prefix=&access=readwrite", "rights/call"];
         let app = cluster.add_user("app", &rights).await;

@@ -29,7 +29,7 @@ struct Change {
     value: Option<String>,
 }
 
-/// What a watcher knows.
+/// What a watcher has received.
 #[derive(Debug)]
 struct Told {
     watcher: u32,
@@ -52,7 +52,8 @@ pub(crate) async fn watch(mut caller: Caller, epoch: u64, watcher: u32, after: i
                 told.follow(stream, &caller, Instant::now() + stay).await;
             }
             Some(Err(gone)) if gone.status == 410 => {
-                // There are fewer changes than the store keeps.
+                // An epoch has fewer changes than the store's history keeps, so only a restore or
+                // `from=snapshot` may cause this.
                 if !caller.run.may_lose_history(epoch) {
                     let violation = format!("watcher {watcher} has lost its position: {gone}");
                     caller.run.violation(violation);

@@ -5,9 +5,9 @@ use sha2::{Digest, Sha256};
 
 use rkv_storage::SnapshotFile;
 
-/// A snapshot file. After `R` the input is the file itself. After `S` it is the header and the
-/// chunks, each with a length in two bytes. The file gets valid checksums then, so that the fuzzer
-/// reaches the code behind them.
+/// A snapshot file. If the first byte is `R`, the rest is the file itself. If it is `S`, the rest
+/// is the header and the chunks, each preceded by a length of two bytes. The file is then built
+/// with valid checksums, so that the fuzzer gets past those checks.
 pub fn snapshot(data: &[u8]) {
     match data.split_first() {
         Some((b'R', file)) => read(file),

@@ -19,22 +19,22 @@ use crate::{Folder, MapId, Space};
 
 const MIB: u64 = 1 << 20;
 
-/// A new file has up to this many times its data: redb rounds a large value up to a power of two, and splits pages in
-/// the middle.
+/// A new file is up to this many times as large as its data: redb rounds a large value up to a
+/// power of two, and splits pages in the middle.
 const FILL_FACTOR: u64 = 2;
 
 /// A file with more than this many times its data is shrunk.
 const FILE_FACTOR: u64 = 3;
 
-/// The largest operation is a new file beside the old one. Two snapshot files, such as a backup and a transfer, take
-/// the same.
+/// The largest operation writes a new file beside the old one. Two snapshot files, such as a backup
+/// and a transfer, need the same space.
 const WORK_FACTOR: u64 = FILL_FACTOR;
 
 /// The log reaches back to the older of two snapshots, keeps some entries before that one for slow followers, and
 /// grows while the next snapshot is written.
 const LOG_FACTOR: u64 = 4;
 
-/// A snapshot is due when the log has grown by this share of the disk, at the latest.
+/// A snapshot is due at the latest when the log has grown by the disk's size divided by this.
 const SNAPSHOT_SHARE: u64 = 16;
 
 /// The same limit in bytes, for large disks.
@@ -107,10 +107,10 @@ impl Operation {
         }
     }
 
-    /// The space that must remain free beside [`Self::bytes`].
+    /// The space that must remain free in addition to [`Self::bytes`].
     fn margin(self, disk: Space) -> u64 {
         match self {
-            // Clients must not lose their writes to a backup.
+            // A backup must not use the reserve, or the node would refuse client writes.
             Self::Backup { .. } => disk.reserve(),
             // A node whose disk is full of old data can only get rid of it by receiving the smaller state.
             Self::Receive { size, replaced, .. } if replaced / (1 + FILL_FACTOR) >= size => {
@@ -164,11 +164,11 @@ fn remedy(operation: Operation) -> &'static str {
 /// The sizes of one map, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MapSizes {
-    /// The disk space of its file.
+    /// The disk space of the map's file.
     pub file: u64,
-    /// Its pairs and its rollback state.
+    /// The size of the map's pairs and rollback state.
     pub data: u64,
-    /// The writes that the file does not have yet.
+    /// The size of the writes that are not flushed yet.
     pub unflushed: u64,
 }
 
@@ -242,8 +242,8 @@ impl Space {
         i64::try_from(room).unwrap_or(i64::MAX)
     }
 
-    /// The bytes that one command may write at a [`Self::room_to_grow`] of `room`. Deletes must succeed, so their
-    /// flush may use half of the reserve.
+    /// The bytes that one command may write when [`Self::room_to_grow`] is `room`. Deletes must
+    /// succeed, so their flush may use half of the reserve.
     pub fn room_for_copies(self, room: i64) -> u64 {
         let beyond_reserve = room.saturating_mul(1 + FILL_FACTOR.cast_signed());
         (self.reserve() / 2).saturating_add_signed(beyond_reserve) / FILL_FACTOR
@@ -271,7 +271,7 @@ pub struct Reservation {
 }
 
 impl Budget {
-    /// The budget of the disk that has this folder.
+    /// Creates the budget of the disk that contains `folder`.
     pub fn new(folder: Arc<dyn Folder>) -> Self {
         let reserved = Arc::default();
         Self { folder, reserved }
@@ -282,7 +282,7 @@ impl Budget {
         self.folder.allocated(&id.file_name()).unwrap_or_default()
     }
 
-    /// The disk, without regard to reservations.
+    /// The total and free space of the disk, ignoring reservations.
     pub fn disk(&self) -> Space {
         let disk = self.folder.space().ok();
         disk.filter(|disk| disk.total > 0)

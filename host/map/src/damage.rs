@@ -12,7 +12,7 @@ use crate::maps::Home;
 #[derive(Debug)]
 pub(crate) struct Damage {
     reason: OnceLock<String>,
-    /// `None` if nothing is recorded on disk.
+    /// Where to create the marker file. `None` if damage is recorded in memory only.
     home: Option<Home>,
 }
 

@@ -43,7 +43,7 @@ impl Sample {
         let mut map = maps_in(&folder, Flushing::ByHand).create().unwrap();
         let (id, pairs) = (id_of(&map), fill(&mut map, pairs, 30));
         let path = folder.path().join(id.file_name());
-        // So that the commit before the last one has the same pairs.
+        // Flush again, so that the commit before the last one has the same pairs.
         flush(&mut map);
         let open = fs::read(&path).unwrap();
         drop(map);
@@ -106,7 +106,7 @@ fn damage(path: &Path, text: &[u8]) {
     fs::write(path, bytes).unwrap();
 }
 
-/// Lowers a key in the middle of each branch page, so that lookups pass the keys before it.
+/// Lowers a key in the middle of each branch page, so that lookups miss the keys before it.
 fn damage_branches(path: &Path) {
     let mut bytes = fs::read(path).unwrap();
     for page in bytes.chunks_mut(PAGE_BYTES).filter(|page| page[0] == 2) {
@@ -173,7 +173,7 @@ fn damage_under_an_open_map_is_found_by_the_first_read() {
         let sample = Sample::new(3_000, false);
         let mut map = sample.resume().unwrap();
         if is_rewritten {
-            // All pages are then this process's own.
+            // Afterwards, this process has written every page.
             fill(&mut map, 3_000, 1);
         }
         damage(&sample.path, b"key-1500");
@@ -309,7 +309,7 @@ impl Folder for SmallDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         self.folder.list()
     }
-    /// Every map looks worth shrinking.
+    /// Reports map files as 1 GiB larger, so that every map looks worth shrinking.
     fn allocated(&self, name: &str) -> io::Result<u64> {
         let padding = if name.ends_with(".redb") { 1 << 30 } else { 0 };
         Ok(self.folder.allocated(name)? + padding)
@@ -367,7 +367,7 @@ fn a_copy_gives_up_before_it_takes_the_room_of_the_log() {
     let inode = || os.inode(&name).unwrap();
     let before = inode();
     assert!(maps.work() && copies_in(&os) == 1);
-    // Keys in the part that the copy has passed.
+    // Write keys into the range that has already been copied.
     for number in 0..100 {
         map.set(&[number], Some(&[0; 60_000])).unwrap();
     }

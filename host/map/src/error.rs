@@ -6,10 +6,10 @@ use std::sync::Arc;
 /// Why a map cannot be used. Specific to this node, so never the result of a command.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum MapError {
-    /// Its file is missing, cannot be read, or does not have what was written.
+    /// The map's file is missing, cannot be read, or does not contain what was written.
     #[error("the state on disk is damaged: {0}")]
     Damaged(String),
-    /// Its file cannot be written.
+    /// The map's file cannot be written.
     #[error("cannot write the state to the disk: {0}")]
     Unwritable(Arc<io::Error>),
 }
@@ -23,7 +23,7 @@ impl MapError {
         Self::damaged("its keys are out of order")
     }
 
-    /// An error of redb while it writes.
+    /// Converts an error that redb returned for a write.
     pub(crate) fn writing(error: impl Into<redb::Error>) -> Self {
         match error.into() {
             redb::Error::Io(error) => Self::from_io(error),
@@ -32,7 +32,7 @@ impl MapError {
         }
     }
 
-    /// redb reports a file that is none of its own, or is cut short, as an I/O error.
+    /// redb reports a truncated file, or one that is not a redb database, as an I/O error.
     fn from_io(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => Self::damaged(error),

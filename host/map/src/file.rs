@@ -1,4 +1,4 @@
-//! The file of a map, and the cuts that wait for it.
+//! The file of a map, and the queue of flush points that are not written to it yet.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -18,88 +18,89 @@ use crate::view::{Layer, merged};
 use crate::walk::Walk;
 use crate::{MapError, MapId, MapSizes, Stats, View};
 
-/// Writes wait while more than this is not flushed, in bytes of memory.
+/// The writer blocks while unflushed writes use more memory than this, in bytes.
 const MAX_WAITING_BYTES: u64 = 128 << 20;
 
-/// A cut also waits while the commands of the earlier unflushed cuts have taken longer than this. That bounds the work of a
-/// start after a crash, at the price of smaller flushes when the disk is the bottleneck.
+/// Adding a flush point also blocks while the commands of the earlier unflushed ones took longer
+/// than this to apply. That bounds the replay after a crash, at the price of smaller flushes when
+/// the disk is the bottleneck.
 const MAX_WAITING_TIME: Duration = Duration::from_millis(500);
 
-/// Pairs of an earlier former state that one commit deletes.
+/// The maximum number of pairs of discarded rollback states that one commit deletes.
 const GARBAGE_PAIRS: usize = 16_384;
 
-/// How often a file without cuts looks for other work.
+/// How often an idle flush thread looks for other work, such as a scrub.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The first scrub of a process is early, for nodes that are restarted every day.
 const FIRST_SCRUB: Duration = Duration::from_secs(60 * 60);
 const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Returns what says how far a map is. Called by the flush, and may wait until all is durable that a restart from there
-/// needs.
+/// Encodes the metadata that records the map's position in the log. The flush calls it, and it may
+/// block until everything that a restart from that position needs is durable.
 pub type EncodeMeta = Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send>;
 
-/// A cut of a file, flushed or not.
+/// A flush point of a map, which may or may not be flushed yet.
 #[derive(Debug, Clone)]
 pub struct FlushPoint {
-    /// The map at that cut.
+    /// The map's state at the flush point.
     pub view: View,
     file: Arc<MapFile>,
     number: u64,
 }
 
 impl FlushPoint {
-    /// Waits until the file has this cut or a later one, and returns the name of the map.
+    /// Waits until this flush point or a later one is in the file, and returns the map's id.
     pub fn flushed(&self) -> Result<Option<MapId>, MapError> {
         self.file.flush_upto(self.number)?;
         Ok(self.file.id())
     }
 }
 
-/// What a map takes on this node.
+/// The resource usage and activity of a map on this node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct FileUsage {
-    /// Of the disk.
+    /// The disk space of the file.
     pub file_bytes: u64,
-    /// Of memory, for cuts that are not flushed yet.
+    /// The memory of the flush points that are not flushed yet.
     pub waiting_bytes: u64,
     /// Whether a flush waits for room on the disk.
     pub waits_for_room: bool,
-    /// Flushes since it was opened.
+    /// The number of flushes since the file was opened.
     pub flushes: u64,
-    /// Scrubs that have ended since it was opened.
+    /// The number of scrubs completed since the file was opened.
     pub scrubs: u64,
 }
 
 /// The file of a map.
 pub struct MapFile {
-    /// `None` for a file without a name.
+    /// `None` for an anonymous temporary file.
     home: Option<Home>,
     queue: Mutex<Queue>,
     /// Locked while the file is written.
     writing: Mutex<Writing>,
     failure: OnceLock<MapError>,
     wants_scrub: AtomicBool,
-    /// Whether its name no longer refers to the open file.
+    /// Whether the file was deleted, moved or replaced while open.
     is_lost: AtomicBool,
-    /// The memory of the writes since the last cut.
+    /// The memory of the writes since the last flush point.
     pub(crate) unfrozen_bytes: AtomicU64,
-    /// Wakes the thread, if there is one.
+    /// Wakes the flush thread, if there is one.
     more: OnceLock<SyncSender<()>>,
 }
 
 struct Queue {
-    /// At the last cut. Has a layer for each that waits.
+    /// The state at the last flush point. Has one layer for each unflushed flush point.
     view: Arc<View>,
     metas: VecDeque<Option<EncodeMeta>>,
-    /// The number of cuts in the file.
+    /// The number of flush points written since the file was opened.
     flushed: u64,
     usage: FileUsage,
 }
 
 struct Writing {
     tree: Tree,
-    /// Those of the last flush.
+    /// The stats as of the last flush.
     stats: Stats,
     may_have_garbage: bool,
     walk: Option<Walk>,
@@ -138,7 +139,7 @@ impl MapFile {
         }))
     }
 
-    /// Starts a thread that does the work until the file is dropped.
+    /// Starts a thread that calls `work` until the file is dropped.
     pub(crate) fn work_in_background(self: &Arc<Self>) -> io::Result<()> {
         let (more, news) = sync_channel(1);
         let file = Arc::downgrade(self);
@@ -148,7 +149,7 @@ impl MapFile {
         Ok(())
     }
 
-    /// Its name, if it has one.
+    /// The map's id. `None` for a temporary file.
     pub fn id(&self) -> Option<MapId> {
         self.home.as_ref().map(|home| home.id)
     }
@@ -160,14 +161,14 @@ impl MapFile {
         reader.map_or(Ok(()), |reader| reader.damage().check())
     }
 
-    /// What the operator has to know of the file, in one line.
+    /// A one-line warning for the operator if the file is damaged, unwritable or lost.
     pub fn warning(&self) -> Option<String> {
         let is_lost = |_: &&Home| self.is_lost.load(Ordering::Relaxed);
         let damage = self.check().err().map(|error| error.to_string());
         damage.or_else(|| self.home.as_ref().filter(is_lost).map(Home::loss_warning))
     }
 
-    /// What it takes.
+    /// The current disk and memory usage, and the counters.
     pub fn usage(&self) -> FileUsage {
         let usage = self.queue.lock().usage;
         let is_waiting = |home: &Home| home.wait_for_space.is_waiting.load(Ordering::Relaxed);
@@ -187,26 +188,27 @@ impl MapFile {
         }
     }
 
-    /// Whether the next cut may have to wait.
+    /// Whether adding the next flush point may block.
     pub fn is_behind(&self) -> bool {
         let queue = self.queue.lock();
         queue.usage.waiting_bytes > MAX_WAITING_BYTES / 2 || self.is_slow_to_replay(&queue)
     }
 
-    /// Never before the first flush, so that a start does not wait for one. Never without a thread, so that the same steps
-    /// lead to the same flushes.
+    /// Whether the unflushed commands exceed `MAX_WAITING_TIME`. Always false before the first
+    /// flush, so that startup does not wait for one. Also false without a flush thread, so that
+    /// tests flush deterministically.
     fn is_slow_to_replay(&self, queue: &Queue) -> bool {
         let times = queue.view.layers.iter().map(|layer| layer.apply_time);
         self.more.get().is_some() && queue.flushed > 0 && times.sum::<Duration>() > MAX_WAITING_TIME
     }
 
-    /// Has the work compare all pairs with their checksums and their sum.
+    /// Requests a scrub, which verifies all pairs against their checksums and the map's tally.
     pub fn scrub(&self) {
         self.wants_scrub.store(true, Ordering::Relaxed);
         self.wake();
     }
 
-    /// Lets a flush fail that waits for room, now or later.
+    /// Makes current and future flushes fail on a full disk instead of waiting for space.
     pub fn stop_waiting(&self) {
         if let Some(home) = &self.home {
             home.wait_for_space.waits.store(false, Ordering::Relaxed);
@@ -214,7 +216,7 @@ impl MapFile {
     }
 
     fn wake(&self) {
-        // If it is full, the thread has yet to look.
+        // If the channel is full, a wake-up is already pending.
         let _ = self.more.get().map(|more| more.try_send(()));
     }
 
@@ -231,7 +233,7 @@ impl MapFile {
         }
     }
 
-    /// Flushes all cuts so far, and returns the map and the head that the file has then.
+    /// Flushes all flush points so far, and returns the file's state and metadata.
     pub(crate) fn settled(self: &Arc<Self>) -> Result<(View, Vec<u8>), MapError> {
         self.last_flush_point().flushed()?;
         let reader = self.writing.lock().tree.read()?;
@@ -274,7 +276,7 @@ impl MapFile {
         })
     }
 
-    /// After an error the file is written no more.
+    /// Runs `work` under the write lock. After the first error, all further writes fail.
     fn write<T>(
         &self,
         work: impl FnOnce(&mut Writing) -> Result<T, MapError>,
@@ -285,12 +287,13 @@ impl MapFile {
             tracing::error!(map = ?self.id(), %error, "a map cannot be used any more");
             self.failure.get_or_init(|| error.clone());
         });
-        // Or the thread would take it again before those who wait for a flush.
+        // Otherwise the flush thread would retake the lock ahead of callers that wait for a flush.
         parking_lot::MutexGuard::unlock_fair(writing);
         result
     }
 
-    /// Flushes what waits, and does a step of other work. Returns whether there was anything to do.
+    /// Flushes the queued flush points, and does one step of garbage collection, scrubbing or
+    /// shrinking. Returns whether there was anything to do.
     pub fn work(&self) -> Result<bool, MapError> {
         self.write(|writing| {
             let has_flushed = self.flush(writing)?;
@@ -298,7 +301,7 @@ impl MapFile {
         })
     }
 
-    /// Writes all cuts that wait, in one transaction. Returns whether there were any.
+    /// Writes all queued flush points in one transaction. Returns whether there were any.
     fn flush(&self, writing: &mut Writing) -> Result<bool, MapError> {
         let (view, meta) = {
             let mut queue = self.queue.lock();
@@ -320,7 +323,7 @@ impl MapFile {
             writer.set_meta(meta.as_deref().map(|meta| (&view.stats, meta)))
         })?;
         let since = |stats: &Stats| stats.rollback.map(|rollback| rollback.since);
-        // A former state may also have come and gone between two flushes.
+        // A rollback state may also have been created and discarded between two flushes.
         writing.may_have_garbage |=
             since(&writing.stats) != since(&view.stats) || view.stats.rollback.is_none();
         writing.stats = view.stats;
@@ -328,7 +331,7 @@ impl MapFile {
         Ok(true)
     }
 
-    /// Lets readers use the last commit, which has the oldest `layers`.
+    /// Switches readers to the last commit, and drops the oldest `layers`, which it contains.
     fn publish(&self, writing: &Writing, layers: usize) -> Result<(), MapError> {
         let tree = Some(Arc::new(writing.tree.read()?));
         // Freed after the lock is released.
@@ -348,7 +351,7 @@ impl MapFile {
         Ok(())
     }
 
-    /// Deletes some pairs of former states that were given up. Returns whether there were any.
+    /// Deletes some pairs of discarded rollback states. Returns whether there were any.
     fn collect_garbage(&self, writing: &mut Writing) -> Result<bool, MapError> {
         if !writing.may_have_garbage {
             return Ok(false);
@@ -410,7 +413,7 @@ impl MapFile {
     }
 }
 
-/// The map and the head of a commit.
+/// The state and the metadata of a commit.
 pub(crate) fn view_of(reader: Reader) -> Result<(View, Vec<u8>), MapError> {
     let unfinished = || MapError::damaged("it was never filled to its end");
     let (stats, meta) = reader.meta()?.ok_or_else(unfinished)?;
@@ -427,7 +430,8 @@ fn serve(file: &Weak<MapFile>, news: &Receiver<()>) {
     while news.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected) {
         let started = Instant::now();
         pause = match file.upgrade().map(|file| file.work()) {
-            // Work that no cut waits for takes at most half of a processor.
+            // Pause as long as the work took, so that background work uses at most half a core. A
+            // new flush point ends the pause.
             Some(Ok(true)) => started.elapsed().min(IDLE_PAUSE),
             Some(Ok(false)) => IDLE_PAUSE,
             Some(Err(_)) | None => return,
@@ -436,7 +440,7 @@ fn serve(file: &Weak<MapFile>, news: &Receiver<()>) {
 }
 
 impl Drop for MapFile {
-    /// redb writes when it closes the file.
+    /// redb writes when it closes the file, and that must not block on a full disk.
     fn drop(&mut self) {
         self.stop_waiting();
     }

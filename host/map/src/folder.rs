@@ -13,52 +13,54 @@ use redb::StorageBackend;
 
 use crate::maps::Home;
 
-/// Bytes between two syncs. Otherwise the system would write a whole flush at its end, and commits of the log would wait.
+/// The bytes written between two syncs. Otherwise the OS would write back a whole flush at once,
+/// and delay commits of the log.
 const SYNC_BYTES: u64 = 4 << 20;
 
 /// The pause before a full disk is tried again.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
 
-/// The size of a disk and its room, in bytes.
+/// The size and free space of a disk, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Space {
-    /// What it holds.
+    /// The capacity.
     pub total: u64,
-    /// What is left of that.
+    /// The free space.
     pub free: u64,
 }
 
 impl Space {
-    /// The room below which nothing should grow but the log, in bytes.
+    /// The free space below which only the log should grow, in bytes.
     pub fn reserve(&self) -> u64 {
         (self.total / 8).min(512 << 20)
     }
 
-    /// The room that a flush leaves to the log and the snapshots.
+    /// The free space that a flush leaves for the log and the snapshots, in bytes.
     pub(crate) fn floor(&self) -> u64 {
         self.reserve() / 4
     }
 }
 
-/// Where maps have their files. Tests have one that fails.
+/// The directory of the maps' files. A trait, so that tests can inject failures.
 pub trait Folder: Debug + Send + Sync {
-    /// Creates an empty file, or empties one. Its name is durable on return.
+    /// Creates or truncates a file. Its directory entry is durable on return.
     fn create(&self, name: &str) -> io::Result<Box<dyn StorageBackend>>;
     /// Opens a file.
     fn open(&self, name: &str) -> io::Result<Box<dyn StorageBackend>>;
-    /// Replaces a file by another that is synced. Durable on return.
+    /// Renames the synced file `by` to `name`, replacing that file. Durable on return.
     fn replace(&self, name: &str, by: &str) -> io::Result<()>;
     /// Deletes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
     /// The names of all files, without folders and links.
     fn list(&self) -> io::Result<Vec<String>>;
-    /// What a file takes of the disk, in bytes. Files have holes, so that can be far less than its length.
+    /// The disk space of a file, in bytes. Files are sparse, so this can be far less than the
+    /// length.
     fn allocated(&self, name: &str) -> io::Result<u64>;
     /// A number that changes when another file takes this name.
     fn inode(&self, name: &str) -> io::Result<u64> {
         self.allocated(name).map(|_| 0)
     }
-    /// The disk.
+    /// The size and free space of the disk.
     fn space(&self) -> io::Result<Space>;
 }
 
@@ -91,7 +93,7 @@ impl Folder for OsFolder {
 
     fn open(&self, name: &str) -> io::Result<Box<dyn StorageBackend>> {
         let file = Self::options().open(self.0.join(name))?;
-        // An earlier process may have been killed before it synced the file, or its name.
+        // An earlier process may have been killed before it synced the file or the directory.
         file.sync_data()?;
         self.sync()?;
         Ok(Box::new(OsFile(file)))
@@ -135,7 +137,7 @@ impl Folder for OsFolder {
     }
 }
 
-/// Needs no lock: the data directory has one.
+/// A plain file as redb's backend. Needs no file lock, because the data directory is locked.
 #[derive(Debug)]
 pub(crate) struct OsFile(pub(crate) File);
 
@@ -161,12 +163,13 @@ impl StorageBackend for OsFile {
     }
 }
 
-/// Whether a write that finds no room waits for it.
+/// Controls whether a write to a full disk waits for space or fails.
 #[derive(Debug, Default)]
 pub(crate) struct WaitForSpace {
     pub(crate) waits: AtomicBool,
     pub(crate) is_waiting: AtomicBool,
-    /// Set while the copy that shrinks the file is written. That gives up instead, so that it delays no flush.
+    /// Set while the copy that shrinks the file is written. The copy fails instead of waiting, so
+    /// that it never delays a flush.
     pub(crate) is_copying: AtomicBool,
 }
 
@@ -175,7 +178,7 @@ impl WaitForSpace {
         self.waits.load(Ordering::Relaxed) && !self.is_copying.load(Ordering::Relaxed)
     }
 
-    /// Runs `work`, whose writes do not wait.
+    /// Runs `work` with waiting disabled.
     pub(crate) fn suspended<T>(&self, work: impl FnOnce() -> T) -> T {
         self.is_copying.store(true, Ordering::Relaxed);
         let result = work();
@@ -184,13 +187,14 @@ impl WaitForSpace {
     }
 }
 
-/// A file whose writes wait while the disk is full. redb would refuse reads, too, after an error.
+/// A file whose writes wait while the disk is full. After a write error, redb would refuse reads
+/// too.
 #[derive(Debug)]
 pub(crate) struct WaitingFile {
     file: Box<dyn StorageBackend>,
     home: Home,
     unsynced: AtomicU64,
-    /// What the file took of the disk at the last look.
+    /// The disk space of the file at the last check, in bytes.
     allocated: AtomicU64,
 }
 
@@ -229,7 +233,8 @@ impl WaitingFile {
         result
     }
 
-    /// A file that grows leaves some room to the log, without which the node would stop.
+    /// If the file has grown, waits until enough space is free for the log. The node would stop if
+    /// it could not write its log.
     fn leave_room(&self) -> io::Result<()> {
         let allocated = self.home.allocated_by_writer();
         if self.allocated.swap(allocated, Ordering::Relaxed) >= allocated {
@@ -255,7 +260,8 @@ impl StorageBackend for WaitingFile {
         self.with_room(|| self.file.set_len(len))
     }
 
-    /// Never repeated: after a failure the system may have dropped the data, and would report success.
+    /// Never retried: after a failed sync the OS may have dropped the data, and a retry would
+    /// report success.
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
     }
@@ -272,7 +278,8 @@ impl StorageBackend for WaitingFile {
     }
 }
 
-/// A file that stays as it is. redb writes when it opens and closes one, which is kept in memory.
+/// A file that is never modified. redb writes when it opens and closes a database, so those writes
+/// are kept in memory.
 #[derive(Debug)]
 pub(crate) struct Untouched {
     file: File,

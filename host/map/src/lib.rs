@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! maps      the maps of a node
-//! map       a map that is written: undo, cuts, and what its keys were before an activation
+//! map       a writable map: transactions, flush points, and the rollback state
 //! stream    a map as bytes, for backups and other nodes
-//! file      flushes what was cut, in the background
+//! file      writes flush points to the file, in the background
 //! walk      reads a whole file between flushes: the scrub, and the copy that shrinks it
 //! view      a map at one moment: layers in memory above the tree
 //! tree      redb
@@ -12,11 +12,12 @@
 //! pages     verifies each page that redb reads
 //! damage    remembers that a file is damaged
 //! folder    files, on a disk that may be full
-//! accounts  size and hash, and the parts of the key space
+//! stats     size and hash, and the layout of the key space
 //! ```
 //!
-//! Writes go to a layer in memory. A *cut* freezes that layer, and a flush writes it in one transaction, together with a
-//! *head* that says how far the map is. So a file always has the state of some cut, and the log is its write-ahead log.
+//! Writes go to a layer in memory. A *flush point* freezes that layer, and a flush writes it in one
+//! transaction, together with *metadata* that records the map's position in the log. So a file
+//! always contains the state at some flush point, and the Raft log is its write-ahead log.
 
 mod budget;
 mod damage;

@@ -1,4 +1,4 @@
-//! A map that is written.
+//! A writable map, with transactions and a rollback state.
 
 mod gaps;
 mod journal;
@@ -20,26 +20,27 @@ use crate::{
     Data, EncodeMeta, FlushPoint, MapError, MapFile, RollbackState, Span, Stats, Undo, View,
 };
 
-/// The memory of writes from which a cut is due. Results depend on where cuts are, so a change needs a log version.
+/// A flush point is due after this many bytes of writes. Results depend on where flush points are,
+/// so changing this value needs a new log version.
 const FLUSH_POINT_BYTES: u64 = 32 << 20;
 
 /// A map with one writer. Without a file, its writes stay in memory.
 #[derive(Debug, Default)]
 pub struct Map {
     below: Below,
-    /// The writes since the last cut.
+    /// The writes since the last flush point.
     top: Layer,
-    /// What those count towards the next cut, including the ones that were replaced or undone.
+    /// The bytes that count towards the next flush point, including overwritten and undone writes.
     written_bytes: u64,
-    /// Takes them back for a dry run.
+    /// Reverts the writes since the last flush point, for a dry run.
     undo: Undo,
-    /// Takes back those since the last mark.
+    /// Reverts the writes since the last mark.
     journal: Option<Journal>,
     stats: Stats,
     gaps: Gaps,
     replaced_bytes: u64,
     is_bounded: bool,
-    /// The last key that was read from below, since it is mostly written next.
+    /// Caches the last key read from `below`, because that key is usually written next.
     last_read: Option<Note>,
 }
 
@@ -55,10 +56,10 @@ impl Default for Below {
     }
 }
 
-/// A key of the file, and what it was.
+/// A file key and its value.
 struct Note(Data, Option<Data>);
 
-/// Without the content, which is user data.
+/// Omits the content, which is user data.
 impl fmt::Debug for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Note")
@@ -73,14 +74,14 @@ pub struct Mark {
 }
 
 impl From<View> for Map {
-    /// A map of its own that begins as this view.
+    /// Creates an independent in-memory map that starts with the view's state.
     fn from(view: View) -> Self {
         Self::above(view.stats, Below::Fixed(Arc::new(view)))
     }
 }
 
 impl Map {
-    /// Continues after the last cut of a file. No other map may write that.
+    /// Continues from the last flush point of `file`. No other map may write to that file.
     pub(crate) fn of(file: Arc<MapFile>) -> Self {
         Self::above(file.view().stats, Below::File(file))
     }
@@ -102,17 +103,19 @@ impl Map {
         }
     }
 
-    /// What it has beside its pairs.
+    /// The map's size, hash, timer and rollback state.
     pub fn stats(&self) -> &Stats {
         &self.stats
     }
 
-    /// Whether so much was written since the last cut that the next one is due. The same for the same writes.
+    /// Whether enough was written for the next flush point to be due. Depends only on the writes,
+    /// so all nodes agree.
     pub fn needs_flush_point(&self) -> bool {
         self.written_bytes >= FLUSH_POINT_BYTES
     }
 
-    /// Notes the time that commands have taken. It limits how far flushes may fall behind, and decides no result.
+    /// Records how long commands took to apply. This limits how far flushes may fall behind, and
+    /// affects no result.
     pub fn add_apply_time(&mut self, time: Duration) {
         self.top.apply_time += time;
     }
@@ -127,18 +130,20 @@ impl Map {
         self.is_bounded
     }
 
-    /// The memory of the keys that were changed since the last mark, with their new values. Does not include the former
-    /// state. The same for the same writes.
+    /// The memory of the keys that were changed since the last mark, with their new values.
+    /// Excludes the rollback state. Depends only on the writes, so all nodes agree.
     pub fn held_bytes(&self) -> u64 {
         self.journal.as_ref().map_or(0, |it| it.held_bytes)
     }
 
-    /// A running total of the old values that [`Self::set`] had to read, in bytes. Grows alike for the same writes.
+    /// A running total of the old values that [`Self::set`] had to read, in bytes. The same writes
+    /// add the same amount on every node.
     pub fn replaced_bytes(&self) -> u64 {
         self.replaced_bytes
     }
 
-    /// Asked anew each time: a map that is not used must not keep an old commit.
+    /// The state below the top layer. Not cached, because an idle map must not keep an old redb
+    /// commit alive.
     fn below(&self) -> Arc<View> {
         match &self.below {
             Below::File(file) => file.view(),
@@ -151,7 +156,7 @@ impl Map {
         self.read(&live_key(key))
     }
 
-    /// As [`Self::get`], for a reader that writes nothing.
+    /// Like [`Self::get`], but does not cache the value for a later write.
     pub fn peek(&self, key: &[u8]) -> Result<Option<Data>, MapError> {
         let key = live_key(key);
         match self.top.writes.get(&key[..]) {
@@ -181,7 +186,7 @@ impl Map {
         self.gaps.scan((&self.below(), &self.top), span, visit)
     }
 
-    /// Sets or deletes a key, and returns what it was.
+    /// Sets or deletes a key, and returns its old value.
     pub fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Option<Data>, MapError> {
         let old = self.write(&live_key(key), value)?;
         self.replaced_bytes += old.as_ref().map_or(0, |old| old.len() as u64);
@@ -191,11 +196,13 @@ impl Map {
             self.replaced_bytes += first.as_ref().map_or(0, |first| first.len() as u64);
             match &first {
                 None => self.write(&key, Some(&tagged(old.as_deref())))?,
-                // So keys that come and go, as those of a queue, cost nothing.
+                // The key has its original value again. Dropping the record means that short-lived
+                // keys, such as those of a queue, cost nothing.
                 Some(first) if untagged(first) == value => self.write(&key, None)?,
                 Some(_) => None,
             };
-            // A former state that had more keys before the map was bounded is not given up for that.
+            // Compare with `==`: a rollback state that exceeded the limit before the map became
+            // bounded is kept.
             let is_one_too_many =
                 self.is_bounded && first.is_none() && rollback.tally.pairs == MAX_ROLLBACK_PAIRS;
             let is_large = |it: &mut RollbackState| it.tally.used_bytes() > MAX_ROLLBACK_BYTES;
@@ -204,7 +211,7 @@ impl Map {
         Ok(old)
     }
 
-    /// Writes a key of the file.
+    /// Writes a file key, which includes the prefix byte. Returns the old value.
     pub(crate) fn write(
         &mut self,
         key: &[u8],
@@ -242,7 +249,7 @@ impl Map {
         self.stats.wake_ms = steady_ms;
     }
 
-    /// Sets the time at which the module's clock stands still.
+    /// Pauses the module's clock at the given steady time, or resumes it with `None`.
     pub fn pause_clock(&mut self, steady_ms: Option<u64>) {
         self.stats.paused_ms = steady_ms;
     }
@@ -251,7 +258,7 @@ impl Map {
         self.stats = stats;
     }
 
-    /// Begins a transaction, which lasts until the next mark or cut.
+    /// Begins a transaction, which lasts until the next mark or flush point.
     pub fn mark(&mut self) -> Mark {
         self.journal = Some(Journal::default());
         Mark {
@@ -260,7 +267,7 @@ impl Map {
         }
     }
 
-    /// Takes back the present transaction, which has begun at `mark`.
+    /// Reverts the current transaction, which began at `mark`.
     pub fn undo(&mut self, mark: Mark) {
         let journal = self.journal.take().expect("a transaction has begun");
         self.written_bytes += journal.undo_bytes;
@@ -270,7 +277,7 @@ impl Map {
         (self.stats, self.last_read) = (mark.stats, None);
     }
 
-    /// Takes back the writes between the last two cuts.
+    /// Reverts the writes between two flush points, as recorded in `undo`.
     pub fn take_back(&mut self, undo: &Undo) {
         for (key, old) in undo.newest_first() {
             self.top.write(key.into(), old.map(Data::from));
@@ -279,7 +286,7 @@ impl Map {
         (self.stats, self.last_read) = (undo.before, None);
     }
 
-    /// From now on keeps the present state as the former one, for the activation at the log index `since`.
+    /// Makes the current state the rollback state, for the activation at log index `since`.
     pub fn keep_rollback_state(&mut self, since: u64) {
         self.stats.rollback = Some(RollbackState {
             since,
@@ -288,7 +295,7 @@ impl Map {
         });
     }
 
-    /// Gives up the former state once `max_ms` have passed since the first call of this.
+    /// Discards the rollback state once `max_ms` have passed since the first call for that state.
     pub fn age_rollback_state(&mut self, steady_ms: u64, max_ms: u64) {
         self.stats.rollback.take_if(|rollback| {
             let first_ms = *rollback.steady_ms.get_or_insert(steady_ms);
@@ -296,12 +303,12 @@ impl Map {
         });
     }
 
-    /// Gives up the former state. The file deletes it in the background.
+    /// Discards the rollback state. Its pairs are deleted from the file in the background.
     pub fn drop_rollback_state(&mut self) {
         self.stats.rollback = None;
     }
 
-    /// Returns to a former state that this map had until just now.
+    /// Restores `rollback`, which must have been this map's rollback state until just now.
     pub fn go_back(&mut self, rollback: RollbackState) -> Result<(), MapError> {
         let (start, mut result) = (rollback_key(rollback.since, &[]), Ok(None));
         let end = match rollback.since.checked_add(1) {
@@ -317,7 +324,7 @@ impl Map {
         result.map(drop)
     }
 
-    /// The present state. Copies the writes since the last cut.
+    /// The current state. Copies the writes since the last flush point.
     pub fn view(&self) -> View {
         let mut view = View::clone(&self.below());
         if !self.top.writes.is_empty() {
@@ -327,15 +334,17 @@ impl Map {
         view
     }
 
-    /// The file's last cut, if there is a file.
+    /// The last flush point, if the map has a file.
     pub fn last_flush_point(&self) -> Option<FlushPoint> {
         self.file().map(MapFile::last_flush_point)
     }
 
-    /// Hands the writes since the last cut to the file. Without a head, the file cannot be opened again until a later cut
-    /// has one. Waits only if too much is not flushed yet.
+    /// Freezes the writes since the last flush point and queues them for the file. Without `meta`,
+    /// the file cannot be reopened until a later flush point has metadata. Blocks only if too much
+    /// is unflushed.
     ///
-    /// Returns what takes the writes back, unless they have replaced too much to keep that in memory.
+    /// Returns the undo record of the writes, unless the old values were too large to keep in
+    /// memory.
     pub fn add_flush_point(&mut self, meta: Option<EncodeMeta>) -> Result<Option<Undo>, MapError> {
         let undo = std::mem::replace(&mut self.undo, Undo::after(self.stats));
         (self.written_bytes, self.journal) = (0, None);
@@ -347,7 +356,7 @@ impl Map {
     }
 }
 
-/// A value or its absence, as a value.
+/// Encodes an optional value: 0 for `None`, or 1 followed by the value.
 fn tagged(value: Option<&[u8]>) -> Vec<u8> {
     value.map_or(vec![0], |value| [&[1], value].concat())
 }

@@ -16,7 +16,8 @@ use crate::tree::{Check, Tree};
 use crate::walk::scrub;
 use crate::{Budget, Export, Folder, Map, MapError, MapFile, MapSizes, View};
 
-/// The least time from one attempt to shrink a file to the next. Flushes may fill it again at once.
+/// The minimum time between two attempts to shrink a file, since flushes may bloat it again at
+/// once.
 const SHRINK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Names a map on one node.
@@ -24,7 +25,7 @@ const SHRINK_INTERVAL: Duration = Duration::from_secs(60);
 pub struct MapId(pub u64);
 
 impl MapId {
-    /// The name of its file.
+    /// The name of the map's file.
     pub fn file_name(self) -> String {
         format!("{self}.redb")
     }
@@ -53,25 +54,27 @@ impl fmt::Display for MapId {
     }
 }
 
-/// Who flushes the cuts of maps.
+/// How the flush points of maps are flushed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flushing {
     /// Each file has a thread, which waits while the disk is full.
     Threads,
-    /// There are no threads: a flush runs in the caller that waits for a cut, or in [`Maps::work`].
+    /// There are no threads: a flush runs in the caller that waits for a flush point, or in
+    /// [`Maps::work`].
     ByHand,
-    /// As by hand, but the maps that exist are not written. For entries that may not be committed.
+    /// Like `ByHand`, but existing maps are not written. For applying entries that may not be
+    /// committed.
     OnlyNew,
 }
 
-/// Where a map has its file.
+/// The location of a map's file, and the state that its writers share.
 #[derive(Debug, Clone)]
 pub(crate) struct Home {
     pub(crate) folder: Arc<dyn Folder>,
     pub(crate) id: MapId,
     pub(crate) wait_for_space: Arc<WaitForSpace>,
     last_shrink: Arc<Mutex<Option<Instant>>>,
-    /// Of the open file.
+    /// The inode of the open file.
     inode: Arc<AtomicU64>,
     pub(crate) budget: Budget,
 }
@@ -89,7 +92,7 @@ impl Home {
         self.folder.allocated(&self.name()).unwrap_or_default()
     }
 
-    /// What the file that is being written takes of the disk: the map's own, or its copy.
+    /// The disk space of the file that is being written: the map's own file, or its copy.
     pub(crate) fn allocated_by_writer(&self) -> u64 {
         let name = match self.wait_for_space.is_copying.load(Ordering::Relaxed) {
             true => self.name_of_copy(),
@@ -103,7 +106,7 @@ impl Home {
         Ok(WaitingFile::new(file, self))
     }
 
-    /// Notes that the name refers to the open file at present.
+    /// Records the inode that the file name refers to now, for `is_lost`.
     pub(crate) fn note_inode(&self) {
         let inode = self.folder.inode(&self.name()).unwrap_or_default();
         self.inode.store(inode, Ordering::Relaxed);
@@ -179,12 +182,12 @@ impl Maps {
 
     /// An empty map with a new file.
     pub fn create(&self) -> Result<Map, MapError> {
-        // Not counted up: a snapshot may name a map whose file is lost.
+        // Random, not sequential: a snapshot may still refer to a map whose file is lost.
         let file = self.start(MapId(fastrand::u64(..)), true)?;
         Ok(Map::of(file))
     }
 
-    /// An empty map that ends with its process. Without a folder, it stays in memory.
+    /// Creates an empty map in an anonymous temporary file, or in memory if there is no folder.
     pub fn scratch(folder: Option<&Path>) -> Result<Map, MapError> {
         let Some(folder) = folder else {
             return Ok(Map::default());
@@ -193,7 +196,8 @@ impl Maps {
         Ok(Map::of(MapFile::new(tree, None)?))
     }
 
-    /// A map at its last cut, and the head of that. Its previous writer must have been dropped.
+    /// Opens a map for writing at its last flush point, and returns it with its metadata. The map's
+    /// previous writer must have been dropped.
     pub fn resume(&self, id: MapId) -> Result<(Map, Vec<u8>), MapError> {
         let file = self.start(id, false)?;
         let (view, meta) = file.settled()?;
@@ -203,7 +207,7 @@ impl Maps {
         }
     }
 
-    /// A map at one of its last cuts, and the head of that. It may be in use.
+    /// Returns a map's state and metadata at a recent flush point. The map may be in use.
     pub fn read(&self, id: MapId) -> Result<(View, Vec<u8>), MapError> {
         self.start(id, false)?.settled()
     }
@@ -247,10 +251,12 @@ impl Maps {
         self.open.lock().values().any(is_idle)
     }
 
-    /// Deletes the files of all maps that are neither in use nor `named`. Who names a map must use it until `named` has it.
+    /// Deletes the files of all maps that are neither in use nor returned by `named`. Keep a map in
+    /// use until the snapshot that refers to it is stored, so that `named` returns it.
     pub fn retain(&self, named: impl FnOnce() -> io::Result<BTreeSet<MapId>>) -> io::Result<()> {
         let mut open = self.open.lock();
-        // In this order, or a map could be named and released in between.
+        // Find the idle maps before calling `named`. In the other order, a map that is added to a
+        // snapshot and released in between would be deleted.
         let idle = open.iter().filter(|(_, file)| is_idle(file));
         let idle: BTreeSet<MapId> = idle.map(|(id, _)| *id).collect();
         let named = named()?;
@@ -277,7 +283,7 @@ impl Maps {
         result
     }
 
-    /// Does a step of the work of each open map. Returns whether any had some.
+    /// Does one step of background work for each open map. Returns whether there was any.
     pub fn work(&self) -> bool {
         let worked = self.all().into_iter().map(|file| file.work());
         worked.filter(|worked| matches!(worked, Ok(true))).count() > 0
@@ -293,7 +299,7 @@ impl Maps {
         self.all().iter().map(|file| file.sizes()).collect()
     }
 
-    /// Lets flushes fail that wait for room, so that the node can stop.
+    /// Makes flushes fail instead of waiting for disk space, so that the node can stop.
     pub fn stop_waiting(&self) {
         self.all().iter().for_each(|file| file.stop_waiting());
     }
@@ -318,8 +324,8 @@ fn check_pairs(tree: &Tree) -> Result<(), MapError> {
     Ok(())
 }
 
-/// Reads a file that no node uses, and does not change it. Returns the map and its head. With `scrubs`, checks all pages
-/// and pairs.
+/// Reads a file that no node uses, without changing it. Returns the map's state and metadata. With
+/// `scrubs`, checks all pages and pairs.
 pub fn inspect(path: &Path, scrubs: bool) -> Result<(View, Vec<u8>), MapError> {
     let open = |check| {
         let file = Untouched::open(path).map_err(MapError::damaged)?;
@@ -333,6 +339,6 @@ pub fn inspect(path: &Path, scrubs: bool) -> Result<(View, Vec<u8>), MapError> {
         }
         check_pairs(&tree)?;
     }
-    // As a node opens it.
+    // Open the file the way a node does.
     view_of(open(Check::OnDemand)?.read()?)
 }

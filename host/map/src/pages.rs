@@ -52,7 +52,7 @@ type Link = (u64, Expected);
 struct Index {
     /// By offset, in units of [`PAGE_BYTES`].
     pages: Vec<Option<Expected>>,
-    /// The layout of a region of the file, in the same unit.
+    /// The layout of a region of the file, in pages.
     region_header_pages: u64,
     region_data_pages: u64,
 }
@@ -79,7 +79,7 @@ impl Index {
 #[derive(Debug)]
 pub(crate) struct Verified<F> {
     file: F,
-    /// Pages of earlier processes lie within this length.
+    /// The file's length when it was opened. Pages written by earlier processes lie within it.
     opened_bytes: u64,
     index: Mutex<Index>,
     damage: Arc<Damage>,
@@ -195,7 +195,7 @@ impl<F: StorageBackend> StorageBackend for Verified<F> {
 /// branch   8 bytes, the checksums of the children, their page numbers, the ends of the keys, the keys
 /// ```
 ///
-/// The ends are left out where the width is fixed.
+/// The end offsets are omitted for keys or values of fixed width.
 struct Node<'a> {
     page: &'a [u8],
     count: usize,
@@ -203,7 +203,7 @@ struct Node<'a> {
 }
 
 impl Node<'_> {
-    /// The part that the checksum covers.
+    /// The length of the part that the checksum covers.
     fn used_bytes(&self) -> Option<usize> {
         let last = self.count.checked_sub(1)?;
         match *self.page.first()? {
@@ -223,7 +223,7 @@ impl Node<'_> {
         Some(u32_at(self.page, at)? as usize)
     }
 
-    /// The size of a leaf's list of ends.
+    /// The size of a leaf's list of end offsets.
     fn ends_bytes(&self, width: Option<u8>) -> usize {
         width.map_or(4 * self.count, |_| 0)
     }

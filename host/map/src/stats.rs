@@ -1,4 +1,4 @@
-//! What is known of a map without reading it, and the parts of its key space.
+//! The stats of a map, which are known without reading its pairs, and the layout of its key space.
 //!
 //! ```text
 //! 0, key               a pair of the module
@@ -10,50 +10,53 @@ use twox_hash::XxHash3_128;
 pub(crate) const LIVE: u8 = 0;
 pub(crate) const ROLLBACK: u8 = 1;
 
-/// What a pair counts as beside its key and its value, in bytes.
+/// The bytes that a pair counts towards the quota in addition to its key and its value.
 pub(crate) const PAIR_BYTES: u64 = 32;
 
-/// The size at which a map gives up its former state, in bytes.
+/// The size above which a map discards its rollback state, in bytes.
 pub const MAX_ROLLBACK_BYTES: u64 = 256 << 20;
 
-/// The number of changed keys beyond which a bounded map gives up its former state. A rollback has them all in memory.
+/// The number of changed keys above which a bounded map discards its rollback state. A rollback
+/// keeps all of them in memory.
 pub(crate) const MAX_ROLLBACK_PAIRS: u64 = 1_000_000;
 
-/// The key of the module as the file has it.
+/// The file key for a key of the module.
 pub(crate) fn live_key(key: &[u8]) -> Vec<u8> {
     [&[LIVE], key].concat()
 }
 
-/// The key under which a key of the module has its value from before the activation `since`.
+/// The file key that stores the value that `key` had before the activation at index `since`.
 pub(crate) fn rollback_key(since: u64, key: &[u8]) -> Vec<u8> {
     [&[ROLLBACK], &since.to_be_bytes()[..], key].concat()
 }
 
-/// Finds accidents, not attacks. Nodes compare sums of it and files have a part of it, so it must not change.
+/// Hashes a pair, to detect accidents, not attacks. Must not change: nodes compare sums of these
+/// hashes, and files store 4 bytes of each.
 pub(crate) fn hash(key: &[u8], value: &[u8]) -> u128 {
     let both = [key, value].map(|part| XxHash3_128::oneshot(part).to_le_bytes());
     XxHash3_128::oneshot(both.as_flattened())
 }
 
-/// A sum over pairs, whatever their order.
+/// The count, size and hash of a set of pairs, independent of their order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Their number.
+    /// The number of pairs.
     pub pairs: u64,
-    /// Their keys, as the file has them, and their values.
+    /// The total size of the file keys and the values.
     pub(crate) bytes: u64,
-    /// The sum of their hashes.
+    /// The wrapping sum of the pairs' hashes.
     pub hash: u128,
 }
 
 impl Tally {
-    /// What they count as for a quota, in bytes.
+    /// The bytes that the pairs count towards a quota.
     pub fn used_bytes(&self) -> u64 {
-        // The first byte of a key is ours.
+        // `bytes` includes the prefix byte of each file key, which does not count.
         self.bytes + (PAIR_BYTES - 1) * self.pairs
     }
 
-    /// Wraps, since a damaged tree can show a pair that was never added.
+    /// Accounts for a write. Uses wrapping arithmetic, because a damaged tree can return a pair
+    /// that was never added.
     pub(crate) fn replace(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
         if let Some(old) = old {
             self.pairs = self.pairs.wrapping_sub(1);
@@ -73,30 +76,30 @@ impl Tally {
 pub struct RollbackState {
     /// The log index of that activation.
     pub since: u64,
-    /// The steady time of the first command after it, in ms.
+    /// The steady time of the first command after the activation, in ms.
     pub(crate) steady_ms: Option<u64>,
     pub(crate) wake_ms: Option<u64>,
-    /// Of the old values.
+    /// The tally of the saved old values.
     pub tally: Tally,
 }
 
-/// What a map has beside its pairs. Written, undone and copied with them.
+/// A map's state apart from its pairs. It is written, undone and copied together with the pairs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Of the module's pairs.
+    /// The tally of the module's pairs.
     pub live: Tally,
     /// When the module wants to run next, in steady time.
     pub wake_ms: Option<u64>,
-    /// The steady time at which the module's clock stands still.
+    /// The steady time at which the module's clock is paused.
     pub paused_ms: Option<u64>,
-    /// The state to which the map can go back.
+    /// The rollback state, if one is kept.
     pub rollback: Option<RollbackState>,
 }
 
 impl Stats {
     pub(crate) const BYTES: usize = 18 * 8;
 
-    /// Of all pairs that a copy has.
+    /// The tallies of everything that an export contains: the pairs and the rollback state.
     pub(crate) fn tallies(&self) -> [Tally; 2] {
         [self.live, self.rollback.unwrap_or_default().tally]
     }
@@ -145,7 +148,7 @@ impl Stats {
         }
     }
 
-    /// The tally to which a key of the file belongs. `None` for what is left of an earlier former state.
+    /// The tally to which a file key belongs. `None` for leftovers of a discarded rollback state.
     pub(crate) fn tally_of(&mut self, key: &[u8]) -> Option<&mut Tally> {
         match key.split_first()? {
             (&LIVE, _) => Some(&mut self.live),

@@ -1,7 +1,7 @@
 //! A map as bytes, for backups and other nodes. Equal maps have equal bytes.
 //!
 //! ```text
-//! FORMAT, the accounts
+//! FORMAT, the stats
 //! for each pair, in the order of the keys: the sizes of key and value as little-endian u32, the key, the value
 //! ```
 
@@ -14,7 +14,7 @@ const FORMAT: u8 = 1;
 const HEADER_BYTES: usize = 1 + Stats::BYTES;
 const SIZES_BYTES: usize = 8;
 
-/// The accounts of a map that has all but the pairs.
+/// The same stats with empty tallies.
 fn without_pairs(stats: Stats) -> Stats {
     let tally = Tally::default();
     Stats {
@@ -36,7 +36,7 @@ fn compare(found: &Stats, written: &Stats) -> Result<(), MapError> {
     }
 }
 
-/// Reads a view as bytes. Fails at the end if its pairs do not match its accounts.
+/// Reads a view as bytes. Fails at the end if the pairs do not match the view's stats.
 #[derive(Debug)]
 pub struct Export {
     view: View,
@@ -57,20 +57,20 @@ impl Export {
         }
     }
 
-    /// What it reads.
+    /// The view that is exported.
     pub fn view(&self) -> &View {
         &self.view
     }
 
-    /// The number of all bytes of a map with these accounts.
+    /// The size of the export of a map with these stats, in bytes.
     pub fn bytes_of(stats: &Stats) -> u64 {
         let bytes = |tally: &Tally| tally.bytes + SIZES_BYTES as u64 * tally.pairs;
         HEADER_BYTES as u64 + stats.tallies().iter().map(bytes).sum::<u64>()
     }
 
-    /// The number of bytes for so many pairs, which count as `used_bytes` for a quota.
+    /// The exported size of `pairs` pairs that count as `used_bytes` towards a quota.
     pub fn bytes_for(pairs: u64, used_bytes: u64) -> u64 {
-        // The first byte of a key is ours, and is exported.
+        // Instead of `PAIR_BYTES`, each exported pair has its prefix byte and two sizes.
         used_bytes.saturating_sub((PAIR_BYTES - 1 - SIZES_BYTES as u64) * pairs)
     }
 
@@ -102,7 +102,7 @@ impl Export {
         let bounds = (Included(start), Unbounded);
         self.view.scan_file(None, bounds, false, |key, value| {
             let Some(tally) = self.found.tally_of(key) else {
-                // What is left of earlier former states.
+                // Skip the leftovers of discarded rollback states.
                 let is_ahead = |first: &Vec<u8>| key.starts_with(&[ROLLBACK]) && key < &first[..];
                 self.next = rollback.clone().filter(is_ahead);
                 return false;
@@ -124,7 +124,7 @@ impl Export {
 
 /// What the bytes of an [`Export`] contain.
 enum Item<'a> {
-    /// The accounts of the map before its first pair.
+    /// The map's stats with empty tallies. Comes before the first pair.
     Start(Stats),
     Pair(&'a [u8], &'a [u8]),
 }
@@ -134,7 +134,7 @@ enum Item<'a> {
 struct Parser {
     unread: Vec<u8>,
     written: Option<Stats>,
-    /// No key of a file is empty.
+    /// Initially empty, which sorts before every file key.
     last_key: Vec<u8>,
 }
 
@@ -171,7 +171,7 @@ impl Parser {
         Ok(())
     }
 
-    /// Fails unless the bytes were complete, and announced the accounts that were `found`.
+    /// Fails unless the bytes were complete and the stats in their header equal `found`.
     fn finish(self, found: &Stats) -> Result<(), MapError> {
         let written = self.written.filter(|_| self.unread.is_empty());
         let written = written.ok_or_else(|| MapError::damaged("a copy is cut short"))?;
@@ -208,7 +208,7 @@ impl Import {
         Ok(())
     }
 
-    /// The map, if the bytes were complete and match their sum.
+    /// Returns the map, if the bytes were complete and the pairs match the stats in the header.
     pub fn finish(self) -> Result<Map, MapError> {
         self.parser.finish(self.map.stats())?;
         Ok(self.map)
@@ -238,7 +238,7 @@ impl ImportCheck {
         })
     }
 
-    /// Fails unless the bytes were complete and match their sum.
+    /// Fails unless the bytes were complete and the pairs match the stats in the header.
     pub fn finish(self) -> Result<(), MapError> {
         self.parser.finish(&self.found)
     }

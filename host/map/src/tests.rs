@@ -166,7 +166,7 @@ fn the_hash_depends_on_the_pairs_and_not_on_their_history() {
     assert_ne!(one.stats().live, other.stats().live);
     other.set(b"c", None).unwrap();
     assert_eq!(one.stats().live, other.stats().live);
-    // Nodes of different releases compare it.
+    // Must not change: nodes of different releases compare this hash.
     assert_eq!(
         one.stats().live.hash,
         146_759_231_996_270_902_630_999_656_364_705_832_834
@@ -290,7 +290,8 @@ fn damaged_copies_are_refused() {
         assert!(import(&whole[..at]).is_err(), "cut at {at}");
         let mut bytes = whole.clone();
         bytes[at] ^= 1 << rng.u8(..8);
-        // The file around a copy has checksums, which cover its times too.
+        // A changed time in the header is not detected here. The checksums of the enclosing
+        // snapshot file cover it.
         if let Ok(copy) = import(&bytes) {
             assert_eq!(pairs_of(&copy), pairs_of(&map), "changed at {at}");
         }
@@ -328,7 +329,7 @@ fn entries_that_may_not_be_committed_do_not_reach_a_file() {
     assert_eq!((view.stats().live.pairs, meta), (1_000, vec![0]));
 }
 
-/// A folder whose files find no room while a flag is set.
+/// A folder whose writes fail with `StorageFull` while a flag is set.
 #[derive(Debug)]
 struct Fillable<T>(T, Arc<AtomicBool>);
 

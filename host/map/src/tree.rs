@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! table  key              value
-//! pairs  see `stats`   the value, then 4 bytes of the hash of the pair
-//! head   0, 1, 2...       pieces of: FORMAT, the accounts, the head, then 4 bytes of the hash of these
+//! pairs  see `stats`      the value, then 4 bytes of the hash of the pair
+//! head   0, 1, 2...       pieces of: FORMAT, the stats, the metadata, then 4 bytes of their hash
 //! name   0                the id of the map. Earlier releases ignore this table, and do not write it
 //! ```
 //!
-//! [`Verified`] checks each page that redb reads. The checksums of pairs and the order of keys find what that cannot: damage
-//! in memory, and damage that an earlier release has copied into a new page.
+//! [`Verified`] checks each page that redb reads. The checksums of pairs and the check of the key
+//! order find what it cannot: damage in memory, and damage that an earlier release has copied into
+//! a new page.
 
 use std::cell::Cell;
 use std::fmt;
@@ -36,7 +37,7 @@ const NAME: TableDefinition<'_, u8, u64> = TableDefinition::new("name");
 
 const FORMAT: u8 = 1;
 
-/// redb rounds a large value up to a power of two.
+/// Just below a power of two, because redb rounds a large value up to the next one.
 const META_PIECE_BYTES: usize = (256 << 10) - 128;
 
 /// redb's cache for one map, in bytes. The system's page cache does the rest.
@@ -54,7 +55,7 @@ pub fn is_catching_panics() -> bool {
     IS_GUARDED.get()
 }
 
-/// redb may panic on a file that it does not expect.
+/// Runs `work` and reports a panic as damage. redb may panic on a damaged file.
 fn guarded<T>(damage: &Damage, work: impl FnOnce() -> Result<T, MapError>) -> Result<T, MapError> {
     let unreadable = |_| Err(MapError::damaged("a page of its tree cannot be read"));
     let was_guarded = IS_GUARDED.replace(true);
@@ -150,7 +151,8 @@ impl Tree {
         })
     }
 
-    /// The last commit. The file cannot reuse what later ones replace until this is dropped.
+    /// Opens the last commit. Until the reader is dropped, redb cannot reuse the pages that later
+    /// commits free.
     pub(crate) fn read(&self) -> Result<Reader, MapError> {
         guarded(&self.damage, || {
             let transaction = self.database.begin_read().map_err(MapError::damaged)?;
@@ -191,12 +193,12 @@ impl Tree {
 pub(crate) struct Reader {
     pairs: ReadOnlyTable<Bytes, Bytes>,
     meta: ReadOnlyTable<u32, Bytes>,
-    /// Reads fail once the database is closed.
+    /// Keeps the database open. Reads would fail once it is closed.
     tree: Tree,
 }
 
 impl Reader {
-    /// The damage that was found in its file.
+    /// The damage record of the file.
     pub(crate) fn damage(&self) -> &Damage {
         &self.tree.damage
     }
@@ -210,7 +212,7 @@ impl Reader {
         })
     }
 
-    /// Calls `visit` with pairs for as long as it returns true. Returns whether it always has.
+    /// Calls `visit` with pairs until it returns false. Returns whether the scan reached its end.
     pub(crate) fn scan(
         &self,
         bounds: Bounds<'_>,
@@ -245,7 +247,7 @@ impl Reader {
         })
     }
 
-    /// What the last flush has said of the pairs. `None` while the map is being filled.
+    /// The stats and metadata of the last flush. `None` while the map is being filled.
     pub(crate) fn meta(&self) -> Result<Option<(Stats, Vec<u8>)>, MapError> {
         let mut stored = Vec::new();
         guarded(self.damage(), || {
@@ -264,7 +266,7 @@ impl Reader {
     }
 }
 
-/// A commit in the making.
+/// An open write transaction.
 pub(crate) struct Writer<'a> {
     pairs: Table<'a, Bytes, Bytes>,
     meta: Table<'a, u32, Bytes>,

@@ -1,38 +1,41 @@
-//! Takes a copy of a map back to an earlier cut, for dry runs.
+//! Reverts a copy of a map to an earlier flush point, for dry runs. A *note* records one written
+//! key and its old value.
 
 use std::fmt;
 
 use crate::Stats;
 use crate::view::Write;
 
-/// What a note takes beside its key and its value once it is taken back, in bytes.
+/// The memory of a note in addition to its key and its value, once it is applied to a map, in
+/// bytes.
 const NOTE_BYTES: usize = 64;
 
-/// Below the size from which the allocator maps memory: larger buffers make it keep more of what is freed.
+/// Below the allocator's mmap threshold: larger buffers make it retain more freed memory.
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// The memory of the notes between two cuts. Further notes are not kept.
+/// The maximum memory of the notes between two flush points. Further notes are dropped.
 const MAX_BYTES: usize = 32 << 20;
 
-/// What takes back the writes between two cuts.
+/// The notes that revert the writes between two flush points.
 ///
-/// Notes share blocks: commands wait while this is dropped, and to free each note by itself takes up to 100 ms.
+/// Notes are packed into blocks, because commands wait while an `Undo` is dropped, and freeing the
+/// notes one by one takes up to 100 ms.
 #[derive(Default)]
 pub struct Undo {
     pub(crate) before: Stats,
-    /// None is without notes.
+    /// No block is empty.
     blocks: Vec<Block>,
     count: usize,
     /// The capacity of all blocks.
     block_bytes: usize,
-    /// The number of notes after those in the blocks, for which there was no room.
+    /// The number of later notes that were dropped because of `MAX_BYTES`.
     missing: usize,
 }
 
 struct Block {
-    /// Each key of the file, followed by what it was.
+    /// For each note, the file key followed by its old value.
     data: Vec<u8>,
-    /// The lengths of those. `None` if the key did not exist.
+    /// The lengths of each key and old value. `None` if the key did not exist.
     lengths: Vec<(usize, Option<usize>)>,
 }
 
@@ -48,7 +51,7 @@ impl Block {
 }
 
 impl Undo {
-    /// Without writes.
+    /// An empty record for a map whose stats are `before`.
     pub(crate) fn after(before: Stats) -> Self {
         Self {
             before,
@@ -56,12 +59,12 @@ impl Undo {
         }
     }
 
-    /// Its memory in bytes.
+    /// The memory of the notes, in bytes.
     pub fn bytes(&self) -> usize {
         self.block_bytes + self.count * NOTE_BYTES
     }
 
-    /// Whether it has a note for every write.
+    /// Whether there is a note for every write.
     pub(crate) fn is_complete(&self) -> bool {
         self.missing == 0
     }
@@ -108,13 +111,13 @@ impl Undo {
         }
     }
 
-    /// The writes that take it back, in their order.
+    /// The writes that revert the map, in the order in which they must be applied.
     pub(crate) fn newest_first(&self) -> impl Iterator<Item = Write<'_>> {
         self.blocks.iter().rev().flat_map(Block::newest_first)
     }
 }
 
-/// Without the content, which is user data.
+/// Omits the content, which is user data.
 impl fmt::Debug for Undo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} notes", self.count)

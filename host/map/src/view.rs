@@ -10,7 +10,7 @@ use crate::stats::{ROLLBACK, live_key};
 use crate::tree::{Bounds, Reader};
 use crate::{Data, MapError, Stats};
 
-/// What a write takes in a layer beside its key and its value, in bytes.
+/// The memory of a write in a layer in addition to its key and its value, in bytes.
 const WRITE_BYTES: u64 = 100;
 
 /// Keys of the module, from `start` to before `end`.
@@ -20,12 +20,12 @@ pub struct Span<'a> {
     pub start: &'a [u8],
     /// `None`: to the last key.
     pub end: Option<&'a [u8]>,
-    /// Whether they are read in descending order.
+    /// Whether the keys are read in descending order.
     pub backwards: bool,
 }
 
 impl Span<'_> {
-    /// Its start and its end as the file has keys.
+    /// The start and the end as file keys.
     pub(crate) fn file_keys(&self) -> (Vec<u8>, Vec<u8>) {
         (
             live_key(self.start),
@@ -43,7 +43,8 @@ pub(crate) enum Found<'a> {
     },
 }
 
-/// The memory of a write in a layer. Cuts depend on it, so a change needs a log version.
+/// The memory of a write in a layer. The positions of flush points depend on it, so a change needs
+/// a new log version.
 pub(crate) fn memory_of(key: &[u8], value: Option<&[u8]>) -> u64 {
     (key.len() + value.map_or(0, <[u8]>::len)) as u64 + WRITE_BYTES
 }
@@ -52,9 +53,9 @@ pub(crate) fn memory_of(key: &[u8], value: Option<&[u8]>) -> u64 {
 #[derive(Clone, Default)]
 pub(crate) struct Layer {
     pub(crate) writes: BTreeMap<Data, Option<Data>>,
-    /// Their memory.
+    /// The memory of the writes.
     pub(crate) bytes: u64,
-    /// How long their commands took on this node. A start after a crash takes as long to apply them again.
+    /// How long the layer's commands took on this node. A replay after a crash takes as long.
     pub(crate) apply_time: Duration,
 }
 
@@ -67,7 +68,7 @@ impl Layer {
         Some(earlier)
     }
 
-    /// Puts back what [`Self::write`] has returned.
+    /// Restores the earlier write that [`Self::write`] returned.
     pub(crate) fn restore(&mut self, key: Data, earlier: Option<Option<Data>>) {
         if let Some(value) = earlier {
             self.write(key, value);
@@ -77,17 +78,18 @@ impl Layer {
     }
 }
 
-/// Without the content, which is user data.
+/// Omits the content, which is user data.
 impl fmt::Debug for Layer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} writes", self.writes.len())
     }
 }
 
-/// A map at one moment. Cheap to clone. Its file grows by what is flushed while a view is kept, so keep none for long.
+/// A map at one moment. Cheap to clone. Do not keep a view for long: while it exists, the file
+/// cannot reuse pages and grows with every flush.
 #[derive(Debug, Clone, Default)]
 pub struct View {
-    /// `None` if all is in memory.
+    /// `None` if the whole map is in memory.
     pub(crate) tree: Option<Arc<Reader>>,
     /// The oldest first.
     pub(crate) layers: Vec<Arc<Layer>>,
@@ -95,12 +97,12 @@ pub struct View {
 }
 
 impl View {
-    /// What it has beside its pairs.
+    /// The map's size, hash, timer and rollback state.
     pub fn stats(&self) -> &Stats {
         &self.stats
     }
 
-    /// The same without the state from before the last activation.
+    /// The same view without the rollback state.
     #[must_use]
     pub fn without_rollback_state(mut self) -> Self {
         self.stats.rollback = None;
@@ -132,7 +134,7 @@ impl View {
         }
     }
 
-    /// Visits keys as the file has them.
+    /// Scans file keys, which include the prefix byte and the rollback state.
     pub(crate) fn scan_file(
         &self,
         top: Option<&Layer>,

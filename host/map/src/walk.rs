@@ -1,5 +1,6 @@
-//! Reads a whole file in the order of its keys, a piece between two flushes, and checks it against its accounts. What a
-//! flush changes in the part that was read is taken into account. A walk that copies what it reads shrinks the file.
+//! Reads a whole file in key order, one piece at a time between flushes, and checks it against the
+//! map's stats. Flushes that change the part already read are taken into account. A walk can also
+//! copy the pairs into a new file, which shrinks the map.
 
 use std::ops::Bound::{Included, Unbounded};
 
@@ -23,12 +24,12 @@ pub(crate) fn scrub(reader: &Reader, stats: &Stats) -> Result<(), MapError> {
 pub(crate) struct Walk {
     /// The first key that was not read yet.
     next: Vec<u8>,
-    /// Of the module's pairs before it.
+    /// The tally of the module's pairs before `next`.
     tally: Tally,
     copy: Option<Copy>,
 }
 
-/// Deleted when it is dropped.
+/// The new file that a walk fills. Deleted on drop.
 #[derive(Debug)]
 struct Copy {
     tree: Tree,
@@ -37,7 +38,8 @@ struct Copy {
 }
 
 impl Copy {
-    /// Returns whether that has succeeded. A failure ends only the copy.
+    /// Returns whether the commit succeeded. A failure aborts the copy, but does not affect the
+    /// map.
     fn commit(&mut self, write: impl FnOnce(&mut Writer<'_>) -> Result<(), MapError>) -> bool {
         let written = self
             .home
@@ -51,13 +53,15 @@ impl Copy {
 
 impl Drop for Copy {
     fn drop(&mut self) {
-        // Gone already if it has replaced the file. Otherwise the next start tries again.
+        // The copy is already gone if it has replaced the file. After other errors, the next start
+        // deletes it.
         let _ = self.home.folder.remove(&self.home.name_of_copy());
     }
 }
 
 impl Walk {
-    /// A walk that copies the file in `home`, if that is lost or far larger than its data, and the disk has room.
+    /// Starts a walk that copies the file in `home`, if the file is lost or far larger than its
+    /// data, and the disk has room.
     pub(crate) fn copying(home: &Home, stats: &Stats, is_lost: bool) -> Option<Self> {
         let data = stats.data_bytes();
         let is_bloated = home.budget.disk().is_bloated(home.allocated(), data);
@@ -87,7 +91,8 @@ impl Walk {
         self.copy.take_if(|copy| !copy.commit(write));
     }
 
-    /// Takes in the writes of a commit that follows `before`, in the order of their keys.
+    /// Updates the tally and the copy with the writes of the commit after `before`. `writes` must
+    /// be in key order.
     pub(crate) fn follow<'a>(
         &mut self,
         before: &Reader,
@@ -139,7 +144,7 @@ impl Walk {
         }
     }
 
-    /// Checks the sum, and returns the copy if that has taken the place of the file.
+    /// Checks the tally. If there is a complete copy, replaces the file with it and returns it.
     pub(crate) fn finish(
         mut self,
         reader: &Reader,

@@ -1,9 +1,9 @@
 //! Records which log entries this node is applying, to find one that ends the process.
 //!
 //! A command can end the process, by its memory use or a bug in the engine. The node would then die
-//! at the same entry after every start. The record is written without fsync: it survives the
-//! process, but not always the machine. It is ignored if the machine has rebooted since, which the
-//! boot id tells.
+//! at the same entry after every start. The record is written without fsync: it survives a crash of
+//! the process, but not always one of the OS. So it is ignored if the boot id shows that the
+//! computer has rebooted.
 //!
 //! ```text
 //! 4 bytes   crc32 of the rest, little-endian
@@ -31,7 +31,7 @@ struct Record {
     next: LogIndex,
     /// The entries that are being applied. Only recorded during the replay after a start.
     running: Range<LogIndex>,
-    /// The process died once while it applied these.
+    /// The process died once while it applied these entries.
     suspects: Range<LogIndex>,
     /// The entry at which the process died twice.
     crashed: Option<Crash>,
@@ -57,12 +57,12 @@ pub struct Suspects {
 }
 
 impl Suspects {
-    /// Whether there are none.
+    /// Whether no entry is suspect.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty() && self.crashed.is_none()
     }
 
-    /// Whether `index` is one of them.
+    /// Whether the entry at `index` is suspect.
     pub fn contains(&self, index: LogIndex) -> bool {
         self.entries.contains(&index) || self.crashed == Some(index)
     }
@@ -143,7 +143,8 @@ impl CrashRecord {
         self.write();
     }
 
-    /// Records that the entries of [`Self::begin`] were given up, and have not ended the process.
+    /// Records that the entries passed to [`Self::begin`] were abandoned without ending the
+    /// process.
     pub fn give_up(&mut self) {
         self.done(0);
     }

@@ -15,7 +15,7 @@ pub(super) const LOST_VOTES: &str = "the node has forgotten its votes: remove th
 
 pub(super) const LOCK: &str = "LOCK";
 
-/// A crash record.
+/// The file name of a crash record.
 pub(super) const CRASHES: &str = "crashes";
 
 /// A data directory, locked until the value is dropped.
@@ -151,7 +151,7 @@ impl DataDir {
         self.path.join("snapshots")
     }
 
-    /// The folder with what belongs to one state machine alone.
+    /// The parent of the folders of all machines except `main`.
     pub(super) fn machines(&self) -> PathBuf {
         self.path.join("machines")
     }
@@ -167,8 +167,9 @@ impl DataDir {
     }
 }
 
-/// Locks the directory `path` itself, since its file `LOCK` may have been deleted. With `options`, also opens and locks
-/// that file, which is all that earlier releases and some network file systems support.
+/// Locks the directory `path` itself, since its file `LOCK` may have been deleted. With `options`,
+/// also opens and locks that file, because earlier releases and some network file systems support
+/// only that lock.
 fn lock_dir(path: &Path, options: Option<&OpenOptions>) -> Result<Vec<File>, StorageError> {
     let locked = || StorageError::Locked { dir: path.into() };
     let dir = File::open(path).map_err(StorageError::io("open", path))?;

@@ -122,8 +122,9 @@ impl Database {
         Ok(database)
     }
 
-    /// Makes builds refuse this data directory that cannot read the snapshots of this log version. They would find no
-    /// module in it, and a founder would activate an empty store.
+    /// Raises the schema version, so that builds that cannot read snapshots of `log_version` refuse
+    /// this data directory. They would find no module in it, and the node that founded the cluster
+    /// would activate an empty store.
     pub fn shut_out_older_builds(&self, log_version: u32) -> Result<(), StorageError> {
         let Some(schema) = compat::schema_for(log_version) else {
             return Ok(());
@@ -132,7 +133,8 @@ impl Database {
         {
             let (mut meta, failed) = (open_meta(&transaction)?, "write the schema");
             let found = meta.get(SCHEMA).map_err(StorageError::database(failed))?;
-            // A start passes through the versions of its log again.
+            // Never lower the schema: the replay after a start passes through older log versions
+            // again.
             let found = found.and_then(|it| it.value().try_into().ok().map(u32::from_le_bytes));
             let schema = schema.max(found.unwrap_or_default()).to_le_bytes();
             meta.insert(SCHEMA, schema.as_slice())
@@ -314,7 +316,7 @@ impl Database {
 }
 
 impl fmt::Debug for Database {
-    /// Without the content, which contains user data.
+    /// Omits the content, which contains user data.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Database").finish_non_exhaustive()
     }

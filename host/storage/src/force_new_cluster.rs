@@ -8,7 +8,7 @@ use rkv_types::failpoint;
 use rkv_wal::{Frame, Wal};
 use rkv_wire::{Entry, LogId, Vote};
 
-/// What the log of a new cluster needs in addition to the entries of the old one.
+/// The changes that turn the log of the old cluster into that of the new one.
 #[derive(Debug)]
 pub struct NewCluster {
     /// The node's vote for itself, in a new term.

@@ -109,7 +109,7 @@ impl Inspection {
         })
     }
 
-    /// The files of rkv in the folder of snapshots.
+    /// The files that rkv has created in the snapshot folder.
     pub fn snapshots(&self) -> Result<Vec<PathBuf>, StorageError> {
         Place::Snapshots.list(&self.dir.snapshots())
     }
@@ -119,7 +119,7 @@ impl Inspection {
         self.dir.maps()
     }
 
-    /// The files of rkv in the folder of modules.
+    /// The files that rkv has created in the module folder.
     pub fn modules(&self) -> Result<Vec<PathBuf>, StorageError> {
         Place::Modules.list(&self.dir.modules())
     }

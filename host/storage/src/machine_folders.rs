@@ -1,4 +1,4 @@
-//! What a node stores for each state machine beside the main one: its crash record.
+//! The folder of each machine except `main`. It contains the machine's crash record.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -14,11 +14,12 @@ use super::snapshot::PREVIOUS_EXTENSION;
 use super::{CrashRecord, DataDir, StorageError};
 use rkv_types::LogIndex;
 
-/// The folders of the state machines, named by the log index at which each was added. Names of machines can be used again.
+/// The folders of the machines. Each is named by the log index at which its machine was added,
+/// because machine names can be reused.
 #[derive(Debug, Clone)]
 pub struct MachineFolders {
     path: PathBuf,
-    /// The crash record of the main one, which has no folder.
+    /// The crash record of `main`, which has no folder.
     of_main: PathBuf,
     files: Arc<dyn Files>,
     /// The last entry in the log when the process started.
@@ -36,7 +37,8 @@ impl MachineFolders {
         }
     }
 
-    /// Opens the crash record of the machine that was added at `since`, or creates it. 0 stands for the main one.
+    /// Opens or creates the crash record of the machine that was added at index `since`. 0 stands
+    /// for `main`.
     ///
     /// # Errors
     /// If the disk fails.
@@ -54,8 +56,9 @@ impl MachineFolders {
         CrashRecord::open_at(folder.join(CRASHES), self.last)
     }
 
-    /// Deletes the folders of machines that were added up to the entry `upto` and are not among `machines`. Later ones
-    /// stay, because a node that replays its log needs their crash records. So does a folder with foreign files.
+    /// Deletes the folders of machines that were added up to the entry `upto` and are not among
+    /// `machines`. Folders of later machines stay, because a node that replays its log needs their
+    /// crash records. A folder that contains foreign files stays too.
     ///
     /// # Errors
     /// If the disk fails.

@@ -1,5 +1,6 @@
-//! Maps on a disk that fails at every write of a flush, and of the copy that shrinks a file. Afterwards the file has
-//! exactly the state of the cut that its head names, and no earlier cut than one that was reported as flushed.
+//! Maps on a disk that fails at each write of a flush, and of the copy that shrinks a file.
+//! Afterwards the file must contain exactly the state of the flush point that its metadata names,
+//! and that flush point must be no older than the last one reported as flushed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ struct Run {
     maps: Maps,
     map: Map,
     id: MapId,
-    /// The state at each cut. A head is a position in here.
+    /// The state at each flush point. The map's metadata is an index into this list.
     cuts: Vec<Pairs>,
     flushed: usize,
     rng: Rng,
@@ -45,7 +46,7 @@ impl Run {
         run
     }
 
-    /// Sets or deletes some keys, and cuts. Returns whether the map could be used.
+    /// Sets or deletes some keys, and adds a flush point. Returns whether the map could be used.
     fn change(&mut self, keys: usize, value_bytes: usize) -> bool {
         let mut pairs = self.cuts.last().cloned().unwrap_or_default();
         for _ in 0..keys {
@@ -79,7 +80,7 @@ impl Run {
         files.values().any(|file| file.fired().is_some())
     }
 
-    /// Ends the process, in good order unless the power fails, and checks what the next one finds.
+    /// Ends the process, cleanly unless the power fails, and checks what the next process finds.
     fn restart(self, fault: Fault, what: &str) {
         let Self {
             folder,
@@ -132,7 +133,8 @@ fn a_file_shrinks_under_writes_and_survives_a_fault_at_any_write_of_that() {
     let shrink = |fault, operations| {
         let mut run = Run::new();
         assert!(run.change(40, 100_000) && run.flush());
-        // Keeps the pages of the large values from being used again, and the file from getting shorter.
+        // The view prevents redb from reusing the pages of the large values, and from truncating
+        // the file.
         let view = run.map.view();
         assert!(run.change(1_000, 40) && run.flush());
         drop(view);
@@ -149,7 +151,8 @@ fn a_file_shrinks_under_writes_and_survives_a_fault_at_any_write_of_that() {
         (has_shrunk, has_fired)
     };
     for fault in FAULTS {
-        // Each file counts its own operations, so the last fault is that of the file with the most.
+        // Each file counts its own operations, so faults continue until the busiest file has none
+        // left.
         let failed = (0..)
             .step_by(3)
             .take_while(|it| shrink(fault, *it) != (true, false));

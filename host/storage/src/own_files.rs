@@ -178,7 +178,7 @@ mod tests {
         assert!(!temp.path().join("machines/9").exists());
         drop(dir);
         for _ in 0..2 {
-            // The second one deletes what the first has left.
+            // The second restore deletes the files that the first has left.
             Restoration::begin(temp.path(), 1).unwrap();
         }
         let inspection = Inspection::open(temp.path()).unwrap();

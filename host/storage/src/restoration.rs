@@ -114,7 +114,7 @@ fn leftovers(path: &Path) -> Result<Vec<PathBuf>, StorageError> {
             Some("snapshots") => found.extend(Place::Snapshots.list(entry)?),
             Some("modules") => found.extend(Place::Modules.list(entry)?),
             Some("maps") => found.extend(Place::Maps.list(entry)?),
-            // A node checks these before it uses them.
+            // These folders may stay: a node checks their content before it uses it.
             Some("cache" | "machines") => {}
             Some("log.wal" | "log.tmp") if unfinished => found.push(entry.clone()),
             _ => return Err(not_empty(path, entry)),

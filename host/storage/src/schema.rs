@@ -29,13 +29,14 @@ pub(super) const NEW_PASSWORD: &str = "new_password";
 /// [`rkv_wire`]. No release used an earlier one.
 pub(super) const SCHEMA_VERSION: u32 = 4;
 
-/// The same tables, in a data directory that builds of format 1 and 2 must not open.
+/// The same tables, in a data directory that builds of formats 1 and 2 must not open.
 pub(super) const SCHEMA_OF_FORMAT_3: u32 = 5;
 
-/// The same again, in one that builds of format 3 and 4 must not open either.
+/// The same tables, in a data directory that builds of formats 3 and 4 must not open.
 pub(super) const SCHEMA_OF_FORMAT_5: u32 = 6;
 
-/// And in one that builds of format 5 must not open: they would let a role call more than its commands.
+/// The same tables, in a data directory that builds of format 5 must not open: they would not
+/// restrict a role to its permitted commands.
 pub(super) const SCHEMA_OF_FORMAT_6: u32 = 7;
 
 /// The same tables, in a data directory that builds of format 6 must not open: they would compute other results.

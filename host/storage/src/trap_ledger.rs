@@ -58,8 +58,8 @@ impl TrapLedger {
         self.traps.len()
     }
 
-    /// The entries that trapped when they were applied, by whichever module. Not those that trapped in a later module,
-    /// which got them again.
+    /// The entries that trapped when they were first applied, by any module. Excludes entries that
+    /// trapped only when they were replayed into a module that was activated later.
     pub fn first_traps(&self) -> BTreeMap<LogIndex, TrapKind> {
         let traps = self.traps.iter();
         let first = traps.filter(|((since, index), _)| since < index || *since == ANY_MODULE);

@@ -17,7 +17,7 @@ use rkv_wire::{LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 type SuiteError = openraft::StorageError<TypeConfig>;
 type Snapshot = SnapshotOf<TypeConfig, ()>;
 
-/// Remembers what was applied last. A snapshot of it is its meta.
+/// Remembers what was applied last. Its snapshots consist of the `SnapshotMeta` alone.
 #[derive(Debug, Default, Clone)]
 struct LastApplied {
     meta: SnapshotMeta,
@@ -102,7 +102,7 @@ async fn the_log_store_passes_the_suite_from_memory() {
     Suite::test_all(Builder(LogLimits::DEFAULT)).await.unwrap();
 }
 
-/// Without a tail, every entry that is durable is read back from the file.
+/// With no entries cached in memory, every durable entry is read back from the file.
 #[tokio::test]
 async fn the_log_store_passes_the_suite_from_disk() {
     let limits = LogLimits {

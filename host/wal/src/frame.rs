@@ -55,8 +55,8 @@ impl Frame {
         self.0.len() == HEADER_BYTES
     }
 
-    /// Appends the entry at `index`. `encode` appends its bytes to the buffer. Returns their
-    /// number.
+    /// Appends the entry at `index`. `encode` appends the entry's bytes to the buffer. Returns the
+    /// number of those bytes.
     pub fn append(&mut self, index: u64, encode: impl FnOnce(&mut Vec<u8>)) -> Result<u64, Error> {
         self.0.push(ENTRY);
         self.0.extend_from_slice(&index.to_le_bytes());
@@ -166,7 +166,7 @@ impl<'a> SealedFrame<'a> {
         }
     }
 
-    /// The proof that frame `number` was synced.
+    /// The receipt that proves that frame `number` was synced.
     pub(super) fn receipt(id: &FileId, number: u64) -> [u8; HEADER_BYTES] {
         let (mut receipt, number) = ([0; HEADER_BYTES], number.to_le_bytes());
         receipt[4..NUMBER_OFFSET].copy_from_slice(&checksum(id, &number).to_le_bytes());

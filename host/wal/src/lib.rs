@@ -9,8 +9,8 @@
 //! entries are all purged are reused.
 //!
 //! **Recovery.** A frame is written only after the one before it was synced. So after a crash only
-//! the last frame can be incomplete, and it is dropped: nobody was told that it is durable. A frame
-//! that does not read back is damage if a later frame or its own receipt follows, and then
+//! the last frame can be incomplete, and it is dropped: it was never reported as durable. An
+//! unreadable frame counts as damage if a later frame or its own receipt follows, and then
 //! [`Wal::open`] fails.
 //!
 //! `frame.rs` and `layout.rs` describe the format.

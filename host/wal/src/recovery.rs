@@ -11,8 +11,8 @@ use super::layout::{ExtentHeader, FRAMES_OFFSET};
 use super::wal::{Extent, LogFile, Wal};
 use super::{Error, HardState};
 
-/// Frame numbers after a missing frame that are searched for. Higher ones are leftovers of random
-/// data.
+/// How many frame numbers after a missing frame are searched for. A higher number is taken for
+/// random data.
 const SEARCHED_NUMBERS: u64 = 1 << 32;
 
 /// Reads the extents in use of a file with `slots` slots.
@@ -56,7 +56,7 @@ pub(super) fn recover(file: LogFile, slots: u64) -> Result<Wal, Error> {
     Ok(wal)
 }
 
-/// The extents from that of the first entry to the newest one, in order.
+/// The extents in order, from the one that contains the first entry to the newest.
 fn extents_in_use(file: &LogFile, slots: u64) -> Result<VecDeque<Extent>, Error> {
     let mut found = BTreeMap::new();
     for slot in 0..slots {
@@ -120,7 +120,7 @@ fn next_frame<'b>(wal: &Wal, extent: &'b [u8], start: u64) -> Option<SealedFrame
     (sealed.number == wal.next_frame).then_some(sealed)
 }
 
-/// Checks that each entry follows the one before it, unless that is purged.
+/// Checks that each entry follows the previous one, unless the previous one is purged.
 fn check_order(wal: &Wal, sealed: SealedFrame<'_>) -> Result<(), Error> {
     let mut next = wal.index.read().last().map(|frame| frame.last + 1);
     for record in sealed.records() {
@@ -168,7 +168,7 @@ fn check_free_slot(wal: &Wal, slot: u64) -> Result<(), Error> {
     check_end(wal, &bytes)
 }
 
-/// Checks that no entry is missing between the purged ones and the first.
+/// Checks that no entry is missing between the last purged entry and the first stored one.
 fn check_first_entry(wal: &Wal) -> Result<(), Error> {
     match (wal.state.purged, wal.index.read().first()) {
         (Some(purged), Some(first)) if first > purged.index + 1 => {

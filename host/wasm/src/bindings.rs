@@ -76,8 +76,8 @@ impl StoreData {
     }
 }
 
-/// Defines `rkv:fsm/log`. Not by the generated trait, which would copy the whole message first, and
-/// trap if it is not UTF-8.
+/// Defines `rkv:fsm/log`. Does not use the generated trait, which would copy the whole message
+/// first, and trap if it is not UTF-8.
 pub(super) fn add_imports(linker: &mut Linker<StoreData>) -> wasmtime::Result<()> {
     let (package, version) = INTERFACE.split_once('@').unwrap_or((INTERFACE, ""));
     linker
@@ -155,7 +155,7 @@ fn instantiate(
     Ok((store, instance))
 }
 
-/// Lends a description to a call.
+/// Calls `call` with `description` converted to the borrowed type of the bindings.
 pub(super) fn with_description<T>(
     description: &Description,
     call: impl FnOnce(DescriptionParam<'_>) -> T,

@@ -156,7 +156,7 @@ fn write_entry(path: &Path, code: &[u8]) -> io::Result<()> {
         })
         .and_then(|()| fs::rename(&temporary, path));
     if written.is_err() {
-        // The write error is more useful than one from this.
+        // Report the write error, not a failure of this cleanup.
         let _ = fs::remove_file(&temporary);
     }
     written

@@ -103,7 +103,7 @@ impl Engine {
         })
     }
 
-    /// The same engine for another state machine, whose modules have a log of their own.
+    /// The same engine with an empty message log, for another machine.
     #[must_use]
     pub fn with_own_messages(&self) -> Self {
         Self {
@@ -124,7 +124,7 @@ impl Engine {
         fingerprint()
     }
 
-    /// What the modules that were loaded by it have logged.
+    /// The messages logged by the modules that this engine has loaded.
     pub fn messages(&self) -> &Messages {
         &self.messages
     }
@@ -199,7 +199,7 @@ fn config() -> Config {
         .wasm_gc(false)
         // Not needed by toolchains, and the memory limit expects 32-bit memories.
         .wasm_memory64(false)
-        // What passes data between the components of a component uses the memories of both.
+        // The adapters between the nested components of a module access the memories of both.
         .wasm_multi_memory(true)
         // Copying a data segment costs fuel, and a copy-on-write image does not. Which one is used
         // would depend on the platform.
@@ -214,10 +214,10 @@ fn config() -> Config {
     config
 }
 
-/// The sha256 of the rules that affect results. `memories 1` is a name: builds with that rule refuse modules with
-/// more of them before they can be activated. `rkvd/tests/wasm/rules.rs` fails if an update of
-/// wasmtime changes a rule. Nodes with different fingerprints cannot run in one cluster, so a
-/// changed rule must be supported beside the old one.
+/// The sha256 of the rules that affect results. `memories 1` is no longer the limit, but stays in
+/// the text: builds with that limit refuse modules with more memories before they can be activated.
+/// `rkvd/tests/wasm/rules.rs` fails if an update of wasmtime changes a rule. Nodes with different
+/// fingerprints cannot run in one cluster, so a changed rule must be supported beside the old one.
 fn fingerprint() -> [u8; 32] {
     let rules = format!(
         "interface {INTERFACE}\n\

@@ -39,14 +39,14 @@ pub struct Instance {
     wake_ms: Option<u64>,
 }
 
-/// What the calls of an instance may use. It begins with that of its [`Limits`].
+/// The memory and fuel that the calls of an instance may use. Initially taken from its [`Limits`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Allowance {
-    /// The size up to which its memory may grow, in bytes.
+    /// The size up to which the instance's memory may grow, in bytes.
     pub memory_bytes: u64,
     /// Fuel for a batch of commands or queries.
     pub fuel_per_entry: u64,
-    /// Additional fuel for a step of a snapshot or a restore, for each byte of its memory.
+    /// Additional fuel for a step of a snapshot or a restore, per byte of the instance's memory.
     pub fuel_per_byte: u64,
 }
 
@@ -108,7 +108,7 @@ impl Instance {
         })
     }
 
-    /// Sets what the next calls may use.
+    /// Sets the memory and fuel limits for the following calls.
     pub fn allow(&mut self, allowance: Allowance) {
         self.allowance = allowance;
         if let Some(live) = &mut self.live {
@@ -126,7 +126,7 @@ impl Instance {
     /// Applies the commands of `batch` in order. Returns one result for each.
     ///
     /// The whole batch gets the fuel of one entry. After a fault, the caller must apply the entries
-    /// one at a time to a new instance. Nodes cut the log into different batches, so an entry may
+    /// one at a time to a new instance. Nodes split the log into different batches, so an entry may
     /// only fail if it fails alone.
     pub fn apply(&mut self, batch: &[ApplyEntry<'_>]) -> Result<Vec<Outcome>, Fault> {
         let entries: Vec<Entry<'_>> = batch
@@ -167,7 +167,7 @@ impl Instance {
         self.query_as(None, now, batch)
     }
 
-    /// As [`query`](Self::query), for a user who sends the whole batch.
+    /// Like [`query`](Self::query), with `caller` as the user of every query in the batch.
     pub fn query_as(
         &mut self,
         caller: Option<&str>,
@@ -360,7 +360,7 @@ impl Instance {
         self.live.is_none()
     }
 
-    /// Frees its memory. All further calls return [`Fault::Poisoned`].
+    /// Frees the instance's memory. All further calls return [`Fault::Poisoned`].
     pub fn discard(&mut self) {
         self.poison(Fault::Poisoned);
     }

@@ -11,7 +11,7 @@ use super::trap::Fault;
 const CORE_INSTANCES: usize = 256;
 /// The maximum number of tables in all core instances.
 pub(super) const TABLES: u32 = 64;
-/// The maximum number of linear memories. Toolchains use one for each component in a component.
+/// The maximum number of linear memories. Toolchains use one for each nested component.
 pub(super) const MEMORIES: u32 = 16;
 
 /// Limits the memory and tables of one store.
@@ -55,8 +55,9 @@ impl Limiter {
         self.refused
     }
 
-    /// Fails if the system has refused memory that these limits allow. Other nodes may have got that memory, so nothing
-    /// that the instance has done since is a result, not even a trap.
+    /// Fails if the OS has refused memory that these limits allow. Other nodes may have received
+    /// that memory, so nothing that the instance has done since counts as a result, not even a
+    /// trap.
     pub(super) fn check_system(&self) -> Result<(), Fault> {
         match self.system_refused {
             true => Err(Fault::Node("the system has no memory left".to_owned())),

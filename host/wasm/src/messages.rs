@@ -7,21 +7,22 @@ use rkv_types::ModuleId;
 use rkv_types::clock::now_ms;
 use serde::Serialize;
 
-/// Messages that are kept: at most 1 MiB.
+/// The number of messages that are kept. At 1 KiB each, they take at most 1 MiB.
 const MAX_KEPT: usize = 1_000;
 
 /// A message of a module.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Message {
-    /// Larger than that of each earlier message, also of those before a restart: microseconds since 1970.
+    /// Increases with each message, also across restarts, because it is based on the time in
+    /// microseconds since 1970.
     pub id: u64,
-    /// When, in ms since 1970.
+    /// When the message was logged, in ms since 1970.
     pub time_ms: u64,
-    /// Such as `error`.
+    /// The log level, such as `error`.
     pub level: &'static str,
-    /// The module.
+    /// The module that logged the message.
     pub module: ModuleId,
-    /// What it says.
+    /// The text of the message.
     pub text: String,
 }
 

@@ -46,7 +46,7 @@ const EXPORTS: [&str; 10] = [
 #[derive(Clone)]
 pub struct Module {
     shared: Arc<Shared>,
-    /// Gets what its instances log.
+    /// Receives the messages that the module's instances log.
     messages: Messages,
 }
 
@@ -57,7 +57,7 @@ struct Shared {
     pre: Pre,
 }
 
-/// A component with its imports, by the interface that it implements.
+/// A component with its imports resolved. There is one variant for each kind of machine.
 enum Pre {
     Memory(FsmPre<StoreData>),
     Stored(InstancePre<StoreData>),
@@ -182,7 +182,7 @@ impl Module {
         })
     }
 
-    /// The same module, which logs where those that `engine` loads do.
+    /// The same module, logging to the messages of `engine`.
     #[must_use]
     pub fn logging_with(&self, engine: &Engine) -> Self {
         Self {
@@ -215,7 +215,7 @@ impl Module {
         }
     }
 
-    /// The same for a stored machine.
+    /// Creates an instance of a stored machine. Needs the same stack as `instantiate`.
     pub fn instantiate_stored(&self, limits: &Limits) -> Result<StoredInstance, Halt> {
         let Pre::Stored(pre) = &self.shared.pre else {
             return Err(Halt::Node("it is a memory machine".to_owned()));
@@ -226,7 +226,8 @@ impl Module {
 }
 
 impl From<StartError> for Fault {
-    /// Of a module whose types were checked.
+    /// Only for modules whose types were checked at load time, so wrong types are an error of this
+    /// node.
     fn from(error: StartError) -> Self {
         match error {
             StartError::Fault(fault) => fault,
@@ -255,7 +256,8 @@ fn check_header(wasm: &[u8]) -> Result<(), ModuleError> {
 
 /// Checks the imports before the component is compiled, which can take a minute.
 ///
-/// Those of `rkv:fsm` with a wrong version are reported by the linker later, and what cannot be parsed by the compiler.
+/// Other problems are reported later: the linker refuses `rkv:fsm` imports of a wrong version, and
+/// the compiler refuses sections that cannot be parsed.
 fn check_imports(wasm: &[u8], is_stored: bool) -> Result<(), ModuleError> {
     let is_ours = |name: &str| match name.split_once('@') {
         Some(("rkv:fsm/types" | "rkv:fsm/log", _)) => true,
@@ -283,7 +285,7 @@ enum Side {
     Exports,
 }
 
-/// The names that a component imports or exports. Not those between the components inside of it.
+/// The top-level imports or exports of a component, without those of nested components.
 fn names(wasm: &[u8], side: Side) -> impl Iterator<Item = &str> {
     let mut depth = 0;
     let payloads = Parser::new(0).parse_all(wasm).map_while(Result::ok);

@@ -7,8 +7,8 @@ use std::thread;
 /// The native stack that a guest may use, in bytes.
 ///
 /// Eight times the stack in linear memory that Rust and C guests have. Most recursions then exhaust
-/// the stack in linear memory first, at the same depth on every node. Those whose frames live in
-/// registers, such as the drop of a long linked list, end here.
+/// the stack in linear memory first, at the same depth on every node. Recursions that use no stack
+/// in linear memory, such as the drop of a long linked list, hit this limit instead.
 pub(super) const GUEST_STACK_BYTES: usize = 8 << 20;
 
 /// The minimum stack of a thread that calls an [`Instance`](super::Instance), in bytes: half for

@@ -67,9 +67,9 @@ fn kind(error: &wasmtime::Error) -> Option<TrapKind> {
 fn trap_kind(trap: Trap) -> Option<TrapKind> {
     Some(match trap {
         Trap::UnreachableCodeReached => TrapKind::Unreachable,
-        // The native stack has the same limit everywhere, but its frames differ between processors and between
-        // compilers. So nodes that are not alike could disagree about a recursion that ends just at the limit. They
-        // find that when they compare their results.
+        // The native stack has the same limit everywhere, but frame sizes differ between processors
+        // and between compilers. So different nodes could disagree about a recursion that ends just
+        // at the limit. They detect that when they compare their digests.
         Trap::MemoryOutOfBounds | Trap::StackOverflow => TrapKind::MemoryOutOfBounds,
         Trap::TableOutOfBounds
         | Trap::IndirectCallToNull

@@ -12,7 +12,8 @@ pub struct Context {
     pub term: u64,
     /// The time of the entry. Never decreases.
     pub time: Time,
-    /// The entry at which the state was last set back, 0 if it never was.
+    /// The index of the entry at which the state was last set back by a reset, a rollback or a
+    /// restore. 0 if it never was.
     pub state_since: u64,
     /// Random bits that are the same on every node.
     pub seed: u64,
@@ -23,7 +24,7 @@ pub struct Context {
 pub struct ApplyEntry<'a> {
     /// The context of the command.
     pub context: Context,
-    /// The user who sends it, if authentication is on.
+    /// The user who sent the command, if authentication is on.
     pub caller: Option<&'a str>,
     /// The module's own encoding. Empty for a tick.
     pub command: &'a [u8],

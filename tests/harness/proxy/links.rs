@@ -18,7 +18,7 @@ use super::opener::opener;
 /// Timeout for the first frame. Nodes send it at once.
 const HELLO_DEADLINE: Duration = Duration::from_secs(10);
 
-/// What a connection with TLS begins with.
+/// The first byte of a TLS connection: the record type of a handshake.
 const TLS: u8 = 22;
 
 /// Pause before the next attempt if the process is out of file descriptors.

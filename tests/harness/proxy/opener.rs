@@ -1,4 +1,5 @@
-//! Finds out which node has opened a connection with TLS, whose bytes do not tell.
+//! Finds out which node opened a TLS connection, since the encrypted handshake does not reveal
+//! that.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,10 +11,10 @@ use std::time::Instant;
 /// The length of both addresses in a line of `/proc/net/tcp`.
 const ADDRESSES: usize = "0100007F:1F90 0100007F:1F91".len();
 
-/// The state after them that means "established".
+/// The state that follows the addresses for an established connection.
 const ESTABLISHED: &str = " 01 ";
 
-/// Where the inode of a socket follows the state, counted in words.
+/// The index of the socket's inode among the words after the state.
 const INODE: usize = 5;
 
 /// The connections of all nodes.
@@ -23,8 +24,9 @@ struct Survey {
     openers: BTreeMap<String, u64>,
 }
 
-/// Connections that wait together share a survey. Clients leave tens of thousands of closed sockets in the kernel's list:
-/// reading it for each connection to a new leader takes so long that handshakes time out.
+/// The latest survey, which connections that wait at the same time share. Clients leave tens of
+/// thousands of closed sockets in the kernel's list: reading it for each connection to a new leader
+/// takes so long that handshakes time out.
 static LAST: Mutex<Option<Survey>> = Mutex::new(None);
 
 /// The id of the node whose process has a socket between these addresses.

@@ -1,4 +1,4 @@
-//! Checks what watchers were told.
+//! Checks the changes that watchers received.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included};
@@ -6,7 +6,7 @@ use std::ops::Bound::{Excluded, Included};
 /// The keys that a revision changed, with their values. `None`: deleted.
 pub(crate) type Changes = BTreeMap<String, Option<String>>;
 
-/// What a watcher was told of the revisions after `after` up to `until`.
+/// The changes that a watcher received for the revisions after `after`, up to `until`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Span {
     pub(crate) watcher: u32,
@@ -17,7 +17,7 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    /// A watcher that knows everything up to a revision.
+    /// An empty span for a watcher that starts after the revision `after`.
     pub(crate) fn new(watcher: u32, after: i64) -> Self {
         Self {
             watcher,
@@ -28,8 +28,8 @@ impl Span {
     }
 }
 
-/// Checks that every watcher was told each revision once, in order, and with the same changes. What
-/// one of them was told has happened, and so have the acknowledged `writes`.
+/// Checks that every watcher received each revision once, in order, and with the same changes. The
+/// expected revisions are the acknowledged `writes` and those that any watcher received.
 pub(crate) fn check_changes(spans: &[Span], writes: &[(i64, Changes)]) -> Result<(), String> {
     let told = spans.iter().flat_map(|span| &span.revisions);
     let mut happened: BTreeMap<i64, &Changes> = BTreeMap::new();

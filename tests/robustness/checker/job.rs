@@ -1,5 +1,5 @@
-//! Checks the takes of one job. Their answers can come in any order: a partition may hold one back until another worker has
-//! taken and done the job.
+//! Checks the `take` commands for one job. Their responses can arrive in any order: a partition may
+//! delay one until another worker has taken and finished the job.
 
 use super::register::Timestamp;
 use super::revisions::{Moment, check_revisions};
@@ -9,7 +9,7 @@ use super::revisions::{Moment, check_revisions};
 pub(crate) struct JobRules {
     /// With the token as the revision.
     takes: Vec<Moment>,
-    /// The token with which it was done.
+    /// The token with which the job was finished.
     done: Option<i64>,
 }
 
@@ -18,7 +18,8 @@ impl JobRules {
         self.done.is_some()
     }
 
-    /// Each take has a token of its own, which is higher than those answered before its request.
+    /// Records a take. Its token must be unique, and higher than all tokens returned before its
+    /// request.
     pub(crate) fn take(
         &mut self,
         invoked: Timestamp,

@@ -1,36 +1,36 @@
-//! Checks when a lease ends.
+//! Checks when a lease expires.
 
 use super::register::Timestamp;
 
-/// How much later than its TTL a lease may end, in time with a leader.
+/// How long after its TTL a lease may still exist, in nanoseconds of uptime (time with a leader).
 const MARGIN: Timestamp = 2_000_000_000;
 
-/// What the holder of a lease has learnt.
+/// An observation by the holder of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sign {
-    /// It was renewed by a request that was sent at this time. The cluster had worked for `uptime`
-    /// when the answer came.
+    /// A request sent at `sent` renewed the lease. `uptime` is the cluster's uptime at the
+    /// response.
     Renewed { sent: Timestamp, uptime: Timestamp },
     /// A renewal has an unknown outcome, so it may still take effect.
     Unanswered,
-    /// Its key existed after the cluster had worked for `uptime`.
+    /// The lease's key existed when the cluster's uptime was `uptime`.
     Present { uptime: Timestamp },
-    /// Its key was gone at this time.
+    /// The lease's key was gone at this time.
     Gone { at: Timestamp },
 }
 
-/// When a lease may end, and when it must.
+/// The earliest and the latest time at which a lease may expire.
 #[derive(Debug)]
 pub(crate) struct LeaseRules {
     ttl: Timestamp,
     lasts_until: Timestamp,
-    /// In time with a leader. `None`: unknown.
+    /// The latest expiry, as an uptime. `None` if it is unknown.
     ends_until: Option<Timestamp>,
     has_ended: bool,
 }
 
 impl LeaseRules {
-    /// The rules for a new lease, whose first sign is that it was renewed.
+    /// The rules for a new lease. Its first sign must be `Renewed`.
     pub(crate) fn new(ttl: Timestamp) -> Self {
         Self {
             ttl,
@@ -40,7 +40,7 @@ impl LeaseRules {
         }
     }
 
-    /// Checks the next sign. They come in the order of the requests, which do not overlap.
+    /// Checks the next sign. Signs come in the order of their requests, which do not overlap.
     pub(crate) fn check(&mut self, sign: Sign) -> Result<(), String> {
         let is_wrong = match sign {
             Sign::Renewed { sent, uptime } => {

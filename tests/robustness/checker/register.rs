@@ -29,7 +29,7 @@ impl Call {
         matches!(self, Self::Get(_) | Self::Exists(_))
     }
 
-    /// The value that there was, if the call depends on it.
+    /// The previous value, if the call's result depends on it.
     pub(crate) fn seen(self) -> Option<Value> {
         match self {
             Self::Get(seen) | Self::Swap { expected: seen, .. } => seen,

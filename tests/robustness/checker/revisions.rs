@@ -12,8 +12,8 @@ pub(crate) struct Moment {
     pub(crate) is_write: bool,
 }
 
-/// Checks that each answer is at least as new as those that came before its request, and a write is
-/// newer.
+/// Checks that each response has a revision at least as high as all responses received before its
+/// request. For a write, the revision must be higher.
 pub(crate) fn check_revisions(moments: &[Moment]) -> Result<(), String> {
     let mut by_start = moments.to_vec();
     by_start.sort_unstable_by_key(|moment| moment.invoked);

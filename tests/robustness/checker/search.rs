@@ -34,13 +34,14 @@ pub(crate) fn check(history: &[Event]) -> Result<(), Contradiction> {
     Search::new(history).run()
 }
 
-/// The latest time at which each value was written, for those that an operation has seen.
+/// For each value that an operation has seen, the latest time at which it can have been written.
 fn first_seen(history: &[Event]) -> HashMap<Value, Timestamp> {
     let mut first_seen: HashMap<Value, Timestamp> = HashMap::new();
     loop {
         let mut is_complete = true;
         for event in history {
-            // A write of unknown outcome has seen a value if its own was seen.
+            // A swap of unknown outcome has seen its expected value only if the value that it wrote
+            // was seen.
             let written = event.call.written();
             let deadline = event
                 .returned
@@ -119,8 +120,8 @@ impl Search {
                     returned: seen,
                     ..event
                 }),
-                // A value that nobody saw only explains that there was one. There was one before if
-                // another was expected.
+                // A write whose value nobody saw can only explain why the key existed. A swap that
+                // expected a value cannot: the key existed before it.
                 Call::Put(value)
                 | Call::Swap {
                     expected: None,

@@ -1,4 +1,5 @@
-//! Another state machine: accounts whose total never changes. The main one in a scenario of its own, and one beside the store.
+//! A ledger: accounts whose total never changes. It runs as `main` in its own scenario, and beside
+//! the store in the key-value scenario.
 
 mod history;
 mod teller;
@@ -50,7 +51,7 @@ fn transfer(from: &str, to: &str, amount: u64) -> Bytes {
     transfer.to_string().into()
 }
 
-/// Where the ledger is the main state machine.
+/// The ledger's path when it runs as `main`.
 const MAIN: &str = "/fsm";
 
 /// The ledger of a cluster and its clients.

@@ -68,7 +68,7 @@ mod tests {
 
     use super::*;
 
-    /// Tested by `upgrade/crash.rs`: reached once for each module.
+    /// Tested by `modules/crash.rs`: reached once for each module.
     const UPLOADING: [&str; 3] = ["module-chunk", "module-before-store", "module-after-store"];
 
     /// Tested by `recovery/`: reached by tools that run while the node is stopped.
@@ -81,7 +81,7 @@ mod tests {
         "restore-before-snapshot",
     ];
 
-    /// Tested by `upgrade/deadly.rs`: ends every node.
+    /// Tested by `modules/deadly.rs`: ends every node.
     const DEADLY: [&str; 1] = ["poisoned-command"];
 
     /// Collects the names in calls of `crash_at`.

@@ -278,7 +278,8 @@ impl Nemesis {
         .await
     }
 
-    /// Whether the main machine is the key-value store, with others beside it. Only that has a module to switch to.
+    /// Whether this is the key-value scenario, in which `main` is the store and other machines run
+    /// beside it. Only that scenario has modules to switch to.
     pub(super) fn has_store(&self) -> bool {
         !self.modules.is_empty()
     }

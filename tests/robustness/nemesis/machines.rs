@@ -1,4 +1,4 @@
-//! Ten state machines, of which three are in trouble.
+//! A fault that runs ten machines, of which three misbehave.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,35 +13,36 @@ use super::Nemesis;
 /// The machine whose commands trap. Scenarios without it skip the fault.
 pub(crate) const TROUBLED: &str = "troubled";
 
-/// The limits of machines in trouble.
+/// The limits of the misbehaving machines.
 pub(crate) const LIMITS: &str = "&memory_mb=16&fuel=200000000";
 
-/// Machines that count. Like the next two, they exist only during the fault.
+/// Machines that count. Like `SWITCHED` and `FULL`, they exist only during the fault.
 const COUNTERS: [&str; 4] = ["one", "two", "three", "four"];
 
-/// It counts too, and is activated every second.
+/// A machine that counts, and is activated every second.
 const SWITCHED: &str = "switched";
 
-/// It fills its memory.
+/// A machine that fills its memory.
 const FULL: &str = "full";
 
 /// Clients of each machine.
 const CLIENTS: usize = 8;
 
-/// What each client sends at least. With fewer, one stall of the whole host would fail most of a machine's commands.
+/// The minimum number of commands per client. With fewer, one stall of the whole host would fail
+/// most of a machine's commands.
 const MIN_COMMANDS: usize = 8;
 
-/// Between two requests of a client.
+/// The pause between two requests of a client.
 const PAUSE: Duration = Duration::from_millis(50);
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// That of a command, or why it has none.
+/// The response to a command, or the reason why there is none.
 type Response = Result<String, String>;
 
 impl Nemesis {
-    /// Adds six machines to the keys, the ledger, the queue and [`TROUBLED`], makes trouble, and removes them. Expects that
-    /// the store and the counters work meanwhile.
+    /// Adds six machines to the store, the ledger, the queue and [`TROUBLED`], makes three of them
+    /// misbehave, and removes the six. The store and the counters must keep working meanwhile.
     pub(super) async fn trouble_machine(&mut self) -> bool {
         if !self.has_store() {
             return false;

@@ -30,7 +30,7 @@ impl Nemesis {
         }
         let victim = self.random_of(&self.ids());
         self.remove(victim).await;
-        // It keeps running for a while, and must not disturb the others.
+        // The removed node keeps running for a while, and must not disturb the others.
         self.long_pause().await;
         self.forget(victim);
         true

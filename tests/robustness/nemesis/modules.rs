@@ -1,4 +1,4 @@
-//! Replaces the state machine while another fault occurs.
+//! Replaces the module of `main` while another fault occurs.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ impl Nemesis {
         let uploaded = self.upload(module).await?;
         let there = format!("/fsm/activate?module={uploaded}");
         let client = self.random_client();
-        // Its result does not matter: the activation is repeated below.
+        // The result does not matter: the activation is repeated below.
         let attempt = post(&client, &there, Bytes::new());
         let victim = if self.random.bool() {
             self.leader().await
@@ -115,7 +115,8 @@ impl Nemesis {
 
 /// The active module of the machine at `path`.
 async fn active_at(client: &Client, path: &str) -> Result<String, String> {
-    // A module may refuse an empty query, but gets it only once the node is up to date.
+    // The query makes sure that the node is up to date. It does not matter if the module refuses
+    // it.
     let query = format!("{path}/query");
     let read = ask(client.try_send(Method::POST, &query, "")).await?;
     check([200, 422].contains(&read.status), || read.to_string())?;

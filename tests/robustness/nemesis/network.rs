@@ -120,7 +120,7 @@ impl Nemesis {
         let victim = self.random_of(&rest);
         self.kill(victim);
         self.long_pause().await;
-        // In half of the cases it restarts while the other node is still cut off.
+        // In half of the cases the victim restarts while the old leader is still cut off.
         if self.random.bool() {
             self.start(victim);
             self.long_pause().await;

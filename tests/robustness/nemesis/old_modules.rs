@@ -1,4 +1,4 @@
-//! Modules that are deleted while the log still has commands that they have run.
+//! Deletes modules while the log still contains commands that they have run.
 
 use reqwest::Method;
 use rkv_tests::Outcome;
@@ -24,7 +24,8 @@ impl Nemesis {
     /// Takes a new machine through three activations, and deletes its first module and all others that nothing uses. Then
     /// a trap, a restart or a new node has to replay the log.
     pub(super) async fn delete_modules(&mut self) -> bool {
-        // The other scenario stays with one machine, because a node applies the log differently then.
+        // The ledger scenario must keep a single machine, because a node applies the log
+        // differently then.
         self.has_store() && self.outlive_module().await.is_some()
     }
 
@@ -78,7 +79,8 @@ impl Nemesis {
         outcomes
     }
 
-    /// Tries to delete every module. The cluster must refuse that for those in use, or their machines will halt.
+    /// Tries to delete every module. The cluster must refuse to delete modules in use, or their
+    /// machines would halt.
     async fn delete_unused(&mut self) -> Option<()> {
         let listed = self.insist_on(Method::GET, "/fsm/modules", &[200]).await?;
         for Module { module } in listed.json::<Vec<Module>>() {

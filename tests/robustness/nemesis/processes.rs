@@ -10,7 +10,7 @@ use super::Nemesis;
 /// In milliseconds, up to more than a heartbeat interval.
 const SHORT_PAUSE_MS: std::ops::Range<u64> = 0..150;
 
-/// A debug build compiles a dozen modules, beside the load.
+/// Long, because a debug build has to compile a dozen modules under load.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Nemesis {
@@ -46,7 +46,7 @@ impl Nemesis {
     pub(super) async fn kill_all(&mut self) -> bool {
         let ids = self.cluster.ids();
         self.kill_together(&ids);
-        // In half of the cases they start one after the other, so that the first ones elect a
+        // In half of the cases the nodes start one after the other, so that the first ones elect a
         // leader without the others.
         if self.random.bool() {
             for id in self.ids() {
@@ -110,20 +110,22 @@ impl Nemesis {
         true
     }
 
-    /// As an operator does before the next node: another engine has to compile all modules again.
+    /// Waits until a node is ready, as an operator does before upgrading the next one. That takes
+    /// long, because a new engine has to compile all modules again.
     async fn wait_ready(&mut self, id: u64) {
         let (node, what) = (self.cluster.client(id), format!("node {id} is ready"));
         let is_ready = async |_: &mut Self| node.passes("/readyz").await;
         self.expect_within(&what, COMPILE_TIMEOUT, is_ready).await;
     }
 
-    /// The failpoints of all nodes, and others.
+    /// The failpoints that all nodes have, followed by `others`.
     pub(super) fn failpoints_and(&self, others: &str) -> Option<String> {
         let always = self.failpoints.iter().map(String::as_str);
         Some(always.chain([others]).collect::<Vec<_>>().join(";"))
     }
 
-    /// The clock of one node jumps ahead, it probably leads for a while, and its clock jumps back.
+    /// The clock of one node jumps ahead, that node probably leads for a while, and its clock jumps
+    /// back.
     pub(super) async fn clock_ahead(&mut self) -> bool {
         let victim = self.follower().await;
         self.kill(victim);

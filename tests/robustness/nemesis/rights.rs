@@ -1,7 +1,7 @@
 //! Rights that change while clients write.
 //!
-//! Each change makes the nodes refuse all commands that are on their way, of any user, and propose them again. An
-//! activation with `from=snapshot` then replays a log that has both entries of such a command.
+//! Each change makes the nodes reject all commands in flight, of any user, and propose them again.
+//! An activation with `from=snapshot` then replays a log that has both entries of such a command.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -114,7 +114,7 @@ async fn grant_and_revoke(
     let (mut revoked, mut is_certain) = (Vec::new(), true);
     while Instant::now() < end {
         let granted = Outcome::of(&root.try_follow(Method::PUT, &grant, "").await);
-        // Such a grant can take effect at any later time.
+        // A grant with an unknown outcome can take effect at any later time.
         is_certain &= granted != Outcome::Unknown;
         sleep(HOLD).await;
         let taken = Outcome::of(&root.try_follow(Method::DELETE, &revoke, "").await);
@@ -149,11 +149,12 @@ async fn add(run: &Run, writer: Client, key: &str, end: Instant) -> Vec<Addition
     additions
 }
 
-/// Activates the module that each machine has, so that its state must stay the same. Returns how often that succeeded.
+/// Reactivates each machine's current module with `from=snapshot`, which must not change its state.
+/// Returns how often that succeeded.
 async fn replay_all(run: &Run, root: &Client, machines: &[(&str, String)], end: Instant) -> usize {
     let mut activations = 0;
     for (path, module) in machines.iter().cycle() {
-        // Lets the log after the newest snapshot get some changes of rights.
+        // Wait until the log after the newest snapshot contains some changes of rights.
         sleep(4 * HOLD).await;
         if Instant::now() >= end {
             break;

@@ -19,7 +19,7 @@ const ACCOUNTS: u32 = 5;
 /// The largest number that is added or transferred.
 const MAX_AMOUNT: i64 = 100;
 
-/// Every how many additions another one is tried with the same idempotency key.
+/// About one in this many additions is followed by a different one with the same idempotency key.
 const REUSED_EVERY: u32 = 8;
 
 /// A key with its value.
@@ -28,7 +28,7 @@ struct Item {
     value: String,
 }
 
-/// Keys of one state.
+/// Keys that were read at one revision.
 #[derive(Debug, Deserialize)]
 struct Items {
     items: Vec<Item>,
@@ -59,7 +59,8 @@ pub(crate) fn counter_path(epoch: u64, counter: u32) -> String {
     key_path(&keys::counter(epoch, counter))
 }
 
-/// What a counter was after `added` was added, or when it was read. `None` if that failed.
+/// The counter's value after `added` was added, or after a read if `added` is 0. `None` if the
+/// request failed.
 pub(crate) fn counted(counter: u32, added: i64, reply: &Reply) -> Option<Action> {
     let answer = reply.success()?;
     let sum = match answer.status {
@@ -94,7 +95,8 @@ impl TrafficClient {
         };
         self.record_count(&reply, counter, added);
         if self.caller.random.u32(..REUSED_EVERY) == 0 {
-            // Must be refused. If not, the answer does not fit to the others.
+            // This must be refused. Otherwise its response contradicts the others, and the check
+            // fails.
             let path = format!("{base}?add={}", added + 1);
             let reuse = self
                 .caller

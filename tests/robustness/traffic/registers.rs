@@ -58,7 +58,7 @@ impl TrafficClient {
         Some(Known { value, revision })
     }
 
-    /// Reads a register by gRPC, and replaces the value if it is still there.
+    /// Reads a register by gRPC, and replaces the value if it has not changed since.
     pub(super) async fn grpc_swap(&mut self) {
         let register = self.random_register();
         let key = keys::register(self.epoch, register);
@@ -116,7 +116,7 @@ impl TrafficClient {
         let (register, value) = (self.random_register(), self.unique().into());
         let method = match self.caller.random.bool() {
             true => Method::PUT,
-            // Answers without the revision.
+            // The response to `POST` has no revision.
             false => Method::POST,
         };
         let path = register_path(self.epoch, register);
@@ -128,7 +128,7 @@ impl TrafficClient {
         self.record_register(&reply, register, value);
     }
 
-    /// Reads a register, and replaces the value if it is still there.
+    /// Reads a register, and replaces the value if it has not changed since.
     pub(super) async fn swap(&mut self) {
         let register = self.random_register();
         let Some(known) = self.read_register(register).await else {

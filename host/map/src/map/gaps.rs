@@ -19,7 +19,7 @@ const KEY_COST: usize = 512;
 /// The cost from which a run of deleted keys is slower to pass over than to jump over.
 const JUMP_COST: usize = 8 * KEY_COST;
 
-/// The memory of a gap beside its two keys, in bytes.
+/// The memory of a gap in addition to its two keys, in bytes.
 const GAP_BYTES: usize = 128;
 
 /// All gaps are forgotten when splitting them has taken this much memory.
@@ -28,7 +28,7 @@ const MAX_SPLIT_BYTES: usize = 8 << 20;
 /// Ranges of the file's keys that contain no pair.
 #[derive(Default)]
 pub(super) struct Gaps {
-    /// From the start of each to its exclusive end. They do not overlap.
+    /// Maps the start of each gap to its exclusive end. Gaps do not overlap.
     ranges: Mutex<BTreeMap<Vec<u8>, Vec<u8>>>,
     split_bytes: usize,
     /// The number of deleted keys that scans have passed over.
@@ -41,7 +41,7 @@ pub(super) struct Gaps {
 struct Run {
     start: Vec<u8>,
     end: Vec<u8>,
-    /// 0 if there are none.
+    /// 0 if the run is empty.
     cost: usize,
 }
 
@@ -150,7 +150,7 @@ impl Gaps {
     }
 }
 
-/// Without the content, which is user data.
+/// Omits the content, which is user data.
 impl fmt::Debug for Gaps {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Gaps")

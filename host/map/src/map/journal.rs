@@ -10,8 +10,8 @@ use crate::Data;
 use crate::stats::LIVE;
 use crate::view::{Layer, memory_of};
 
-/// The memory of a changed key beside the key and its value: entries in the layer and the journal, and allocations.
-/// Results depend on this value, so a change needs a log version.
+/// The memory of a changed key in addition to the key and its value: entries in the layer and the
+/// journal, and allocations. Results depend on this value, so changing it needs a new log version.
 const CHANGE_BYTES: u64 = 192;
 
 /// The keys that were written since a mark, each once.
@@ -20,13 +20,14 @@ pub(super) struct Journal {
     keys: BTreeMap<Data, Before>,
     /// See [`Map::held_bytes`](super::Map::held_bytes).
     pub(super) held_bytes: u64,
-    /// What undoing the writes counts towards the next cut: as much as writing each replaced value again.
+    /// The bytes that an undo counts towards the next flush point: as many as writing each replaced
+    /// value again.
     pub(super) undo_bytes: u64,
 }
 
-/// A key at the mark.
+/// The state of a key at the mark.
 struct Before {
-    /// Its entry in the top layer.
+    /// The key's entry in the top layer, if it had one.
     entry: Option<Option<Data>>,
     had_value: bool,
 }
@@ -74,7 +75,7 @@ impl Journal {
     }
 }
 
-/// Without the content, which is user data.
+/// Omits the content, which is user data.
 impl fmt::Debug for Journal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} keys", self.keys.len())

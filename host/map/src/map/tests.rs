@@ -76,7 +76,7 @@ fn a_transaction_holds_each_changed_key_once_and_no_key_that_came_and_went() {
     assert_eq!((map.top.writes.len(), map.top.bytes), (1, 6 + 1_000 + 100));
 }
 
-/// Nodes of different releases must cut at the same commands.
+/// Nodes of different releases must add flush points at the same commands.
 #[test]
 fn every_write_and_its_undoing_count_towards_a_cut() {
     let mut map = Map::default();
@@ -102,7 +102,7 @@ fn taking_the_first_or_last_pair_again_and_again_is_not_quadratic() {
         };
         for round in 0..KEYS {
             let expected = if backwards { KEYS - 1 - round } else { round };
-            // A transaction that is undone must not cost the later ones their gap.
+            // An undone transaction must not destroy the gap that later transactions use.
             let mark = map.mark();
             map.set(&key(expected), None).unwrap();
             first_keys(&map, span, 1);

@@ -89,7 +89,7 @@ enum Repair {
     Done,
 }
 
-/// What must survive.
+/// The acknowledged state, which must survive every fault.
 #[derive(Clone, Debug)]
 struct Known {
     newest: Option<LogIndex>,
@@ -188,7 +188,7 @@ impl Node {
         self.update_known();
     }
 
-    /// What the stores report counts as acknowledged.
+    /// Treats everything that the stores report as acknowledged.
     fn update_known(&mut self) {
         let Some(stores) = &self.stores else { return };
         let newest = stores.snapshots.newest_good().unwrap();

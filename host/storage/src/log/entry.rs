@@ -61,7 +61,7 @@ pub(crate) fn decode_entry(index: LogIndex, stored: &[u8]) -> Result<(Entry, u64
     if crc32fast::hash(rest) != u32::from_le_bytes(*crc) {
         return Err(StorageError::damaged(what(), "its checksum does not match"));
     }
-    // Copied, as a slice would keep all of the frame in memory.
+    // Copy, because a slice would keep the whole frame in memory.
     let entry = Entry::read(Bytes::copy_from_slice(encoded))
         .map_err(|error| StorageError::damaged(what(), error))?;
     if entry.log_id.index != index {

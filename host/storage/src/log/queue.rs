@@ -169,8 +169,8 @@ impl Queue {
         if let Some(refusal) = state.refusal() {
             return Err(refusal);
         }
-        // As an operation the id stays behind the entries that it covers, and does not have to wait
-        // for a batch that empties the queue.
+        // Queued as an operation, the id is written after the entries that it covers, and does not
+        // have to wait for a batch that empties the queue.
         let committed = state.committed.take();
         let (done, result) = oneshot::channel();
         state.ops.push_back(Op::FlushCommitted { committed, done });
@@ -243,7 +243,7 @@ impl Queue {
 }
 
 impl fmt::Debug for Queue {
-    /// Without the operations, which contain user data.
+    /// Omits the operations, which contain user data.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = self.state.lock();
         f.debug_struct("Queue")

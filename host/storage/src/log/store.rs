@@ -103,7 +103,8 @@ impl LogStore {
         })
     }
 
-    /// Sets which entries purges must leave on disk, and purges those that no longer have to stay.
+    /// Sets which entries a purge must leave on disk, and removes purged entries that the new floor
+    /// no longer protects.
     pub fn set_purge_floor(&self, floor: PurgeFloor) -> Result<(), StorageError> {
         let upto = self.inner.tail.lock().set_floor(floor);
         upto.map_or(Ok(()), |upto| self.push(Op::Purge { upto }))

@@ -299,7 +299,7 @@ async fn reads_cross_from_disk_to_memory_and_are_bounded() {
     assert_eq!(streamed, entries(1, 2..19));
 }
 
-/// Otherwise there would be a gap between the entries on disk and those from memory.
+/// Without the retry, there would be a gap between the entries on disk and those from memory.
 #[tokio::test]
 async fn a_read_starts_again_after_a_concurrent_truncation() {
     let limits = LogLimits {

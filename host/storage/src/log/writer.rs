@@ -190,7 +190,7 @@ impl Worker {
         Ok(bytes)
     }
 
-    /// Reports to the callers in order, then lets the tail drop entries that are on disk now.
+    /// Reports to the callers in order, then lets `Tail` drop the now durable entries from memory.
     fn complete(&self, batch: Batch) {
         let mut durable = None;
         for op in batch.ops {

@@ -118,7 +118,7 @@ impl SnapshotFile {
         &self.inner.header.meta
     }
 
-    /// The header of the state machine.
+    /// The state machine's own header, which is opaque to this crate.
     pub fn head(&self) -> &Bytes {
         &self.inner.header.head
     }
@@ -165,8 +165,8 @@ impl SnapshotFile {
         }
     }
 
-    /// Reads bytes of the file, for a transfer. Returns how many were read, which is less than
-    /// `buffer` holds only at the end of the file.
+    /// Reads bytes of the file, for a transfer. Returns how many were read. Fills `buffer` unless
+    /// the file ends first.
     pub fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, StorageError> {
         let mut filled = 0;
         while filled < buffer.len() {
@@ -243,7 +243,7 @@ pub struct Chunks {
 }
 
 impl Chunks {
-    /// Passes over the next chunk. Returns up to `bytes` of its beginning, which are not checked, and its size.
+    /// Skips the next chunk. Returns up to `bytes` of its beginning, unverified, and its full size.
     pub fn skim(&mut self, bytes: usize) -> Result<Option<(Vec<u8>, usize)>, StorageError> {
         self.read(Some(bytes))
     }

@@ -231,7 +231,7 @@ pub(super) fn check_chunk(
 pub(super) struct Trailer {
     /// Number of chunks.
     pub(super) chunks: u64,
-    /// Their size in bytes.
+    /// The total size of the chunks in bytes.
     pub(super) bytes: u64,
     pub(super) sha256: [u8; 32],
 }

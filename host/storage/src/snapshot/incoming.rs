@@ -74,7 +74,7 @@ impl IncomingSnapshot {
                 self.id.size
             )));
         }
-        // Held while writing, so that two transfers never append to one file.
+        // Keep the lock while writing, so that two transfers never append to one file.
         let current = self.folder.transfer.lock();
         self.check_current(*current)?;
         let written = self.folder.files.write(&self.file, bytes);

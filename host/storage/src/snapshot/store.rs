@@ -22,7 +22,8 @@ pub(super) const TEMP_EXTENSION: &str = "tmp";
 pub(super) const PARTIAL_EXTENSION: &str = "partial";
 /// A complete received snapshot that openraft has not installed yet. Deleted at the next start.
 pub(super) const RECEIVED_EXTENSION: &str = "received";
-/// The state from before an activation, which formats 1 and 2 have beside its copy in the snapshots. Deleted at the start.
+/// A rollback state. Formats 1 and 2 stored it in a separate file as well as in the snapshots.
+/// Deleted at startup.
 pub(crate) const PREVIOUS_EXTENSION: &str = "previous";
 /// A damaged snapshot, kept for an analysis.
 const BAD_EXTENSION: &str = "bad";
@@ -121,7 +122,8 @@ impl SnapshotStore {
             match newest.verify() {
                 Ok(()) => return Ok(Some(newest)),
                 Err(error @ StorageError::Damaged { .. }) => {
-                    // Held so that no new file takes the name before the damaged one is renamed.
+                    // Take the lock, so that no new file gets this name before the damaged one is
+                    // renamed.
                     let _naming = self.folder.generation.lock();
                     let mut kept = self.folder.kept.lock();
                     let before = kept.len();
@@ -149,7 +151,7 @@ impl SnapshotStore {
     }
 
     /// Replaces the state of this node, up to the entry `applied`, with a received snapshot.
-    /// Deletes all snapshots of that state. Those that are being written will fail with
+    /// Deletes all snapshots of the replaced state. Snapshots that are being written will fail with
     /// [`StorageError::Superseded`]. Durable on return.
     ///
     /// Snapshots that cover more than `applied` came from the leader and will be installed next.
@@ -164,7 +166,7 @@ impl SnapshotStore {
     ) -> Result<SnapshotFile, StorageError> {
         let mut generation = self.folder.generation.lock();
         *generation += 1;
-        // The new snapshot comes first, so that there is always one.
+        // Add the new snapshot before deleting the old ones, so that there is always one.
         let added = self.folder.rename_received(snapshot)?;
         let staying = {
             let mut kept = self.folder.kept.lock();
@@ -193,7 +195,8 @@ impl SnapshotStore {
         for file in &older {
             remove(&*self.folder.files, file.path())?;
         }
-        // Their maps are deleted next. A snapshot must not come back without its maps after a power failure.
+        // The caller deletes the maps of these snapshots next. A snapshot must not reappear without
+        // its maps after a power failure.
         match older.is_empty() {
             true => Ok(()),
             false => sync_dir(&*self.folder.files, &self.folder.path),
@@ -212,7 +215,7 @@ impl SnapshotStore {
         self.folder.kept.lock().clone()
     }
 
-    /// The folder, which is also the place for files without a name.
+    /// The snapshot folder. Anonymous temporary files are created there too.
     pub fn path(&self) -> &Path {
         &self.folder.path
     }
@@ -223,7 +226,8 @@ impl SnapshotStore {
         kept.iter().map(|file| file.id().size).collect()
     }
 
-    /// The size of what an unfinished transfer has left, in bytes. The next transfer continues or deletes that file.
+    /// The size of the partial file of an unfinished transfer, in bytes. The next transfer resumes
+    /// or deletes that file.
     pub fn partial_bytes(&self) -> u64 {
         let partial = self.folder.with_extension(PARTIAL_EXTENSION);
         let files = partial.into_iter().flatten().flat_map(std::fs::metadata);
@@ -267,7 +271,7 @@ pub(super) struct Folder {
     kept: Mutex<Vec<SnapshotFile>>,
     /// Makes the temporary names of concurrent writers unique.
     writes: AtomicU64,
-    /// Incremented when a peer's snapshot replaces the state. Held while a finished file is
+    /// Incremented when a peer's snapshot replaces the state. Locked while a finished file is
     /// renamed, so that no snapshot of the replaced state is added.
     pub(super) generation: Mutex<u64>,
     /// The number of the latest transfer, the only one that may write to the partial file.

@@ -34,14 +34,14 @@ impl Kind {
     }
 }
 
-/// A place between two chunks of a file that is being written.
+/// A position between two chunks of a file that is being written.
 #[derive(Debug, Clone, Default)]
 pub struct WriterPosition {
     sha256: Sha256,
     chunks: u64,
-    /// Of the chunks, without their framing.
+    /// The total size of the chunks, without their framing.
     bytes: u64,
-    /// Of the file.
+    /// The length of the file.
     length: u64,
 }
 

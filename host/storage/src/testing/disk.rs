@@ -1,4 +1,4 @@
-//! All that a node stores, on simulated disks. For the tests of other crates.
+//! All of a node's storage on simulated disks, for the tests of other crates.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::{DataDir, Database, LogFile, StorageError};
 /// The log's file grows by this many bytes. Small, because a power failure copies it.
 const EXTENT_BYTES: u64 = 256 << 10;
 
-/// The disk of a node, which loses and tears what was not synced when the power fails.
+/// The disk of a node. A power failure loses or tears unsynced writes.
 #[derive(Debug)]
 pub struct TestDisk {
     files: TestFiles,
@@ -32,7 +32,8 @@ impl Default for TestDisk {
 }
 
 impl TestDisk {
-    /// Opens the data directory with its database and its log. Those of the last process must have been dropped.
+    /// Opens the data directory with its database and its log. The handles of the previous process
+    /// must have been dropped.
     ///
     /// # Errors
     /// If they are damaged, or still open.
@@ -40,7 +41,8 @@ impl TestDisk {
         let path = self.files.root().join("node");
         let dir = DataDir::open_in(Arc::new(self.files.clone()), &path)?;
         if !dir.database().exists() {
-            // The directory looks for this name, but redb does not write through `Files`.
+            // `DataDir` checks that the database file exists, but redb does not write through
+            // `Files`. So create an empty file.
             let temp = dir.unfinished_database();
             let file = self.files.append(&temp);
             let file = file.map_err(StorageError::io("create", &temp))?;
@@ -55,24 +57,27 @@ impl TestDisk {
         Arc::new(self.maps.clone())
     }
 
-    /// Lets the file of each map fail for the present process, in the middle of the operation after so many.
+    /// Makes the file of each map fail for the current process, partway through the operation that
+    /// follows the next `operations`.
     pub fn fail_maps_after(&self, operations: usize) {
         self.maps.arm(operations, Fault::Power);
     }
 
-    /// Fills the disk for the present process, after so many operations on each map and on the other files. The log and
-    /// the database still have room, as if in the reserve.
+    /// Makes the disk full for the current process after `operations` operations, counted for each
+    /// map and for the other files. The log and the database can still be written, as if they used
+    /// the reserve.
     pub fn fill_after(&self, operations: usize) {
         self.maps.arm(operations, Fault::Full);
         self.files.arm(operations, Fault::Full);
     }
 
-    /// Sets the free space that the present process is told of, in bytes. `None` is the usual amount.
+    /// Sets the free space that is reported to the current process, in bytes. `None` restores the
+    /// default.
     pub fn report_free(&self, bytes: Option<u64>) {
         self.maps.report_free(bytes);
     }
 
-    /// Kills the process, and returns another disk with what a power failure would leave of this one.
+    /// Kills the process, and returns a copy of this disk as a power failure would leave it.
     pub fn copy(&mut self, seed: u64) -> Self {
         let mut copy = Self {
             files: self.files.clone(),
@@ -92,7 +97,8 @@ impl TestDisk {
         Self { log, ..self }
     }
 
-    /// Kills the process: what it has opened can write no more. The next one sees all writes, synced or not.
+    /// Kills the process: its open handles can no longer write. The next process sees all writes,
+    /// synced or not.
     pub fn kill(&mut self) {
         self.files = self.files.kill();
         self.database = self.database.kill();
@@ -100,7 +106,7 @@ impl TestDisk {
         self.maps = self.maps.kill();
     }
 
-    /// Kills the process, and keeps of what was not synced a part that depends on `seed`.
+    /// Kills the process, and keeps a random part of the unsynced writes, chosen by `seed`.
     pub fn power_failure(&mut self, seed: u64) {
         self.kill();
         let rng = &mut Rng::with_seed(seed);

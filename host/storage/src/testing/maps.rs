@@ -1,4 +1,5 @@
-//! A simulated folder for the files of maps. Names are durable at once, as the real one makes them.
+//! A simulated folder for the files of maps. Directory entries are durable at once, because the
+//! real folder syncs them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +16,7 @@ use super::{Fault, TestBackend};
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TestFolder {
     files: Arc<Mutex<BTreeMap<String, TestBackend>>>,
-    /// What files are armed with when they are created.
+    /// The fault that newly created files are armed with.
     armed: Arc<Mutex<Option<(usize, Fault)>>>,
     /// The free space to report instead of the usual amount.
     free: Arc<Mutex<Option<u64>>>,
@@ -27,7 +28,7 @@ impl TestFolder {
         self.files.lock().clone()
     }
 
-    /// Arms each file, also those to come: see [`TestBackend::arm`].
+    /// Arms all existing and future files: see [`TestBackend::arm`].
     pub(crate) fn arm(&self, operations: usize, fault: Fault) {
         *self.armed.lock() = Some((operations, fault));
         for file in self.files.lock().values() {

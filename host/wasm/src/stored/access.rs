@@ -1,7 +1,7 @@
 //! What a call may do with its map, and what that costs.
 //!
-//! Fuel and limits depend on arguments and pairs, never on what is cached or flushed. So a call reaches them on all nodes
-//! or on none.
+//! Fuel and limits depend on arguments and pairs, never on what is cached or flushed. So a call
+//! hits a limit on all nodes or on none.
 
 use rkv_map::{Data, Map, MapError, Span};
 use rkv_types::{Limits, TrapKind};
@@ -15,30 +15,33 @@ const WRITE_FUEL: u64 = 2_000;
 pub(super) const PAIR_FUEL: u64 = 100;
 const BYTE_FUEL: u64 = 1;
 
-/// The host reads and hashes values that are replaced, counted or left for the next page. This many bytes cost one unit.
+/// The host reads and hashes values that are replaced, counted or left for the next page. This many
+/// bytes cost one unit of fuel.
 const CHECKED_BYTES_PER_FUEL: u64 = 8;
 
 /// What one call may write, replace and delete, in bytes.
 pub const MAX_WRITTEN_BYTES: u64 = 1 << 30;
 
-/// The changes of a call may take twice the module's memory limit in the host, within these bounds.
+/// The changes of a call may use host memory up to twice the module's memory limit, clamped to
+/// these bounds.
 const MIN_HELD_BYTES: u64 = 256 << 20;
 const MAX_HELD_BYTES: u64 = MAX_WRITTEN_BYTES;
 
 /// Room beyond the quota for pairs that a call deletes again before it ends.
 const SCRATCH_BYTES: u64 = 32 << 20;
 
-/// Each pair of a page takes about 100 bytes of the host beside its key and value.
+/// Limits host memory: each pair of a page takes about 100 bytes in addition to its key and value.
 const MAX_PAGE_PAIRS: usize = 1 << 18;
 
 /// The kinds of calls, by what they may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Call {
-    /// Is not replicated, so it has the bounds at any log version.
+    /// Queries are not replicated, so the limits of log version 10 always apply to them.
     Query,
     Read,
     Write,
-    /// Gets the most memory whatever the module's limit is, because its failure stops all timers.
+    /// May use `MAX_HELD_BYTES` regardless of the module's memory limit, because a failing `wake`
+    /// stops all timers.
     Wake,
 }
 
@@ -66,9 +69,10 @@ pub(super) type Pairs = (Vec<(Vec<u8>, Vec<u8>)>, bool);
 struct Budget {
     /// What is left of [`MAX_WRITTEN_BYTES`].
     writable_bytes: u64,
-    /// The highest [`Map::held_bytes`].
+    /// The limit for [`Map::held_bytes`].
     max_held_bytes: u64,
-    /// The size of the map from which the call is not expected to return within its quota.
+    /// The map size above which the call is stopped early, because it is not expected to end within
+    /// its quota.
     max_used_bytes: u64,
 }
 
@@ -122,7 +126,8 @@ impl Access {
             _ => (self.limits.memory_bytes.saturating_mul(2)).clamp(MIN_HELD_BYTES, MAX_HELD_BYTES),
         };
         let (used, quota) = (self.used_bytes(), self.limits.quota_bytes);
-        // `wake` gets a tenth more. And any call may yet delete all pairs that the map has now.
+        // `wake` may exceed the quota by a tenth. Adding `used` allows for a call that still
+        // deletes all pairs that the map has now.
         let allowed = quota.saturating_add(quota / 10).max(used);
         Budget {
             writable_bytes: MAX_WRITTEN_BYTES,
@@ -131,7 +136,8 @@ impl Access {
         }
     }
 
-    /// The quota that the module is told. Once zero, it stays zero while the module discards data.
+    /// The quota that is reported to the module. It is zero once the call has used up `disk_room`,
+    /// and stays zero while the module discards data.
     pub(super) fn reported_quota(&mut self) -> u64 {
         match &mut self.disk_room {
             Some(room) if self.map.held_bytes() >= *room => {
@@ -146,7 +152,7 @@ impl Access {
         self.map.stats().live.used_bytes()
     }
 
-    /// What the call may still write.
+    /// The bytes that the call may still write.
     pub(super) fn writable_bytes(&self) -> u64 {
         self.budget.map_or(0, |budget| {
             let memory_bytes = budget.max_held_bytes.saturating_sub(self.map.held_bytes());
@@ -158,7 +164,7 @@ impl Access {
         self.budget.ok_or(Stop::Trap(TrapKind::ReadOnly))
     }
 
-    /// The fuel for bytes that the host reads, but the module does not get.
+    /// The fuel for bytes that the host reads but does not pass to the module.
     fn check_fuel(&self, bytes: u64) -> u64 {
         match self.is_bounded() {
             true => bytes / CHECKED_BYTES_PER_FUEL,
@@ -217,7 +223,7 @@ impl Access {
         Ok(((pairs, next_bytes.is_some()), fuel))
     }
 
-    /// Stops early when it has cost more than `fuel_left`.
+    /// Counts up to `at_most` pairs. Stops early once the cost exceeds `fuel_left`.
     pub(super) fn count(&self, span: Span<'_>, at_most: u64, fuel_left: u64) -> Charged<u64> {
         let fuel = |count, bytes| fuel_of(span) + PAIR_FUEL * count + self.check_fuel(bytes);
         let (mut count, mut bytes) = (0, 0);
@@ -278,7 +284,7 @@ mod tests {
     fn a_call_that_cannot_fit_its_quota_is_stopped_early() {
         let stopped = |sizes| fill(&mut begun(Call::Write, true, 1 << 20, sizes));
         assert_eq!(stopped(&[]), (33, Some(TrapKind::OverQuota)));
-        // It could still have deleted these.
+        // The limit is higher, because the call could still delete the existing pairs.
         assert_eq!(stopped(&[MIB; 10]), (41, Some(TrapKind::OverQuota)));
         let unbounded = fill(&mut begun(Call::Write, false, 1 << 20, &[]));
         assert_eq!(unbounded, (300, None));
@@ -305,7 +311,7 @@ mod tests {
             assert_eq!(count(1_199), (2, 1_200 + extra));
             access.map.keep_rollback_state(1);
             assert_eq!(access.write(&[1], None).unwrap().1, 2_001 + extra);
-            // This one compares the new value with the former one.
+            // This write reads the old value in the rollback state, to compare it with the new one.
             assert_eq!(access.write(&[1], Some(b"")).unwrap().1, 2_001 + extra);
         }
     }

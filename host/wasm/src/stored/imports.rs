@@ -50,7 +50,8 @@ fn serve<T>(
     work: impl FnOnce(&mut Access, StoreContext<'_, StoreData>, u64) -> Charged<T>,
 ) -> wasmtime::Result<T> {
     let fuel = store.get_fuel()?;
-    // Taken out, since the arguments are borrowed from the same store. `describe` and start functions have none.
+    // Take the access out of the store, because the arguments borrow from the same store.
+    // `describe` and start functions have no access.
     let access = store.data_mut().access.take();
     let mut access = access.ok_or(Trap::CannotLeaveComponent)?;
     let result = work(&mut access, store.as_context(), fuel);

@@ -29,7 +29,7 @@ pub const STORED_INTERFACE: &str = "rkv:stored@0.1.0";
 /// The fuel of `adopt`, as a multiple of that of a command.
 const ADOPT_FACTOR: u64 = 100;
 
-/// The full name of one of its interfaces.
+/// The full name of an interface of that package.
 pub(crate) fn interface(name: &str) -> String {
     STORED_INTERFACE.replace('@', &format!("/{name}@"))
 }
@@ -37,7 +37,7 @@ pub(crate) fn interface(name: &str) -> String {
 /// Why a call has no result. The instance must not be used afterwards.
 #[derive(Debug, Clone)]
 pub enum Halt {
-    /// The same on every node whose instance has had the same calls.
+    /// The module trapped, as it does on every node whose instance received the same calls.
     Trap(TrapKind),
     /// The map of this node has failed.
     Map(MapError),
@@ -59,7 +59,7 @@ impl From<Fault> for Halt {
 /// What a module has returned, or its refusal.
 pub type Called<T> = Result<Result<T, Failure>, Halt>;
 
-/// The map of a caller. An instance has it only during a call.
+/// The caller's map. It moves into the instance for the duration of a call.
 pub type Lent<'a> = &'a mut Option<Box<Access>>;
 
 #[derive(ComponentType, Lift)]
@@ -145,7 +145,8 @@ impl<'a> Exports<'a> {
     }
 }
 
-/// An instance of a stored machine. Undoes nothing: that is up to the owner of the map.
+/// An instance of a stored machine. It does not undo the writes of a failed call: the owner of the
+/// map must do that.
 ///
 /// The calling thread needs a stack of [`THREAD_STACK_BYTES`](crate::THREAD_STACK_BYTES).
 pub struct StoredInstance {
@@ -156,7 +157,7 @@ pub struct StoredInstance {
     fuel_burnt: u64,
 }
 
-/// A snapshot or a restore of an instance with `transfer`.
+/// The handle of a snapshot or a restore in progress, for modules that export `transfer`.
 #[derive(Debug, Clone, Copy)]
 pub struct Transferring(ResourceAny);
 
@@ -180,7 +181,8 @@ impl StoredInstance {
         })
     }
 
-    /// Whether it exports `transfer`. Without that, the functions for snapshots and restores trap.
+    /// Whether the module exports `transfer`. If not, the functions for snapshots and restores
+    /// trap.
     pub fn is_portable(&self) -> bool {
         self.transfer.is_some()
     }
@@ -270,7 +272,7 @@ impl StoredInstance {
         Ok(Transferring(opened?.0))
     }
 
-    /// The next bytes of a snapshot. None mean the end.
+    /// The next bytes of a snapshot. An empty result means the end.
     pub fn read_snapshot(
         &mut self,
         map: Lent<'_>,
@@ -297,7 +299,7 @@ impl StoredInstance {
         Ok(Transferring(begun?.0))
     }
 
-    /// Passes the next bytes of that snapshot, or its end.
+    /// Passes the next bytes of the snapshot, or finishes the restore if `chunk` is `None`.
     pub fn restore(
         &mut self,
         map: Lent<'_>,
@@ -315,7 +317,8 @@ impl StoredInstance {
         self.store.data().limiter.memory_bytes()
     }
 
-    /// The fuel that calls have used since this was last asked. A call that traps counts with all that it had.
+    /// Returns and resets the fuel that calls have used. A call that traps counts as using all of
+    /// its fuel.
     pub fn take_fuel(&mut self) -> u64 {
         std::mem::take(&mut self.fuel_burnt)
     }
@@ -347,7 +350,8 @@ impl StoredInstance {
         store.data_mut().access = map.take();
         let result = store.set_fuel(fuel).and_then(|()| run(store));
         *map = store.data_mut().access.take();
-        // What is left after a trap depends on where the compiler counts.
+        // Ignore the fuel left after a trap: it depends on where the compiler placed the fuel
+        // checks.
         let left = store.get_fuel().ok().filter(|_| result.is_ok());
         self.fuel_burnt = self
             .fuel_burnt

@@ -94,10 +94,10 @@ struct Trial {
     /// The last purge, and the floor that limits it.
     purged: Option<LogId>,
     floor: PurgeFloor,
-    /// Committed ids: the least that must be on disk, and the last one saved.
+    /// The lower and upper bound for the committed id on disk.
     committed: (Option<LogId>, Option<LogId>),
     identity: Option<Identity>,
-    /// Trapped entries: the acknowledged ones, and all.
+    /// Trapped entries: those whose record was acknowledged, and all that were attempted.
     traps: (Vec<LogIndex>, Vec<LogIndex>),
     term: u64,
     /// Makes every entry unique.

@@ -56,7 +56,7 @@ async fn a_purge_beyond_the_end_empties_the_log_despite_the_floor() {
     assert_eq!(log.bytes_after(None).unwrap(), 2 * WEIGHT);
 }
 
-/// Otherwise the file would grow forever.
+/// Without reuse, the file would grow forever.
 #[tokio::test]
 async fn the_space_of_purged_entries_is_reused() {
     let backend = disk();
@@ -77,7 +77,7 @@ async fn the_space_of_purged_entries_is_reused() {
     assert_eq!(ids(&mut log).await.len(), 9);
 }
 
-/// An entry can be larger than a slot. Its extent takes several then.
+/// An entry can be larger than a slot. Its extent then spans several slots.
 #[tokio::test]
 async fn large_entries_can_be_written_and_purged() {
     let backend = disk();

@@ -393,7 +393,8 @@ fn a_repair_can_install_an_older_snapshot() {
     }
 }
 
-/// openraft purges the log up to it, so the node could not start from an older one.
+/// openraft purges the log up to the leader's snapshot, so the node could not start from an older
+/// one.
 #[test]
 fn a_snapshot_of_the_leader_that_is_not_applied_yet_survives_a_repair() {
     let (mut fixture, peer) = (Fixture::new(), Fixture::new());
