@@ -4,11 +4,15 @@ use reqwest::Method;
 use rkv_tests::{Answer, Client, Cluster, guest};
 use serde_json::{Value, json};
 
+fn body(problem: &Answer) -> Value {
+    serde_json::from_str(problem.text()).expect("JSON")
+}
+
 /// Checks the actions of an error, and that its reason is free of advice. Returns the reason.
 #[track_caller]
 fn expect_remedy(answer: &Answer, status: u16, actions: &[&str]) -> String {
     let problem = answer.problem(status);
-    let remedy = &answer.json::<Value>()["remedy"];
+    let remedy = &body(answer)["remedy"];
     assert_eq!(remedy["actions"], json!(actions), "{answer}");
     let reason = remedy["reason"].as_str().expect("a reason");
     assert!(problem.detail.len() > reason.len(), "{answer}");
@@ -116,7 +120,7 @@ async fn a_full_store_can_be_emptied_or_given_a_higher_quota() {
 async fn other_errors_have_no_remedy_and_the_field_is_documented() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);
-    let conflict: Value = client.post("/fsm/rollback", "").await.expect(409).json();
+    let conflict = body(&client.post("/fsm/rollback", "").await.expect(409));
     assert_eq!(conflict.get("remedy"), None);
 
     let document: Value = client.get("/openapi.json").await.expect(200).json();

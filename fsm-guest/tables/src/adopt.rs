@@ -75,7 +75,10 @@ fn all_of(reasons: &[String]) -> String {
     for (at, reason) in reasons.iter().enumerate().skip(1) {
         if line.len() + reason.len() > MAX_REASONS_BYTES {
             reasons[at..].iter().for_each(|it| log::error(it));
-            return format!("{line}; and {} more, in `rkv fsm log`", reasons.len() - at);
+            return format!(
+                "{line}; and {} more, in `rkv machine logs`",
+                reasons.len() - at
+            );
         }
         line += "; ";
         line += reason;

@@ -34,7 +34,7 @@ fn sealed(contents: &[u8]) -> Vec<u8> {
     let mut pieces = Pieces(contents);
     let header = pieces.next().unwrap_or_default();
     let mut file = b"RKVSNAP\0".to_vec();
-    file.extend(2_u32.to_le_bytes());
+    file.extend(3_u32.to_le_bytes());
     file.extend(length(header));
     let crc = crc32fast::hash(&[&file, header].concat());
     file.extend(crc.to_le_bytes());
@@ -94,4 +94,15 @@ pub(super) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         ("cut-short", [b"R", &file[..file.len() - 70]].concat()),
         ("contents", [b"S", &contents[..]].concat()),
     ]
+}
+
+/// Otherwise the fuzzer would never get past the first bytes of a file.
+#[test]
+fn a_sealed_file_opens() {
+    let path = std::env::temp_dir().join(format!("rkv-fuzz-{}-sealed", std::process::id()));
+    let (_, input) = seeds().swap_remove(0);
+    fs::write(&path, &input[1..]).unwrap();
+    let opened = SnapshotFile::open(&path);
+    fs::remove_file(&path).unwrap();
+    opened.unwrap();
 }

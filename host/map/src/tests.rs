@@ -95,7 +95,7 @@ fn compare_a_scan(rng: &mut Rng, map: &Map, model: &Pairs) {
 }
 
 #[test]
-fn a_map_behaves_as_a_btree_map_through_undos_cuts_flushes_scrubs_and_restarts() {
+fn a_map_behaves_as_a_btree_map_through_undos_flush_points_flushes_scrubs_and_restarts() {
     for seed in 0..6 {
         let (rng, folder) = (&mut Rng::with_seed(seed), TempDir::new().unwrap());
         let mut maps = maps_in(&folder, Flushing::ByHand);
@@ -174,7 +174,7 @@ fn the_hash_depends_on_the_pairs_and_not_on_their_history() {
 }
 
 #[test]
-fn a_former_state_ends_with_its_time_and_is_deleted_from_the_file() {
+fn a_rollback_state_ends_with_its_time_and_is_deleted_from_the_file() {
     let folder = TempDir::new().unwrap();
     let maps = maps_in(&folder, Flushing::ByHand);
     let mut map = maps.create().unwrap();

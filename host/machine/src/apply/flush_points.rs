@@ -139,7 +139,7 @@ impl Machine {
     pub(super) fn add_flush_point_or_halt(&mut self) -> Result<(), MachineError> {
         match self.add_flush_point() {
             Err(error) if !error.is_fatal() => self.halt(error),
-            flush_point => flush_point?,
+            added => added?,
         }
         Ok(())
     }

@@ -148,7 +148,7 @@ impl Digested {
         };
         Self {
             sha256: sha256.finalize().into(),
-            text: add_flush_point(text),
+            text: truncate(text),
         }
     }
 
@@ -174,7 +174,7 @@ impl Digested {
         }
         Self {
             sha256: sha256.finalize().into(),
-            text: add_flush_point(text),
+            text: truncate(text),
         }
     }
 }
@@ -207,7 +207,7 @@ fn push(text: &mut String, bytes: &[u8]) {
     }
 }
 
-fn add_flush_point(mut text: String) -> String {
+fn truncate(mut text: String) -> String {
     if text.chars().nth(MAX_CHARS).is_some() {
         let end = text.char_indices().nth(MAX_CHARS - 1);
         text.truncate(end.map_or(0, |(end, _)| end));
@@ -334,6 +334,6 @@ mod tests {
             assert!(found.new.ends_with("é…"), "{}", found.new);
         }
         let exact = "x".repeat(MAX_CHARS);
-        assert_eq!(add_flush_point(exact.clone()), exact);
+        assert_eq!(truncate(exact.clone()), exact);
     }
 }

@@ -39,7 +39,7 @@ impl<T> RangeMap<T> {
     pub fn insert(&mut self, range: KeyRange, value: T) -> u64 {
         let id = self.next_id;
         self.next_id += 1;
-        match self.context(&range) {
+        match self.bucket(&range) {
             Some(values) => {
                 values.insert(id, value);
             }
@@ -55,7 +55,7 @@ impl<T> RangeMap<T> {
         if self.ranges.remove(&id).is_some() {
             return;
         }
-        if let Some(values) = self.context(range) {
+        if let Some(values) = self.bucket(range) {
             values.remove(&id);
         }
         if let Some(key) = range.single() {
@@ -101,7 +101,7 @@ impl<T> RangeMap<T> {
 
     /// The bucket for a range that is a single key or a prefix, created if necessary. `None` for other
     /// ranges.
-    fn context(&mut self, range: &KeyRange) -> Option<&mut ById<T>> {
+    fn bucket(&mut self, range: &KeyRange) -> Option<&mut ById<T>> {
         if let Some(key) = range.single() {
             Some(self.keys.entry(key.to_vec()).or_default())
         } else if let Some(prefix) = range.common_prefix() {

@@ -124,9 +124,9 @@ impl PartWriter {
     }
 
     fn write_log_suffix(&self, output: &mut Output) -> Result<Stepped, MachineError> {
-        let flush_point = self.frozen.fresh.as_ref().ok().map(|fresh| &fresh.meta);
+        let meta = self.frozen.fresh.as_ref().ok().map(|fresh| &fresh.meta);
         self.lagging_part()
-            .write_log_suffix(output, flush_point.unwrap_or(&MachineMeta::default()))
+            .write_log_suffix(output, meta.unwrap_or(&MachineMeta::default()))
     }
 
     fn lagging_part(&self) -> LaggingPart<'_> {

@@ -105,11 +105,11 @@ fn a_snapshot_before_a_gap_in_the_log_is_no_base_of_a_replay() {
 }
 
 #[test]
-fn batches_do_not_move_a_cut() {
+fn batches_do_not_move_a_flush_point() {
     let walked = simulate(
         FIRST_WITH_MAPS,
         &Modules::new(),
-        World::walk_with_cut_before_refusal,
+        World::walk_with_flush_point_before_refusal,
     );
     walked.unwrap_or_else(|report| panic!("{report}"));
 }

@@ -22,7 +22,7 @@ impl World<'_> {
 
     /// A flush point becomes due between commands that do not reach the module, on two nodes that batch the log
     /// differently. One node then continues from its own flush point with the other node's snapshot.
-    pub(crate) fn walk_with_cut_before_refusal(&mut self) -> Checked {
+    pub(crate) fn walk_with_flush_point_before_refusal(&mut self) -> Checked {
         self.found_with_map()?;
         self.add_machine()?;
         self.catch_up_all()?;

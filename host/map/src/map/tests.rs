@@ -78,7 +78,7 @@ fn a_transaction_holds_each_changed_key_once_and_no_key_that_came_and_went() {
 
 /// Nodes of different releases must add flush points at the same commands.
 #[test]
-fn every_write_and_its_undoing_count_towards_a_cut() {
+fn every_write_and_its_undoing_count_towards_a_flush_point() {
     let mut map = Map::default();
     map.set(b"key", Some(&[0; 50])).unwrap();
     let mark = map.mark();
@@ -163,7 +163,7 @@ fn gaps_never_hide_a_pair() {
 }
 
 #[test]
-fn a_bounded_map_gives_up_a_former_state_of_too_many_keys() {
+fn a_bounded_map_gives_up_a_rollback_state_of_too_many_keys() {
     for is_bounded in [false, true] {
         let mut map = Map::default();
         map.set_bounded(is_bounded);
@@ -177,7 +177,7 @@ fn a_bounded_map_gives_up_a_former_state_of_too_many_keys() {
 }
 
 #[test]
-fn a_cut_waits_while_earlier_ones_would_take_long_to_apply_again() {
+fn a_flush_point_waits_while_earlier_ones_would_take_long_to_apply_again() {
     let folder = TempDir::new().unwrap();
     let maps = Maps::new(Arc::new(OsFolder(folder.path().into())), Flushing::Threads);
     let mut map = maps.create().unwrap();

@@ -99,7 +99,7 @@ impl Commands {
                     let pause = self.handle.addressed(Proposal::PauseClock { steady_ms });
                     let paused = self.node.propose(pause).await;
                     if let Err(error) = paused {
-                        tracing::error!(%error, "the module's clock could not be held: its commands fail");
+                        tracing::error!(%error, "the module's clock could not be paused: its commands fail");
                         tokio::time::sleep(TRAP_PAUSE).await;
                     }
                 }

@@ -255,7 +255,7 @@ fn write_maps(machines: &[Labelled<'_>], page: &mut Page) {
     );
     page.gauges(
         "rkv_map_unflushed_bytes",
-        "Memory of the cuts that are not in the file yet. Commands wait above 128 MiB.",
+        "Memory of the flush points that are not in the file yet. Commands wait above 128 MiB.",
         each(|map| map.unflushed_bytes),
     );
     page.gauges(

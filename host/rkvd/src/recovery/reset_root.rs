@@ -38,7 +38,7 @@ pub fn reset_root(
     database.identity()?.ok_or_else(no_node)?;
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     let new = runtime.block_on(rkv_server::new_password());
-    let (password, hash) = new.map_err(RecoveryError::state)?;
+    let (password, hash) = new.map_err(|error| std::io::Error::other(error.to_string()))?;
     database.set_new_password(Some(&NewUser::new(ROOT.to_owned(), Some(hash))))?;
     line(out, "password", password)?;
     line(

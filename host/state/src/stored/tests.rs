@@ -161,7 +161,7 @@ fn a_query_cannot_write_and_its_trap_does_not_touch_the_instance_for_commands() 
 }
 
 #[test]
-fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_cut() {
+fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_flush_point() {
     with_rows(|modules, mut state| {
         // Each trap is charged the full fuel limit, so a flush point is due after three traps.
         let text = |number| {
@@ -200,7 +200,7 @@ fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_cut(
 }
 
 #[test]
-fn new_rules_make_a_cut_due_only_after_a_command_and_also_after_a_start() {
+fn new_rules_make_a_flush_point_due_only_after_a_command_and_also_after_a_start() {
     with_rows(|modules, mut state| {
         let panic = [command(1, r#""panic""#)];
         for _ in 0..19 {
@@ -247,7 +247,7 @@ fn a_timer_gets_three_attempts_and_then_the_clock_stands_still_until_an_activati
 }
 
 #[test]
-fn a_refused_adoption_changes_nothing_and_a_rollback_returns_to_the_former_pairs() {
+fn a_refused_adoption_changes_nothing_and_a_rollback_returns_to_the_earlier_pairs() {
     with_rows(|modules, mut state| {
         let switch = |state: &mut Stored, index, goes_back| {
             let how = Switch {
