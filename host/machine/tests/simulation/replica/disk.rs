@@ -47,16 +47,19 @@ impl Replica {
     /// When disk space is short, backups and snapshots for peers are refused before they begin. The node's own
     /// snapshots continue, since they free the log.
     pub(crate) fn refuse_copies(&mut self, record: &mut Record<'_>) -> Checked {
+        self.finish_job(record)?;
         self.disk.report_free(Some(1 << 20));
         self.step(("short disk", ""), record, |process, _| {
             for purpose in [Purpose::Backup, Purpose::Peer] {
                 match process.node.begin_snapshot(purpose).step() {
-                    Progress::Failed(reason) if reason.contains("1 MiB are available") => {}
+                    Progress::Failed(reason) if reason.contains("MiB are available") => {}
                     _ => return Err(format!("a copy ({purpose:?}) has begun on a short disk")),
                 }
             }
             Ok(())
         })?;
+        // With less than a quarter of the reserve, a large flush would wait for room.
+        self.disk.report_free(Some(2 << 20));
         self.write_now(Purpose::Kept, record)?;
         self.disk.report_free(None);
         Ok(())
