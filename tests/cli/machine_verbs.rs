@@ -127,6 +127,24 @@ async fn query_does_not_run_a_command_of_a_service() {
     assert!(said(&nodes, &mine, 0).await.contains("A1"));
 }
 
+/// Another activation would replace the rollback state.
+#[tokio::test]
+async fn shipping_the_active_module_again_changes_nothing() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let seats = component(&cluster, "rkv-example-seats");
+    let ship = ["machine", "ship", "shop", &seats, "--unchecked"];
+    let has_rollback_state = async || {
+        let status = said(&nodes, &["machine", "status", "shop", "-o", "json"], 0).await;
+        !serde_json::from_str::<Value>(&status).expect("JSON")["previous"].is_null()
+    };
+    said(&nodes, &ship, 0).await;
+    said(&nodes, &ship, 0).await;
+    assert!(!has_rollback_state().await);
+    said(&nodes, &[&ship[..], &["--quota-mb", "9"]].concat(), 0).await;
+    assert!(has_rollback_state().await);
+}
+
 #[tokio::test]
 async fn add_warns_of_a_finding_that_stops_ship() {
     let cluster = Cluster::start(1).await;

@@ -50,7 +50,7 @@ use args::{Args, Command, Node, Upgrade};
 use connection::Connection;
 use output::{Output, while_read};
 
-/// The exit code that shells report for a program killed by SIGPIPE.
+/// The exit code when the reader of the output has closed the pipe. Shells report the same code for SIGPIPE.
 const UNREAD: u8 = 141;
 
 /// The result of a command that did not fail with an error. It determines the exit code.

@@ -18,7 +18,7 @@ pub enum Error {
     NewerFormat {
         /// The file, or a part of it.
         what: String,
-        /// Its format.
+        /// The format version that the file has.
         found: u32,
         /// The newest format that this version reads.
         known: u32,

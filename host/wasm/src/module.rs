@@ -104,7 +104,7 @@ pub enum ModuleError {
     /// Implements another version of the interface, or with other types.
     #[error("the module does not fit {INTERFACE}: build it against that version ({0})")]
     WrongTypes(String),
-    /// Implements another version of `rkv:stored`, only a part of it, or with other types.
+    /// The module implements another version of `rkv:stored`, lacks some of its functions, or gives them other types.
     #[error("the module does not fit {STORED_INTERFACE}: build it against that version ({0})")]
     WrongStoredTypes(String),
     /// Has too many memories or tables.

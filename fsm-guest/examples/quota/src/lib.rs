@@ -12,7 +12,7 @@ use rkv_fsm::stored::{Map, Portable, StoredMachine};
 use rkv_fsm::{Context, Description, Events, Failure};
 use rkv_kv::{MapRestore, MapSnapshot, StoredStore};
 
-pub use quotas::OVER_QUOTA;
+pub use quotas::{BAD_QUOTA, OVER_QUOTA};
 
 rkv_fsm::export_portable!(LimitedStore);
 

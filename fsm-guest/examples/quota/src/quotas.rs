@@ -13,6 +13,9 @@ const COUNTERS: &[u8] = StoredStore::WRAPPER_PREFIX;
 /// The failure code of a command that would exceed a quota.
 pub const OVER_QUOTA: u32 = 30;
 
+/// The failure code of a command that sets a quota which cannot be read.
+pub const BAD_QUOTA: u32 = 31;
+
 /// The limits for a prefix, and its usage. Bytes are those of keys and values. No limit is `u64::MAX`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Quota {
@@ -58,9 +61,29 @@ pub(crate) fn update(map: &mut Map, changes: &[KeyChange]) -> Result<(), Failure
         }
     }
     for change in changes.iter().filter(|it| it.key.starts_with(SETTINGS)) {
+        check_setting(map, &change.key)?;
         count(map, &change.key);
     }
     Ok(())
+}
+
+/// Refuses a misspelled quota, which would otherwise mean no limit.
+fn check_setting(map: &Map, setting: &[u8]) -> Result<(), Failure> {
+    let limits = StoredStore::value(map, setting).unwrap_or_default();
+    let limits = String::from_utf8_lossy(&limits);
+    let is_limit = |word: &&str| match word.split_once('=') {
+        Some(("keys" | "bytes", number)) => number.parse::<u64>().is_ok(),
+        _ => false,
+    };
+    match limits.split_whitespace().find(|word| !is_limit(word)) {
+        None => Ok(()),
+        Some(word) => Err(Failure {
+            code: BAD_QUOTA,
+            message: format!(
+                "`{word:.100}` is not a limit: write a quota as `keys=1000 bytes=1000000`"
+            ),
+        }),
+    }
 }
 
 /// Writes a new counter for the quota that the key `setting` sets. Deletes the counter if the store has no such key.

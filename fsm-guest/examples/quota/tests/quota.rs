@@ -6,7 +6,7 @@ use rkv_fsm::testing::context;
 use rkv_kv::StoredStore;
 use rkv_kv_api::etcd::{LeaseGrantRequest, PutRequest};
 use rkv_kv_api::{Command, Message, PutAll, command::Kind};
-use rkv_quota::{LimitedStore, OVER_QUOTA};
+use rkv_quota::{BAD_QUOTA, LimitedStore, OVER_QUOTA};
 
 /// Late enough that the store may raise its revision to make room.
 const INDEX: u64 = 1_000_000;
@@ -118,4 +118,14 @@ fn the_counters_equal_those_of_a_restored_snapshot_even_if_the_history_is_discar
     let (saved, snapshot) = (LimitedStore::describe(), store.snapshot(100));
     let restored = Host::restore(&context(INDEX), saved, &snapshot, 7).expect("its own snapshot");
     assert_eq!(counters(&restored), counters(&store));
+}
+
+#[test]
+fn a_misspelled_quota_is_refused_and_the_old_one_stays() {
+    let mut store = Host::<LimitedStore>::new();
+    assert_eq!(put(&mut store, "quota/a/", "keys=0"), Ok(()));
+    for typo in ["keys=1,bytes=9", "key=1", "keys=abc", "keys=1 bytes=10k"] {
+        assert_eq!(put(&mut store, "quota/a/", typo), Err(BAD_QUOTA), "{typo}");
+    }
+    assert_eq!(put(&mut store, "a/1", "x"), Err(OVER_QUOTA));
 }

@@ -5,6 +5,7 @@ use rkv_client::Client;
 use rkv_client::machine::{Start, Trial};
 use rkv_client::machines::{Details, MAIN};
 use rkv_client::remedy::Action;
+use rkv_client::switch::Options;
 
 use super::add::add_machine;
 use super::advice::with_flags;
@@ -15,6 +16,7 @@ use crate::args::Ship;
 use crate::component::Component;
 use crate::daemon;
 use crate::output::{Output, ask_on_terminal, shown};
+use crate::syntax::Syntax;
 use crate::uploads::upload;
 
 /// The local steps: builds the component and checks it.
@@ -45,6 +47,18 @@ pub(crate) async fn deploy(
     let target = Target::find(client, output, name).await?;
     target.confirm(&ship.how)?;
     let module = upload(client, component.path()).await?.id;
+    // Another activation would replace the rollback state. `rkv fsm ship` keeps its released behaviour.
+    let is_active = target
+        .seen
+        .active
+        .as_ref()
+        .is_some_and(|it| it.module == module);
+    let is_plain =
+        ship.how.start() == Start::State && ship.how.limits.options() == Options::default();
+    if is_active && is_plain && output.syntax == Syntax::Current {
+        eprintln!("{module} is active already, so nothing was changed");
+        return Ok(());
+    }
     // A reset has no state to take over, and a start from a snapshot must not call the old module.
     if ship.how.start() == Start::State {
         let tried = target.client.trial(&module, ship.commands).await?;

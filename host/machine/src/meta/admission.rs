@@ -104,7 +104,8 @@ impl MachineMeta {
                 events,
                 was_executed,
             });
-            // A flush point may be due now, and its position must not depend on how the log is batched.
+            // Stop after the last command that the module ran, so that the caller checks for a flush point here. Otherwise
+            // the position of the flush point would depend on how the log is batched.
             let may_need_flush_point = was_executed && outcomes.len() == 0 && self.is_stored();
             if has_trapped || may_need_flush_point {
                 break;

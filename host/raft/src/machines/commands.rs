@@ -280,7 +280,7 @@ impl Commands {
             // shrink the state, but only applying the command shows that.
             (true, true) if command.protocol.is_some() => Some(format!(
                 "the store has {used} bytes, more than 90 % of its quota: delete keys and run `rkv compact`, or raise \
-                 the quota by activating the module again with a higher quota_mb (`rkv upgrade store --quota-mb N`)"
+                 the quota by activating the module again with a higher quota_mb (`rkv machine activate main ID --quota-mb N`)"
             )),
             (true, _) => {
                 let is_tried = |shortage: &Shortage| {

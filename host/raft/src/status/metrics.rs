@@ -24,7 +24,7 @@ struct Follower {
 pub(super) fn write(node: &RaftNode, handle: &MachineHandle, status: &NodeStatus, page: &mut Page) {
     write_raft(node, status, page);
     write_log(&node.log, page);
-    write_machine(handle, status, page);
+    write_machines(handle, status, page);
     write_snapshots(node, handle, page);
 }
 
@@ -151,7 +151,7 @@ fn write_log(log: &LogStore, page: &mut Page) {
 
 /// Writes the metrics of all state machines. Machines other than `main` have a label with
 /// their name.
-fn write_machine(handle: &MachineHandle, status: &NodeStatus, page: &mut Page) {
+fn write_machines(handle: &MachineHandle, status: &NodeStatus, page: &mut Page) {
     handle.metrics().write(page);
     let names = status.machines.keys();
     let labels: Vec<_> = names.map(|name| [("machine", name.as_str())]).collect();

@@ -8,7 +8,7 @@ use super::{Fault, TestBackend, TestFiles, TestFolder};
 use crate::files::{Files, publish};
 use crate::{DataDir, Database, LogFile, StorageError};
 
-/// The log's file grows by this many bytes. Small, because a power failure copies it.
+/// The log's file grows by this many bytes. Small, because each simulated power failure copies the whole file.
 const EXTENT_BYTES: u64 = 256 << 10;
 
 /// The disk of a node. A power failure loses or tears unsynced writes.
