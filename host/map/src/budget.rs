@@ -116,6 +116,8 @@ impl Operation {
             Self::Receive { size, replaced, .. } if replaced / (1 + FILL_FACTOR) >= size => {
                 MIB.min(disk.floor())
             }
+            // Likewise, only a shrink frees the file of a map that was emptied.
+            Self::Shrink { data } if data <= MIB => MIB.min(disk.floor()),
             _ => disk.floor(),
         }
     }
@@ -242,11 +244,11 @@ impl Space {
         i64::try_from(room).unwrap_or(i64::MAX)
     }
 
-    /// The bytes that one command may write when [`Self::room_to_grow`] is `room`. Deletes must
-    /// succeed, so their flush may use half of the reserve.
+    /// The bytes that one command may write at a [`Self::room_to_grow`] of `room`. Its flush may use an eighth of the
+    /// reserve. Unused pages may stand in for another half, so more than the floor of a flush stays free.
     pub fn room_for_copies(self, room: i64) -> u64 {
         let beyond_reserve = room.saturating_mul(1 + FILL_FACTOR.cast_signed());
-        (self.reserve() / 2).saturating_add_signed(beyond_reserve) / FILL_FACTOR
+        (self.reserve() / 8).saturating_add_signed(beyond_reserve) / FILL_FACTOR
     }
 
     /// Whether a file of `file_bytes` is so much larger than its `data` that a copy is worth writing.

@@ -313,7 +313,10 @@ impl MapFile {
         let meta = meta.map(|meta| meta()).transpose()?;
         let writes = || {
             let layers = view.layers.iter().map(|layer| &**layer);
+            // Pairs of a discarded rollback state would only take disk space, which may be why it was discarded.
+            let mut stats = view.stats;
             merged(layers, (Unbounded, Unbounded), false)
+                .map(move |(key, value)| (key, value.filter(|_| stats.tally_of(key).is_some())))
         };
         if let (Some(walk), Some(before)) = (&mut writing.walk, &view.tree) {
             walk.follow(before, writes())?;

@@ -203,6 +203,13 @@ fn a_rollback_state_ends_with_its_time_and_is_deleted_from_the_file() {
     flush(&mut map);
     while maps.work() {}
     assert_eq!((map.stats().rollback, keys_in_file(&map)), (None, 1));
+
+    // A rollback state that is discarded before its flush never reaches the file.
+    map.keep_rollback_state(8);
+    map.set(b"key", Some(b"newer")).unwrap();
+    map.drop_rollback_state();
+    flush(&mut map);
+    assert_eq!(keys_in_file(&map), 1);
 }
 
 /// A closed file with a thousand pairs.

@@ -178,8 +178,8 @@ pub enum DiskPressure {
     /// Once a call has written this many bytes, the module is told that its quota is zero, so that it discards optional
     /// data. The rollback state is dropped if the command adds more than this many bytes to it.
     Room(u64),
-    /// Like `Room(0)`, and the command is undone if it grows the map.
-    NoGrowth,
+    /// Like `Room`, and the command is undone if it grows the map by more than this many bytes.
+    LimitedGrowth(u64),
 }
 
 /// A module's response to a command or a query.

@@ -24,6 +24,10 @@ const HEADER_BYTES: usize = 16;
 const NUMBER_OFFSET: usize = 8;
 const ALIGNMENT: usize = 8;
 
+/// How many frame numbers after a missing frame are searched for. A higher number is taken for
+/// random data.
+const SEARCHED_NUMBERS: u64 = 1 << 32;
+
 const ENTRY: u8 = 1;
 const TRUNCATION: u8 = 2;
 const VOTE: u8 = 3;
@@ -174,14 +178,17 @@ impl<'a> SealedFrame<'a> {
         receipt
     }
 
-    /// Whether `bytes` contains, at any aligned offset, a valid frame or a receipt with one of `numbers`.
-    pub(super) fn is_in(id: &FileId, bytes: &'a [u8], numbers: std::ops::Range<u64>) -> bool {
+    /// Whether `bytes` proves that frame `synced` was synced: at some aligned offset is a receipt from that frame on, or a
+    /// valid later frame. The frame itself is no proof, because it may have reached the disk before its sync.
+    pub(super) fn proves_sync(id: &FileId, bytes: &'a [u8], synced: u64) -> bool {
+        let numbers = synced..synced.saturating_add(SEARCHED_NUMBERS);
         (0..bytes.len()).step_by(ALIGNMENT).any(|at| {
             let bytes = &bytes[at..];
             bytes.first_chunk().is_some_and(|header| {
                 let number = Self::number_in(header);
+                let is_later_frame = || number > synced && Self::read(id, bytes).is_some();
                 numbers.contains(&number)
-                    && (*header == Self::receipt(id, number) || Self::read(id, bytes).is_some())
+                    && (*header == Self::receipt(id, number) || is_later_frame())
             })
         })
     }

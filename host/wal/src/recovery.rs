@@ -11,10 +11,6 @@ use super::layout::{ExtentHeader, FRAMES_OFFSET};
 use super::wal::{Extent, LogFile, Wal};
 use super::{Error, HardState};
 
-/// How many frame numbers after a missing frame are searched for. A higher number is taken for
-/// random data.
-const SEARCHED_NUMBERS: u64 = 1 << 32;
-
 /// Reads the extents in use of a file with `slots` slots.
 pub(super) fn recover(file: LogFile, slots: u64) -> Result<Wal, Error> {
     let extents = extents_in_use(&file, slots)?;
@@ -144,8 +140,7 @@ fn check_order(wal: &Wal, sealed: SealedFrame<'_>) -> Result<(), Error> {
 /// are written only after the missing frame was synced, so that frame was durable once.
 fn check_end(wal: &Wal, rest: &[u8]) -> Result<(), Error> {
     let missing = wal.next_frame;
-    let numbers = missing..missing.saturating_add(SEARCHED_NUMBERS);
-    if SealedFrame::is_in(&wal.file.superblock.id, rest, numbers) {
+    if SealedFrame::proves_sync(&wal.file.superblock.id, rest, missing) {
         let reason =
             format!("frame {missing} does not read back, although it was stored completely");
         return Err(wal.file.damaged(reason));

@@ -15,6 +15,8 @@ use super::{Error, HardState, Storage, WalReader};
 /// Size of the writes that fill a new extent with zeros, in bytes.
 const ZEROS_BYTES: usize = 1 << 20;
 
+const SECTOR_BYTES: u64 = 512;
+
 /// The file, and its superblock.
 #[derive(Debug)]
 pub(super) struct LogFile {
@@ -142,10 +144,22 @@ impl Wal {
         self.file.sync()?;
         let duration = started.elapsed();
         // Not synced: a missing receipt only matters if the frame is also damaged.
-        self.file.write(self.end + sealed.size, &receipt)?;
+        self.file
+            .write(self.receipt_offset(self.end + sealed.size), &receipt)?;
         self.apply(sealed)?;
         self.free_extents();
         Ok(duration)
+    }
+
+    /// The next sector after a frame, so that one lost sector does not take both the frame and its receipt. In the last
+    /// sector of an extent, directly behind the frame.
+    fn receipt_offset(&self, frame_end: u64) -> u64 {
+        let next = frame_end.next_multiple_of(SECTOR_BYTES);
+        let end = self.extents.back().map_or(0, |last| self.end_of(last));
+        match next + SealedFrame::HEADER_BYTES as u64 <= end {
+            true => next,
+            false => frame_end,
+        }
     }
 
     /// Updates the index and the state with the frame at `end`.

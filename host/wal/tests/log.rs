@@ -102,7 +102,8 @@ fn an_incomplete_last_frame_is_dropped_and_a_damaged_one_is_an_error() {
     assert!(error.contains("frame 2 does not read back"), "{error}");
 
     // A commit that was interrupted has no receipt.
-    file.write_all_at(&[0; 16], within(3) - 30).unwrap();
+    file.write_all_at(&[0; 16], SUPERBLOCK + EXTENT_HEADER + 512)
+        .unwrap();
     let wal = open(&file).unwrap();
     assert!(wal.has_torn_frame().unwrap());
     assert_eq!(entries(&wal), written[..2]);
@@ -130,4 +131,19 @@ fn a_purge_beyond_the_last_entry_is_kept() {
         (state.purged, state.committed),
         (Some(purged), Some(purged))
     );
+}
+
+/// The header of an extent and its first frame share one sync, so either may reach the disk alone.
+#[test]
+fn a_first_frame_without_its_extent_header_is_dropped_unless_it_has_a_receipt() {
+    let file = tempfile::tempfile().unwrap();
+    file.write_all_at(&new_file([7; 16], 16 << 10), 0).unwrap();
+    let mut frame = Frame::default();
+    frame.append(0, |_| {}).unwrap();
+    open(&file).unwrap().commit(&mut frame).unwrap();
+    file.write_all_at(&[0; 512], SUPERBLOCK).unwrap();
+    assert!(open(&file).is_err());
+    file.write_all_at(&[0; 16], SUPERBLOCK + EXTENT_HEADER + 512)
+        .unwrap();
+    assert_eq!(entries(&open(&file).unwrap()), []);
 }

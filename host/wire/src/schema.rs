@@ -196,9 +196,9 @@ pub struct Command {
     /// this command.
     #[prost(uint64, optional, tag = "8")]
     pub disk_room: Option<u64>,
-    /// From log version 10: the command is undone if it grows the map, and has no room for optional data.
+    /// Whether the command is undone if it grows the map by more than `disk_room`.
     #[prost(bool, tag = "9")]
-    pub must_not_grow: bool,
+    pub limits_growth: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

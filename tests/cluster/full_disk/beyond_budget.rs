@@ -4,9 +4,12 @@
 
 use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, SmallDisk, command_line};
+use rkv_tests::{Client, Cluster, SmallDisk, command_line, guest};
+use serde_json::{Value, json};
 
-use super::budget::{DISK_MIB, Writer, churn_past, expect_keys, fill, stats, wait_for_warning};
+use super::budget::{
+    DISK_MIB, Writer, churn_past, expect_keys, fill, leave_free, stats, wait_for_warning,
+};
 
 /// Gives the store a quota that is far above its disk. The activation also starts a rollback state.
 async fn raise_quota(cluster: &Cluster) {
@@ -117,4 +120,54 @@ async fn the_log_fits_the_disk_of_the_smallest_member() {
     churn_past(&mut writers, &client, reached).await;
     expect_keys(&writers, &cluster.client(3)).await;
     expect_no_full_disk(&cluster);
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_service_that_has_filled_the_disk_can_delete_its_rows() {
+    let mut cluster = Cluster::empty(&[]);
+    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB);
+    cluster.grow_to(1).await;
+    let client = cluster.client(1);
+    let module = client.post_until_final("/fsm/modules", guest("rkv-rows-stored"));
+    let module: Value = module.await.expect(201).json();
+    let module = module["module"].as_str().expect("an id");
+    let add = format!("/machines/rows?module={module}&quota_mb=1000");
+    client.send(Method::PUT, &add, "").await.expect(201);
+    let apply = async |command: Value| {
+        let answer = client.post("/machines/rows/apply", command.to_string());
+        answer.await.status
+    };
+    // A small command with a large effect.
+    let (grow, mut rows) = (json!({"add": {"rows": 5, "bytes": 500_000}}), 0);
+    while apply(grow.clone()).await == 200 {
+        rows += 5;
+    }
+    assert!(rows > 50, "{rows} rows");
+
+    // The rollback state would keep a copy of each deleted row.
+    let activate = format!("/machines/rows/activate?module={module}");
+    client.post_until_final(&activate, "").await.expect(200);
+    assert_eq!(apply(json!({"remove": {"rows": rows}})).await, 200);
+    until("rows can be added again", 2 * TIMEOUT, async || {
+        let status = apply(grow.clone()).await;
+        check(status == 200, || format!("it is answered {status}"))
+    })
+    .await;
+    expect_no_full_disk(&cluster);
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_restarted_leader_refuses_its_first_put_on_a_full_disk() {
+    let mut cluster = Cluster::empty(&[]);
+    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB);
+    cluster.grow_to(1).await;
+    let (client, mut writers) = (cluster.client(1), Writer::all());
+    writers[0].add(&client).await;
+    cluster.node_mut(1).kill9();
+    leave_free(&cluster, 1, 7);
+    cluster.node_mut(1).start();
+    assert!(!writers[0].add(&client).await);
+    expect_keys(&writers, &client).await;
 }

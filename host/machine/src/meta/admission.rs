@@ -180,9 +180,10 @@ impl Planned<'_> {
                 true => Bytes::new(),
                 false => self.command.bytes.clone(),
             },
-            pressure: match (self.command.must_not_grow, self.command.disk_room) {
-                (true, _) => DiskPressure::NoGrowth,
-                (false, room) => room.map_or(DiskPressure::None, DiskPressure::Room),
+            pressure: match (self.command.disk_room, self.command.limits_growth) {
+                (None, _) => DiskPressure::None,
+                (Some(bytes), false) => DiskPressure::Room(bytes),
+                (Some(bytes), true) => DiskPressure::LimitedGrowth(bytes),
             },
         }
     }

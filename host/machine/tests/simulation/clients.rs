@@ -241,7 +241,8 @@ impl World<'_> {
         let pressures = [
             DiskPressure::Room(0),
             DiskPressure::Room(1 << 20),
-            DiskPressure::NoGrowth,
+            DiskPressure::LimitedGrowth(0),
+            DiskPressure::LimitedGrowth(1 << 20),
         ];
         let pressure = self.rng.choice(pressures).unwrap();
         self.record
@@ -303,10 +304,10 @@ impl World<'_> {
             caller: request.caller.map(str::to_owned),
             auth_revision: request.auth_revision,
             disk_room: match request.pressure {
-                DiskPressure::Room(bytes) => Some(bytes),
-                DiskPressure::None | DiskPressure::NoGrowth => None,
+                DiskPressure::Room(bytes) | DiskPressure::LimitedGrowth(bytes) => Some(bytes),
+                DiskPressure::None => None,
             },
-            must_not_grow: request.pressure == DiskPressure::NoGrowth,
+            limits_growth: matches!(request.pressure, DiskPressure::LimitedGrowth(_)),
             ..Command::default()
         };
         let expected = self.model.command(name, request, context);

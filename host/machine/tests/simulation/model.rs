@@ -262,11 +262,11 @@ impl Model {
         }
         machine.kept.take_if(|kept| kept.has_expired(steady_ms));
         match request.pressure {
-            DiskPressure::NoGrowth => {
+            DiskPressure::LimitedGrowth(0) => {
                 return Expected::Exactly(Reply::Trapped(TrapKind::OverQuota));
             }
             DiskPressure::Room(0) => drop(machine.kept.take_if(|kept| kept.is_in_map)),
-            DiskPressure::Room(_) | DiskPressure::None => {}
+            DiskPressure::Room(_) | DiskPressure::LimitedGrowth(_) | DiskPressure::None => {}
         }
         let of_module = Context {
             steady_ms,

@@ -124,5 +124,8 @@ fn unflushed_writes_take_room_and_unused_pages_replace_half_of_the_reserve() {
     assert_eq!(room_mib(7, [80, 0, 0]), -1);
 
     let copies_mib = |room_mib: i64| disk(128, 0).room_for_copies(room_mib << 20) >> 20;
-    assert_eq!([10, 0, -3].map(copies_mib), [19, 4, 0]);
+    assert_eq!([10, 0, -3].map(copies_mib), [16, 1, 0]);
+
+    let shrink = |data| disk(128, 2).check(Operation::Shrink { data });
+    assert!(shrink(1_000).is_ok() && shrink(2 * MIB).is_err());
 }

@@ -127,7 +127,7 @@ impl Commands {
     ) -> Result<Bytes, ProposeError> {
         self.node.expect_leader()?;
         self.expect_current_caller(command).await?;
-        let mut shortage = None;
+        let mut disk_limit = None;
         let (proposal, admitted) = match &command.change {
             Some(change) => (Proposal::Auth(change.clone()), None),
             None => {
@@ -138,9 +138,12 @@ impl Commands {
                     (self.node.wait_for_disk_room(bytes, is_stored, timeout)).await?;
                 }
                 let admitted = self.admit(command.timeout()).await?;
-                shortage = self.shortage();
-                let entry = Proposal::Command(self.entry(command, shortage.as_ref())?);
-                (self.handle.addressed(entry), Some(admitted))
+                let entry = self.entry(command)?;
+                disk_limit = entry.disk_room.filter(|_| entry.limits_growth);
+                (
+                    self.handle.addressed(Proposal::Command(entry)),
+                    Some(admitted),
+                )
             }
         };
         let is_unsafe = failpoint::is_armed("quorum-not-awaited");
@@ -165,11 +168,11 @@ impl Commands {
             let limit = timeout.saturating_sub(proposed_at.elapsed()) / 2;
             tokio::time::sleep(self.throttle.delay(Instant::now(), took, limit)).await;
         }
-        match (reply, shortage) {
+        match (reply, disk_limit) {
             // A change of users has no response.
             (Reply::Done, _) => Ok(Bytes::new()),
-            (Reply::Trapped(TrapKind::OverQuota), Some(shortage)) if !command.is_small => {
-                Err(ProposeError::NoRoom(shortage.reason))
+            (Reply::Trapped(TrapKind::OverQuota), Some(room)) if self.is_within_quota(room) => {
+                Err(self.node.no_room_for_growth(room))
             }
             (reply, _) => response(reply),
         }
@@ -221,9 +224,10 @@ impl Commands {
         Arc::clone(&self.gate).write_owned().await
     }
 
-    /// The shortage of disk space, if there is one and it concerns this machine.
-    fn shortage(&self) -> Option<Shortage> {
-        (self.node.disks.shortage()).filter(|_| self.handle.view().is_stored())
+    /// Whether the state can grow by so many bytes without exceeding its quota.
+    fn is_within_quota(&self, bytes: u64) -> bool {
+        let (used, quota) = self.handle.view().room();
+        used.saturating_add(bytes) < quota
     }
 
     /// The value for [`Command::disk_room`].
@@ -233,11 +237,7 @@ impl Commands {
     }
 
     /// Builds the log entry for a command. Fails if the command cannot succeed.
-    fn entry(
-        &self,
-        command: &ClientCommand,
-        shortage: Option<&Shortage>,
-    ) -> Result<Command, ProposeError> {
+    fn entry(&self, command: &ClientCommand) -> Result<Command, ProposeError> {
         let view = self.handle.view();
         if let Some(quarantine) = view.quarantine() {
             return Err(ProposeError::Quarantined(quarantine.reason.clone()));
@@ -248,8 +248,9 @@ impl Commands {
             return Err(ProposeError::OtherProtocol(protocol.clone()));
         }
         if !command.is_small {
-            self.expect_room(&view, command, shortage)?;
+            self.expect_room(&view, command)?;
         }
+        let disk_room = self.disk_room(&view);
         let time = self.time(view.steady_ms);
         let is_id_stored = command.is_id_from_client;
         Ok(Command {
@@ -260,18 +261,13 @@ impl Commands {
             idempotency_key: command.idempotency_key.clone(),
             caller: command.caller.clone(),
             auth_revision: command.auth_revision,
-            disk_room: self.disk_room(&view),
-            must_not_grow: shortage.is_some() && !command.is_small,
+            disk_room,
+            limits_growth: disk_room.is_some() && !command.is_small,
         })
     }
 
     /// Refuses a command that may grow the state if the machine or the disks are too full.
-    fn expect_room(
-        &self,
-        view: &View,
-        command: &ClientCommand,
-        shortage: Option<&Shortage>,
-    ) -> Result<(), ProposeError> {
+    fn expect_room(&self, view: &View, command: &ClientCommand) -> Result<(), ProposeError> {
         let (used, limit) = (view.room().0, view.soft_limit());
         let reason = match (view.is_stored(), view.is_full()) {
             (false, false) => None,
@@ -288,9 +284,8 @@ impl Commands {
                         command.protocol.is_none() && command.bytes.len() <= MAX_TRIAL_BYTES;
                     may_shrink && shortage.allows_trials && self.node.knows_disk_shortages()
                 };
-                shortage
-                    .filter(|it| !is_tried(it))
-                    .map(|it| it.reason.clone())
+                let shortage = self.node.disks.shortage();
+                shortage.filter(|it| !is_tried(it)).map(|it| it.reason)
             }
         };
         reason.map(ProposeError::NoRoom).map_or(Ok(()), Err)

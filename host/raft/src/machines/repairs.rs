@@ -193,10 +193,15 @@ impl Repairs {
             // An older snapshot would not help either.
             self.require_covered(covered + 1);
         }
+        self.end_attempt();
+        installed
+    }
+
+    /// Ends the wait for the snapshot that this node has asked for.
+    pub(crate) fn end_attempt(&self) {
         self.progress
             .finished
             .send_modify(|finished| *finished += 1);
-        installed
     }
 
     async fn try_install(&self, file: SnapshotFile) -> Result<(), MachineError> {

@@ -40,7 +40,7 @@ impl RaftNode {
         self.log_version() >= versions::HAS_MAPS
     }
 
-    /// Whether every member honours [`rkv_wire::Command::disk_room`] and [`rkv_wire::Command::must_not_grow`].
+    /// Whether every member honours [`rkv_wire::Command::disk_room`] and [`rkv_wire::Command::limits_growth`].
     pub(crate) fn knows_disk_shortages(&self) -> bool {
         self.log_version() >= versions::HAS_BOUNDS
     }

@@ -133,14 +133,16 @@ impl RaftNode {
             .all()
             .iter()
             .any(|handle| handle.view().is_stored());
-        has_maps.then(|| {
-            let space = self.machines.budget().disk();
-            Disk {
-                id: self.local.id,
-                space,
-                room: space.room_to_grow(self.machines.maps().sizes()),
-            }
-        })
+        has_maps.then(|| self.measure_disk())
+    }
+
+    fn measure_disk(&self) -> Disk {
+        let space = self.machines.budget().disk();
+        Disk {
+            id: self.local.id,
+            space,
+            room: space.room_to_grow(self.machines.maps().sizes()),
+        }
     }
 
     /// On a leader, the smallest disk of all members. On other nodes, their own disk.
@@ -219,8 +221,19 @@ impl RaftNode {
         }
         let (limiting, own_before) = (*self.disks.close.lock())?;
         // All nodes apply the same commands, so the limiting disk has lost as much room as the leader's.
-        let room = limiting.room + (self.disk()?.room - own_before);
+        let room = limiting.room + (self.measure_disk().room - own_before);
         Some(limiting.space.room_for_copies(room))
+    }
+
+    /// The error of a command that was undone because it would grow a map by more than `room` bytes.
+    pub(crate) fn no_room_for_growth(&self, room: u64) -> ProposeError {
+        let too_large = || {
+            format!(
+                "the disks have room for {room} more bytes of state, and the command adds more: free some space, or \
+                 delete data and run `rkv compact`"
+            )
+        };
+        ProposeError::NoRoom(self.disks.shortage().map_or_else(too_large, |it| it.reason))
     }
 
     /// Whether this leader refuses commands that can grow a stored machine.
@@ -230,44 +243,50 @@ impl RaftNode {
 
     /// Measures the disks for as long as this node runs.
     pub(crate) async fn watch_disks(self: Arc<Self>) {
-        let (mut pause, mut seen, mut short_since) = (CLOSE_INTERVAL, None, None);
+        let (mut seen, mut short_since, mut answers) = (None, None, Vec::new());
         loop {
-            tokio::time::sleep(pause).await;
             let applied = self.machines.dispatched();
             let is_idle = std::mem::replace(&mut seen, applied) == applied;
-            let own = self.disk();
-            let is_short = short_since.is_some() || own.is_some_and(|disk| disk.room < 0);
-            let limiting = match own.filter(|_| self.expect_leader().is_ok()) {
-                Some(own) => self.limiting_disk(own, !is_idle || is_short).await,
-                None => {
-                    self.disks.others.lock().clear();
-                    None
-                }
-            };
+            let own = self.measure_disk();
+            let decides = self.expect_leader().is_ok() && self.disk().is_some();
+            if !decides {
+                answers.clear();
+                self.disks.others.lock().clear();
+            } else if !is_idle || short_since.is_some() || answers.is_empty() {
+                answers = self.ask_for_disks().await;
+            }
+            // Other nodes follow their own disk, so that a new leader has a limit from its first command on.
+            let voters = self.view().voters();
+            let mut disks = [&answers[..], &[own]].concat();
+            disks.retain(|disk| voters.contains(&disk.id));
+            let limiting = limiting_disk(disks, voters.len()).unwrap_or(own);
             let is_close = |disk: Disk| disk.space.free < CLOSE_BYTES;
-            pause = match limiting.into_iter().chain(own).any(is_close) {
-                true => CLOSE_INTERVAL,
-                false => INTERVAL,
-            };
-            let close = limiting.filter(|disk| is_close(*disk));
-            *self.disks.close.lock() = close.zip(own.map(|own| own.room));
+            *self.disks.close.lock() = is_close(limiting).then_some((limiting, own.room));
 
-            let shortage = limiting.and_then(|disk| {
-                Some(Shortage {
-                    reason: disk.shortage()?,
-                    allows_trials: disk.space.free >= disk.space.reserve() / 2,
-                })
-            });
+            let shortage = limiting
+                .shortage()
+                .filter(|_| decides)
+                .map(|reason| Shortage {
+                    reason,
+                    allows_trials: limiting.space.free >= limiting.space.reserve() / 3,
+                });
             let begins = shortage.is_some() && short_since.is_none();
             short_since = shortage
                 .as_ref()
                 .map(|_| short_since.unwrap_or_else(Instant::now));
             let has_lasted = short_since.is_some_and(|since| since.elapsed() >= FLUSH_TIMEOUT);
-            let room = limiting.map_or(i64::MAX, |disk| disk.room.saturating_add(1));
+            let room = limiting.room.saturating_add(1);
             self.disks.follow(room, shortage.filter(|_| has_lasted));
             if begins {
                 self.ask_for_flushes().await;
             }
+            let is_any_close = is_close(limiting) || is_close(own);
+            tokio::time::sleep(if is_any_close {
+                CLOSE_INTERVAL
+            } else {
+                INTERVAL
+            })
+            .await;
         }
     }
 
@@ -281,23 +300,19 @@ impl RaftNode {
         let _ = tokio::time::timeout(FLUSH_TIMEOUT, checkpoints.propose(true)).await;
     }
 
-    /// The disk that limits growth. If `asks` is false, the other members are not asked and this
-    /// leader's own disk is used.
-    async fn limiting_disk(&self, own: Disk, asks: bool) -> Option<Disk> {
+    /// The disks of the other members that answer.
+    async fn ask_for_disks(&self) -> Vec<Disk> {
         let view = self.view();
         let others = view.membership().nodes();
-        let others = others.filter(|(id, _)| asks && **id != self.local.id);
+        let others = others.filter(|(id, _)| **id != self.local.id);
         let others =
             others.map(async |(id, node)| Disk::of(&self.peer_status(*id, node).await.ok()?));
-        let mut disks: Vec<Disk> = join_all(others).await.into_iter().flatten().collect();
+        let disks: Vec<Disk> = join_all(others).await.into_iter().flatten().collect();
 
         let mut known = self.disks.others.lock();
         known.retain(|id, _| view.membership().get_node(id).is_some());
         known.extend(disks.iter().map(|disk| (disk.id, disk.space)));
-        let voters = view.voters();
-        disks.push(own);
-        disks.retain(|disk| voters.contains(&disk.id));
-        limiting_disk(disks, voters.len())
+        disks
     }
 }
 
@@ -316,6 +331,6 @@ mod tests {
         assert_eq!(room(&[-9, -1, 40], 3), -1);
         assert_eq!(room(&[-9, 40], 3), -9, "the third does not answer");
         assert_eq!(room(&[-9], 1), -9);
-        assert_eq!(room(&[40], 3), 40, "an idle leader asks nobody");
+        assert_eq!(room(&[40], 3), 40, "nobody else answers");
     }
 }

@@ -23,6 +23,9 @@ const INSTALLING_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the sender may take for each part. It only has to read 1 MiB from its disk.
 const SENDER_DEADLINE: Duration = Duration::from_secs(30);
 
+/// The pause before a node without room for a repair asks for a snapshot again.
+const NO_ROOM_PAUSE: Duration = Duration::from_secs(5);
+
 /// Receives one snapshot and installs it. If the connection breaks, the bytes that arrived stay on disk, and the
 /// next offer of the same file is resumed.
 pub(super) async fn receive<S>(
@@ -67,7 +70,14 @@ where
     let mut reservation = match copies.make_room(node, id.size, offset) {
         Ok(reservation) => reservation,
         Err(error) => {
-            return frame::send(connection, &SnapshotReply::Failed(error.to_string())).await;
+            let sent = frame::send(connection, &SnapshotReply::Failed(error.to_string())).await;
+            if offer.purpose == Purpose::Repair {
+                tokio::time::sleep(NO_ROOM_PAUSE).await;
+                for machine in consensus.damaged() {
+                    machine.repairs.end_attempt();
+                }
+            }
+            return sent;
         }
     };
     tracing::info!(snapshot = %id, offset, size = id.size, "receiving a snapshot");

@@ -40,8 +40,18 @@ pub enum Failed {
     #[error("{0}")]
     SetBack(String),
     /// A disk or consensus error. A new process starts from the data on disk.
-    #[error("this node cannot go on, and may after a restart: {0}")]
+    #[error("this node cannot go on, and may after a restart: {0}{advice}", advice = full_disk_advice(.0))]
     Stopped(String),
+}
+
+/// openraft passes on only the text of a storage error.
+fn full_disk_advice(reason: &str) -> &'static str {
+    match reason.contains("No space left on device") {
+        true => {
+            ". Its disk is full: enlarge the disk, or replace the node. Do not delete files in its data directory"
+        }
+        false => "",
+    }
 }
 
 /// A node that takes part in its cluster and serves clients.

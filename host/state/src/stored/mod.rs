@@ -180,8 +180,7 @@ impl Stored {
     fn apply_one(&mut self, command: &Command) -> Result<Outcome, StateError> {
         let room = match command.pressure {
             DiskPressure::None => return self.wake_and_apply(command),
-            DiskPressure::Room(bytes) => bytes,
-            DiskPressure::NoGrowth => 0,
+            DiskPressure::Room(bytes) | DiskPressure::LimitedGrowth(bytes) => bytes,
         };
         let kept = |this: &Self| (this.map().stats().rollback).map(|it| it.tally.used_bytes());
         let allowed = kept(self).map(|bytes| bytes.saturating_add(room));
@@ -216,10 +215,11 @@ impl Stored {
         let done = match bytes.is_empty() {
             true => Ok(Default::default()),
             false => {
-                let quota_bytes = match command.pressure {
-                    DiskPressure::None | DiskPressure::Room(_) => self.setup.limits.quota_bytes,
-                    DiskPressure::NoGrowth => 0,
-                };
+                let mut quota_bytes = self.setup.limits.quota_bytes;
+                if let DiskPressure::LimitedGrowth(room) = command.pressure {
+                    let used = self.map().stats().live.used_bytes();
+                    quota_bytes = quota_bytes.min(used.saturating_add(room));
+                }
                 self.transaction(quota_bytes, |it, map| it.apply(map, now, bytes))?
             }
         };

@@ -317,7 +317,7 @@ fn on_a_short_disk_a_map_may_shrink_and_gives_up_its_rollback_state() {
     with_rows(|_, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":9,"bytes":900}}"#);
         state.access().map.keep_rollback_state(2);
-        let mut press = |pressure, text| {
+        let mut press = |pressure, text: &str| {
             let command = Command {
                 pressure,
                 ..command(3, text)
@@ -326,14 +326,18 @@ fn on_a_short_disk_a_map_may_shrink_and_gives_up_its_rollback_state() {
             let has_rollback_state = state.map().stats().rollback.is_some();
             (trap_of(outcome.response), has_rollback_state)
         };
-        let refused = press(DiskPressure::NoGrowth, r#"{"add":{"rows":1}}"#);
+        let refused = press(DiskPressure::LimitedGrowth(0), r#"{"add":{"rows":1}}"#);
         assert_eq!(refused, (Some(TrapKind::OverQuota), true));
-        assert_eq!(press(DiskPressure::NoGrowth, ""), (None, true));
-        let room = DiskPressure::Room(2_000);
+        assert_eq!(press(DiskPressure::LimitedGrowth(0), ""), (None, true));
+        let room = DiskPressure::LimitedGrowth(2_000);
+        let add = |bytes| format!(r#"{{"add":{{"rows":1,"bytes":{bytes}}}}}"#);
+        let (large, small) = (add(2_000), add(1_000));
+        assert_eq!(press(room, &large), (Some(TrapKind::OverQuota), true));
+        assert_eq!(press(room, &small), (None, true));
         assert_eq!(press(room, r#"{"remove":{"rows":1}}"#), (None, true));
         assert_eq!(press(room, r#"{"remove":{"rows":5}}"#), (None, false));
         assert_eq!(
-            press(DiskPressure::NoGrowth, r#"{"remove":{"rows":1}}"#),
+            press(DiskPressure::LimitedGrowth(0), r#"{"remove":{"rows":1}}"#),
             (None, false)
         );
         assert!(
