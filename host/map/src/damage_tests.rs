@@ -346,7 +346,7 @@ fn two_copies_do_not_count_on_the_same_free_space() {
     let maps = small_disk(&folder, 3 << 20);
     let mut all = [(); 2].map(|()| maps.create().unwrap());
     for map in &mut all {
-        fill(map, 30, 30_000);
+        fill(map, 40, 30_000);
     }
     let mut most = 0;
     while maps.work() {
