@@ -48,6 +48,9 @@ const GATE: Range<u64> = 0..16;
 const GATE_WITH_MAPS: Range<u64> = FIRST_WITH_MAPS..FIRST_WITH_MAPS + 8;
 const GATE_WITH_DISKS: Range<u64> = FIRST_WITH_DISKS..FIRST_WITH_DISKS + 6;
 
+/// Seeds with a flipped bit, and with a mixed copy from which a node may start.
+const WITH_RARE_FAULTS: [u64; 2] = [FIRST_WITH_DISKS + 101, FIRST_WITH_DISKS + 102];
+
 fn number(variable: &str) -> Option<u64> {
     let text = env::var(variable).ok()?;
     let number = text.parse();
@@ -76,7 +79,7 @@ fn run(seeds: impl Iterator<Item = u64>) -> BTreeSet<&'static str> {
     kinds
 }
 
-fn reach(seeds: Range<u64>, kinds: &[&str]) {
+fn reach(seeds: impl Iterator<Item = u64>, kinds: &[&str]) {
     let seen = run(seeds);
     let missing: Vec<_> = kinds.iter().filter(|kind| !seen.contains(*kind)).collect();
     assert!(missing.is_empty(), "never happened: {missing:?}");
@@ -94,7 +97,7 @@ fn the_seeds_with_maps_reach_every_change_and_fate_of_a_map() {
 
 #[test]
 fn the_seeds_with_faulty_disks_reach_every_fault() {
-    reach(GATE_WITH_DISKS, KINDS_WITH_DISKS);
+    reach(GATE_WITH_DISKS.chain(WITH_RARE_FAULTS), KINDS_WITH_DISKS);
 }
 
 /// A node installs the leader's snapshot, and `from=snapshot` follows while the node still has an older snapshot of its
