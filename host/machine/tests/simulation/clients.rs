@@ -245,6 +245,11 @@ impl World<'_> {
             DiskPressure::LimitedGrowth(1 << 20),
         ];
         let pressure = self.rng.choice(pressures).unwrap();
+        // Rows that the rollback state has already do not make it grow, and the model does not know their keys.
+        let kept = self.model.machine(name).kept.as_ref();
+        if pressure == DiskPressure::Room(0) && kept.is_some_and(|kept| kept.is_newer) {
+            return;
+        }
         self.record
             .history
             .add("disk pressure", format!("{pressure:?}"));

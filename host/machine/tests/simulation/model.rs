@@ -89,6 +89,8 @@ pub(crate) struct Kept {
     pub(crate) rows: Rows,
     commands: u64,
     pub(crate) is_in_map: bool,
+    /// Whether a rollback has left this state, which may then have rows that are added again.
+    pub(crate) is_newer: bool,
     /// The time of the first command after the activation.
     first_ms: Option<u64>,
 }
@@ -310,6 +312,7 @@ impl Model {
             rows: replaced,
             commands: machine.commands,
             is_in_map,
+            is_newer: activation.state == StateSource::Previous,
             first_ms: None,
         });
         machine.before = machine.module.replace(activation.module);
