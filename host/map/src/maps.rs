@@ -230,6 +230,8 @@ impl Maps {
             let file = WaitingFile::new(self.folder.create(&home.name())?, &home);
             Tree::create(file, Some(&home))?
         } else {
+            // Left by a crash during a shrink. `retain` skips the files of open maps. A failure costs only disk space.
+            let _ = self.folder.remove(&home.name_of_copy());
             home.open()?
         };
         home.note_inode();

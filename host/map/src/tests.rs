@@ -409,3 +409,13 @@ fn a_flush_waits_for_room_while_the_map_is_read_and_written() {
         assert_eq!(map.last_flush_point().unwrap().flushed().is_err(), stops);
     }
 }
+
+#[test]
+fn opening_a_map_deletes_the_copy_of_an_interrupted_shrink() {
+    let folder = TempDir::new().unwrap();
+    let (id, path) = filled(&folder);
+    let copy = path.with_extension("copy");
+    std::fs::write(&copy, "half of a copy").unwrap();
+    maps_in(&folder, Flushing::ByHand).read(id).unwrap();
+    assert!(!copy.exists());
+}
