@@ -24,7 +24,10 @@ impl World<'_> {
             0..8 => replica.refuse_copies(record),
             8..18 => replica.fill_disk(rng, record),
             18..28 if is_follower => {
-                let transfer = self.donation()?;
+                let transfer = match self.donation() {
+                    Err(_) if self.model.state.excuses_snapshots() => return Ok(()),
+                    transfer => transfer?,
+                };
                 self.replicas[place].install_on_full_disk(
                     &transfer,
                     &mut self.rng,
