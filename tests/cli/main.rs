@@ -242,6 +242,7 @@ async fn a_state_machine_is_shipped_and_taken_back() {
 }
 
 #[tokio::test]
+#[ignore = "needs a minute to compile"]
 async fn a_new_folder_is_built_and_shipped() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
