@@ -241,10 +241,13 @@ async fn the_newest_commands_are_replayed_from_a_snapshot() {
     let versions = Versions::start(1, &flags).await;
     let client = versions.client();
     apply_all(&client, "/fsm", &["refuse"]).await;
-    apply_all(&client, "/fsm", &["add"; 150]).await;
+    // The log is kept from the older of two snapshots, and a quick burst of commands leads to only one.
+    let mut sent = 1;
     until("the log has lost the first commands", TIMEOUT, async || {
-        let all = replay(&client, "/fsm", &versions.new, "").await;
-        check(all.commands < 151 && all.differences == 0, || {
+        apply_all(&client, "/fsm", &["add"; 50]).await;
+        sent += 50;
+        let all = replay(&client, "/fsm", &versions.new, "?commands=100000").await;
+        check(all.commands < sent && all.differences == 0, || {
             format!("{all:?}")
         })
     })

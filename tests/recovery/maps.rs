@@ -25,19 +25,23 @@ async fn stats(client: &Client) -> Value {
 /// Writes until a node has purged its log, so that only its map has the keys that were written before.
 pub(crate) async fn write_until_purged(cluster: &Cluster, id: u64) {
     let (client, mut number) = (cluster.client(id), 0);
-    let written = client.stats().await.last_log_index;
-    until("the log is purged", 4 * TIMEOUT, async || {
-        for _ in 0..30 {
-            number += 1;
-            client.put("filler", number.to_string()).await;
-        }
-        let stats = client.stats().await;
-        check(
-            stats.purged_index > written && stats.snapshot_index > stats.purged_index,
-            || format!("{stats:?}"),
-        )
-    })
-    .await;
+    // Twice, because a node may take its first snapshot between two flush points. That snapshot contains the newest
+    // entries as a log suffix.
+    for _ in 0..2 {
+        let written = client.stats().await.last_log_index;
+        until("the log is purged", 4 * TIMEOUT, async || {
+            for _ in 0..30 {
+                number += 1;
+                client.put("filler", number.to_string()).await;
+            }
+            let stats = client.stats().await;
+            check(
+                stats.purged_index > written && stats.snapshot_index > stats.purged_index,
+                || format!("{stats:?}"),
+            )
+        })
+        .await;
+    }
 }
 
 pub(crate) fn map_of(cluster: &Cluster, id: u64) -> PathBuf {
