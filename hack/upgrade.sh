@@ -27,8 +27,11 @@ if [[ ! -x $old ]]; then
     rm -rf "$source"
     mkdir -p "$source"
     git archive "$commit" | tar --extract --touch --directory "$source"
-    # The same target folder, so that unchanged dependencies are not compiled again. But another setting for our own crates:
-    # cargo would otherwise take those of the other commit for the present ones. hack/lib/tested.sh explains the further targets.
+    # The same profiles and target folder, so that unchanged dependencies are not compiled again. The profiles end the manifest.
+    sed -i '/^\[profile\./,$d' "$source/Cargo.toml"
+    sed -n '/^\[profile\./,$p' Cargo.toml >>"$source/Cargo.toml"
+    # But another setting for our own crates: cargo would otherwise take those of the other commit for the present ones.
+    # hack/lib/tested.sh explains the further targets.
     targets=(--bin rkvd)
     [[ ! -d $source/host/cli ]] || targets+=(--bin rkv --bin rkv-guest-tools --examples)
     (cd "$source" && CARGO_TARGET_DIR=$target CARGO_PROFILE_DEV_DEBUG=limited cargo build --locked --workspace "${targets[@]}")
