@@ -11,9 +11,6 @@
 //!                        length u32, format byte, protobuf message (state.rs)
 //! zeros    up to a multiple of eight bytes
 //! ```
-//!
-//! A *receipt* is the header of a frame without records. It is written behind a frame after that frame was synced, has the
-//! same number, and is overwritten by the next frame. Releases before format 7 ignore receipts.
 
 use bytes::Bytes;
 use prost::Message;
@@ -170,26 +167,14 @@ impl<'a> SealedFrame<'a> {
         }
     }
 
-    /// The receipt that proves that frame `number` was synced.
-    pub(super) fn receipt(id: &FileId, number: u64) -> [u8; HEADER_BYTES] {
-        let (mut receipt, number) = ([0; HEADER_BYTES], number.to_le_bytes());
-        receipt[4..NUMBER_OFFSET].copy_from_slice(&checksum(id, &number).to_le_bytes());
-        receipt[NUMBER_OFFSET..].copy_from_slice(&number);
-        receipt
-    }
-
-    /// Whether `bytes` proves that frame `synced` was synced: at some aligned offset is a receipt from that frame on, or a
-    /// valid later frame. The frame itself is no proof, because it may have reached the disk before its sync.
+    /// Whether `bytes` has a valid frame after frame `synced` at some aligned offset, which proves that `synced` was synced.
+    /// The frame itself is no proof, because it may have reached the disk before its sync.
     pub(super) fn proves_sync(id: &FileId, bytes: &'a [u8], synced: u64) -> bool {
-        let numbers = synced..synced.saturating_add(SEARCHED_NUMBERS);
+        let later = synced.saturating_add(1)..synced.saturating_add(SEARCHED_NUMBERS);
         (0..bytes.len()).step_by(ALIGNMENT).any(|at| {
             let bytes = &bytes[at..];
-            bytes.first_chunk().is_some_and(|header| {
-                let number = Self::number_in(header);
-                let is_later_frame = || number > synced && Self::read(id, bytes).is_some();
-                numbers.contains(&number)
-                    && (*header == Self::receipt(id, number) || is_later_frame())
-            })
+            let is_later = |header| later.contains(&Self::number_in(header));
+            bytes.first_chunk().is_some_and(is_later) && Self::read(id, bytes).is_some()
         })
     }
 

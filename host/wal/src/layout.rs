@@ -5,9 +5,14 @@
 //! slots       all of one size
 //!
 //! An extent takes one slot, or as many consecutive slots as its first frame needs:
-//!             512 bytes  length u32, crc32 of the file's id and the rest, ExtentHeader as protobuf
+//!             500 bytes  length u32, crc32 of the file's id and the rest, ExtentHeader as protobuf
+//!             12 bytes   receipt: a frame number u64, crc32 of the file's id and that number
 //!             frames     see frame.rs; bytes after the last frame have no meaning
 //! ```
+//!
+//! A *receipt* proves that a frame was synced. It is kept in the extent before that of the frame, so that damage to the end
+//! of the log does not also destroy the proof. The first extent of a log keeps its own receipts. Releases before format 7
+//! ignore receipts.
 //!
 //! The file id is random and secret. Every checksum covers it, so data that a client stored can
 //! never be mistaken for a header or a frame.
@@ -25,6 +30,8 @@ pub type FileId = [u8; 16];
 pub(super) const SLOTS_OFFSET: u64 = 4096;
 /// Offset of the first frame in an extent.
 pub(super) const FRAMES_OFFSET: u64 = 512;
+/// Offset of the receipt in an extent.
+pub(super) const RECEIPT_OFFSET: u64 = 500;
 
 const MAGIC: [u8; 8] = *b"rkv-wal\0";
 const VERSION: u32 = 1;
@@ -160,6 +167,19 @@ impl ExtentHeader {
     }
 }
 
+/// The receipt for the frame with this number.
+pub(super) fn receipt(id: &FileId, frame: u64) -> Vec<u8> {
+    let number = frame.to_le_bytes();
+    [&number[..], &checksum(id, &number).to_le_bytes()].concat()
+}
+
+/// The frame for which the start of a slot has a valid receipt.
+pub(super) fn receipt_in(id: &FileId, block: &[u8]) -> Option<u64> {
+    let found = block.get(RECEIPT_OFFSET as usize..)?;
+    let frame = u64::from_le_bytes(*found.first_chunk()?);
+    (found == receipt(id, frame)).then_some(frame)
+}
+
 fn checksum(id: &FileId, encoded: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(b"extent");
@@ -205,7 +225,7 @@ mod tests {
         };
         let header = ExtentHeader::new(u64::MAX, u32::MAX, u64::MAX, u64::MAX, state);
         let block = header.to_block(&[7; 16]);
-        assert_eq!(block.len() as u64, FRAMES_OFFSET, "the largest header fits");
+        assert!(8 + header.encoded_len() as u64 <= RECEIPT_OFFSET);
         assert_eq!(ExtentHeader::from_block(&[7; 16], &block), Some(header));
         assert_eq!(ExtentHeader::from_block(&[8; 16], &block), None);
         assert_eq!(ExtentHeader::from_block(&[7; 16], &[0; 512]), None);

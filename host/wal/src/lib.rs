@@ -10,8 +10,8 @@
 //!
 //! **Recovery.** A frame is written only after the one before it was synced. So after a crash only
 //! the last frame can be incomplete, and it is dropped: it was never reported as durable. An
-//! unreadable frame counts as damage if a later frame or its own receipt follows, and then
-//! [`Wal::open`] fails.
+//! unreadable frame counts as damage if a later frame follows or the frame has a receipt, and
+//! then [`Wal::open`] fails.
 //!
 //! `frame.rs` and `layout.rs` describe the format.
 

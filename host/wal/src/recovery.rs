@@ -1,19 +1,22 @@
 //! Reads a log file after a start, however the last run ended.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
 
 use super::frame::{Record, SealedFrame};
 use super::index::Index;
-use super::layout::{ExtentHeader, FRAMES_OFFSET};
+use super::layout::{ExtentHeader, FRAMES_OFFSET, receipt_in};
 use super::wal::{Extent, LogFile, Wal};
 use super::{Error, HardState};
 
 /// Reads the extents in use of a file with `slots` slots.
 pub(super) fn recover(file: LogFile, slots: u64) -> Result<Wal, Error> {
-    let extents = extents_in_use(&file, slots)?;
+    let (found, last_receipt) = read_headers(&file, slots)?;
+    let with_header: BTreeSet<u64> = found.values().map(|extent| extent.slot).collect();
+    let receipt_slot = receipt_slot(&found);
+    let extents = extents_in_use(&file, found)?;
     let first = extents.front().map(|extent| extent.header);
     let mut wal = Wal {
         file: Arc::new(file),
@@ -22,6 +25,7 @@ pub(super) fn recover(file: LogFile, slots: u64) -> Result<Wal, Error> {
         extents: VecDeque::new(),
         slots,
         end: 0,
+        receipt_slot,
         next_frame: first.map_or(0, |first| first.first_frame),
         state: first.map_or_else(HardState::default, |first| first.state()),
     };
@@ -42,7 +46,10 @@ pub(super) fn recover(file: LogFile, slots: u64) -> Result<Wal, Error> {
         }
         check_end(&wal, &bytes[(wal.end - start) as usize..])?;
     }
-    for &slot in &wal.free {
+    if last_receipt >= Some(wal.next_frame) {
+        return Err(lost_frame(&wal));
+    }
+    for &slot in wal.free.difference(&with_header) {
         check_free_slot(&wal, slot)?;
     }
     check_first_entry(&wal)?;
@@ -52,17 +59,34 @@ pub(super) fn recover(file: LogFile, slots: u64) -> Result<Wal, Error> {
     Ok(wal)
 }
 
-/// The extents in order, from the one that contains the first entry to the newest.
-fn extents_in_use(file: &LogFile, slots: u64) -> Result<VecDeque<Extent>, Error> {
-    let mut found = BTreeMap::new();
+/// Extents by their sequence numbers.
+type Extents = BTreeMap<u64, Extent>;
+
+/// All extents with a valid header, and the last frame that has a receipt.
+fn read_headers(file: &LogFile, slots: u64) -> Result<(Extents, Option<u64>), Error> {
+    let (mut found, mut last_receipt) = (Extents::new(), None);
     for slot in 0..slots {
         let mut block = vec![0; FRAMES_OFFSET as usize];
         file.read(file.superblock.offset_of(slot), &mut block)?;
+        last_receipt = last_receipt.max(receipt_in(&file.superblock.id, &block));
         let header = ExtentHeader::from_block(&file.superblock.id, &block);
         if let Some(header) = header.filter(|header| slot + u64::from(header.slots) <= slots) {
             found.insert(header.sequence, Extent { slot, header });
         }
     }
+    Ok((found, last_receipt))
+}
+
+/// The slot of the extent before the newest, or of the newest if there is none.
+fn receipt_slot(found: &Extents) -> u64 {
+    found.last_key_value().map_or(0, |(sequence, newest)| {
+        let previous = found.get(&sequence.saturating_sub(1));
+        previous.unwrap_or(newest).slot
+    })
+}
+
+/// The extents in order, from the one that contains the first entry to the newest.
+fn extents_in_use(file: &LogFile, mut found: Extents) -> Result<VecDeque<Extent>, Error> {
     let mut extents = VecDeque::new();
     let Some((_, newest)) = found.pop_last() else {
         return Ok(extents);
@@ -136,30 +160,25 @@ fn check_order(wal: &Wal, sealed: SealedFrame<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Fails if `rest` holds a later frame than the missing one, or a receipt for the missing one. Both
-/// are written only after the missing frame was synced, so that frame was durable once.
+/// Fails if `rest` holds a later frame than the missing one. A frame is written only after the previous frame was synced.
 fn check_end(wal: &Wal, rest: &[u8]) -> Result<(), Error> {
-    let missing = wal.next_frame;
-    if SealedFrame::proves_sync(&wal.file.superblock.id, rest, missing) {
-        let reason =
-            format!("frame {missing} does not read back, although it was stored completely");
-        return Err(wal.file.damaged(reason));
+    match SealedFrame::proves_sync(&wal.file.superblock.id, rest, wal.next_frame) {
+        true => Err(lost_frame(wal)),
+        false => Ok(()),
     }
-    Ok(())
 }
 
-/// Checks that a free slot is not an extent whose header was lost.
+fn lost_frame(wal: &Wal) -> Error {
+    let missing = wal.next_frame;
+    let reason = format!("frame {missing} does not read back, although it was stored completely");
+    wal.file.damaged(reason)
+}
+
+/// Checks that a free slot without a header is not an extent whose beginning was lost.
 fn check_free_slot(wal: &Wal, slot: u64) -> Result<(), Error> {
     let superblock = &wal.file.superblock;
-    let offset = superblock.offset_of(slot) + FRAMES_OFFSET;
-    let mut header = [0; SealedFrame::HEADER_BYTES];
-    wal.file.read(offset, &mut header)?;
-    // Old frames have lower numbers. Checking the first is enough to skip most slots.
-    if SealedFrame::number_in(&header) < wal.next_frame {
-        return Ok(());
-    }
-    let mut bytes = vec![0; (superblock.slot_bytes - FRAMES_OFFSET) as usize];
-    wal.file.read(offset, &mut bytes)?;
+    let mut bytes = vec![0; superblock.slot_bytes as usize];
+    wal.file.read(superblock.offset_of(slot), &mut bytes)?;
     check_end(wal, &bytes)
 }
 

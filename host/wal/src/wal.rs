@@ -8,14 +8,14 @@ use parking_lot::RwLock;
 
 use super::frame::{Frame, Record, SealedFrame};
 use super::index::Index;
-use super::layout::{ExtentHeader, FRAMES_OFFSET, SLOTS_OFFSET, Superblock};
+use super::layout::{
+    ExtentHeader, FRAMES_OFFSET, RECEIPT_OFFSET, SLOTS_OFFSET, Superblock, receipt,
+};
 use super::recovery;
 use super::{Error, HardState, Storage, WalReader};
 
 /// Size of the writes that fill a new extent with zeros, in bytes.
 const ZEROS_BYTES: usize = 1 << 20;
-
-const SECTOR_BYTES: u64 = 512;
 
 /// The file, and its superblock.
 #[derive(Debug)]
@@ -61,6 +61,8 @@ pub struct Wal {
     /// File offset of the next frame.
     pub(super) end: u64,
     pub(super) next_frame: u64,
+    /// The slot that gets the receipts of new frames.
+    pub(super) receipt_slot: u64,
     pub(super) state: HardState,
 }
 
@@ -132,9 +134,11 @@ impl Wal {
     /// After an error the log must not be written any more. The system may have dropped data that
     /// it could not write, and would report success for the next sync.
     pub fn commit(&mut self, frame: &mut Frame) -> Result<Duration, Error> {
-        let (last, id) = (self.extents.back(), self.file.superblock.id);
-        let receipt = SealedFrame::receipt(&id, self.next_frame);
-        let size = frame.size() + receipt.len() as u64;
+        // Recovery would take a frame without records for the end of the log.
+        if frame.is_empty() {
+            return Ok(Duration::ZERO);
+        }
+        let (last, id, size) = (self.extents.back(), self.file.superblock.id, frame.size());
         if last.is_none_or(|last| self.end + size > self.end_of(last)) {
             self.begin_extent(size)?;
         }
@@ -144,22 +148,11 @@ impl Wal {
         self.file.sync()?;
         let duration = started.elapsed();
         // Not synced: a missing receipt only matters if the frame is also damaged.
-        self.file
-            .write(self.receipt_offset(self.end + sealed.size), &receipt)?;
+        let at = self.file.superblock.offset_of(self.receipt_slot) + RECEIPT_OFFSET;
+        self.file.write(at, &receipt(&id, sealed.number))?;
         self.apply(sealed)?;
         self.free_extents();
         Ok(duration)
-    }
-
-    /// The next sector after a frame, so that one lost sector does not take both the frame and its receipt. In the last
-    /// sector of an extent, directly behind the frame.
-    fn receipt_offset(&self, frame_end: u64) -> u64 {
-        let next = frame_end.next_multiple_of(SECTOR_BYTES);
-        let end = self.extents.back().map_or(0, |last| self.end_of(last));
-        match next + SealedFrame::HEADER_BYTES as u64 <= end {
-            true => next,
-            false => frame_end,
-        }
     }
 
     /// Updates the index and the state with the frame at `end`.
@@ -215,6 +208,7 @@ impl Wal {
         self.file
             .write(start, &header.to_block(&self.file.superblock.id))?;
         self.free.retain(|slot| !extent.slots().contains(slot));
+        self.receipt_slot = self.extents.back().map_or(slot, |last| last.slot);
         self.extents.push_back(extent);
         self.end = start + FRAMES_OFFSET;
         Ok(())

@@ -7,6 +7,7 @@ use rkv_wal::{Error, Frame, HardState, LogId, Vote, Wal, new_file};
 
 const SUPERBLOCK: u64 = 4096;
 const EXTENT_HEADER: u64 = 512;
+const RECEIPT: u64 = 500;
 
 fn open(file: &File) -> Result<Wal, Error> {
     Wal::open(Box::new(file.try_clone().unwrap()), "log.wal".into())
@@ -102,8 +103,7 @@ fn an_incomplete_last_frame_is_dropped_and_a_damaged_one_is_an_error() {
     assert!(error.contains("frame 2 does not read back"), "{error}");
 
     // A commit that was interrupted has no receipt.
-    file.write_all_at(&[0; 16], SUPERBLOCK + EXTENT_HEADER + 512)
-        .unwrap();
+    file.write_all_at(&[0; 12], SUPERBLOCK + RECEIPT).unwrap();
     let wal = open(&file).unwrap();
     assert!(wal.has_torn_frame().unwrap());
     assert_eq!(entries(&wal), written[..2]);
@@ -141,9 +141,55 @@ fn a_first_frame_without_its_extent_header_is_dropped_unless_it_has_a_receipt() 
     let mut frame = Frame::default();
     frame.append(0, |_| {}).unwrap();
     open(&file).unwrap().commit(&mut frame).unwrap();
-    file.write_all_at(&[0; 512], SUPERBLOCK).unwrap();
+    file.write_all_at(&[0; 500], SUPERBLOCK).unwrap();
     assert!(open(&file).is_err());
-    file.write_all_at(&[0; 16], SUPERBLOCK + EXTENT_HEADER + 512)
-        .unwrap();
+    file.write_all_at(&[0; 12], SUPERBLOCK + RECEIPT).unwrap();
     assert_eq!(entries(&open(&file).unwrap()), []);
+}
+
+/// A log with one entry of 1,000 bytes in each commit. It is reopened before each commit.
+fn log_of(commits: u64) -> File {
+    let file = tempfile::tempfile().unwrap();
+    file.write_all_at(&new_file([7; 16], 16 << 10), 0).unwrap();
+    for index in 0..commits {
+        let mut frame = Frame::default();
+        frame.append(index, |it| it.extend([b'a'; 1_000])).unwrap();
+        open(&file).unwrap().commit(&mut frame).unwrap();
+    }
+    file
+}
+
+#[test]
+fn a_lost_block_is_refused_or_harmless() {
+    for commits in [6, 15, 16, 20, 31, 40] {
+        let file = log_of(commits);
+        let written = entries(&open(&file).unwrap());
+        for offset in (SUPERBLOCK..file.metadata().unwrap().len()).step_by(4096) {
+            let mut block = [0; 4096];
+            file.read_exact_at(&mut block, offset).unwrap();
+            file.write_all_at(&[0; 4096], offset).unwrap();
+            if let Ok(wal) = open(&file) {
+                assert!(entries(&wal) == written, "{commits} commits, {offset}");
+            }
+            file.write_all_at(&block, offset).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_log_without_its_last_extent_is_refused() {
+    let file = log_of(20);
+    file.set_len(SUPERBLOCK + (16 << 10)).unwrap();
+    let error = open(&file).unwrap_err().to_string();
+    assert!(error.contains("frame 15 does not read back"), "{error}");
+}
+
+#[test]
+fn an_empty_frame_does_not_end_the_log() {
+    let file = log_of(1);
+    let (mut wal, mut frame) = (open(&file).unwrap(), Frame::default());
+    wal.commit(&mut frame).unwrap();
+    frame.append(1, |_| {}).unwrap();
+    wal.commit(&mut frame).unwrap();
+    assert_eq!(entries(&open(&file).unwrap()).len(), 2);
 }
