@@ -4,11 +4,9 @@
 use wasmtime::component::{Instance, InstancePre, Linker, WasmStr};
 use wasmtime::{Store, StoreContextMut};
 
-use super::engine::INTERFACE;
-use super::instance::{CHUNK_FUEL, MAX_RESPONSE_BYTES};
-use super::limits::Limiter;
+use super::access::Access;
+use super::limits::{CHUNK_FUEL, Limiter, MAX_RESPONSE_BYTES};
 use super::messages::Messages;
-use super::stored::Access;
 use super::trap::{Fault, shorten};
 use super::values::{Context, Event, Outcome};
 use rkv_types::{Description, Failure, Limits, ModuleId};
@@ -35,6 +33,9 @@ pub(super) use generated::rkv::fsm::types::{
     Context as RawContext, Event as RawEvent, Outcome as RawOutcome,
 };
 pub(super) use generated::{Fsm, FsmPre};
+
+/// The WIT package that modules are written against.
+pub const INTERFACE: &str = "rkv:fsm@0.2.0";
 
 /// The number of messages that a module may log during one call. More are dropped.
 const MESSAGES_PER_CALL: u32 = 64;

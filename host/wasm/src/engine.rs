@@ -9,10 +9,9 @@ use sha2::{Digest, Sha256};
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Config, Inlining, OperatorCost, OptLevel, Strategy};
 
-use super::bindings::{self, StoreData};
+use super::bindings::{self, INTERFACE, StoreData};
 use super::cache::CompiledCache;
-use super::instance;
-use super::limits::TABLES;
+use super::limits::{CHUNK_FUEL, MAX_RESPONSE_BYTES, TABLES};
 use super::messages::Messages;
 use super::module::{Module, ModuleError};
 use super::stored;
@@ -21,9 +20,6 @@ use rkv_types::ModuleId;
 
 /// The full version of wasmtime. Compiled code must not be reused by another patch release.
 pub const WASMTIME_VERSION: &str = "48.0.11";
-
-/// The WIT package that modules are written against.
-pub const INTERFACE: &str = "rkv:fsm@0.2.0";
 
 /// The fuel that each operator costs. Must be the same on all nodes, so a test compares it with the
 /// values that belong to [`FUEL_TABLE`].
@@ -227,8 +223,7 @@ fn fingerprint() -> [u8; 32] {
          tables {TABLES}, memories 1\n\
          response bytes {}\n\
          chunk fuel {}\n",
-        instance::MAX_RESPONSE_BYTES,
-        instance::CHUNK_FUEL,
+        MAX_RESPONSE_BYTES, CHUNK_FUEL,
     );
     Sha256::digest(rules).into()
 }

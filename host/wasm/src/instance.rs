@@ -6,22 +6,14 @@ use wasmtime::component::ResourceAny;
 use super::bindings::{
     Entry, Fsm, FsmPre, Guest, RawContext, StartError, StoreData, start, with_description,
 };
+use super::limits::CHUNK_FUEL;
 use super::messages::Messages;
 use super::trap::Fault;
 use super::values::{ApplyEntry, Context, Outcome};
 use rkv_types::{Description, Failure, Limits, ModuleId, TrapKind};
 
-/// The maximum size of the results of one call: all outcomes and events of a batch, all answers of
-/// queries, or a chunk of a snapshot. More is [`TrapKind::AnswerTooLarge`]. Limits how much memory
-/// a module can make the host allocate.
-pub const MAX_RESPONSE_BYTES: usize = 64 << 20;
-
 /// Fuel for `describe`, about 0.1 s.
 pub(super) const DESCRIBE_FUEL: u64 = 100_000_000;
-
-/// The minimum fuel for steps of a snapshot or a restore. They must work even if the limit for
-/// entries is very low.
-pub(super) const CHUNK_FUEL: u64 = 10_000_000_000;
 
 /// An instance of a module, with its state.
 ///
@@ -200,7 +192,7 @@ impl Instance {
     }
 
     /// Reads the next bytes of the snapshot: at most `max_bytes`, which is limited to 1 to
-    /// [`MAX_RESPONSE_BYTES`]. No bytes mean the end.
+    /// [`MAX_RESPONSE_BYTES`](crate::MAX_RESPONSE_BYTES). No bytes mean the end.
     ///
     /// Returns [`Fault::Poisoned`] if `snapshot` belongs to an earlier instance.
     pub fn read_snapshot(&mut self, snapshot: &Snapshot, max_bytes: u32) -> Result<Vec<u8>, Fault> {

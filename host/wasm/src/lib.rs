@@ -11,6 +11,7 @@
 //! has the settings for that, and [`Fault`] separates errors that happen on every node from those
 //! of one node.
 
+mod access;
 mod bindings;
 mod cache;
 mod engine;
@@ -23,13 +24,14 @@ mod thread;
 mod trap;
 mod values;
 
-pub use engine::{Engine, EngineError, INTERFACE, WASMTIME_VERSION};
-pub use instance::{Allowance, Instance, MAX_RESPONSE_BYTES, Restore, Snapshot};
+pub use access::{Access, MAX_WRITTEN_BYTES};
+pub use bindings::INTERFACE;
+pub use engine::{Engine, EngineError, WASMTIME_VERSION};
+pub use instance::{Allowance, Instance, Restore, Snapshot};
+pub use limits::MAX_RESPONSE_BYTES;
 pub use messages::{Message, Messages};
 pub use module::{MAX_MODULE_BYTES, Module, ModuleError};
-pub use stored::{
-    Access, Called, Halt, Lent, MAX_WRITTEN_BYTES, STORED_INTERFACE, StoredInstance, Transferring,
-};
+pub use stored::{Called, Halt, Lent, STORED_INTERFACE, StoredInstance, Transferring};
 pub use thread::{
     THREAD_STACK_BYTES, has_guest_stack, mark_guest_stack, on_guest_stack, with_guest_stack,
 };

@@ -1,10 +1,19 @@
-//! Limits the memory and tables of an instance.
+//! Limits the memory, the tables and the results of an instance.
 
 use wasmtime::{ResourceLimiter, Result};
 
 use rkv_types::{Limits, failpoint};
 
 use super::trap::Fault;
+
+/// The maximum size of the results of one call: all outcomes and events of a batch, all answers of
+/// queries, or a chunk of a snapshot. More is [`rkv_types::TrapKind::AnswerTooLarge`]. Limits how much memory
+/// a module can make the host allocate.
+pub const MAX_RESPONSE_BYTES: usize = 64 << 20;
+
+/// The minimum fuel for steps of a snapshot or a restore. They must work even if the limit for
+/// entries is very low.
+pub(super) const CHUNK_FUEL: u64 = 10_000_000_000;
 
 /// The maximum number of core instances in a component. A Rust guest has 4, a Python guest about
 /// 30.

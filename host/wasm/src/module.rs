@@ -5,8 +5,8 @@ use wasmparser::{Parser, Payload};
 use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, InstancePre};
 
-use super::bindings::{FsmPre, StartError, StoreData};
-use super::engine::{Engine, INTERFACE};
+use super::bindings::{FsmPre, INTERFACE, StartError, StoreData};
+use super::engine::Engine;
 use super::instance::Instance;
 use super::limits::{MEMORIES, TABLES};
 use super::messages::Messages;

@@ -9,8 +9,8 @@ use axum::Router;
 use axum::serve::ListenerExt as _;
 use tokio::net::TcpListener;
 
+use crate::load::VALUE;
 use crate::process::Running;
-use crate::scenarios::load::VALUE;
 
 /// A process of this program that runs [`serve`].
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::client::Connection;
 use crate::cluster::Launch;
-use crate::scenarios::store::key;
+use crate::store::key;
 use crate::wait;
 
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);

@@ -10,9 +10,9 @@ use rkv_etcd_api::store::{PutRequest, RangeRequest};
 use tonic::transport::{Channel, Endpoint};
 
 use super::wrk::{Load, Operation, Outcome};
+use crate::load::VALUE;
 use crate::samples::Samples;
-use crate::scenarios::load::VALUE;
-use crate::scenarios::store::key;
+use crate::store::key;
 
 /// Sends requests to `target`. Returns an error if one of them failed.
 pub(super) async fn run(load: &Load, target: SocketAddr) -> Result<Outcome> {

@@ -10,8 +10,8 @@ use super::etcd::Etcd;
 use super::wrk::{Load, Operation, Outcome};
 use super::{CompareArgs, Protocol, grpc};
 use crate::cluster::{Cluster, Launch};
-use crate::scenarios::load::VALUE;
-use crate::scenarios::store;
+use crate::load::VALUE;
+use crate::store;
 use crate::usage;
 
 /// The name of a system.

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use tokio::task::JoinSet;
 
-use super::load;
 use crate::client::Connection;
 use crate::cluster::{Cluster, Launch};
+use crate::load;
 use crate::samples::Samples;
 use crate::table::{Table, millis, verdict};
 

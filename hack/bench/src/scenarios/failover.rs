@@ -6,9 +6,9 @@ use anyhow::{Context, Result};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::load;
 use crate::client::Connection;
 use crate::cluster::{Cluster, Launch};
+use crate::load;
 use crate::samples::Samples;
 use crate::table::{Table, millis};
 

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::blocks::{Blocks, time_for};
-use super::load;
 use crate::cluster::{Cluster, Launch};
+use crate::load;
 use crate::samples::Samples;
 use crate::table::{Table, verdict};
 

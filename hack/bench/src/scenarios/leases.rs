@@ -8,12 +8,12 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::store::{BATCH, key};
 use crate::cli::LeasesArgs;
 use crate::client::EventStream;
 use crate::cluster::{Cluster, Launch};
 use crate::compare::{Load, Operation, Outcome, Protocol};
 use crate::node::Node;
+use crate::store::{BATCH, key};
 use crate::table::{Table, millis, verdict};
 use crate::{usage, wait};
 

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use tokio::task::JoinSet;
 
-use super::store;
 use crate::cli::ProportionArgs;
 use crate::client::Connection;
 use crate::cluster::{Cluster, Launch};
 use crate::node::Node;
 use crate::samples::Samples;
+use crate::store;
 use crate::table::{Table, mebibytes, millis};
 use crate::usage;
 

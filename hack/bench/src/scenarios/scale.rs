@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::snapshot::{Pace, due_after, measure_snapshot};
-use super::store;
 use crate::cli::ScaleArgs;
 use crate::cluster::{Cluster, Launch};
 use crate::node::Node;
+use crate::store;
 use crate::table::{Table, mebibytes, millis, verdict};
 use crate::usage;
 

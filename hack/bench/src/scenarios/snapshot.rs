@@ -6,10 +6,11 @@ use anyhow::{Context, Result, bail, ensure};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::{load, modules};
+use super::modules;
 use crate::cli::SnapshotArgs;
 use crate::client::Connection;
 use crate::cluster::{Cluster, Launch};
+use crate::load;
 use crate::node::Node;
 use crate::samples::Samples;
 use crate::table::{Table, millis, verdict};

@@ -6,10 +6,10 @@ use anyhow::Result;
 
 use super::modules;
 use super::steps::{Steps, errors_row};
-use super::store;
 use super::writers::Writers;
 use crate::cli::LoadArgs;
 use crate::cluster::{Cluster, Launch};
+use crate::store;
 use crate::table::Table;
 
 const NODES: u64 = 3;

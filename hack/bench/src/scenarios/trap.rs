@@ -6,11 +6,11 @@ use anyhow::{Result, ensure};
 
 use super::modules;
 use super::steps::{Steps, errors_row};
-use super::store;
 use super::writers::Writers;
 use crate::cli::LoadArgs;
 use crate::client::Connection;
 use crate::cluster::{Cluster, Launch};
+use crate::store;
 use crate::table::Table;
 
 const NODES: u64 = 3;

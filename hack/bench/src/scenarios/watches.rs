@@ -8,11 +8,11 @@ use anyhow::{Result, bail, ensure};
 use serde::Deserialize;
 use tokio::task::JoinSet;
 
-use super::store;
 use crate::cli::WatchesArgs;
 use crate::client::Connection;
 use crate::cluster::{Cluster, Launch};
 use crate::samples::median;
+use crate::store;
 use crate::table::{Table, verdict};
 use crate::{usage, wait};
 

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use tokio::task::JoinSet;
 
-use super::store;
 use crate::client::Connection;
 use crate::node::Node;
+use crate::store;
 
 /// Pause of a writer after an error.
 const RETRY_PAUSE: Duration = Duration::from_millis(2);

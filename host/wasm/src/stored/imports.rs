@@ -4,7 +4,7 @@ use rkv_map::{Data, Span};
 use wasmtime::component::{ComponentType, Lift, Linker, Lower, WasmList};
 use wasmtime::{AsContext, StoreContext, StoreContextMut, Trap};
 
-use super::access::{Access, Charged, PAIR_FUEL};
+use crate::access::{Access, Charged, PAIR_FUEL};
 use crate::bindings::StoreData;
 
 #[derive(ComponentType, Lift)]

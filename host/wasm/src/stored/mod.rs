@@ -1,6 +1,5 @@
 //! Instances of stored machines (`rkv:stored`), whose state is a map of the host.
 
-mod access;
 mod imports;
 
 use std::fmt;
@@ -12,15 +11,15 @@ use wasmtime::component::{
     self, ComponentNamedList, ComponentType, InstancePre, Lift, Lower, ResourceAny, TypedFunc,
 };
 
-pub use access::{Access, MAX_WRITTEN_BYTES};
-use access::{Call, Stop};
 pub(crate) use imports::add_imports;
 
+use crate::access::{Access, Call, Stop};
 use crate::bindings::{
     DescriptionParam, DescriptionResult, RawContext, RawEvent, RawFailure, StartError, StoreData,
     start, with_description,
 };
-use crate::instance::{CHUNK_FUEL, DESCRIBE_FUEL};
+use crate::instance::DESCRIBE_FUEL;
+use crate::limits::CHUNK_FUEL;
 use crate::{Context, Event, Fault, Messages};
 
 /// The WIT package that stored machines are written against.

@@ -6,7 +6,7 @@
 use rkv_map::{Data, Map, MapError, Span};
 use rkv_types::{Limits, TrapKind};
 
-use crate::instance::MAX_RESPONSE_BYTES;
+use crate::limits::MAX_RESPONSE_BYTES;
 
 // The constants of this file decide results. Other values need a new log version.
 
