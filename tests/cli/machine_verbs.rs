@@ -146,6 +146,22 @@ async fn shipping_the_active_module_again_changes_nothing() {
 }
 
 #[tokio::test]
+async fn ship_removes_the_module_if_it_cannot_take_over_the_state() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let ship = async |module: &str, code| {
+        let file = component(&cluster, module);
+        let arguments = ["machine", "ship", "shop", &file, "--unchecked"];
+        texts(run(&nodes, &arguments, b"").await, code).1
+    };
+    ship("rkv-example-seats", 0).await;
+    let modules = said(&nodes, &["module", "ls"], 0).await;
+    let told = ship("rkv-example-ledger", 1).await;
+    assert!(told.contains("cannot take over the state"), "{told}");
+    assert_eq!(said(&nodes, &["module", "ls"], 0).await, modules);
+}
+
+#[tokio::test]
 async fn add_warns_of_a_finding_that_stops_ship() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);

@@ -7,6 +7,8 @@ use rkv_client::Client;
 use rkv_client::machine::Module;
 
 use crate::keys::read;
+use crate::output::Output;
+use crate::syntax::Syntax;
 
 /// A module's id is its sha256 in hex.
 const ID_DIGITS: usize = 64;
@@ -37,6 +39,21 @@ pub(crate) async fn upload(client: &Client, file: &Path) -> anyhow::Result<Uploa
         id: module.module,
         is_new,
     })
+}
+
+/// Removes a module that this command has uploaded and the cluster has then refused.
+pub(crate) async fn undo_upload(client: &Client, output: Output, module: &Uploaded) {
+    // Scripts may activate the module that a failed `rkv fsm ship` has uploaded.
+    if !module.is_new || output.syntax != Syntax::Current {
+        return;
+    }
+    let id = &module.id;
+    match client.single_round().remove_module(id).await {
+        Ok(()) => eprintln!("removed {id} again"),
+        Err(error) => eprintln!(
+            "warning: the module stays uploaded until you run `rkv module rm {id}`: {error}"
+        ),
+    }
 }
 
 fn is_id(text: &str) -> bool {

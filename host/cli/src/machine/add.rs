@@ -10,8 +10,7 @@ use crate::args::{Add, LimitFlags};
 use crate::component::Component;
 use crate::daemon::warn_of_check;
 use crate::output::Output;
-use crate::syntax::Syntax;
-use crate::uploads::{Uploaded, full_id, id_in, upload};
+use crate::uploads::{Uploaded, full_id, id_in, undo_upload, upload};
 
 pub(super) async fn run(
     client: &Client,
@@ -59,10 +58,7 @@ pub(super) async fn add_machine(
     if !matches!(added, Ok(_) | Err(Error::Unknown { .. })) {
         let client = client.single_round();
         warn_if_left_empty(&client, name).await;
-        // Scripts may activate the module that a failed `rkv fsm ship` has uploaded.
-        if module.is_new && output.syntax == Syntax::Current {
-            remove_module(&client, &module.id).await;
-        }
+        undo_upload(&client, output, module).await;
     }
     Ok(report(output, &added?)?)
 }
@@ -76,14 +72,5 @@ async fn warn_if_left_empty(client: &Client, name: &str) {
         eprintln!(
             "warning: {name} stays without a module until you add it again, or run `rkv machine rm {name}`"
         );
-    }
-}
-
-async fn remove_module(client: &Client, id: &str) {
-    match client.remove_module(id).await {
-        Ok(()) => eprintln!("removed {id} again"),
-        Err(error) => eprintln!(
-            "warning: the module stays uploaded until you run `rkv module rm {id}`: {error}"
-        ),
     }
 }

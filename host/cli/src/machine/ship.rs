@@ -1,11 +1,11 @@
 //! `rkv machine ship`: build, check, upload, dry run and activation in one command.
 
 use anyhow::bail;
-use rkv_client::Client;
 use rkv_client::machine::{Start, Trial};
 use rkv_client::machines::{Details, MAIN};
 use rkv_client::remedy::Action;
 use rkv_client::switch::Options;
+use rkv_client::{Client, Error};
 
 use super::add::add_machine;
 use super::advice::with_flags;
@@ -17,7 +17,7 @@ use crate::component::Component;
 use crate::daemon;
 use crate::output::{Output, ask_on_terminal, shown};
 use crate::syntax::Syntax;
-use crate::uploads::upload;
+use crate::uploads::{undo_upload, upload};
 
 /// The local steps: builds the component and checks it.
 pub(crate) fn checked_component(ship: &Ship) -> anyhow::Result<Component> {
@@ -46,7 +46,18 @@ pub(crate) async fn deploy(
     }
     let target = Target::find(client, output, name).await?;
     target.confirm(&ship.how)?;
-    let module = upload(client, component.path()).await?.id;
+    let module = upload(client, component.path()).await?;
+    let replaced = replace(&target, output, &module.id, ship).await;
+    let is_unknown =
+        |error: &anyhow::Error| matches!(error.downcast_ref(), Some(Error::Unknown { .. }));
+    if replaced.as_ref().is_err_and(|error| !is_unknown(error)) {
+        undo_upload(client, output, &module).await;
+    }
+    replaced
+}
+
+/// Tries an uploaded module on the state of a machine, and activates it.
+async fn replace(target: &Target, output: Output, module: &str, ship: &Ship) -> anyhow::Result<()> {
     // Another activation would replace the rollback state. `rkv fsm ship` keeps its released behaviour.
     let is_active = target
         .seen
@@ -61,13 +72,13 @@ pub(crate) async fn deploy(
     }
     // A reset has no state to take over, and a start from a snapshot must not call the old module.
     if ship.how.start() == Start::State {
-        let tried = target.client.trial(&module, ship.commands).await?;
+        let tried = target.client.trial(module, ship.commands).await?;
         match &tried.dry_run.reason {
             None => confirm_findings(&tried, ship.how.yes)?,
-            Some(reason) => handle_rejection(&target, output, &tried, reason, ship)?,
+            Some(reason) => handle_rejection(target, output, &tried, reason, ship)?,
         }
     }
-    target.activate(&module, &ship.how).await
+    target.activate(module, &ship.how).await
 }
 
 /// Asks first, because the name may be a typo for an existing machine.
