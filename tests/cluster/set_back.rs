@@ -178,6 +178,48 @@ async fn a_node_does_not_follow_a_majority_that_was_set_back() {
     assert_eq!(cluster.client(1).keys().await.len(), 60);
 }
 
+/// The new history is longer than the node's own, and its beginning is purged.
+#[tokio::test]
+async fn a_node_does_not_install_the_snapshot_of_a_majority_that_was_set_back() {
+    let flags = ["--snapshot-entries", "30", "--keep-entries", "0"];
+    let mut cluster = Cluster::empty(&flags);
+    cluster.grow_to(3).await;
+    let copies = [
+        copy_of(&mut cluster, 2).await,
+        copy_of(&mut cluster, 3).await,
+    ];
+    write(&mut cluster, "kept").await;
+    let reached = cluster.client(1).stats().await.last_log_index;
+    cluster.kill_together(&[1, 2, 3]);
+    for (id, copy) in (2..).zip(&copies) {
+        put_back(&mut cluster, id, copy).await;
+        cluster.node_mut(id).start();
+    }
+    cluster.ready().await;
+    for id in [2, 3] {
+        let client = cluster.client(id);
+        until("the log is purged", 4 * TIMEOUT, async || {
+            client.put("other", "x").await;
+            let stats = client.stats().await;
+            check(stats.purged_index > reached, || format!("{stats:?}"))
+        })
+        .await;
+    }
+    // The next leader knows only from its disk where the terms have changed.
+    cluster.kill_together(&[2, 3]);
+    for id in [2, 3] {
+        cluster.node_mut(id).start();
+    }
+    cluster.ready().await;
+
+    cluster.node_mut(1).start();
+    let exit = cluster.node_mut(1).exit(TIMEOUT).await;
+    assert_exit(&exit, 1, &["committed log entries that the leader lacks"]);
+    cluster.kill_together(&[2, 3]);
+    recover(&mut cluster, 1).await;
+    assert_eq!(cluster.client(1).keys().await.len(), 20);
+}
+
 #[tokio::test]
 async fn a_whole_cluster_starts_from_copies_of_one_time() {
     let mut cluster = Cluster::start(3).await;

@@ -37,9 +37,9 @@ pub use machines::{
 pub use members::{Elections, LeadershipTransfer, Members, watch_for_removal};
 pub use module_log::LogError;
 pub use node::{Checkpoints, NodeParts, RaftNode, ReadError, start};
-pub use peers::Network;
 #[doc(hidden)]
 pub use peers::fuzz;
+pub use peers::{History, Network};
 pub use serve::serve;
 pub use status::{Check, ServerReport, Status};
 

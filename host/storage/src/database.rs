@@ -15,9 +15,9 @@ use super::identity::random_bytes;
 use super::new_database::NewDatabase;
 use super::schema::{
     AUTHORITIES, IDENTITY, LOG, META, NEW_PASSWORD, SCHEMA, SCHEMA_OF_FORMAT_7, SCHEMA_VERSION,
-    decode_value, encode_value,
+    TERM_CHANGES, decode_value, encode_value,
 };
-use super::{Identity, Origin, StorageError, compat};
+use super::{Identity, Origin, StorageError, TermChanges, compat};
 use rkv_auth::{Authorities, NewUser};
 use rkv_types::{ClusterId, InstanceId, NodeId};
 use rkv_wal::FileId;
@@ -261,6 +261,16 @@ impl Database {
     /// Stores the certificate authorities. Durable on return.
     pub fn set_authorities(&self, authorities: &Authorities) -> Result<(), StorageError> {
         self.write_meta(AUTHORITIES, authorities)
+    }
+
+    /// The changes of the term that this node knows of.
+    pub fn term_changes(&self) -> Result<TermChanges, StorageError> {
+        Ok(self.read_meta(TERM_CHANGES)?.unwrap_or_default())
+    }
+
+    /// Stores the changes of the term. Durable on return.
+    pub fn set_term_changes(&self, changes: &TermChanges) -> Result<(), StorageError> {
+        self.write_meta(TERM_CHANGES, changes)
     }
 
     /// The user whose password this node has to set in its cluster.

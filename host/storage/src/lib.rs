@@ -35,6 +35,7 @@ mod own_files;
 mod restoration;
 mod schema;
 mod snapshot;
+mod term_changes;
 #[cfg(any(test, feature = "testing"))]
 mod testing;
 mod trap_ledger;
@@ -48,7 +49,7 @@ pub use identity::{Identity, Origin, random_bytes};
 pub use inspection::{Inspection, LogSummary};
 pub use log::{LogFile, LogLimits, LogStore, PurgeFloor, WriterStats};
 pub use machine_folders::MachineFolders;
-pub use module_store::ModuleStore;
+pub use module_store::{ModuleStore, module_id};
 pub use own_files::foreign_files;
 pub use restoration::Restoration;
 #[doc(hidden)]
@@ -57,6 +58,7 @@ pub use snapshot::{
     Chunks, IncomingSnapshot, MAX_CHUNK_BYTES, SnapshotFile, SnapshotId, SnapshotStore,
     SnapshotWriter, WriterPosition,
 };
+pub use term_changes::TermChanges;
 #[cfg(feature = "testing")]
 pub use testing::TestDisk;
 pub use trap_ledger::{ANY_MODULE, TrapLedger, skip_entry};

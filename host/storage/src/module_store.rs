@@ -25,6 +25,11 @@ pub struct ModuleStore {
     writes: AtomicU64,
 }
 
+/// The id of the module with these bytes.
+pub fn module_id(bytes: &[u8]) -> ModuleId {
+    ModuleId(Sha256::digest(bytes).into())
+}
+
 impl ModuleStore {
     /// Opens the store. Deletes unfinished files of an earlier process.
     pub fn open(dir: &DataDir) -> Result<Self, StorageError> {
@@ -48,7 +53,7 @@ impl ModuleStore {
 
     /// Stores a module, durably. Does nothing if it is already there.
     pub fn put(&self, bytes: &[u8]) -> Result<ModuleId, StorageError> {
-        let id = ModuleId(Sha256::digest(bytes).into());
+        let id = module_id(bytes);
         let dest = self.path(id);
         if matches!(self.get(id), Ok(Some(_))) {
             // An earlier call may have failed after the rename.
@@ -81,7 +86,7 @@ impl ModuleStore {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(StorageError::io("read", &path)(error)),
         };
-        let found = ModuleId(Sha256::digest(&bytes).into());
+        let found = module_id(&bytes);
         if found != id {
             let reason =
                 format!("its sha256 is {found}: delete the file, and the node will fetch it again");

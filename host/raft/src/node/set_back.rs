@@ -12,7 +12,7 @@
 //!
 //! Witnesses keep nothing on disk, so that a whole cluster can start from copies of its directories. A majority that was set
 //! back unnoticed can therefore elect a leader that lacks committed entries. A node that still has those entries stops as well,
-//! because openraft would mix the two histories.
+//! because openraft would mix the two histories, and a snapshot would replace the entries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,9 +23,9 @@ use openraft::raft::AppendEntriesRequest;
 
 use super::RaftNode;
 use crate::base::{ClusterView, SetBack};
-use crate::peers::{ControlLane, ControlRequest, ControlResponse, Durable, Witness};
+use crate::peers::{ControlLane, ControlRequest, ControlResponse, Durable, Witness, term_changes};
 use rkv_types::NodeId;
-use rkv_wire::{LogId, TypeConfig};
+use rkv_wire::{LogId, TypeConfig, Vote};
 
 /// The pause between two reports to the other members.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
@@ -85,15 +85,19 @@ impl RaftNode {
     /// Whether this request may be passed to openraft. If the request contradicts a committed
     /// entry, this node stops taking part.
     pub(crate) fn admits(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let entries = request.entries.iter().map(|entry| entry.log_id);
+        self.admits_history(request.vote, request.prev_log_id.into_iter().chain(entries))
+    }
+
+    /// Like [`Self::admits`], for some `ids` from the history of the node with this vote.
+    pub(crate) fn admits_history(&self, vote: Vote, mut ids: impl Iterator<Item = LogId>) -> bool {
         let (term, committed) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             (metrics.current_term, metrics.local_committed)
         };
         // A leader of an earlier term may lack committed entries. openraft refuses it.
-        let committed = committed.filter(|_| request.vote.leader_id.term >= term);
-        let entries = request.entries.iter().map(|entry| entry.log_id);
-        let mut ids = request.prev_log_id.into_iter().chain(entries);
+        let committed = committed.filter(|_| vote.leader_id.term >= term);
         let is_contradicted = committed.is_some_and(|own| ids.any(|id| contradict(own, id)));
         if is_contradicted {
             self.declare_set_back(SetBack::Majority);
@@ -137,7 +141,21 @@ impl RaftNode {
                 return;
             }
             self.pass_first_check();
+            self.record_term_changes().await;
             tokio::time::sleep(REPORT_INTERVAL).await;
+        }
+    }
+
+    async fn record_term_changes(&self) {
+        let committed = self.raft.metrics().borrow_watched().local_committed;
+        let found = self.raft.with_raft_state(move |state| {
+            let purged = state.log_ids.purged().map(|id| id.index);
+            let last = committed.map_or(0, |id| id.index);
+            let get = |index| state.log_ids.get(index);
+            (purged, term_changes(purged.unwrap_or_default(), last, get))
+        });
+        if let Ok((purged, in_log)) = found.await {
+            self.network.history.update(purged, in_log).await;
         }
     }
 

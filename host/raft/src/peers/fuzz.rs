@@ -228,6 +228,7 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
             checksum: [9; 32],
         },
         purpose: Purpose::CatchUp,
+        term_changes: Vec::new(),
     };
     let parts = [
         SnapshotPart::Bytes(Bytes::from_static(b"RKVSNAP\0")),

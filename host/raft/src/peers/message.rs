@@ -13,7 +13,7 @@ use crate::base::{NodeStatus, SetBack};
 use rkv_machine::Subject;
 use rkv_storage::SnapshotId;
 use rkv_types::{LogIndex, MachineName, NodeId, StateDigest};
-use rkv_wire::{TypeConfig, Vote};
+use rkv_wire::{LogId, TypeConfig, Vote};
 
 /// A request with the id that its answer carries: eight bytes, big-endian, before the message.
 ///
@@ -114,6 +114,8 @@ pub(crate) struct SnapshotOffer {
     pub(crate) vote: Vote,
     pub(crate) id: SnapshotId,
     pub(crate) purpose: Purpose,
+    /// See [`History`](super::History). Older builds send none.
+    pub(crate) term_changes: Vec<LogId>,
 }
 
 /// What a snapshot is for.
@@ -149,7 +151,7 @@ mod tests {
     use super::super::frame::{Framing, decode_message};
     use super::*;
     use rkv_types::Mark;
-    use rkv_wire::{Checkpoint, Entry, LogId, Proposal};
+    use rkv_wire::{Checkpoint, Entry, Proposal};
 
     /// No valid append may exceed the limit on the number of parts in a message, because that
     /// append could never be replicated.

@@ -13,6 +13,7 @@ pub(crate) mod frame;
 #[doc(hidden)]
 pub mod fuzz;
 pub(crate) mod handshake;
+mod history;
 pub(crate) mod message;
 mod peer;
 mod snapshot_copies;
@@ -23,6 +24,8 @@ pub(crate) use control::{CallError, ControlLane};
 pub(crate) use dial::{DialError, Target, dial};
 pub(crate) use forward::{ForwardPool, Forwarder};
 pub(crate) use handshake::{HandshakeError, Lane, Refusal};
+pub use history::History;
+pub(crate) use history::term_changes;
 pub(crate) use message::{ControlRequest, ControlResponse};
 pub use peer::Network;
 pub(crate) use witness::{Durable, Witness};

@@ -24,6 +24,7 @@ use super::append::{self, AppendConnection};
 use super::control::{CallError, ControlLane};
 use super::dial::{DialError, Target, dial};
 use super::handshake::Lane;
+use super::history::History;
 use super::message::{ControlRequest, ControlResponse, Purpose, SnapshotOffer};
 use super::snapshot_copies::SnapshotCopies;
 use super::transfer;
@@ -46,12 +47,14 @@ pub struct Network {
     metrics: NetworkMetrics,
     /// Snapshots for peers.
     pub copies: SnapshotCopies,
+    pub(crate) history: History,
 }
 
 impl Network {
     /// The connections of `local` to its peers.
-    pub fn new(local: Arc<Local>, machines: Machines) -> Self {
+    pub fn new(local: Arc<Local>, machines: Machines, history: History) -> Self {
         Self {
+            history,
             copies: SnapshotCopies::new(machines),
             local,
             control: Arc::default(),
@@ -108,6 +111,7 @@ impl Network {
             round_trip: self.metrics.round_trip(id),
             append: None,
             copies: self.copies.clone(),
+            history: self.history.clone(),
         }
     }
 }
@@ -133,6 +137,7 @@ pub struct Peer {
     streams_on: Lane,
     metrics: NetworkMetrics,
     copies: SnapshotCopies,
+    history: History,
     /// Measures the round trip time of heartbeats.
     round_trip: RoundTrip,
     append: Option<AppendConnection>,
@@ -163,7 +168,12 @@ impl Peer {
         let dialled = dial(&self.local, &self.control.target(), Lane::Snapshot).await;
         let (mut connection, _) = dialled.map_err(|error| unreachable_peer(&error))?;
         let id = sending.file().id();
-        let offer = SnapshotOffer { vote, id, purpose };
+        let offer = SnapshotOffer {
+            vote,
+            id,
+            purpose,
+            term_changes: self.history.ids().await,
+        };
         let sent = transfer::send(&mut connection, offer, sending.file(), deadline).await;
         sending.has_arrived = sent.is_ok();
         self.metrics.snapshots_sent.inc_by(sent.is_ok().into());

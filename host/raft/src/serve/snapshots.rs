@@ -41,6 +41,11 @@ where
         let reason = "the state of this node is correct again".to_owned();
         return frame::send(connection, &SnapshotReply::Failed(reason)).await;
     }
+    let history = offer.term_changes.iter().copied().chain(id.last_log_id);
+    if !consensus.node.admits_history(offer.vote, history) {
+        let reason = "this node has committed entries that the sender lacks".to_owned();
+        return frame::send(connection, &SnapshotReply::Failed(reason)).await;
+    }
     let covered = id.last_log_id.map(|id| id.index);
     if offer.purpose == Purpose::CatchUp && covered <= consensus.node.machines.dispatched() {
         // The snapshot is not needed, so skip the transfer. openraft checks the vote, and does not
@@ -185,6 +190,10 @@ async fn install(
         .install_full_snapshot(offer.vote, snapshot)
         .await
         .map_err(io::Error::other);
+    let is_installed = |answer: &SnapshotResponse<TypeConfig>| answer.vote == offer.vote;
+    if installed.as_ref().is_ok_and(is_installed) {
+        consensus.node.network.history.receive(&offer.term_changes);
+    }
     // openraft keeps a copy if it needs the snapshot.
     store.discard(&file).map_err(io::Error::other)?;
     installed

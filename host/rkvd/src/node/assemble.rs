@@ -157,6 +157,7 @@ pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
     let log = LogStore::open(log_file, LogLimits::DEFAULT)?;
     log.set_purge_floor(snapshots.purge_floor())?;
     let last = log.last().map(|id| id.index);
+    let history = rkv_raft::History::open(database.clone())?;
     let stores = Stores {
         registry,
         snapshots: snapshots.clone(),
@@ -169,7 +170,7 @@ pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
     let machines = Machines::open(stores, Pace::Tasks)?;
 
     let tasks = Tasks::default();
-    let network = Network::new(Arc::clone(&local), machines.clone());
+    let network = Network::new(Arc::clone(&local), machines.clone(), history);
     let state_machine = StateMachine(machines.clone());
     let raft = rkv_raft::start(config, network.clone(), log.clone(), state_machine).await;
     let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;

@@ -65,6 +65,8 @@ struct OfferMessage {
     checksum: Bytes,
     #[prost(bool, tag = "5")]
     is_repair: bool,
+    #[prost(message, repeated, tag = "6")]
+    term_changes: Vec<schema::LogId>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -167,6 +169,7 @@ impl From<&SnapshotOffer> for OfferMessage {
             size: offer.id.size,
             checksum: Bytes::copy_from_slice(&offer.id.checksum),
             is_repair: offer.purpose == Purpose::Repair,
+            term_changes: offer.term_changes.iter().map(Into::into).collect(),
         }
     }
 }
@@ -187,6 +190,7 @@ impl TryFrom<OfferMessage> for SnapshotOffer {
             } else {
                 Purpose::CatchUp
             },
+            term_changes: message.term_changes.into_iter().map(Into::into).collect(),
         })
     }
 }
