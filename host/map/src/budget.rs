@@ -43,6 +43,15 @@ const MAX_SNAPSHOT_INTERVAL: u64 = 256 * MIB;
 /// Room for the files that do not grow with the data.
 const FIXED_BYTES: u64 = 8 * MIB;
 
+/// A flush copies each page that it changes, and may change a page for each key.
+const PAGE_BYTES: u64 = 4096;
+
+/// A module is stored as a file, in the log, and as native code, which takes up to four times the module's size.
+const MODULE_FACTOR: u64 = 6;
+
+/// A node keeps two snapshots while it writes a third.
+pub const SNAPSHOTS_ON_DISK: u64 = 3;
+
 /// The default quota on a disk that is too small for the budget.
 const MIN_QUOTA: u64 = MIB;
 
@@ -78,6 +87,11 @@ pub enum Operation {
         /// The maps and snapshots that are deleted once the file has arrived.
         replaced: u64,
     },
+    /// Storing a module.
+    Upload {
+        /// The size of the module.
+        size: u64,
+    },
     /// Creating a data directory from a backup, and starting a node on it.
     Restore {
         /// The size of the backup.
@@ -103,6 +117,7 @@ impl Operation {
                 let peak = with_maps(size).saturating_sub(replaced).max(size);
                 peak.saturating_sub(arrived)
             }
+            Self::Upload { size } => size.saturating_mul(MODULE_FACTOR + SNAPSHOTS_ON_DISK),
             Self::Restore { size } => with_maps(size).saturating_add(FIXED_BYTES),
         }
     }
@@ -131,6 +146,7 @@ impl fmt::Display for Operation {
             Self::Backup { .. } => "a backup",
             Self::Send { .. } => "sending a snapshot",
             Self::Receive { .. } => "receiving a snapshot",
+            Self::Upload { .. } => "storing this module",
             Self::Restore { .. } => "restoring this backup",
         })
     }
@@ -159,6 +175,9 @@ fn remedy(operation: Operation) -> &'static str {
         Operation::Backup { .. } => {
             "take the backup from a node with more room, enlarge this disk, or delete data and run `rkv compact`"
         }
+        Operation::Upload { .. } => {
+            "remove modules with `rkv module rm`, enlarge the disk, or delete data and run `rkv compact`"
+        }
         _ => "enlarge the disk, or delete data and run `rkv compact`",
     }
 }
@@ -172,6 +191,19 @@ pub struct MapSizes {
     pub data: u64,
     /// The size of the writes that are not flushed yet.
     pub unflushed: u64,
+}
+
+/// The most that a flush of so many changed `keys` copies, in a map with `data` bytes. Deleting a key takes as much as
+/// writing one: redb can reuse the old pages only after the flush.
+pub(crate) fn copied_bytes(keys: u64, data: u64) -> u64 {
+    keys.saturating_mul(PAGE_BYTES).min(FILL_FACTOR * data)
+}
+
+impl MapSizes {
+    /// The most that any flush of this map copies.
+    pub fn most_copied_bytes(self) -> u64 {
+        copied_bytes(u64::MAX, self.data)
+    }
 }
 
 impl Space {
@@ -249,6 +281,11 @@ impl Space {
     pub fn room_for_copies(self, room: i64) -> u64 {
         let beyond_reserve = room.saturating_mul(1 + FILL_FACTOR.cast_signed());
         (self.reserve() / 8).saturating_add_signed(beyond_reserve) / FILL_FACTOR
+    }
+
+    /// The bytes of pages that one flush may copy. The next flushes reuse the old pages, so a part of the reserve suffices.
+    pub fn room_for_pages(self) -> u64 {
+        self.free.saturating_sub(self.reserve()) + self.reserve() / 8
     }
 
     /// Whether a file of `file_bytes` is so much larger than its `data` that a copy is worth writing.

@@ -6,7 +6,7 @@
 use std::sync::OnceLock;
 
 use crate::MapError;
-use crate::maps::Home;
+use crate::home::Home;
 
 /// The first damage that was found in one open file.
 #[derive(Debug)]

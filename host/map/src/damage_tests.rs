@@ -341,6 +341,32 @@ fn small_disk(folder: &TempDir, room: u64) -> Maps {
 }
 
 #[test]
+fn flush_points_share_a_flush_only_if_the_disk_has_room_for_their_pages() {
+    for (room, expected) in [(1 << 29, 1), (0, 3)] {
+        let folder = TempDir::new().unwrap();
+        let maps = small_disk(&folder, room);
+        let mut map = maps.create().unwrap();
+        for number in 0..12_000_u32 {
+            map.set(&number.to_be_bytes(), Some(&[1; 800])).unwrap();
+        }
+        flush(&mut map);
+        let file = Arc::clone(map.file().unwrap());
+        let before = file.usage().flushes;
+        // The pages of 3,000 keys fit an eighth of the reserve, those of 6,000 do not.
+        for round in 0..3 {
+            for number in (round..12_000_u32).step_by(4) {
+                map.set(&number.to_be_bytes(), Some(&[2; 800])).unwrap();
+            }
+            let meta = Box::new(move || Ok(round.to_be_bytes().to_vec()));
+            map.add_flush_point(Some(meta)).unwrap();
+        }
+        let (view, meta) = maps.read(id_of(&map)).unwrap();
+        assert_eq!(file.usage().flushes - before, expected);
+        assert_eq!((view.stats(), &meta[..]), (map.stats(), &[0, 0, 0, 2][..]));
+    }
+}
+
+#[test]
 fn two_copies_do_not_count_on_the_same_free_space() {
     let folder = TempDir::new().unwrap();
     let maps = small_disk(&folder, 3 << 20);

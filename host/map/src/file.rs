@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::maps::Home;
+use crate::budget::copied_bytes;
+use crate::home::Home;
 use crate::stats::{ROLLBACK, rollback_key};
 use crate::tree::{Reader, Tree};
 use crate::view::{Layer, merged};
@@ -55,6 +56,14 @@ impl FlushPoint {
         self.file.flush_upto(self.number)?;
         Ok(self.file.id())
     }
+
+    /// Empties the view except for its stats. A view keeps later flushes from reusing the pages of its commit.
+    pub fn release_pairs(&mut self) {
+        self.view = View {
+            stats: self.view.stats,
+            ..View::default()
+        };
+    }
 }
 
 /// The resource usage and activity of a map on this node.
@@ -84,7 +93,9 @@ pub struct MapFile {
     /// Whether the file was deleted, moved or replaced while open.
     is_lost: AtomicBool,
     /// The memory of the writes since the last flush point.
-    pub(crate) unfrozen_bytes: AtomicU64,
+    unfrozen_bytes: AtomicU64,
+    /// The number of keys that were written since the last flush point.
+    unfrozen_keys: AtomicU64,
     /// Wakes the flush thread, if there is one.
     more: OnceLock<SyncSender<()>>,
 }
@@ -92,7 +103,8 @@ pub struct MapFile {
 struct Queue {
     /// The state at the last flush point. Has one layer for each unflushed flush point.
     view: Arc<View>,
-    metas: VecDeque<Option<EncodeMeta>>,
+    /// The metadata and the stats of each layer.
+    metas: VecDeque<(Option<EncodeMeta>, Stats)>,
     /// The number of flush points written since the file was opened.
     flushed: u64,
     usage: FileUsage,
@@ -135,6 +147,7 @@ impl MapFile {
             wants_scrub: AtomicBool::new(false),
             is_lost: AtomicBool::new(false),
             unfrozen_bytes: AtomicU64::new(0),
+            unfrozen_keys: AtomicU64::new(0),
             more: OnceLock::new(),
         }))
     }
@@ -186,6 +199,25 @@ impl MapFile {
             data: self.view().stats.data_bytes(),
             unflushed: usage.waiting_bytes + self.unfrozen_bytes.load(Ordering::Relaxed),
         }
+    }
+
+    /// Records the size of the writes since the last flush point.
+    pub(crate) fn set_unfrozen(&self, layer: &Layer) {
+        self.unfrozen_bytes.store(layer.bytes, Ordering::Relaxed);
+        self.unfrozen_keys.store(layer.keys(), Ordering::Relaxed);
+    }
+
+    /// Whether there are writes since the last flush point.
+    pub fn has_unfrozen_writes(&self) -> bool {
+        self.unfrozen_keys.load(Ordering::Relaxed) > 0
+    }
+
+    /// The most pages that flushing all writes so far copies, in bytes.
+    pub fn copied_bytes(&self) -> u64 {
+        let view = self.view();
+        let frozen: u64 = view.layers.iter().map(|layer| layer.keys()).sum();
+        let keys = frozen + self.unfrozen_keys.load(Ordering::Relaxed);
+        copied_bytes(keys, view.stats.data_bytes())
     }
 
     /// Whether adding the next flush point may block.
@@ -250,8 +282,8 @@ impl MapFile {
             let queue = &mut *self.queue.lock();
             let is_slow = self.is_slow_to_replay(queue);
             queue.usage.waiting_bytes += layer.bytes;
-            self.unfrozen_bytes.store(0, Ordering::Relaxed);
-            queue.metas.push_back(meta);
+            self.set_unfrozen(&Layer::default());
+            queue.metas.push_back((meta, stats));
             let view = Arc::make_mut(&mut queue.view);
             view.layers.push(Arc::new(layer));
             view.stats = stats;
@@ -270,9 +302,9 @@ impl MapFile {
         if is_flushed() {
             return self.check();
         }
-        self.write(|writing| match is_flushed() {
-            true => Ok(()),
-            false => self.flush(writing).map(drop),
+        self.write(|writing| {
+            while !is_flushed() && self.flush(writing)? {}
+            Ok(())
         })
     }
 
@@ -301,14 +333,27 @@ impl MapFile {
         })
     }
 
-    /// Writes all queued flush points in one transaction. Returns whether there were any.
+    /// Writes the queued flush points in one transaction, or as many as the disk has room for. Returns whether there were
+    /// any.
     fn flush(&self, writing: &mut Writing) -> Result<bool, MapError> {
-        let (view, meta) = {
-            let mut queue = self.queue.lock();
-            let Some(meta) = queue.metas.back_mut().map(Option::take) else {
-                return Ok(false);
-            };
-            (Arc::clone(&queue.view), meta)
+        let mut view = View::clone(&self.view());
+        if view.layers.is_empty() {
+            return Ok(false);
+        }
+        let room = self
+            .home
+            .as_ref()
+            .map(|it| it.budget.disk().room_for_pages());
+        let (mut keys, data) = (0, writing.stats.data_bytes());
+        let fitting = view.layers.iter().take_while(|layer| {
+            keys += layer.keys();
+            room.is_none_or(|room| copied_bytes(keys, data) <= room)
+        });
+        view.layers.truncate(fitting.count().max(1));
+        let meta = {
+            let (meta, stats) = &mut self.queue.lock().metas[view.layers.len() - 1];
+            view.stats = *stats;
+            meta.take()
         };
         let meta = meta.map(|meta| meta()).transpose()?;
         let writes = || {

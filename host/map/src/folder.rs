@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use redb::StorageBackend;
 
-use crate::maps::Home;
+use crate::home::Home;
 
 /// The bytes written between two syncs. Otherwise the OS would write back a whole flush at once,
 /// and delay commits of the log.

@@ -8,7 +8,6 @@ mod tests;
 use std::fmt;
 use std::ops::Bound::{Excluded, Included};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use gaps::Gaps;
@@ -233,14 +232,14 @@ impl Map {
                 Some(journal) => journal.write(&mut self.top, key, old.as_deref(), value),
                 None => drop(self.top.write(key, value.map(Data::from))),
             }
-            self.publish_unfrozen_bytes();
+            self.publish_unfrozen();
         }
         Ok(old)
     }
 
-    fn publish_unfrozen_bytes(&self) {
+    fn publish_unfrozen(&self) {
         if let Some(file) = self.file() {
-            file.unfrozen_bytes.store(self.top.bytes, Ordering::Relaxed);
+            file.set_unfrozen(&self.top);
         }
     }
 
@@ -272,7 +271,7 @@ impl Map {
         let journal = self.journal.take().expect("a transaction has begun");
         self.written_bytes += journal.undo_bytes;
         journal.undo(&mut self.top, |key| self.gaps.fill(key));
-        self.publish_unfrozen_bytes();
+        self.publish_unfrozen();
         self.undo.truncate(mark.notes);
         (self.stats, self.last_read) = (mark.stats, None);
     }

@@ -1,58 +1,19 @@
 //! The maps of a node.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 
 use crate::file::view_of;
-use crate::folder::{OsFile, Untouched, WaitForSpace, WaitingFile};
+use crate::folder::{OsFile, Untouched, WaitingFile};
+use crate::home::Home;
 use crate::tree::{Check, Tree};
 use crate::walk::scrub;
-use crate::{Budget, Export, Folder, Map, MapError, MapFile, MapSizes, View};
-
-/// The minimum time between two attempts to shrink a file, since flushes may bloat it again at
-/// once.
-const SHRINK_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Names a map on one node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct MapId(pub u64);
-
-impl MapId {
-    /// The name of the map's file.
-    pub fn file_name(self) -> String {
-        format!("{self}.redb")
-    }
-
-    /// The name of the copy that shrinks the file.
-    fn copy_name(self) -> String {
-        format!("{self}.copy")
-    }
-
-    /// The name of the empty file that records damage.
-    pub fn marker_name(self) -> String {
-        format!("{self}.damaged")
-    }
-
-    /// The map to which a file belongs. `None` if rkv does not create files with this name.
-    pub fn of_file(name: &str) -> Option<Self> {
-        let id = Self(u64::from_str_radix(name.split_once('.')?.0, 16).ok()?);
-        let names = [id.file_name(), id.copy_name(), id.marker_name()];
-        names.iter().any(|own| own == name).then_some(id)
-    }
-}
-
-impl fmt::Display for MapId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
-}
+use crate::{Budget, Export, Folder, Map, MapError, MapFile, MapId, MapSizes, View};
 
 /// How the flush points of maps are flushed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,67 +28,7 @@ pub enum Flushing {
     OnlyNew,
 }
 
-/// The location of a map's file, and the state that its writers share.
-#[derive(Debug, Clone)]
-pub(crate) struct Home {
-    pub(crate) folder: Arc<dyn Folder>,
-    pub(crate) id: MapId,
-    pub(crate) wait_for_space: Arc<WaitForSpace>,
-    last_shrink: Arc<Mutex<Option<Instant>>>,
-    /// The inode of the open file.
-    inode: Arc<AtomicU64>,
-    pub(crate) budget: Budget,
-}
-
 impl Home {
-    pub(crate) fn name(&self) -> String {
-        self.id.file_name()
-    }
-
-    pub(crate) fn name_of_copy(&self) -> String {
-        self.id.copy_name()
-    }
-
-    pub(crate) fn allocated(&self) -> u64 {
-        self.folder.allocated(&self.name()).unwrap_or_default()
-    }
-
-    /// The disk space of the file that is being written: the map's own file, or its copy.
-    pub(crate) fn allocated_by_writer(&self) -> u64 {
-        let name = match self.wait_for_space.is_copying.load(Ordering::Relaxed) {
-            true => self.name_of_copy(),
-            false => self.name(),
-        };
-        self.folder.allocated(&name).unwrap_or_default()
-    }
-
-    pub(crate) fn create_copy(&self) -> io::Result<WaitingFile> {
-        let file = self.folder.create(&self.name_of_copy())?;
-        Ok(WaitingFile::new(file, self))
-    }
-
-    /// Records the inode that the file name refers to now, for `is_lost`.
-    pub(crate) fn note_inode(&self) {
-        let inode = self.folder.inode(&self.name()).unwrap_or_default();
-        self.inode.store(inode, Ordering::Relaxed);
-    }
-
-    /// Whether somebody has deleted, moved or replaced the open file.
-    pub(crate) fn is_lost(&self) -> bool {
-        match self.folder.inode(&self.name()) {
-            Ok(inode) => inode != self.inode.load(Ordering::Relaxed),
-            Err(error) => error.kind() == io::ErrorKind::NotFound,
-        }
-    }
-
-    pub(crate) fn loss_warning(&self) -> String {
-        format!(
-            "maps/{} was deleted or replaced while in use. This node still has the state, and writes the file again \
-             if the disk has room. A restart before then loses the state: take a backup first",
-            self.name()
-        )
-    }
-
     /// Opens the file. After damage was recorded, all of it must pass a check first.
     fn open(&self) -> Result<Tree, MapError> {
         let file = self.folder.open(&self.name()).map_err(missing(self.id))?;
@@ -145,15 +46,6 @@ impl Home {
         tracing::info!(map = %self.id, "a map that was recorded as damaged has passed a complete check");
         self.folder.remove(&marker)?;
         Ok(tree)
-    }
-
-    pub(crate) fn may_shrink(&self) -> bool {
-        let last = *self.last_shrink.lock();
-        last.is_none_or(|last| last.elapsed() >= SHRINK_INTERVAL)
-    }
-
-    pub(crate) fn postpone_shrinking(&self) {
-        *self.last_shrink.lock() = Some(Instant::now());
     }
 }
 
@@ -217,15 +109,8 @@ impl Maps {
         if let Some(file) = open.get(&id) {
             return Ok(Arc::clone(file));
         }
-        let wait_for_space = Arc::<WaitForSpace>::default();
-        let home = Home {
-            folder: Arc::clone(&self.folder),
-            id,
-            wait_for_space: Arc::clone(&wait_for_space),
-            last_shrink: Arc::default(),
-            inode: Arc::default(),
-            budget: self.budget.clone(),
-        };
+        let home = Home::new(Arc::clone(&self.folder), id, self.budget.clone());
+        let wait_for_space = Arc::clone(&home.wait_for_space);
         let tree = if is_new {
             let file = WaitingFile::new(self.folder.create(&home.name())?, &home);
             Tree::create(file, Some(&home))?

@@ -23,7 +23,7 @@ use redb::{
 };
 
 use crate::damage::Damage;
-use crate::maps::Home;
+use crate::home::Home;
 use crate::pages::Verified;
 use crate::stats::hash;
 use crate::{Data, MapError, MapId, Stats};

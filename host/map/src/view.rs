@@ -60,6 +60,11 @@ pub(crate) struct Layer {
 }
 
 impl Layer {
+    /// The number of changed keys.
+    pub(crate) fn keys(&self) -> u64 {
+        self.writes.len() as u64
+    }
+
     /// Returns the earlier write to the key.
     pub(crate) fn write(&mut self, key: Data, value: Option<Data>) -> Option<Option<Data>> {
         self.bytes += memory_of(&key, value.as_deref());

@@ -4,7 +4,7 @@
 
 use std::ops::Bound::{Included, Unbounded};
 
-use crate::maps::Home;
+use crate::home::Home;
 use crate::stats::LIVE;
 use crate::tree::{Reader, Tree, Writer};
 use crate::view::Write;

@@ -171,3 +171,127 @@ async fn a_restarted_leader_refuses_its_first_put_on_a_full_disk() {
     assert!(!writers[0].add(&client).await);
     expect_keys(&writers, &client).await;
 }
+
+/// Each delete changes another page, and a flush copies the pages that it changes.
+#[tokio::test]
+#[ignore = "needs root"]
+async fn scattered_deletes_do_not_fill_the_disk() {
+    const BATCH: usize = 100;
+    let mut cluster = Cluster::empty(&[]);
+    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
+    cluster.grow_to(1).await;
+    let (client, value) = (cluster.client(1), "v".repeat(400));
+    raise_quota(&cluster).await;
+    let key = |number: usize| format!("data/{number:07}");
+    let send = async |then: Vec<Value>| {
+        let body = json!({ "then": then }).to_string();
+        client.post("/txn", body).await.status
+    };
+    let put = |number| json!({"put": {"key": key(number), "value": value}});
+    let mut keys = 0;
+    while send((keys..keys + BATCH).map(put).collect()).await == 200 {
+        keys += BATCH;
+    }
+    assert!(keys > 10_000, "{keys} keys");
+
+    let deleted: Vec<usize> = (0..keys).step_by(4).collect();
+    let delete = async |numbers: &[usize]| {
+        for batch in numbers.chunks(BATCH) {
+            let delete = |number: &usize| json!({"delete": {"key": key(*number)}});
+            let then: Vec<Value> = batch.iter().map(delete).collect();
+            until("a delete is accepted", TIMEOUT, async || {
+                let status = send(then.clone()).await;
+                check(status == 200, || format!("it is answered {status}"))
+            })
+            .await;
+        }
+    };
+    futures::future::join_all(deleted.chunks(deleted.len() / 8).map(delete)).await;
+    cluster.node_mut(1).kill9();
+    cluster.restart(1).await;
+    assert_eq!(client.value(&key(4)).await, None);
+    assert_eq!(client.value(&key(5)).await, Some(value.clone().into()));
+
+    let nodes = command_line::addresses(&cluster);
+    command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
+    wait_until_a_put_is_accepted(&client).await;
+    expect_no_full_disk(&cluster);
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn large_deletes_do_not_let_the_log_fill_the_disk() {
+    let mut cluster = Cluster::empty(&[]);
+    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
+    cluster.grow_to(1).await;
+    let delete = |number: usize| json!({"delete": {"key": format!("{number:04000}")}});
+    let then: Vec<Value> = (0..100).map(delete).collect();
+    let (client, body) = (cluster.client(1), json!({ "then": then }).to_string());
+    let send = async |_| {
+        for _ in 0..30 {
+            let answer = client.post("/txn", body.clone()).await;
+            assert!([200, 507].contains(&answer.status), "{answer}");
+        }
+    };
+    futures::future::join_all((0..8).map(send)).await;
+    let log = std::fs::metadata(cluster.data_dir(1).join("log.wal")).expect("a log");
+    assert!(log.len() <= 29 << 20, "{} bytes", log.len());
+    wait_until_a_put_is_accepted(&client).await;
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_module_that_does_not_fit_is_refused() {
+    let mut cluster = Cluster::empty(&[]);
+    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
+    cluster.grow_to(1).await;
+    let (client, module) = (cluster.client(1), guest("rkv-rows-stored"));
+    let upload = async |filler: u8| {
+        // A custom section of 4 MiB, named "x".
+        let section = [
+            &b"\0\x80\x80\x80\x02\x01x"[..],
+            &vec![filler; (4 << 20) - 2],
+        ]
+        .concat();
+        let padded = [&module[..], &section].concat();
+        client.post("/fsm/modules", padded).await
+    };
+    upload(0).await.expect(201);
+    let mut refusal = String::new();
+    for filler in 1..6 {
+        let answer = upload(filler).await;
+        assert!([201, 507].contains(&answer.status), "{answer}");
+        refusal = answer.to_string();
+    }
+    assert!(refusal.contains("storing this module needs"), "{refusal}");
+    upload(0).await.expect(200);
+    for _ in 0..300 {
+        assert!(Writer::send(&client, Method::PUT, "key", &"x".repeat(100_000)).await);
+    }
+    expect_no_full_disk(&cluster);
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_memory_machine_stops_growing_while_its_snapshots_still_fit() {
+    let mut cluster = Cluster::empty(&[]);
+    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
+    cluster.grow_to(1).await;
+    let client = cluster.client(1);
+    let module = client.post_until_final("/fsm/modules", guest("rkv-kv"));
+    let module: Value = module.await.expect(201).json();
+    let module = module["module"].as_str().expect("an id");
+    let activate = format!("/fsm/activate?module={module}&state=reset");
+    client.post_until_final(&activate, "").await.expect(200);
+
+    let mut writers = Writer::all();
+    fill(&mut writers, &client).await;
+    assert!(writers[0].keys.len() > 30, "{}", writers[0].keys.len());
+    cluster.node_mut(1).kill9();
+    cluster.restart(1).await;
+    expect_keys(&writers, &client).await;
+    let nodes = command_line::addresses(&cluster);
+    command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
+    command_line::said(&nodes, &["compact"], 0).await;
+    wait_until_a_put_is_accepted(&client).await;
+}

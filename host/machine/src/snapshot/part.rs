@@ -85,9 +85,12 @@ impl PartWriter {
         let mut flush_point = None;
         if let (Ok(fresh), Content::MapRef | Content::PairsAtFlushPoint) =
             (&mut frozen.fresh, plan.content)
-            && let (Some((last, stored_meta, in_file)), Some((_, state))) =
+            && let (Some((mut last, stored_meta, in_file)), Some((_, state))) =
                 (fresh.flush_point.take(), &mut fresh.state)
         {
+            if plan.content == Content::MapRef {
+                last.release_pairs();
+            }
             (fresh.meta, *state) = (stored_meta, frozen_map(last.view.clone()));
             flush_point = Some((last, in_file));
         }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use rkv_map::{Export, MapId, Operation, Reservation, Shortage};
+use rkv_map::{Export, MapId, Operation, Reservation, SNAPSHOTS_ON_DISK, Shortage};
+use rkv_types::LogIndex;
 
 use super::plan::Purpose;
 use crate::dispatch::Machines;
@@ -54,6 +55,19 @@ impl Machines {
         let modules: u64 = self.cluster().modules.values().sum();
         let states: u64 = self.all().iter().map(|it| self.part_bytes(it)).sum();
         modules + states
+    }
+
+    /// Estimates how much more disk space the node's own snapshots will take. They contain the modules and the states of
+    /// memory machines, which are assumed to have grown by the log since the newest snapshot, at the index `snapshot`.
+    pub fn snapshot_growth(&self, snapshot: Option<LogIndex>) -> u64 {
+        let (catalog, all) = (self.catalog(), self.all());
+        let logged = || catalog.stores.log.bytes_after(snapshot).unwrap_or_default();
+        let heaps = all.iter().filter(|it| !it.view().is_stored()).map(|it| {
+            (catalog.state_bytes(it.since()) + logged()).min(it.view().usage.memory_bytes)
+        });
+        let next: u64 = heaps.chain(self.cluster().modules.values().copied()).sum();
+        let stored: u64 = catalog.stores.snapshots.sizes().into_iter().sum();
+        (SNAPSHOTS_ON_DISK * next).saturating_sub(stored)
     }
 
     fn part_bytes(&self, machine: &MachineHandle) -> u64 {

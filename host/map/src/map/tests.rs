@@ -1,6 +1,7 @@
 //! The memory of writes, and the work of scans.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc;
 
 use fastrand::Rng;

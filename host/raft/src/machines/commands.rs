@@ -10,7 +10,7 @@ use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
 use super::steady_clock::{self, SteadyClock};
 use super::trap_throttle::TrapThrottle;
 use crate::base::{ClientCommand, ProposeError};
-use crate::node::{RaftNode, Shortage};
+use crate::node::{InFlight, RaftNode, Shortage};
 use crate::peers::{ForwardPool, Forwarder, Target};
 use rkv_machine::{MachineHandle, View};
 use rkv_types::clock::{self, Time};
@@ -26,6 +26,10 @@ const ELECTION_PAUSE: Duration = Duration::from_millis(50);
 /// During a disk shortage, a larger command is refused without testing whether it shrinks the
 /// state.
 const MAX_TRIAL_BYTES: usize = 4 << 10;
+
+/// A command that cannot grow the state does not wait for room in the log up to this size, so that deletes and lease
+/// renewals always work.
+const MAX_UNTHROTTLED_BYTES: usize = 1 << 10;
 
 /// Proposes commands for one state machine.
 #[derive(Debug, Clone)]
@@ -131,18 +135,13 @@ impl Commands {
         let (proposal, admitted) = match &command.change {
             Some(change) => (Proposal::Auth(change.clone()), None),
             None => {
-                if !command.is_small {
-                    // Half of the time is left for the command itself.
-                    let (bytes, timeout) = (command.bytes.len(), command.timeout() / 2);
-                    let is_stored = self.handle.view().is_stored();
-                    (self.node.wait_for_disk_room(bytes, is_stored, timeout)).await?;
-                }
+                let in_flight = self.wait_for_disks(command).await?;
                 let admitted = self.admit(command.timeout()).await?;
                 let entry = self.entry(command)?;
                 disk_limit = entry.disk_room.filter(|_| entry.limits_growth);
                 (
                     self.handle.addressed(Proposal::Command(entry)),
-                    Some(admitted),
+                    Some((admitted, in_flight)),
                 )
             }
         };
@@ -176,6 +175,26 @@ impl Commands {
             }
             (reply, _) => response(reply),
         }
+    }
+
+    /// Waits until the disks have room for a command. Half of the command's time is left for applying it.
+    async fn wait_for_disks(
+        &self,
+        command: &ClientCommand,
+    ) -> Result<Option<InFlight<'_>>, ProposeError> {
+        let (node, bytes, started) = (&self.node, command.bytes.len(), Instant::now());
+        let timeout = || {
+            let left = (command.timeout() / 2).saturating_sub(started.elapsed());
+            left.min(command.timeout() / 4)
+        };
+        node.wait_for_measured_disks(timeout()).await;
+        if !command.is_small {
+            node.wait_for_state_room(bytes, timeout()).await?;
+        }
+        if !command.is_small || bytes > MAX_UNTHROTTLED_BYTES {
+            node.wait_for_log_room(bytes, timeout()).await?;
+        }
+        Ok(node.wait_for_flush_room(timeout()).await)
     }
 
     /// Fails in the two cases that the entry's `auth_revision` does not cover: the sending node did
@@ -270,7 +289,6 @@ impl Commands {
     fn expect_room(&self, view: &View, command: &ClientCommand) -> Result<(), ProposeError> {
         let (used, limit) = (view.room().0, view.soft_limit());
         let reason = match (view.is_stored(), view.is_full()) {
-            (false, false) => None,
             (false, true) => return Err(ProposeError::Full { used, limit }),
             // Even deletes grow the store's history at first. A command for another module may
             // shrink the state, but only applying the command shows that.
@@ -278,11 +296,13 @@ impl Commands {
                 "the store has {used} bytes, more than 90 % of its quota: delete keys and run `rkv compact`, or raise \
                  the quota by activating the module again with a higher quota_mb (`rkv machine activate main ID --quota-mb N`)"
             )),
-            (true, _) => {
+            (is_stored, _) => {
                 let is_tried = |shortage: &Shortage| {
                     let may_shrink =
                         command.protocol.is_none() && command.bytes.len() <= MAX_TRIAL_BYTES;
-                    may_shrink && shortage.allows_trials && self.node.knows_disk_shortages()
+                    // Only a stored machine can undo a trial that grows its state.
+                    let can_try = !is_stored || self.node.knows_disk_shortages();
+                    may_shrink && shortage.allows_trials && can_try
                 };
                 let shortage = self.node.disks.shortage();
                 shortage.filter(|it| !is_tried(it)).map(|it| it.reason)
@@ -293,7 +313,10 @@ impl Commands {
 
     /// Proposes an empty command.
     pub(super) async fn tick(&self) -> Result<(), ProposeError> {
-        let _admitted = self.admit(self.node.request_timeout).await?;
+        let timeout = self.node.request_timeout;
+        self.node.wait_for_measured_disks(timeout / 4).await;
+        let _in_flight = self.node.wait_for_flush_room(timeout / 4).await;
+        let _admitted = self.admit(timeout).await?;
         let time = self.time(self.handle.view().steady_ms);
         let tick = Proposal::Command(Command {
             wall_ms: time.wall_ms,

@@ -96,6 +96,15 @@ impl Modules {
     pub async fn upload(&self, bytes: Bytes) -> Result<(ModuleInfo, bool), ModuleCallError> {
         self.node.expect_leader()?;
         let _guard = self.uploads.lock().await;
+        let is_new = !self
+            .node
+            .cluster()
+            .modules
+            .contains_key(&rkv_storage::module_id(&bytes));
+        // Before the check, which stores the module's native code.
+        if is_new && bytes.len() as u64 <= self.handle.registry().max_bytes() {
+            self.node.expect_room_for_module(bytes.len() as u64).await?;
+        }
         let info = self.check(bytes.clone()).await?;
         let module = info.module;
         if self.node.cluster().modules.contains_key(&module) {
@@ -109,6 +118,10 @@ impl Modules {
                 offset,
                 bytes: bytes.slice_ref(piece),
             };
+            (self
+                .node
+                .wait_for_log_room(piece.len(), self.node.request_timeout))
+            .await?;
             carry_out(&self.node, chunk).await?;
         }
         let size = info.size;

@@ -1,5 +1,5 @@
 //! Tracks the free space on the members' disks. All disks fill up together, and a node stops if its
-//! log finds no room. So the leader lets stored machines grow only while a majority of the voters
+//! log finds no room. So the leader lets machines grow only while a majority of the voters
 //! still have their reserve free. One full disk does not stop the other nodes.
 //!
 //! Near the reserve, commands first wait while all nodes flush their maps. If that leaves no room, the leader declares a
@@ -8,69 +8,41 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use rkv_machine::{Operation, Space};
 use rkv_types::NodeId;
+use tokio::sync::watch;
 
 use super::RaftNode;
 use super::allowance::Allowance;
 use super::checkpoints::Checkpoints;
-use crate::base::{NodeStatus, ProposeError};
+use super::disk::Disk;
+use super::flush_room::FlushRoom;
+use crate::base::ProposeError;
 
 /// The pause between two measurements, and the pause while a disk is about to be full.
 const INTERVAL: Duration = Duration::from_secs(1);
 const CLOSE_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How often an idle leader asks the other members for their disks, which other programs may fill.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+
 /// The free space below which a disk is about to be full, in bytes: some seconds of writes.
 const CLOSE_BYTES: u64 = 1 << 30;
+
+/// The pause between the snapshots that may end a shortage of memory machines.
+const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long commands wait for flushes before a shortage is declared.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The overhead of a log entry in addition to its command, in bytes.
 const ENTRY_BYTES: usize = 64;
-
-/// Earlier releases gave a new stored machine a quota of the smallest disk's size divided by this
-/// number.
-pub(crate) const EARLIER_DISK_SHARE: u64 = 4;
-
-/// The disk of one member.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Disk {
-    id: NodeId,
-    space: Space,
-    /// [`Space::room_to_grow`].
-    pub(crate) room: i64,
-}
-
-impl Disk {
-    /// The disk in a node's status. For older builds, the room is derived from the free space
-    /// alone.
-    pub(crate) fn of(status: &NodeStatus) -> Option<Self> {
-        let space = status.disk()?;
-        Some(Self {
-            id: status.id,
-            space,
-            room: (status.disk_room_bytes).unwrap_or_else(|| space.room_to_grow([])),
-        })
-    }
-
-    /// Why the disk has no room for more state, if it has none.
-    pub(crate) fn shortage(self) -> Option<String> {
-        (self.room < 0).then(|| {
-            format!(
-                "the disk of node {} has {} MiB free, less than its reserve of {} MiB once all writes are flushed: free \
-                 some space, or delete data and run `rkv compact`",
-                self.id,
-                self.space.free >> 20,
-                self.space.reserve() >> 20
-            )
-        })
-    }
-}
 
 /// A shortage: no majority of the voters has room for more state.
 #[derive(Debug, Clone)]
@@ -85,6 +57,11 @@ pub(crate) struct Shortage {
 pub(crate) struct Disks {
     log_room: Allowance,
     map_room: Allowance,
+    pub(super) flush_room: FlushRoom,
+    /// [`Machines::snapshot_growth`](rkv_machine::Machines::snapshot_growth) at the last measurement.
+    snapshot_growth: AtomicU64,
+    /// The last term in which this node has measured the disks of the members as their leader.
+    measured_term: watch::Sender<Option<u64>>,
     shortage: Mutex<Option<Shortage>>,
     /// While the disks are nearly full: the limiting disk, and the room of the leader's own disk at the same time.
     close: Mutex<Option<(Disk, i64)>>,
@@ -117,6 +94,33 @@ impl Disks {
     }
 }
 
+/// Decides on snapshots during a shortage. The state of a memory machine frees its disk space only when both of the node's
+/// snapshots are replaced.
+#[derive(Debug, Default)]
+struct Shrinking {
+    commands: u64,
+    outdated_snapshots: u8,
+    last_snapshot: Option<Instant>,
+}
+
+impl Shrinking {
+    /// `commands` is the number of commands that all memory machines have applied.
+    fn needs_snapshot(&mut self, commands: u64) -> bool {
+        if std::mem::replace(&mut self.commands, commands) != commands {
+            self.outdated_snapshots = 2;
+        }
+        let is_recent = self
+            .last_snapshot
+            .is_some_and(|at| at.elapsed() < SNAPSHOT_INTERVAL);
+        let is_needed = self.outdated_snapshots > 0 && !is_recent;
+        if is_needed {
+            self.outdated_snapshots -= 1;
+            self.last_snapshot = Some(Instant::now());
+        }
+        is_needed
+    }
+}
+
 /// Takes the majority of voters with the most room, and returns the fullest of their disks. Only
 /// voters that answered count.
 fn limiting_disk(mut disks: Vec<Disk>, voters: usize) -> Option<Disk> {
@@ -126,23 +130,55 @@ fn limiting_disk(mut disks: Vec<Disk>, voters: usize) -> Option<Disk> {
 }
 
 impl RaftNode {
-    /// The disk of this node, if any state machine has its state there.
+    /// The disk of this node, if any state machine has a state.
     pub(crate) fn disk(&self) -> Option<Disk> {
-        let has_maps = self
-            .machines
-            .all()
-            .iter()
-            .any(|handle| handle.view().is_stored());
-        has_maps.then(|| self.measure_disk())
+        let has_state = self.machines.all().iter().any(|it| it.active().is_some());
+        has_state.then(|| self.measure_disk())
     }
 
     fn measure_disk(&self) -> Disk {
         let space = self.machines.budget().disk();
+        let room = self.beside_snapshots(space);
         Disk {
             id: self.local.id,
             space,
-            room: space.room_to_grow(self.machines.maps().sizes()),
+            room: room.room_to_grow(self.machines.maps().sizes()),
         }
+    }
+
+    /// A member's disk without the space that its next snapshots will take. All members take the same snapshots.
+    fn beside_snapshots(&self, disk: Space) -> Space {
+        let growth = self.disks.snapshot_growth.load(Ordering::Relaxed);
+        let free = disk.free.saturating_sub(growth);
+        Space { free, ..disk }
+    }
+
+    fn estimate_snapshots(&self) {
+        let snapshot = self.raft.metrics().borrow_watched().snapshot;
+        let growth = self.machines.snapshot_growth(snapshot.map(|id| id.index));
+        self.disks.snapshot_growth.store(growth, Ordering::Relaxed);
+    }
+
+    /// Fails unless this leader and a majority of the voters have room for a module of `size` bytes.
+    pub(crate) async fn expect_room_for_module(&self, size: u64) -> Result<(), ProposeError> {
+        self.estimate_snapshots();
+        let own = self.measure_disk();
+        let limiting = self.limiting_disk(own, &self.ask_for_disks().await);
+        [own, limiting].into_iter().try_for_each(|disk| {
+            let fits = self
+                .beside_snapshots(disk.space)
+                .check(Operation::Upload { size });
+            fits.map_err(|shortage| {
+                ProposeError::NoRoom(format!("on node {}, {shortage}", disk.id))
+            })
+        })
+    }
+
+    fn limiting_disk(&self, own: Disk, others: &[Disk]) -> Disk {
+        let voters = self.view().voters();
+        let mut disks = [others, &[own]].concat();
+        disks.retain(|disk| voters.contains(&disk.id));
+        limiting_disk(disks, voters.len()).unwrap_or(own)
     }
 
     /// On a leader, the smallest disk of all members. On other nodes, their own disk.
@@ -158,60 +194,44 @@ impl RaftNode {
         (self.disks.log_room).set(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
 
-    /// What is wrong with the disk of this node, in one line each.
-    pub(crate) fn disk_warnings(&self) -> impl Iterator<Item = String> {
-        let of_disk = |disk: Disk| {
-            let room = disk.shortage().or_else(|| self.no_room_for_copy(disk));
-            room.into_iter().chain(self.oversized_quota(disk))
-        };
-        let warnings = self.disk().map(of_disk).into_iter().flatten();
-        let warnings = warnings.chain(self.network.copies.refusal());
-        warnings.map(|warning| format!("disk: {warning}"))
+    /// On a new leader whose disk is nearly full, waits until the other members were asked for their disks. Otherwise this
+    /// disk alone would make all nodes discard optional data.
+    pub(crate) async fn wait_for_measured_disks(&self, timeout: Duration) {
+        if self.disks.close.lock().is_none() {
+            return;
+        }
+        let (term, mut measured) = (Some(self.term()), self.disks.measured_term.subscribe());
+        let wait = async { drop(measured.wait_for(|measured| *measured >= term).await) };
+        // Boxed, so that this large future does not enlarge the future of every write.
+        let _ = Box::pin(tokio::time::timeout(timeout, wait)).await;
     }
 
-    fn no_room_for_copy(&self, Disk { id, space, .. }: Disk) -> Option<String> {
-        let size = self.machines.copy_bytes();
-        let shortage = space.check(Operation::Send { size }).err()?;
-        Some(format!(
-            "node {id} could neither write a backup nor help another node to catch up, because {shortage}"
-        ))
-    }
-
-    /// Warns of a quota that is too large for the disk. The default quota of earlier releases is
-    /// tolerated, so that upgrading a healthy cluster causes no warning.
-    fn oversized_quota(&self, Disk { id, space, .. }: Disk) -> Option<String> {
-        self.machines.all().iter().find_map(|handle| {
-            let quota = handle.active()?.limits.quota_bytes;
-            (quota > space.total / EARLIER_DISK_SHARE).then(|| {
-                format!(
-                    "the machine {} has a quota of {} MiB, but the disk of node {id} is sized for {} MiB of data and \
-                     will be full first: enlarge the disk, or activate the module again with a lower quota_mb",
-                    handle.name(),
-                    quota >> 20,
-                    space.default_quota() >> 20
-                )
-            })
-        })
-    }
-
-    /// Waits until the log and the maps have room for a command of so many bytes. On a small disk, this slows clients
-    /// down to the pace of snapshots and flushes.
-    pub(crate) async fn wait_for_disk_room(
+    /// Waits until the state has room to grow by so many bytes. On a small disk, this slows clients down to the pace of
+    /// flushes.
+    pub(crate) async fn wait_for_state_room(
         &self,
         bytes: usize,
-        is_stored: bool,
         timeout: Duration,
     ) -> Result<(), ProposeError> {
-        let bytes = bytes + ENTRY_BYTES;
-        let reason = if is_stored && !self.disks.map_room.take(bytes, timeout / 2).await {
-            "the disks are nearly full, and earlier writes are not flushed yet: try again"
-        } else if !self.disks.log_room.take(bytes, timeout / 2).await {
-            "the log has filled its share of the smallest disk, and is freed by the next snapshots: try again. If this \
-             lasts, `rkv status` tells why there are no snapshots"
-        } else {
-            return Ok(());
-        };
-        Err(ProposeError::NoRoom(reason.to_owned()))
+        let reason = "the disks are nearly full, and earlier writes are not flushed yet: try again";
+        match self.disks.map_room.take(bytes + ENTRY_BYTES, timeout).await {
+            true => Ok(()),
+            false => Err(ProposeError::NoRoom(reason.to_owned())),
+        }
+    }
+
+    /// Waits until the log has room for so many bytes. On a small disk, this slows clients down to the pace of snapshots.
+    pub(crate) async fn wait_for_log_room(
+        &self,
+        bytes: usize,
+        timeout: Duration,
+    ) -> Result<(), ProposeError> {
+        let reason = "the log has filled its share of the smallest disk, and is freed by the next snapshots: try again. If \
+                      this lasts, `rkv status` tells why there are no snapshots";
+        match self.disks.log_room.take(bytes + ENTRY_BYTES, timeout).await {
+            true => Ok(()),
+            false => Err(ProposeError::NoRoom(reason.to_owned())),
+        }
     }
 
     /// While the disks are nearly full, the bytes of optional data that the next command may write.
@@ -236,7 +256,7 @@ impl RaftNode {
         ProposeError::NoRoom(self.disks.shortage().map_or_else(too_large, |it| it.reason))
     }
 
-    /// Whether this leader refuses commands that can grow a stored machine.
+    /// Whether this leader refuses commands that can grow a machine.
     pub fn is_disk_short(&self) -> bool {
         self.disks.shortage().is_some()
     }
@@ -244,22 +264,30 @@ impl RaftNode {
     /// Measures the disks for as long as this node runs.
     pub(crate) async fn watch_disks(self: Arc<Self>) {
         let (mut seen, mut short_since, mut answers) = (None, None, Vec::new());
+        let (mut asked, mut shrinking) = (Instant::now(), Shrinking::default());
         loop {
             let applied = self.machines.dispatched();
             let is_idle = std::mem::replace(&mut seen, applied) == applied;
-            let own = self.measure_disk();
-            let decides = self.expect_leader().is_ok() && self.disk().is_some();
+            let (term, leads) = (self.term(), self.expect_leader().is_ok());
+            let decides = leads && self.disk().is_some();
             if !decides {
                 answers.clear();
                 self.disks.others.lock().clear();
-            } else if !is_idle || short_since.is_some() || answers.is_empty() {
-                answers = self.ask_for_disks().await;
+            } else if !is_idle
+                || short_since.is_some()
+                || answers.is_empty()
+                || asked.elapsed() >= IDLE_INTERVAL
+            {
+                (answers, asked) = (self.ask_for_disks().await, Instant::now());
             }
+            self.estimate_snapshots();
             // Other nodes follow their own disk, so that a new leader has a limit from its first command on.
-            let voters = self.view().voters();
-            let mut disks = [&answers[..], &[own]].concat();
-            disks.retain(|disk| voters.contains(&disk.id));
-            let limiting = limiting_disk(disks, voters.len()).unwrap_or(own);
+            let own = self.measure_disk();
+            let limiting = self.limiting_disk(own, &answers);
+            let maps = self.machines.maps().sizes().into_iter();
+            let most_copied: u64 = maps.map(|map| map.most_copied_bytes()).sum();
+            let for_pages = limiting.space.room_for_pages();
+            *self.disks.flush_room.bytes.lock() = (for_pages < most_copied).then_some(for_pages);
             let is_close = |disk: Disk| disk.space.free < CLOSE_BYTES;
             *self.disks.close.lock() = is_close(limiting).then_some((limiting, own.room));
 
@@ -268,7 +296,8 @@ impl RaftNode {
                 .filter(|_| decides)
                 .map(|reason| Shortage {
                     reason,
-                    allows_trials: limiting.space.free >= limiting.space.reserve() / 3,
+                    allows_trials: self.beside_snapshots(limiting.space).free
+                        >= limiting.space.reserve() / 3,
                 });
             let begins = shortage.is_some() && short_since.is_none();
             short_since = shortage
@@ -277,7 +306,10 @@ impl RaftNode {
             let has_lasted = short_since.is_some_and(|since| since.elapsed() >= FLUSH_TIMEOUT);
             let room = limiting.room.saturating_add(1);
             self.disks.follow(room, shortage.filter(|_| has_lasted));
-            if begins {
+            if leads {
+                self.disks.measured_term.send_replace(Some(term));
+            }
+            if begins || has_lasted && shrinking.needs_snapshot(self.memory_commands()) {
                 self.ask_for_flushes().await;
             }
             let is_any_close = is_close(limiting) || is_close(own);
@@ -288,6 +320,14 @@ impl RaftNode {
             })
             .await;
         }
+    }
+
+    fn memory_commands(&self) -> u64 {
+        let views = self.machines.all().into_iter().map(|it| it.view());
+        views
+            .filter(|it| !it.is_stored())
+            .map(|it| it.commands)
+            .sum()
     }
 
     /// Requests a snapshot, which flushes all maps. If the request fails, the shortage is declared

@@ -1,0 +1,91 @@
+//! Keeps flushes small on a disk that has no room for a copy of the data.
+//!
+//! A flush copies every page that it changes, so a few bytes of scattered deletes can need as much space as the whole map.
+//! The leader therefore adds a flush point, and lets commands wait for its flush, before the changed pages outgrow the room.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::RaftNode;
+use super::checkpoints::Checkpoints;
+
+/// The bytes of pages that a command is assumed to change until it is applied: one page for each operation of a transaction.
+const COMMAND_BYTES: u64 = 128 * 4096;
+
+/// How often the first waiting command checks for room.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// What a leader knows about the room for flushes.
+#[derive(Debug, Default)]
+pub(super) struct FlushRoom {
+    /// The bytes of pages that a flush may copy. `None` if there is room for any flush.
+    pub(super) bytes: Mutex<Option<u64>>,
+    /// Locked by the first waiting command, so that commands proceed in order.
+    turn: tokio::sync::Mutex<()>,
+    in_flight: AtomicU64,
+}
+
+/// Counts a command as proposed and not yet applied, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct InFlight<'a>(&'a AtomicU64);
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl RaftNode {
+    /// Waits until the next flush has room for another command, but no longer than `timeout`: deletes and lease renewals
+    /// must work even if flushes do not. Keep the result until the command is applied.
+    pub(crate) async fn wait_for_flush_room(
+        self: &Arc<Self>,
+        timeout: Duration,
+    ) -> Option<InFlight<'_>> {
+        let room = &self.disks.flush_room;
+        (*room.bytes.lock())?;
+        let wait = async {
+            let turn = room.turn.lock().await;
+            while !self.make_flush_room().await {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            turn
+        };
+        // Boxed, so that this large future does not enlarge the future of every write.
+        let _turn = Box::pin(tokio::time::timeout(timeout, wait)).await;
+        room.in_flight.fetch_add(1, Ordering::Relaxed);
+        Some(InFlight(&room.in_flight))
+    }
+
+    /// Whether another command may be proposed. Adds flush points if the applied commands have used up the room.
+    async fn make_flush_room(self: &Arc<Self>) -> bool {
+        let room = &self.disks.flush_room;
+        let Some(bytes) = *room.bytes.lock() else {
+            return true;
+        };
+        let in_flight = room.in_flight.load(Ordering::Relaxed);
+        let machines = self.machines.all().into_iter();
+        let maps: Vec<_> = machines
+            .filter_map(|handle| Some((handle.view().file.clone()?, handle)))
+            .collect();
+        let copied: u64 = maps.iter().map(|(file, _)| file.copied_bytes()).sum();
+        if copied <= bytes {
+            return copied + in_flight * COMMAND_BYTES <= bytes;
+        }
+        for (file, handle) in maps {
+            // Waiting does not help a flush that has no room, or that has failed.
+            if file.usage().waits_for_room || file.check().is_err() {
+                return true;
+            }
+            let node = Arc::clone(self);
+            let checkpoints = Checkpoints { node, handle };
+            if file.has_unfrozen_writes() && checkpoints.propose(false).await.is_err() {
+                return true;
+            }
+        }
+        false
+    }
+}
