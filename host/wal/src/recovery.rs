@@ -49,8 +49,10 @@ pub(super) fn recover(file: LogFile, slots: u64) -> Result<Wal, Error> {
     if last_receipt >= Some(wal.next_frame) {
         return Err(lost_frame(&wal));
     }
-    for &slot in wal.free.difference(&with_header) {
-        check_free_slot(&wal, slot)?;
+    for &slot in &wal.free {
+        if !with_header.contains(&slot) || begins_with_new_frame(&wal, slot)? {
+            check_free_slot(&wal, slot)?;
+        }
     }
     check_first_entry(&wal)?;
     // The last frame may have been written but not synced, if the process was killed.
@@ -174,7 +176,15 @@ fn lost_frame(wal: &Wal) -> Error {
     wal.file.damaged(reason)
 }
 
-/// Checks that a free slot without a header is not an extent whose beginning was lost.
+/// Whether a slot seems to have been reused, although its header is still that of an old extent.
+fn begins_with_new_frame(wal: &Wal, slot: u64) -> Result<bool, Error> {
+    let mut header = [0; SealedFrame::HEADER_BYTES];
+    let offset = wal.file.superblock.offset_of(slot) + FRAMES_OFFSET;
+    wal.file.read(offset, &mut header)?;
+    Ok(SealedFrame::number_in(&header) >= wal.next_frame)
+}
+
+/// Checks that a free slot is not an extent whose beginning was lost.
 fn check_free_slot(wal: &Wal, slot: u64) -> Result<(), Error> {
     let superblock = &wal.file.superblock;
     let mut bytes = vec![0; superblock.slot_bytes as usize];
