@@ -199,6 +199,8 @@ impl Database {
         };
         let renewed = cluster.renewed(ClusterId(random_bytes()?));
         identity.cluster = Some(renewed);
+        // The log may be older than the recorded changes, which would then contradict the new cluster's history.
+        self.set_term_changes(&TermChanges::default())?;
         self.write_meta(IDENTITY, &identity)?;
         Ok(renewed)
     }

@@ -146,17 +146,19 @@ impl RaftNode {
         }
     }
 
-    async fn record_term_changes(&self) {
-        let committed = self.raft.metrics().borrow_watched().local_committed;
-        let found = self.raft.with_raft_state(move |state| {
-            let purged = state.log_ids.purged().map(|id| id.index);
-            let last = committed.map_or(0, |id| id.index);
-            let get = |index| state.log_ids.get(index);
-            (purged, term_changes(purged.unwrap_or_default(), last, get))
-        });
-        if let Ok((purged, in_log)) = found.await {
-            self.network.history.update(purged, in_log).await;
-        }
+    /// Stores where the terms of the committed entries change. Call this before purging the log.
+    pub async fn record_term_changes(&self) {
+        let read_log = async {
+            let committed = self.raft.metrics().borrow_watched().local_committed;
+            let found = self.raft.with_raft_state(move |state| {
+                let purged = state.log_ids.purged().map(|id| id.index);
+                let last = committed.map_or(0, |id| id.index);
+                let get = |index| state.log_ids.get(index);
+                (purged, term_changes(purged.unwrap_or_default(), last, get))
+            });
+            found.await.ok()
+        };
+        self.network.history.update(read_log).await;
     }
 
     fn pass_first_check(&self) {

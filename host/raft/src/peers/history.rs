@@ -43,9 +43,16 @@ impl History {
         *self.received.lock() = ids.to_vec();
     }
 
-    /// Replaces all ids after `purged` by those that the log has now, and stores the result if it differs.
-    pub(crate) async fn update(&self, purged: Option<LogIndex>, in_log: Vec<LogId>) {
+    /// Replaces all ids after the purged index by those that the log has now, and stores the result if it differs.
+    /// `read_log` returns both. It runs under the lock, so that an older reading cannot replace a newer one.
+    pub(crate) async fn update(
+        &self,
+        read_log: impl Future<Output = Option<(Option<LogIndex>, Vec<LogId>)>>,
+    ) {
         let mut known = self.known.lock().await;
+        let Some((purged, in_log)) = read_log.await else {
+            return;
+        };
         let mut next = known.clone();
         let is_purged = |id: &LogId| Some(id.index) <= purged;
         next.0.retain(is_purged);
@@ -110,9 +117,10 @@ mod tests {
         let database = Database::open(folder.path().join("node.redb")).unwrap();
         let history = History::open(database.clone()).unwrap();
         let in_log = ids(&[(2, 9), (3, 10), (3, 19), (4, 20)]);
-        history.update(None, in_log).await;
+        history.update(async { Some((None, in_log)) }).await;
         history.receive(&ids(&[(1, 4), (2, 5), (7, 90)]));
-        history.update(Some(12), ids(&[(3, 14), (6, 15)])).await;
+        let in_log = ids(&[(3, 14), (6, 15)]);
+        history.update(async { Some((Some(12), in_log)) }).await;
         let expected = ids(&[(1, 4), (2, 5), (2, 9), (3, 10), (3, 14), (6, 15)]);
         assert_eq!(History::open(database).unwrap().ids().await, expected);
     }

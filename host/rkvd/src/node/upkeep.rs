@@ -136,6 +136,7 @@ fn observe(
 async fn carry_out(consensus: &Consensus, actions: Actions) -> Option<()> {
     let trigger = consensus.node.raft.trigger();
     if let Some(upto) = actions.purge {
+        consensus.node.record_term_changes().await;
         trigger.purge_log(upto).await.ok()?;
     }
     if actions.checkpoint

@@ -75,6 +75,18 @@ fn the_cluster_id_cannot_change() {
 }
 
 #[test]
+fn a_renewed_cluster_forgets_its_term_changes() {
+    let (_temp, database) = database();
+    database.create_identity(1, Origin::Join).unwrap();
+    database.adopt_cluster(ClusterId([1; 16])).unwrap();
+    let changes = TermChanges([rkv_wire::LogId::new_term_index(7, 20)].into());
+    database.set_term_changes(&changes).unwrap();
+    assert_eq!(database.term_changes().unwrap(), changes);
+    database.renew_cluster_id().unwrap();
+    assert_eq!(database.term_changes().unwrap(), TermChanges::default());
+}
+
+#[test]
 fn a_database_that_older_builds_refuse_opens() {
     let (temp, database) = database();
     drop(database);
