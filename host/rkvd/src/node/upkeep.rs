@@ -135,8 +135,11 @@ fn observe(
 /// Carries out the policy's actions. Returns `None` if Raft has stopped.
 async fn carry_out(consensus: &Consensus, actions: Actions) -> Option<()> {
     let trigger = consensus.node.raft.trigger();
-    if let Some(upto) = actions.purge {
+    // openraft also purges the log after each snapshot.
+    if actions.purge.is_some() || actions.snapshot {
         consensus.node.record_term_changes().await;
+    }
+    if let Some(upto) = actions.purge {
         trigger.purge_log(upto).await.ok()?;
     }
     if actions.checkpoint
