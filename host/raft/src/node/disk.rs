@@ -46,7 +46,7 @@ impl Disk {
 }
 
 impl RaftNode {
-    /// What is wrong with the disk of this node, in one line each.
+    /// The warnings about the disk of this node, one line each.
     pub(crate) fn disk_warnings(&self) -> impl Iterator<Item = String> {
         let of_disk = |disk: Disk| {
             let room = disk.shortage().or_else(|| self.no_room_for_copy(disk));

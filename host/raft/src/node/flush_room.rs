@@ -18,7 +18,7 @@ const COMMAND_BYTES: u64 = 128 * 4096;
 /// How often the first waiting command checks for room.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// What a leader knows about the room for flushes.
+/// The leader's limit on the size of a flush, and the commands that count against it.
 #[derive(Debug, Default)]
 pub(super) struct FlushRoom {
     /// The bytes of pages that a flush may copy. `None` if there is room for any flush.
