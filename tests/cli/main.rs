@@ -20,6 +20,7 @@ use std::net::SocketAddr;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
+use std::time::Duration;
 use std::{env, fs};
 
 use rkv_tests::command_line::{addresses, command, run, said, warned};
@@ -32,6 +33,10 @@ use tempfile::TempDir;
 const ROOT_FILES: [&str; 6] = [
     "--cacert", "ca.crt", "--cert", "root.crt", "--key", "root.key",
 ];
+
+/// How long to wait for the node of `dev`. It has no precompiled modules, and a debug build needs 20 s of CPU time to
+/// compile them, which it shares with the other tests.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A command of the example `ledger`.
 const OPEN: &str = r#"{"open":{"account":"alice"}}"#;
@@ -58,7 +63,7 @@ async fn streams(command: Command, text: &str, cause: impl AsyncFn()) {
 async fn develops(dev: Command) {
     let folder = TempDir::new().expect("a folder");
     let mut process = Process::spawn(dev, &folder.path().join("log")).expect("it starts");
-    until("the node is ready", TIMEOUT, async || {
+    until("the node is ready", COMPILE_TIMEOUT, async || {
         check(process.log().contains("RKV_ENDPOINTS="), || process.log())
     })
     .await;

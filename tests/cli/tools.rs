@@ -186,7 +186,7 @@ async fn a_saved_state_machine_is_taken_anew() {
     fs::write(&file, guest("rkv-example-ledger")).expect("writes");
     let developing = command(&[], &["fsm", "dev", file.to_str().expect("a path")]);
     let mut developing = Process::spawn(developing, &folder.path().join("log")).expect("it starts");
-    let node = until("the node is ready", TIMEOUT, async || {
+    let node = until("the node is ready", COMPILE_TIMEOUT, async || {
         let log = developing.log();
         let address = log.split_once("RKV_ENDPOINTS=").map(|(_, rest)| rest);
         let address = address.and_then(|rest| rest.lines().next()?.parse::<SocketAddr>().ok());
@@ -201,7 +201,7 @@ async fn a_saved_state_machine_is_taken_anew() {
     said(&nodes, &["put", "beside", "1"], 0).await;
     fs::write(&file, b"half of a file").expect("writes");
     let expect = async |text: &str| {
-        until("it says what it does", TIMEOUT, async || {
+        until("it says what it does", COMPILE_TIMEOUT, async || {
             let log = developing.log();
             check(log.contains(text), || log)
         })

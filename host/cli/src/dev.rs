@@ -122,9 +122,7 @@ async fn start(
         // Fails only if the node has exited already.
         let _ = earlier.kill().await;
     }
-    if data.exists() {
-        fs::remove_dir_all(data)?;
-    }
+    remove_all_but_cache(data)?;
     let mut daemon = Command::from(daemon());
     if let Some(module) = module {
         daemon.arg("--fsm").arg(module);
@@ -150,6 +148,22 @@ async fn start(
         }
     }
     bail!("the node did not start. It tries again when a file is saved")
+}
+
+/// Empties a data directory, but keeps its compiled modules, because compiling takes most of a start.
+fn remove_all_but_cache(data: &Path) -> anyhow::Result<()> {
+    if !data.exists() {
+        return Ok(());
+    }
+    for entry in fs::read_dir(data)? {
+        let entry = entry?;
+        if !entry.file_type()?.is_dir() {
+            fs::remove_file(entry.path())?;
+        } else if entry.file_name() != "cache" {
+            fs::remove_dir_all(entry.path())?;
+        }
+    }
+    Ok(())
 }
 
 /// A line of the node's log.
