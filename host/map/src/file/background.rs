@@ -1,0 +1,119 @@
+//! The flush thread, and its work between flushes: garbage collection, scrubs, and the copy that shrinks a file.
+
+use std::io;
+use std::ops::Bound::{Excluded, Included};
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use super::{MapFile, Writing};
+use crate::MapError;
+use crate::stats::{ROLLBACK, rollback_key};
+use crate::walk::Walk;
+
+/// The maximum number of pairs of discarded rollback states that one commit deletes.
+const GARBAGE_PAIRS: usize = 16_384;
+
+/// How often an idle flush thread looks for other work, such as a scrub.
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
+
+/// The first scrub of a process is early, for nodes that are restarted every day.
+pub(super) const FIRST_SCRUB: Duration = Duration::from_secs(60 * 60);
+const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
+
+impl MapFile {
+    /// Starts a thread that calls `work` until the file is dropped.
+    pub(crate) fn work_in_background(self: &Arc<Self>) -> io::Result<()> {
+        let (more, news) = sync_channel(1);
+        let file = Arc::downgrade(self);
+        let thread = std::thread::Builder::new().name("rkv-flush".to_owned());
+        thread.spawn(move || serve(&file, &news))?;
+        self.more.get_or_init(|| more);
+        Ok(())
+    }
+
+    /// Flushes the queued flush points, and does one step of garbage collection, scrubbing or
+    /// shrinking. Returns whether there was anything to do.
+    pub fn work(&self) -> Result<bool, MapError> {
+        self.write(|writing| {
+            let has_flushed = self.flush(writing)?;
+            Ok(self.collect_garbage(writing)? || self.walk(writing)? || has_flushed)
+        })
+    }
+
+    /// Deletes some pairs of discarded rollback states. Returns whether there were any.
+    fn collect_garbage(&self, writing: &mut Writing) -> Result<bool, MapError> {
+        if !writing.may_have_garbage {
+            return Ok(false);
+        }
+        let kept = writing.stats.rollback;
+        let end = kept.map_or(vec![ROLLBACK + 1], |rollback| {
+            rollback_key(rollback.since, &[])
+        });
+        let (mut keys, bounds) = (Vec::new(), (Included(&[ROLLBACK][..]), Excluded(&end[..])));
+        let reader = writing.tree.read()?;
+        writing.may_have_garbage = !reader.scan(bounds, false, |key, _| {
+            keys.push(key.to_vec());
+            keys.len() < GARBAGE_PAIRS
+        })?;
+        if keys.is_empty() {
+            return Ok(false);
+        }
+        let deletes = || keys.iter().map(|key| (&key[..], None));
+        if let Some(walk) = &mut writing.walk {
+            walk.follow(&reader, deletes())?;
+        }
+        drop(reader);
+        let tree = &writing.tree;
+        tree.commit(|writer| deletes().try_for_each(|(key, none)| writer.write(key, none)))?;
+        self.publish(writing, 0)?;
+        Ok(true)
+    }
+
+    /// Does a step of a scrub or of the copy that replaces the file. Returns whether one is under way.
+    fn walk(&self, writing: &mut Writing) -> Result<bool, MapError> {
+        let Some(home) = &self.home else {
+            return Ok(false);
+        };
+        let is_lost = home.is_lost();
+        if !self.is_lost.swap(is_lost, Ordering::Relaxed) && is_lost {
+            tracing::warn!("{}", home.loss_warning());
+        }
+        if writing.walk.is_none() {
+            let is_due = self.wants_scrub.swap(false, Ordering::Relaxed)
+                || Instant::now() >= writing.next_scrub;
+            let copying = Walk::copying(home, &writing.stats, is_lost);
+            writing.walk = copying.or_else(|| is_due.then(Walk::default));
+        }
+        let Some(walk) = &mut writing.walk else {
+            return Ok(false);
+        };
+        let reader = writing.tree.read()?;
+        if !walk.step(&reader)?
+            && let Some(walk) = writing.walk.take()
+        {
+            if let Some(copy) = walk.finish(&reader, &writing.stats)? {
+                writing.tree = copy;
+                self.publish(writing, 0)?;
+            }
+            writing.next_scrub = Instant::now() + SCRUB_INTERVAL;
+            self.queue.lock().usage.scrubs += 1;
+        }
+        Ok(true)
+    }
+}
+
+fn serve(file: &Weak<MapFile>, news: &Receiver<()>) {
+    let mut pause = Duration::ZERO;
+    while news.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected) {
+        let started = Instant::now();
+        pause = match file.upgrade().map(|file| file.work()) {
+            // Pause as long as the work took, so that background work uses at most half a core. A
+            // new flush point ends the pause.
+            Some(Ok(true)) => started.elapsed().min(IDLE_PAUSE),
+            Some(Ok(false)) => IDLE_PAUSE,
+            Some(Err(_)) | None => return,
+        };
+    }
+}
