@@ -178,10 +178,19 @@ async fn a_node_does_not_follow_a_majority_that_was_set_back() {
     assert_eq!(cluster.client(1).keys().await.len(), 60);
 }
 
-/// The new history is longer than the node's own, and its beginning is purged.
 #[tokio::test]
 async fn a_node_does_not_install_the_snapshot_of_a_majority_that_was_set_back() {
-    let flags = ["--snapshot-entries", "30", "--keep-entries", "0"];
+    snapshot_of_another_history_is_refused("30").await;
+}
+
+#[tokio::test]
+async fn a_term_change_that_is_purged_at_once_is_still_known() {
+    snapshot_of_another_history_is_refused("1").await;
+}
+
+/// The new history is longer than the node's own, and its beginning is purged.
+async fn snapshot_of_another_history_is_refused(interval: &str) {
+    let flags = ["--snapshot-entries", interval, "--keep-entries", "0"];
     let mut cluster = Cluster::empty(&flags);
     cluster.grow_to(3).await;
     let copies = [
