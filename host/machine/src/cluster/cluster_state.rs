@@ -100,7 +100,11 @@ impl ClusterState {
         max_module_bytes: u64,
     ) -> Result<(), String> {
         if offset == 0 && !self.uploads.contains_key(&module) && self.uploads.len() >= MAX_UPLOADS {
-            return Err(format!("{MAX_UPLOADS} other modules are being uploaded"));
+            if !crate::compat::discards_abandoned_uploads(self.log_version) {
+                return Err(format!("{MAX_UPLOADS} other modules are being uploaded"));
+            }
+            // A leader uploads one module at a time, so the others were interrupted.
+            self.uploads.clear();
         }
         let upload = self.uploads.entry(module).or_default();
         if offset == 0 {
@@ -139,6 +143,22 @@ mod tests {
 
     use super::*;
     use rkv_types::NodeInfo;
+
+    #[test]
+    fn interrupted_uploads_do_not_block_the_next_one() {
+        let log_version = rkv_wire::versions::FOUNDING_LOG;
+        let mut cluster = ClusterState {
+            log_version,
+            ..ClusterState::default()
+        };
+        for id in 0..=MAX_UPLOADS as u8 {
+            assert_eq!(
+                cluster.add_chunk(ModuleId([id; 32]), 0, b"a part", 100),
+                Ok(())
+            );
+        }
+        assert_eq!(cluster.uploads.len(), 1);
+    }
 
     fn membership(ids: &[NodeId]) -> StoredMembership {
         let nodes: BTreeMap<_, _> = ids.iter().map(|id| (*id, NodeInfo::default())).collect();

@@ -33,3 +33,8 @@ pub(crate) fn expires_keys_at_every_command(log_version: u32) -> bool {
 pub(crate) fn skips_idle_flushes(log_version: u32) -> bool {
     log_version >= versions::HAS_BOUNDS
 }
+
+/// Whether an upload that finds no free slot discards the unfinished uploads. In earlier versions it is rejected.
+pub(crate) fn discards_abandoned_uploads(log_version: u32) -> bool {
+    log_version >= versions::HAS_BOUNDS
+}
