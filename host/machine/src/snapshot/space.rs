@@ -49,6 +49,11 @@ impl Reserved {
     }
 }
 
+/// The size of a machine's rollback state in a snapshot. 0 if that state is in the map.
+fn kept_bytes(machine: &MachineHandle) -> u64 {
+    machine.view().previous.as_ref().map_or(0, |it| it.bytes)
+}
+
 impl Machines {
     /// Estimates the size of a complete snapshot in bytes.
     pub fn copy_bytes(&self) -> u64 {
@@ -65,7 +70,11 @@ impl Machines {
         let heaps = all.iter().filter(|it| !it.view().is_stored()).map(|it| {
             (catalog.state_bytes(it.since()) + logged()).min(it.view().usage.memory_bytes)
         });
-        let next: u64 = heaps.chain(self.cluster().modules.values().copied()).sum();
+        let kept = all.iter().map(kept_bytes);
+        let next: u64 = heaps
+            .chain(kept)
+            .chain(self.cluster().modules.values().copied())
+            .sum();
         let stored: u64 = catalog.stores.snapshots.sizes().into_iter().sum();
         (SNAPSHOTS_ON_DISK * next).saturating_sub(stored)
     }
@@ -80,7 +89,13 @@ impl Machines {
             // Only the module knows how much of its memory is state.
             None => self.catalog().state_bytes(machine.since()),
         };
-        state + view.previous.as_ref().map_or(0, |previous| previous.bytes)
+        state + kept_bytes(machine)
+    }
+
+    /// How much more disk space the node's own snapshots take if a memory machine's state becomes its rollback state.
+    pub fn growth_by_rollback_state(&self, machine: &MachineHandle) -> u64 {
+        let state = self.catalog().state_bytes(machine.since());
+        SNAPSHOTS_ON_DISK * state.saturating_sub(kept_bytes(machine))
     }
 
     /// The disk space of the maps and snapshots that a snapshot from the leader replaces, in bytes.

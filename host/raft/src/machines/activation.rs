@@ -115,6 +115,10 @@ impl Activations {
         if limits.quota_bytes == 0 {
             self.expect_readable(&request, &limits).await?;
         }
+        let growth = self.node.machines.growth_by_rollback_state(handle);
+        if request.start == StartWith::State && !handle.view().is_stored() && growth > 0 {
+            self.node.expect_room_for_rollback_state(growth).await?;
+        }
         let mut turn = None;
         let state = match request.start {
             StartWith::State => StateSource::Migrate,

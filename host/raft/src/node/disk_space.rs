@@ -174,6 +174,26 @@ impl RaftNode {
         })
     }
 
+    /// Fails unless this leader and a majority of the voters can write snapshots that are larger by `growth` bytes in
+    /// all. A snapshot that does not fit would stop every node.
+    pub(crate) async fn expect_room_for_rollback_state(
+        &self,
+        growth: u64,
+    ) -> Result<(), ProposeError> {
+        self.estimate_snapshots();
+        let own = self.measure_disk();
+        for disk in [own, self.limiting_disk(own, &self.ask_for_disks().await)] {
+            let (id, free) = (disk.id, self.beside_snapshots(disk.space).free);
+            if free < growth {
+                return Err(ProposeError::NoRoom(format!(
+                    "keeping the present state for a rollback needs {growth} bytes of disk space, and node {id} has \
+                     {free}: delete data, or enlarge the disk"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     fn limiting_disk(&self, own: Disk, others: &[Disk]) -> Disk {
         let voters = self.view().voters();
         let mut disks = [others, &[own]].concat();
