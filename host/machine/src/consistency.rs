@@ -103,6 +103,18 @@ impl NodeFiles<'_> {
             });
         }
         let covered = self.snapshot.and_then(|file| file.meta().last_log_id);
+        // First, because a snapshot of another cluster may also fail the checks below, which would hide the cause.
+        let contents = self
+            .snapshot
+            .filter(|_| covered.is_some())
+            .cloned()
+            .map(Contents::of)
+            .transpose()?;
+        if let Some(contents) = &contents
+            && let Some(identity) = self.database.identity()?
+        {
+            self.check_members(contents, &identity)?;
+        }
         if let Some(purged) = self
             .log
             .purged()
@@ -118,13 +130,10 @@ impl NodeFiles<'_> {
             let what = "log.wal".to_owned();
             return Err(StorageError::Damaged { what, reason }.into());
         }
-        let (Some(file), Some(covered)) = (self.snapshot, covered) else {
+        let (Some(file), Some(covered), Some(contents)) = (self.snapshot, covered, contents) else {
             return Ok(None);
         };
-        let contents = Contents::of(file.clone())?;
-        if let Some(identity) = self.database.identity()? {
-            self.check_members(&contents, &identity)?;
-        }
+
         // The leader's snapshot may contradict entries that were never committed.
         if Some(covered.index) <= index(self.log.committed()).max(index(self.log.purged())) {
             self.compare_entry(snapshot_name(file), covered)?;
