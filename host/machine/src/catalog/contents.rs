@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use rkv_state::Saved;
@@ -20,6 +20,8 @@ use crate::registry::Registry;
 pub(crate) struct Contents {
     pub(crate) file: SnapshotFile,
     sections: Arc<[Section]>,
+    /// Caches the modules in the header, because the snapshot policy asks for them several times a second.
+    listed_modules: Arc<OnceLock<Vec<ModuleId>>>,
 }
 
 /// A section of a snapshot file, as an iterator over its unread pieces.
@@ -72,8 +74,11 @@ impl Contents {
         loop {
             let from = chunks.clone();
             let Some((beginning, size)) = chunks.skim(Label::MAX_BYTES)? else {
-                let sections = sections.into();
-                return Ok(Self { file, sections });
+                return Ok(Self {
+                    file,
+                    sections: sections.into(),
+                    listed_modules: Arc::default(),
+                });
             };
             let decoded = Label::decode(&beginning);
             let (label, rest) =
@@ -134,6 +139,17 @@ impl Contents {
         self.sections().filter_map(|it| match it.label.kind {
             Kind::Module(module) => Some((module, it)),
             _ => None,
+        })
+    }
+
+    /// The modules of the cluster at the snapshot's last entry. Empty if the header is damaged.
+    pub(crate) fn listed_modules(&self) -> &[ModuleId] {
+        self.listed_modules.get_or_init(|| {
+            let modules = self
+                .header()
+                .map(|it| it.cluster.modules)
+                .unwrap_or_default();
+            modules.keys().copied().collect()
         })
     }
 

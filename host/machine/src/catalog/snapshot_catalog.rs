@@ -8,7 +8,7 @@ use rkv_map::{MapId, Maps};
 use rkv_storage::{
     Database, LogStore, MachineFolders, PurgeFloor, SnapshotFile, SnapshotStore, StorageError,
 };
-use rkv_types::LogIndex;
+use rkv_types::{LogIndex, ModuleId};
 use rkv_wire::LogId;
 
 use super::{Contents, Kind};
@@ -166,6 +166,16 @@ impl SnapshotCatalog {
             let machines = contents.sections().filter_map(|it| it.label.machine);
             machines.collect::<Vec<_>>()
         })
+    }
+
+    /// The modules in the cluster states of the snapshots that end at or before `upto`. A snapshot may contain further
+    /// modules, which a machine still needs for a replay.
+    pub(crate) fn listed_modules(&self, upto: Option<LogIndex>) -> BTreeSet<ModuleId> {
+        let snapshots = self.unverified();
+        let snapshots = snapshots.filter(|it| it.covered().map(|id| id.index) <= upto);
+        snapshots
+            .flat_map(|it| it.listed_modules().to_vec())
+            .collect()
     }
 
     /// Deletes the maps that neither a snapshot nor a machine needs.

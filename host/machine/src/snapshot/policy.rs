@@ -27,7 +27,7 @@ pub struct Observed {
     pub is_sending: bool,
     /// Whether snapshots are pinned for an activation with `from=snapshot`. A failed activation leaves them pinned.
     pub is_pinned: bool,
-    /// Whether a snapshot keeps the state of a removed machine on the disk.
+    /// Whether a snapshot keeps a removed machine or module on the disk.
     pub keeps_removed: bool,
     /// The last entry that was applied.
     pub applied: Option<LogIndex>,
@@ -125,7 +125,7 @@ impl Policy {
         let frees_log = is_short
             && node.bytes_after_older >= 2 * node.interval
             && (is_settled || self.rounds >= RETRY_ROUNDS);
-        // Take one snapshot at a time, until both snapshots that contain the removed machine are replaced.
+        // Take one snapshot at a time, until both snapshots that contain the removed machine or module are replaced.
         let frees_disk = node.keeps_removed && is_settled;
         // With a snapshot after an activation, a restart need not repeat the activation.
         let has_switched = node.last_switch > covered;

@@ -18,6 +18,14 @@ impl Machines {
         stores.log.set_purge_floor(stores.snapshots.purge_floor())
     }
 
+    /// The last entry of the older of this node's two snapshots.
+    pub fn older_snapshot(&self) -> Option<LogIndex> {
+        match self.catalog().stores.snapshots.purge_floor() {
+            PurgeFloor::Upto(older) => Some(older.index),
+            PurgeFloor::Nothing | PurgeFloor::Unlimited => None,
+        }
+    }
+
     /// Observes this node, whose newest complete snapshot is at the index `snapshot`. The caller adds
     /// [`Observed::is_leader`] and [`Observed::is_sending`]. Every member stores the log, so the log must fit the
     /// `smallest` disk.
@@ -31,10 +39,7 @@ impl Machines {
         smallest: Space,
     ) -> Result<Observed, StorageError> {
         let (stores, all) = (&self.catalog().stores, self.all());
-        let older = match stores.snapshots.purge_floor() {
-            PurgeFloor::Upto(older) => Some(older.index),
-            PurgeFloor::Nothing | PurgeFloor::Unlimited => None,
-        };
+        let older = self.older_snapshot();
         let maps = all.iter().filter_map(|it| it.view().usage.map);
         let map_bytes = maps.map(|map| map.used_bytes).sum();
         let log_bytes = stores.log.bytes_after(None)?;
@@ -68,11 +73,14 @@ impl Machines {
         (!is_done).then(|| view.room().0.max(catalog.state_bytes(machine.since())))
     }
 
-    /// Whether a snapshot has a machine that was removed since, and so keeps its state on the disk.
+    /// Whether a snapshot has a machine or a module that was removed since, and so keeps it on the disk.
     fn keeps_removed(&self) -> bool {
         let dispatched = self.dispatched();
         let present: Vec<LogIndex> = self.all().iter().map(MachineHandle::since).collect();
         let is_removed = |since| Some(since) <= dispatched && !present.contains(&since);
+        let cluster = self.cluster();
+        let modules = self.catalog().listed_modules(dispatched);
         self.catalog().machines().any(is_removed)
+            || modules.iter().any(|id| !cluster.modules.contains_key(id))
     }
 }

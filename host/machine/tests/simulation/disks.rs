@@ -64,7 +64,7 @@ impl World<'_> {
         Ok(actions.checkpoint || actions.snapshot)
     }
 
-    /// Without further commands, the policy must free the disk space of removed machines, and then request nothing
+    /// Without further commands, the policy must free the disk space of removed machines and modules, and then request nothing
     /// more.
     pub(crate) fn come_to_rest(&mut self) -> Checked {
         self.checkpoint_with_snapshot()?;
@@ -78,9 +78,9 @@ impl World<'_> {
             if !is_busy {
                 let is_excused = self.model.state.excuses_snapshots();
                 return match self.lead()?.observe()? {
-                    leader if leader.keeps_removed && !is_excused => {
-                        Err(format!("the leader keeps a removed machine: {leader:?}"))
-                    }
+                    leader if leader.keeps_removed && !is_excused => Err(format!(
+                        "the leader keeps a removed machine or module: {leader:?}"
+                    )),
                     _ => Ok(()),
                 };
             }
