@@ -57,10 +57,5 @@ pub fn use_shared_macros(cargo_test: &mut Command) {
         .env(
             "CARGO_PROFILE_RELEASE_BUILD_OVERRIDE_DEBUG_ASSERTIONS",
             "false",
-        )
-        .env("CARGO_PROFILE_RELEASE_OVERFLOW_CHECKS", "true")
-        .env(
-            "CARGO_PROFILE_RELEASE_BUILD_OVERRIDE_OVERFLOW_CHECKS",
-            "false",
         );
 }

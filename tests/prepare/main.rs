@@ -13,12 +13,12 @@ use rkv_tests::wait::{check, until};
 use rkv_tests::{Cluster, guest_target, next_version};
 use serde::Deserialize;
 
-const PACKAGES: [&str; 16] = [
+const PACKAGES: [&str; 18] = [
+    "rkv-example-billing",
     "rkv-example-inventory",
     "rkv-example-ledger",
     "rkv-example-lock",
     "rkv-example-queue",
-    "rkv-example-rate-limiter",
     "rkv-example-seats",
     "rkv-faulty",
     "rkv-faulty-next",
@@ -26,8 +26,10 @@ const PACKAGES: [&str; 16] = [
     "rkv-kv",
     "rkv-quota",
     "rkv-quota-memory",
+    "rkv-rate-limiter",
     "rkv-rows",
     "rkv-rows-stored",
+    "rkv-seats-0",
     "rkv-seats-2",
     "rkv-seats-3",
 ];

@@ -2,8 +2,11 @@
 
 mod contest;
 mod life;
+mod operator;
 mod routes;
+mod switches;
 mod tools;
+mod versions;
 
 use rkv_tests::{Answer, Client, Cluster, guest};
 use serde_json::{Value, json};

@@ -118,8 +118,9 @@ async fn the_routes_and_the_document_follow_the_active_module() {
         .await;
     let tried: Value = tried.expect(200).json();
     let changes = ["new field bookings.euros", "new index bookings.euros"];
-    let expected =
-        json!({ "changes": changes, "warnings": ["the query mine is removed"], "jobs": [] });
+    let effect =
+        json!({ "text": "builds the index bookings.euros (1 row)", "needs_confirmation": false });
+    let expected = json!({ "changes": changes, "effects": [effect], "warnings": ["the query mine is removed"], "jobs": [] });
     assert_eq!(
         (&tried["tables"], &tried["state_changed"]),
         (&expected, &json!(false))

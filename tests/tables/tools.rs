@@ -111,6 +111,31 @@ async fn a_role_may_call_single_commands() {
         0,
     )
     .await;
+    let as_root = |arguments: &[&'static str]| [arguments, &["--user", "root:password"]].concat();
+    let whole = ["role", "grant", "app", "call", "--machine", "seats"];
+    said(&nodes, &as_root(&whole), 0).await;
+    let raw = [
+        "machine",
+        "call",
+        "seats",
+        "--raw",
+        r#"{"hold":{"show":1,"seats":[]}}"#,
+        "--deletes",
+    ];
+    said(&nodes, &as_shop(&raw[..5]), 0).await;
+    assert!(
+        warned(&nodes, &as_shop(&raw), 1)
+            .await
+            .contains("do not permit")
+    );
+    said(&nodes, &as_root(&raw), 0).await;
+    said(
+        &nodes,
+        &as_root(&["role", "revoke", "app", "call", "--machine", "seats"]),
+        0,
+    )
+    .await;
+    said(&nodes, &as_root(&right("grant", "hold,mine")), 0).await;
     let revoke = [&right("revoke", "hold")[..], &["--user", "root:password"]].concat();
     said(&nodes, &revoke, 0).await;
     for (denied, needs) in [
@@ -127,6 +152,8 @@ async fn a_role_may_call_single_commands() {
     }
     for denied in [
         as_shop(&["machine", "call", "seats", "buy"]),
+        as_shop(&["machine", "put", "seats", "bookings", "{}"]),
+        as_shop(&["machine", "export", "seats"]),
         as_shop(&["fsm", "query", "--machine", "seats", "\"mine\""]),
         as_shop(&["fsm", "call", "--machine", "seats", "\"mine\""]),
         as_shop(&["fsm", "events", "--machine", "seats"]),

@@ -35,8 +35,10 @@ const OUTER_VARIABLES: [&str; 7] = [
     "RUSTFLAGS",
 ];
 
-/// Optimised, without unwinding, and with function names for backtraces of traps. These are environment variables of cargo.
-pub const PROFILE: [(&str, &str); 6] = [
+/// Optimised, without unwinding, and with function names for backtraces of traps. An arithmetic overflow panics, as it does
+/// in a test. These are environment variables of cargo.
+pub const PROFILE: [(&str, &str); 7] = [
+    ("CARGO_PROFILE_RELEASE_OVERFLOW_CHECKS", "true"),
     ("CARGO_PROFILE_RELEASE_OPT_LEVEL", "3"),
     ("CARGO_PROFILE_RELEASE_LTO", "true"),
     ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "1"),

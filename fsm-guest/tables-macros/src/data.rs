@@ -2,7 +2,8 @@
 
 use proc_macro2::TokenStream;
 use quote::quote;
-use syn::{Attribute, Fields, Item, Result, parse_quote};
+use syn::punctuated::Punctuated;
+use syn::{Attribute, Expr, Fields, Item, Meta, Result, Token, parse_quote};
 
 use crate::misplaced;
 
@@ -20,10 +21,30 @@ pub(crate) fn derive(attributes: &mut Vec<Attribute>) {
     attributes.splice(..0, derives);
 }
 
+/// Copies the `#[serde(alias)]` of a variant or field into its schema, where an activation looks for former names.
+fn publish_aliases(attributes: &mut Vec<Attribute>) {
+    let of_serde = attributes.iter().filter(|it| it.path().is_ident("serde"));
+    let options = of_serde.filter_map(|it| {
+        it.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated)
+            .ok()
+    });
+    let alias = |option| match option {
+        Meta::NameValue(it) if it.path.is_ident("alias") => Some(it.value),
+        _ => None,
+    };
+    let aliases: Vec<Expr> = options.flatten().filter_map(alias).collect();
+    if !aliases.is_empty() {
+        attributes.push(parse_quote!(#[schemars(extend("x-aliases" = [#(#aliases),*]))]));
+    }
+}
+
 pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStream> {
     let (name, generics, key) = match item {
         Item::Struct(it) => {
             derive(&mut it.attrs);
+            it.fields
+                .iter_mut()
+                .for_each(|it| publish_aliases(&mut it.attrs));
             let inner = match &it.fields {
                 Fields::Unnamed(fields) if fields.unnamed.len() == 1 => Some(&fields.unnamed[0].ty),
                 _ => None,
@@ -36,6 +57,9 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
         }
         Item::Enum(it) => {
             derive(&mut it.attrs);
+            it.variants
+                .iter_mut()
+                .for_each(|it| publish_aliases(&mut it.attrs));
             let is_plain = it.variants.iter().all(|it| it.fields.is_empty());
             let pack = quote!(::rkv_tables::generated::pack_variant(self, key));
             (&it.ident, &it.generics, is_plain.then(|| (quote!(), pack)))

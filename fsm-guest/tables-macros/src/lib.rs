@@ -15,13 +15,15 @@ use syn::{Error, Ident, Item, Result, parse_macro_input};
 /// | on a field | |
 /// | --- | --- |
 /// | `#[key]` | part of the key, in the order of the fields |
-/// | `#[index]`, `#[unique]` | an index with the constant `BY_FIELD`. A row with `None` is not in it |
-/// | `#[timer(function)]` | an index on an `Option<Steady>`. At that time the field is cleared, and the function gets the row |
-/// | `#[serde(default)]`, `#[serde(rename = "..")]` | the value of rows without the field, and its stored name |
+/// | `#[index]`, `#[unique]` | an index with the constant `BY_FIELD`. A row whose first field is `None` is not in it |
+/// | `#[timer(function)]` | an index on an `Option<Steady>` or `Option<Timestamp>`. At that time the field is cleared, and the function gets the row |
+/// | `#[serde(default)]`, `#[serde(rename = "..")]` | the value of rows without the field, and its name in JSON |
+/// | `#[serde(alias = "..")]` | the name under which a renamed field is stored |
 ///
 /// | after the name | |
 /// | --- | --- |
 /// | `index(name(a, b))`, `unique(name(a, b))` | an index of several fields, with the constant `BY_NAME` |
+/// | `alias = old` | the name under which a renamed table is stored |
 /// | `changes` | each write is an event |
 /// | `version = 2, from = Old` | stored rows are read as an `Old`, and converted by `From<Old>` |
 #[proc_macro_attribute]

@@ -88,7 +88,7 @@ pub(crate) fn expand(options: TokenStream, block: &mut ItemImpl) -> Result<Token
             #[doc = #doc]
             pub const #constant: ::rkv_tables::Event<#data> = ::rkv_tables::Event::new(#name);
         });
-        events.push(quote!((#name, ::rkv_tables::generated::referenced::<#data>)));
+        events.push(quote!((#name, &::rkv_tables::generated::referenced::<#data>)));
     }
     let name = parsed.name.as_ref();
     let name = name.map_or(quote!(env!("CARGO_PKG_NAME")), |name| quote!(#name));
@@ -103,16 +103,18 @@ pub(crate) fn expand(options: TokenStream, block: &mut ItemImpl) -> Result<Token
 
             #[automatically_derived]
             impl ::rkv_tables::Service for #service {
-                const DEFINITION: &'static ::rkv_tables::generated::Definition = &::rkv_tables::generated::Definition {
-                    name: #name,
-                    version: env!("CARGO_PKG_VERSION"),
-                    protocols: &[#(#protocols),*],
-                    tables: &[#(::rkv_tables::generated::TableInfo::of::<#tables>()),*],
-                    dropped: &[#(#dropped),*],
-                    commands: &[#(#commands),*],
-                    queries: &[#(#queries),*],
-                    events: &[#(#events),*],
-                };
+                fn definition() -> &'static ::rkv_tables::untyped::Definition {
+                    const { &::rkv_tables::untyped::Definition {
+                        name: #name,
+                        version: env!("CARGO_PKG_VERSION"),
+                        protocols: &[#(#protocols),*],
+                        tables: &[#(::rkv_tables::generated::table_of::<#tables>()),*],
+                        dropped: &[#(#dropped),*],
+                        commands: &[#(#commands),*],
+                        queries: &[#(#queries),*],
+                        events: &[#(#events),*],
+                    } }
+                }
             }
         };
 
@@ -209,18 +211,19 @@ fn call(
             )
         }
     };
+    let is_own = whole.is_some();
     let doc = documentation(&function.attrs);
     let result =
         quote_spanned!(returned.span()=> <#returned as ::rkv_tables::generated::Outcome>::Value);
     let reply = quote_spanned!(returned.span()=> ::rkv_tables::generated::reply);
-    Ok(quote!(::rkv_tables::generated::Call {
+    Ok(quote!(::rkv_tables::untyped::Call {
         name: #name,
         doc: #doc,
-        arguments: ::rkv_tables::generated::inline::<#arguments>,
-        result: ::rkv_tables::generated::referenced::<#result>,
-        run: |tables, json| {
+        arguments: &::rkv_tables::generated::inline::<#arguments>,
+        result: &::rkv_tables::generated::referenced::<#result>,
+        run: &|tables, json| {
             #[allow(unused_variables, reason = "there may be none")]
-            let arguments: #arguments = ::rkv_tables::generated::arguments(#name, json)?;
+            let arguments: #arguments = ::rkv_tables::generated::arguments(#name, json, #is_own)?;
             #reply(<#service>::#ident(tables, #(#values),*))
         },
     }))

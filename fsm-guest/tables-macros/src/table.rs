@@ -21,12 +21,15 @@ const MARKS: [&str; 4] = ["key", "index", "unique", "timer"];
 #[derive(Clone)]
 struct Field {
     ident: Ident,
+    /// The name in JSON, and the name in stored rows. They differ after a rename.
+    name: String,
     stored: String,
     ty: Type,
 }
 
 struct Index {
     ident: Ident,
+    name: String,
     stored: String,
     fields: Vec<Field>,
     unique: bool,
@@ -36,6 +39,7 @@ struct Index {
 #[derive(Default)]
 struct Table {
     name: Option<Ident>,
+    alias: Option<Ident>,
     version: Option<LitInt>,
     from: Option<Type>,
     emits_changes: bool,
@@ -72,8 +76,11 @@ impl Table {
         let Some(ident) = declared.ident.clone() else {
             return misplaced(declared, "the fields of a table need names");
         };
+        let (name, alias) = serde_names(declared)?;
+        let name = name.unwrap_or_else(|| ident.unraw().to_string());
         let field = Field {
-            stored: stored_name(declared)?.unwrap_or_else(|| ident.unraw().to_string()),
+            stored: alias.unwrap_or_else(|| name.clone()),
+            name,
             ty: declared.ty.clone(),
             ident,
         };
@@ -98,6 +105,7 @@ impl Table {
             }
             self.indexes.push(Index {
                 ident: field.ident.clone(),
+                name: field.name.clone(),
                 stored: field.stored.clone(),
                 fields: vec![field.clone()],
                 unique: mark.path().is_ident("unique"),
@@ -115,12 +123,13 @@ impl Table {
             _ if self.name.is_none() && is_word => self.name = Some(ident.clone()),
             "changes" if is_word => self.emits_changes = true,
             "version" => self.version = Some(option.value()?.parse()?),
+            "alias" => self.alias = Some(option.value()?.parse()?),
             "from" => self.from = Some(option.value()?.parse()?),
             kind @ ("index" | "unique") => {
                 option.parse_nested_meta(|index| self.add_index(&index, kind == "unique"))?;
             }
             _ => return Err(option.error(
-                "unknown option; there are `index(name(a, b))`, `unique(name(a, b))`, `changes`, `version = 2` and `from = Old`",
+                "unknown option; there are `index(name(a, b))`, `unique(name(a, b))`, `changes`, `alias = old`, `version = 2` and `from = Old`",
             )),
         }
         Ok(())
@@ -144,6 +153,7 @@ impl Table {
             Ok(())
         })?;
         self.indexes.push(Index {
+            name: name_of(&ident)?,
             stored: name_of(&ident)?,
             ident,
             fields,
@@ -182,6 +192,19 @@ impl Table {
                 return misplaced(&index.ident, fix);
             }
         }
+        for (at, field) in self.fields.iter().enumerate() {
+            let shares_name = |it: &Field| {
+                [&it.name, &it.stored]
+                    .iter()
+                    .any(|name| [&field.name, &field.stored].contains(name))
+            };
+            if self.fields[..at].iter().any(shares_name) {
+                return misplaced(
+                    &field.ident,
+                    "another field has this name or alias; a stored name cannot be used again",
+                );
+            }
+        }
         match (&self.from, self.version()?) {
             (_, 0) => misplaced(&self.version, "versions begin at 1"),
             (Some(from), 1) => misplaced(
@@ -201,20 +224,30 @@ impl Table {
         let Some(name) = &self.name else {
             return misplaced(ident, "the table needs a name, as in `#[table(bookings)]`");
         };
+        let stored = name_of(self.alias.as_ref().unwrap_or(name))?;
+        let fields = self.fields.iter().map(|Field { name, stored, ty, .. }| {
+            let type_name = ty.to_token_stream().to_string().replace(' ', "");
+            quote!(::rkv_tables::untyped::FieldInfo { name: #name, stored: #stored, type_name: #type_name })
+        });
         let (name, version, emits_changes) = (name_of(name)?, self.version()?, self.emits_changes);
         let (key_names, key_types, pack_key) = parts(&self.key);
         let former = self.from.as_ref().map_or(quote!(None), |old| {
             quote_spanned!(old.span()=> Some(::rkv_tables::generated::Former {
                 describe: ::rkv_tables::generated::referenced::<#old>,
-                read: |row| ::rkv_tables::serde_json::from_slice::<#old>(row).map(<#ident as From<#old>>::from),
+                read: |row| ::rkv_tables::generated::parse::<#old>(row).map(<#ident as From<#old>>::from),
             }))
         });
         let [mut infos, mut constants, mut packs, mut timers] = [const { Vec::new() }; 4];
         for (at, index) in self.indexes.iter().enumerate() {
             let (names, types, pack) = parts(&index.fields);
-            let (name, unique, timer) = (&index.stored, index.unique, index.timer.is_some());
-            infos.push(quote!(::rkv_tables::generated::IndexInfo {
-                name: #name, fields: #names, unique: #unique, timer: #timer,
+            let (name, stored, unique, timer) = (
+                &index.name,
+                &index.stored,
+                index.unique,
+                index.timer.is_some(),
+            );
+            infos.push(quote!(::rkv_tables::untyped::IndexInfo {
+                name: #name, stored: #stored, fields: #names, unique: #unique, timer: #timer,
             }));
             let (constant, doc) = (
                 constant("BY_", &index.ident),
@@ -226,9 +259,10 @@ impl Table {
             });
             packs.push(quote!(if index == #at { #pack }));
             if let Some(function) = &index.timer {
-                let field = &index.fields[0].ident;
+                let time = optional(&index.fields[0].ty);
                 timers.push(quote!(if index == #at {
-                    let _: Option<::rkv_tables::Steady> = self.#field.take();
+                    fn expect_time<T: ::rkv_tables::generated::Time>() {}
+                    expect_time::<#time>();
                     let function: ::rkv_tables::generated::Timer<Self> = #function;
                     return Some(function);
                 }));
@@ -246,8 +280,10 @@ impl Table {
             #[allow(unused_variables, reason = "a table may have no index")]
             impl ::rkv_tables::Table for #ident {
                 type Key = #key_types;
-                const LAYOUT: &'static ::rkv_tables::generated::Layout = &::rkv_tables::generated::Layout {
+                const LAYOUT: &'static ::rkv_tables::untyped::Layout = &::rkv_tables::untyped::Layout {
                     name: #name,
+                    stored: #stored,
+                    fields: &[#(#fields),*],
                     version: #version,
                     key: #key_names,
                     indexes: &[#(#infos),*],
@@ -264,7 +300,7 @@ impl Table {
                     Some(())
                 }
 
-                fn disarm(&mut self, index: usize) -> Option<::rkv_tables::generated::Timer<Self>> {
+                fn timer(index: usize) -> Option<::rkv_tables::generated::Timer<Self>> {
                     #(#timers)*
                     None
                 }
@@ -273,18 +309,24 @@ impl Table {
     }
 }
 
-/// Returns the stored names of `fields`, the tuple of their types, and the statements that append their values to
-/// `key`.
+/// Returns the names of `fields`, the tuple of their types, and the statements that append their values to `key`. The
+/// statements return `None` if the first field is `None`.
 fn parts(fields: &[Field]) -> (TokenStream, TokenStream, TokenStream) {
-    let names = fields.iter().map(|field| &field.stored);
+    let names = fields.iter().map(|field| &field.name);
     let types = fields.iter().map(|it| optional(&it.ty).unwrap_or(&it.ty));
-    let packs = fields.iter().map(|Field { ident, ty, .. }| {
-        let (ty, value) = match optional(ty) {
-            Some(inner) => (inner, quote!(self.#ident.as_ref()?)),
-            None => (ty, quote!(&self.#ident)),
-        };
-        quote!(<#ty as ::rkv_tables::KeyPart>::pack(#value, key);)
-    });
+    let packs = fields
+        .iter()
+        .enumerate()
+        .map(|(at, Field { ident, ty, .. })| match optional(ty) {
+            None => quote!(<#ty as ::rkv_tables::KeyPart>::pack(&self.#ident, key);),
+            Some(ty) if at == 0 => {
+                quote!(<#ty as ::rkv_tables::KeyPart>::pack(self.#ident.as_ref()?, key);)
+            }
+            Some(ty) => quote!(match &self.#ident {
+                Some(value) => <#ty as ::rkv_tables::KeyPart>::pack(value, key),
+                None => ::rkv_tables::untyped::tuple::pack_null(key),
+            }),
+        });
     (
         quote!(&[#(#names),*]),
         quote!((#(#types,)*)),
@@ -321,17 +363,17 @@ fn timer_of(mark: &Attribute, field: &Field) -> Result<Path> {
     if optional(&field.ty).is_none() {
         return misplaced(
             &field.ty,
-            "a timer is cleared when it is due; use `Option<Steady>`",
+            "a timer is cleared when it is due; use `Option<Steady>` or `Option<Timestamp>`",
         );
     }
     let fix = "name the function that gets the row, as in `#[timer(Seats::expire)]`";
     mark.parse_args().map_err(|_| Error::new_spanned(mark, fix))
 }
 
-/// The name under which a field is stored, which `#[serde(rename)]` can set. Rejects serde options that would omit the
-/// field, or store another type than the schema says.
-fn stored_name(field: &syn::Field) -> Result<Option<String>> {
-    let mut name = None;
+/// The values of a field's `#[serde(rename)]` and `#[serde(alias)]`. Rejects serde options that would omit the field, or
+/// store another type than the schema says.
+fn serde_names(field: &syn::Field) -> Result<(Option<String>, Option<String>)> {
+    let (mut name, mut alias) = (None, None);
     for attribute in field.attrs.iter().filter(|it| it.path().is_ident("serde")) {
         attribute.parse_nested_meta(|option| {
             let has_value = option.input.peek(Token![=]);
@@ -341,12 +383,15 @@ fn stored_name(field: &syn::Field) -> Result<Option<String>> {
                 Some(value) if option.path.is_ident("rename") && value.value() != "$v" => {
                     name = Some(value.value());
                 }
+                Some(value) if option.path.is_ident("alias") && value.value() != "$v" && alias.is_none() => {
+                    alias = Some(value.value());
+                }
                 _ => return Err(option.error(
-                    "a field of a table takes only `default` and `rename = \"..\"`; give it a type with `#[data]` for more",
+                    "a field of a table takes only `default`, `rename = \"..\"` and one `alias = \"..\"`; give it a type with `#[data]` for more",
                 )),
             }
             Ok(())
         })?;
     }
-    Ok(name)
+    Ok((name, alias))
 }

@@ -3,15 +3,12 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use schemars::{JsonSchema, SchemaGenerator};
-use serde::de::{self, DeserializeOwned, MapAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::Value;
+use serde::de::{self, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use crate::definition::Call;
 use crate::failure::MALFORMED;
-use crate::layout::json;
 use crate::{Result, refuse};
 
 /// The maximum number of characters of a client's input that an error message quotes.
@@ -74,76 +71,13 @@ pub(crate) fn find<'a, Run>(
         },
         Err(error) => format!("not a {what}: {}", brief(&error.to_string())),
     };
-    let names: Vec<&str> = calls.iter().map(|call| call.name).collect();
-    refuse(MALFORMED, format!("{reason}. There are: {}", list(&names)))
+    let names = list(calls.iter().map(|call| call.name));
+    refuse(MALFORMED, format!("{reason}. There are: {names}"))
 }
 
-fn list(names: &[&str]) -> String {
-    match names {
+pub(crate) fn list<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    match &names.collect::<Vec<_>>()[..] {
         [] => "none".to_owned(),
         names => names.join(", "),
     }
-}
-
-/// Parses the arguments of the function `name`. Refuses unknown fields at any depth.
-///
-/// # Errors
-///
-/// [`MALFORMED`]. The message names the invalid argument, and lists all arguments.
-pub fn arguments<A: DeserializeOwned + JsonSchema>(name: &str, json: &str) -> Result<A> {
-    let (reader, mut unknown) = (|| serde_json::Deserializer::from_str(json), None);
-    let note = |path: serde_ignored::Path<'_>| unknown = Some(path.to_string());
-    let reason = match (serde_ignored::deserialize(&mut reader(), note), unknown) {
-        (Ok(arguments), None) => return Ok(arguments),
-        (Ok(_), Some(path)) => format!("unknown field `{}`", path.replace(".?", "")),
-        (Err(error), _) => match serde_path_to_error::deserialize::<_, A>(&mut reader()) {
-            Err(located) => located.to_string(),
-            Ok(_) => error.to_string(),
-        },
-    };
-    let schema = A::json_schema(&mut SchemaGenerator::default());
-    let properties = schema.get("properties").and_then(Value::as_object);
-    let names = properties.into_iter().flat_map(|it| it.keys());
-    let names: Vec<&str> = names.map(String::as_str).collect();
-    // Drop serde's line and column: they count from the start of the arguments, not of the client's message.
-    let reason = brief(reason.rsplit_once(" at line ").map_or(&reason, |it| it.0));
-    let names = list(&names);
-    refuse(
-        MALFORMED,
-        format!("{reason}. The arguments of {name}: {names}"),
-    )
-}
-
-/// The return type of a command or query.
-#[diagnostic::on_unimplemented(
-    message = "a command or query returns `Result<T>`, not `{Self}`",
-    note = "write `-> Result<{Self}>`, and wrap the value in `Ok`"
-)]
-pub trait Outcome {
-    /// The value that the client receives.
-    type Value;
-
-    /// Converts the return value to a `Result`.
-    ///
-    /// # Errors
-    ///
-    /// If the function has refused.
-    fn into_result(self) -> Result<Self::Value>;
-}
-
-impl<T> Outcome for Result<T> {
-    type Value = T;
-
-    fn into_result(self) -> Self {
-        self
-    }
-}
-
-/// Encodes the result of a function as JSON.
-///
-/// # Errors
-///
-/// If the function has refused.
-pub fn reply(outcome: impl Outcome<Value: Serialize>) -> Result<Vec<u8>> {
-    outcome.into_result().map(|value| json(&value))
 }

@@ -1,61 +1,76 @@
-//! The descriptions of tables and services that the macros generate.
+//! The description of a service, without Rust types. The macros generate one at compile time. Another front end can build
+//! one at run time, and leak it.
 
-use std::any::TypeId;
+use std::any::Any;
 use std::fmt;
-use std::marker::PhantomData;
 
-use schemars::{JsonSchema, Schema, SchemaGenerator};
+use schemars::{Schema, SchemaGenerator};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
-use crate::row::{self, Carried, Values};
-use crate::{Db, Result, Tx, timers};
+use crate::{Db, Result, Tx};
 
-/// Returns the schema of a type.
-pub(crate) type Describe = fn(&mut SchemaGenerator) -> Schema;
+/// Returns the JSON Schema of a type. It may refer to definitions that it adds to the generator.
+pub type Describe = &'static dyn Fn(&mut SchemaGenerator) -> Schema;
 
-/// The schema of a type, or a `$ref` to it.
-pub fn referenced<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
-    generator.subschema_for::<T>()
+/// A row that its type has accepted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Row {
+    /// A JSON object with all fields, under their declared names.
+    pub json: Vec<u8>,
+    /// The key, as a tuple.
+    pub key: Vec<u8>,
+    /// The values for each index of the table, as tuples. `None` if the first field of the index is null.
+    pub values: Vec<Option<Vec<u8>>>,
 }
 
-/// The schema of a type, never a `$ref`.
-pub fn inline<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
-    T::json_schema(generator)
+/// All that the core needs to know about the type of a table's rows. Errors are messages that begin with the field.
+pub trait RowType: Any {
+    /// The schema of a row.
+    fn describe(&self, generator: &mut SchemaGenerator) -> Schema;
+
+    /// The schema of a row of the table's previous version, if this type can convert such rows.
+    fn describe_former(&self, generator: &mut SchemaGenerator) -> Option<Schema>;
+
+    /// Reads a JSON object. Accepts fields under their stored names too, and ignores fields that it does not know.
+    ///
+    /// # Errors
+    ///
+    /// If the object is not a row of this type.
+    fn read(&self, json: &[u8]) -> Result<Row, String>;
+
+    /// Like [`read`](Self::read), for input of an operator. Also refuses unknown fields at any depth.
+    ///
+    /// # Errors
+    ///
+    /// If the object is not a row of this type.
+    fn read_strictly(&self, json: &str) -> Result<Row, String>;
+
+    /// Converts a row of the table's previous version to a JSON object that [`read`](Self::read) accepts.
+    ///
+    /// # Errors
+    ///
+    /// If the object is not a row of the previous version.
+    fn convert(&self, json: &[u8]) -> Result<Vec<u8>, String>;
+
+    /// Calls the function of the timer at position `index` with a row whose timer field is already cleared.
+    ///
+    /// # Errors
+    ///
+    /// Those of the function.
+    fn fire(&self, tx: &mut Tx<'_>, index: usize, json: &[u8]) -> Result<()>;
 }
 
-/// The function of a timer.
-pub type Timer<T> = fn(&mut Tx<'_>, T) -> Result<()>;
-
-/// The rows of a table. [`#[table]`](crate::table) implements it.
-#[diagnostic::on_unimplemented(
-    message = "`{Self}` is not a table",
-    note = "write `#[table(NAME)]` above its struct"
-)]
-pub trait Table: Serialize + DeserializeOwned + JsonSchema + 'static {
-    /// The types of the key's fields, as a tuple.
-    type Key;
-    #[doc(hidden)]
-    const LAYOUT: &'static Layout;
-    #[doc(hidden)]
-    const FORMER: Option<Former<Self>>;
-    #[doc(hidden)]
-    fn pack_key(&self, key: &mut Vec<u8>);
-    /// Appends the row's values for an index. Returns `None` if the row is not in that index.
-    #[doc(hidden)]
-    fn pack_index(&self, index: usize, values: &mut Vec<u8>) -> Option<()>;
-    /// Clears the field of a timer, and returns the timer's function.
-    #[doc(hidden)]
-    fn disarm(&mut self, index: usize) -> Option<Timer<Self>>;
-}
-
-/// The declaration of a table. Fields are listed by their stored names.
+/// The declaration of a table. Fields are listed by their declared names.
 #[derive(Debug)]
 pub struct Layout {
     /// The name of the table.
     pub name: &'static str,
+    /// The name under which the rows are stored. It differs from `name` after a rename.
+    pub stored: &'static str,
     /// The version of the table, starting at 1.
     pub version: u32,
+    /// All fields.
+    pub fields: &'static [FieldInfo],
     /// The fields of the key.
     pub key: &'static [&'static str],
     /// The indexes, including those of timers.
@@ -64,12 +79,58 @@ pub struct Layout {
     pub emits_changes: bool,
 }
 
+impl Layout {
+    /// The name under which a field is stored.
+    pub(crate) fn stored_name<'a>(&self, field: &'a str) -> &'a str {
+        let found = self.fields.iter().find(|it| it.name == field);
+        found.map_or(field, |it| it.stored)
+    }
+
+    pub(crate) fn stored_names(&self, fields: &[&str]) -> Vec<String> {
+        let names = fields.iter().map(|field| self.stored_name(field));
+        names.map(str::to_owned).collect()
+    }
+
+    pub(crate) fn renamed(&self) -> impl Iterator<Item = &FieldInfo> {
+        self.fields.iter().filter(|it| it.name != it.stored)
+    }
+}
+
+/// The declaration of a field.
+#[derive(Debug)]
+pub struct FieldInfo {
+    /// The name of the field.
+    pub name: &'static str,
+    /// The name under which the field is stored. It differs from `name` after a rename.
+    pub stored: &'static str,
+    /// The type as the author wrote it. Two types with one schema can still accept different values, so a change of this
+    /// text makes an activation more careful.
+    pub type_name: &'static str,
+}
+
+impl FieldInfo {
+    pub(crate) fn is_builtin(&self) -> bool {
+        is_builtin(self.type_name)
+    }
+}
+
+/// Whether a type name consists of types whose schemas tell all that they demand of a value.
+pub(crate) fn is_builtin(type_name: &str) -> bool {
+    const NAMES: &str = "Option Vec String bool Steady Timestamp Decimal Uuid Bytes Finite \
+                         u8 u16 u32 u64 u128 i8 i16 i32 i64 i128";
+    let mut words = type_name.split(|it: char| !it.is_alphanumeric() && it != '_');
+    words.all(|word| word.is_empty() || NAMES.split(' ').any(|name| name == word))
+}
+
 /// The declaration of an index.
 #[derive(Debug, Serialize)]
 pub struct IndexInfo {
     /// The name of the index.
     #[serde(skip)]
     pub name: &'static str,
+    /// The name under which the index is stored. It differs from `name` after a rename of its field.
+    #[serde(skip)]
+    pub stored: &'static str,
     /// The fields that the index sorts by.
     pub fields: &'static [&'static str],
     /// Whether no two rows may have the same values in these fields.
@@ -78,50 +139,15 @@ pub struct IndexInfo {
     pub timer: bool,
 }
 
-/// How to read rows of the table's previous version.
-#[derive(Debug)]
-pub struct Former<T> {
-    /// The schema of the previous row type.
-    pub describe: Describe,
-    /// Decodes a row of the previous version, and converts it.
-    pub read: fn(&[u8]) -> serde_json::Result<T>,
-}
-
-/// A table with its row type erased.
-#[derive(Debug)]
+/// A table.
 pub struct TableInfo {
-    pub(crate) layout: &'static Layout,
-    pub(crate) type_id: fn() -> TypeId,
-    pub(crate) describe: Describe,
-    pub(crate) describe_former: Option<Describe>,
-    /// Computes a stored row's values for each index.
-    pub(crate) values: fn(&Db<'_>, &[u8]) -> Values,
-    pub(crate) convert: fn(&[u8], &Carried) -> row::Converted,
-    /// Runs a timer for a stored row.
-    pub(crate) fire: fn(&mut Tx<'_>, usize, &[u8]),
-}
-
-impl TableInfo {
-    /// Describes the table whose rows are `T`.
-    #[must_use]
-    pub const fn of<T: Table>() -> Self {
-        Self {
-            layout: T::LAYOUT,
-            type_id: TypeId::of::<T>,
-            describe: referenced::<T>,
-            describe_former: match T::FORMER {
-                Some(former) => Some(former.describe),
-                None => None,
-            },
-            values: |db, bytes| row::values(&db.decode::<T>(bytes)),
-            convert: row::convert::<T>,
-            fire: timers::fire::<T>,
-        }
-    }
+    /// Its key and indexes.
+    pub layout: &'static Layout,
+    /// The type of its rows.
+    pub rows: &'static dyn RowType,
 }
 
 /// A command or query.
-#[derive(Debug)]
 pub struct Call<Run> {
     /// The name of the function.
     pub name: &'static str,
@@ -135,21 +161,23 @@ pub struct Call<Run> {
     pub run: Run,
 }
 
-type Command = Call<fn(&mut Tx<'_>, &str) -> Result<Vec<u8>>>;
-type Query = Call<fn(&Db<'_>, &str) -> Result<Vec<u8>>>;
+/// A command.
+pub type Command = Call<&'static dyn Fn(&mut Tx<'_>, &str) -> Result<Vec<u8>>>;
+
+/// A query.
+pub type Query = Call<&'static dyn Fn(&Db<'_>, &str) -> Result<Vec<u8>>>;
 
 /// The declaration of a service.
-#[derive(Debug)]
 pub struct Definition {
     /// The name of the service, which must be the same in all versions.
     pub name: &'static str,
-    /// The version of the Cargo package.
+    /// The version of the service.
     pub version: &'static str,
-    /// The protocols that the service supports in addition to the protocol of tables.
+    /// The protocols that the service supports in addition to the protocols of tables.
     pub protocols: &'static [&'static str],
     /// The tables that it uses.
     pub tables: &'static [TableInfo],
-    /// The names of the tables that an activation deletes.
+    /// The stored names of the tables that an activation deletes.
     pub dropped: &'static [&'static str],
     /// Its commands.
     pub commands: &'static [Command],
@@ -160,8 +188,11 @@ pub struct Definition {
 }
 
 impl Definition {
-    pub(crate) fn table(&self, name: &str) -> Option<&'static TableInfo> {
-        self.tables.iter().find(|table| table.layout.name == name)
+    /// The table whose rows are stored under this name.
+    pub(crate) fn table(&self, stored: &str) -> Option<&'static TableInfo> {
+        self.tables
+            .iter()
+            .find(|table| table.layout.stored == stored)
     }
 }
 
@@ -171,45 +202,24 @@ impl Definition {
     note = "write `#[service(tables(..))]` above its `impl`"
 )]
 pub trait Service: 'static {
-    #[doc(hidden)]
-    const DEFINITION: &'static Definition;
+    /// The declaration, which must be the same at every call.
+    fn definition() -> &'static Definition;
 }
 
-/// An index of the rows `T`, sorted by fields whose types are the tuple `Key`. A table has a constant for each index:
-/// `BY_KEY`, and `BY_` followed by the name of the index.
-pub struct Index<T, Key> {
-    /// `None` for the table's own key.
-    pub(crate) position: Option<usize>,
-    types: PhantomData<fn(T, Key)>,
-}
-
-impl<T, Key> Index<T, Key> {
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn new(position: Option<usize>) -> Self {
-        let types = PhantomData;
-        Self { position, types }
-    }
-}
-
-impl<T, Key> fmt::Debug for Index<T, Key> {
+impl fmt::Debug for TableInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Index").field(&self.position).finish()
+        f.debug_tuple("TableInfo").field(&self.layout.name).finish()
     }
 }
 
-/// A kind of event whose data is a `T`. A service has a constant for each kind.
-#[derive(Debug)]
-pub struct Event<T> {
-    pub(crate) name: &'static str,
-    data: PhantomData<fn(T)>,
+impl<Run> fmt::Debug for Call<Run> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Call").field(&self.name).finish()
+    }
 }
 
-impl<T> Event<T> {
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn new(name: &'static str) -> Self {
-        let data = PhantomData;
-        Self { name, data }
+impl fmt::Debug for Definition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Definition").field(&self.name).finish()
     }
 }

@@ -2,13 +2,17 @@
 
 use rkv_fsm::stored::{Map, Span};
 use rkv_fsm::{Context, log};
+use rkv_tuple::{numbered, skip};
 use serde::{Deserialize, Serialize};
 
-use crate::definition::Definition;
-use crate::key::{numbered, shown, skip, span_of};
+use crate::definition::{Definition, IndexInfo, Layout, TableInfo};
+use crate::failure::DUPLICATE;
+use crate::key::{entry, shown, span_of};
 use crate::layout::Catalog;
-use crate::row::{self, Carried};
+use crate::row::{self, Carried, Object};
 use crate::{Cursor, Tx};
+
+const WAITS: &str = "and waits for the next activation or `rkv machine retry`";
 
 /// The maximum number of rows, and of bytes, that one step reads.
 const STEP_ROWS: u32 = 1_000;
@@ -64,7 +68,7 @@ pub(crate) enum State {
     Full,
     /// The active module does not declare the job's table.
     Unused,
-    /// The job has trapped on a single row, and waits for the next activation.
+    /// The job has failed or trapped on a row, and waits for the next activation or for an operator.
     Failed,
 }
 
@@ -112,38 +116,118 @@ impl Job {
         }
     }
 
-    /// Runs one step. Returns whether more rows are left.
-    fn step(&mut self, tx: &mut Tx<'_>) -> bool {
+    /// Runs one step.
+    fn step(&mut self, tx: &mut Tx<'_>) -> Result<Progress, Stop> {
         let rest = self.rest(tx.catalog);
         let page = tx.map().page(&rest, false, self.pace.0, STEP_BYTES);
         for (key, value) in page.pairs {
-            self.visit(tx, &key, &value);
+            self.visit(tx, &key, &value)?;
             self.rows += 1;
             self.after = Some(Cursor(key));
         }
         self.pace.raise();
-        page.more
+        Ok(if page.more {
+            Progress::More
+        } else {
+            Progress::Done
+        })
     }
 
-    fn visit(&self, tx: &mut Tx<'_>, key: &[u8], stored: &[u8]) {
+    fn visit(&self, tx: &mut Tx<'_>, map_key: &[u8], stored: &[u8]) -> Result<(), Stop> {
         let table = tx.definition.table(&self.table);
         let Some(table) = table.filter(|_| self.kind != Kind::Delete) else {
-            return tx.write(key.to_vec(), None);
+            tx.write(map_key.to_vec(), None);
+            return Ok(());
         };
-        let mut indexes = table.layout.indexes.iter();
-        match indexes.position(|index| Some(index.name) == self.index.as_deref()) {
-            Some(at) => {
-                if let Some(values) = &(table.values)(tx, stored)[at] {
-                    tx.add_entry(&table.layout.indexes[at], self.id, values, skip(key, 1));
-                }
-            }
-            None if row::is_current(table.layout, stored) => {}
-            None => {
-                let converted = (table.convert)(stored, &self.carried);
-                tx.write(key.to_vec(), Some(&converted.row));
-            }
+        let (layout, key) = (table.layout, skip(map_key, 1));
+        let mut indexes = layout.indexes.iter();
+        if let Some(at) = indexes.position(|index| Some(index.stored) == self.index.as_deref()) {
+            return self
+                .add_entry(tx, (table, at), key, stored)
+                .map_err(Stop::Failed);
         }
+        if !row::is_current(layout, stored) {
+            let converted = row::convert(table, stored, &self.carried);
+            let converted =
+                converted.map_err(|it| Stop::Failed(row::unreadable(layout, key, &it)))?;
+            if !converted.changed.is_empty() {
+                return Err(Stop::Changed(layout, converted.changed));
+            }
+            let stored = row::to_stored(layout, &converted.row.json, &Object::new());
+            tx.write(map_key.to_vec(), Some(&stored));
+        }
+        Ok(())
     }
+
+    fn add_entry(
+        &self,
+        tx: &mut Tx<'_>,
+        (table, at): (&TableInfo, usize),
+        key: &[u8],
+        stored: &[u8],
+    ) -> Result<(), String> {
+        let (layout, index) = (table.layout, &table.layout.indexes[at]);
+        // One damaged row must not keep the index from the others. `rkv machine verify` lists such rows.
+        let row = table.rows.read(stored);
+        let row = row.inspect_err(|reason| log::error(&row::unreadable(layout, key, reason)));
+        let Some(values) = row.ok().and_then(|mut it| it.values.swap_remove(at)) else {
+            return Ok(());
+        };
+        let checked = tx.check_entry((layout, index, self.id), &values, key);
+        checked.map_err(|failure| match failure.code {
+            DUPLICATE => not_unique(layout, index, &values),
+            _ => format!("{}, in the row {}", failure.message, shown(key)),
+        })?;
+        // A write may have added the entry already, and the entry of a timer may have the mark of a retry by now.
+        if !index.timer || tx.map().get(&entry(self.id, &values, key)).is_none() {
+            tx.add_entry(index, self.id, &values, key);
+        }
+        Ok(())
+    }
+}
+
+/// Whether a job has rows left.
+#[derive(Debug, PartialEq, Eq)]
+enum Progress {
+    More,
+    Done,
+}
+
+/// Why a step ended at a row.
+enum Stop {
+    /// The conversion changes these indexed fields of the row.
+    Changed(&'static Layout, Vec<String>),
+    Failed(String),
+}
+
+pub(crate) fn not_unique(layout: &Layout, index: &IndexInfo, values: &[u8]) -> String {
+    let (table, index, values) = (layout.name, index.name, shown(values));
+    format!("{table}.{index} cannot be unique: several rows have {values}")
+}
+
+/// Rebuilds the indexes on fields whose values the table's conversion changes. Returns the names of these indexes.
+pub(crate) fn rebuild_changed(
+    catalog: &mut Catalog,
+    layout: &Layout,
+    fields: &[String],
+) -> Vec<&'static str> {
+    let jobs = catalog.jobs.iter_mut();
+    for job in jobs.filter(|job| job.table == layout.stored) {
+        job.carried.retain(|name, _| !fields.contains(name));
+    }
+    let is_changed = |index: &&IndexInfo| {
+        layout
+            .stored_names(index.fields)
+            .iter()
+            .any(|it| fields.contains(it))
+    };
+    let indexes = layout.indexes.iter().filter(is_changed);
+    indexes
+        .map(|index| {
+            catalog.rebuild(layout.stored, index.stored);
+            index.name
+        })
+        .collect()
 }
 
 /// Updates the state of each job, and schedules the next step.
@@ -179,6 +263,35 @@ fn running(catalog: &Catalog) -> Option<usize> {
     jobs.position(|job| job.state == State::Running)
 }
 
+/// Runs one step of the job that writes the table or index with this id.
+fn advance(
+    map: &mut Map,
+    now: &Context,
+    definition: &'static Definition,
+    catalog: &mut Catalog,
+    id: u32,
+) -> Result<Progress, String> {
+    let Some(at) = catalog.jobs.iter().position(|job| job.id == id) else {
+        return Ok(Progress::Done);
+    };
+    let mut job = catalog.jobs[at].clone();
+    let progress = job.step(&mut Tx::new(map, now, definition, catalog));
+    catalog.jobs[at] = job;
+    match progress {
+        Ok(Progress::More) => {}
+        Ok(Progress::Done) => {
+            catalog.jobs.remove(at);
+            return Ok(Progress::Done);
+        }
+        Err(Stop::Changed(layout, fields)) => drop(rebuild_changed(catalog, layout, &fields)),
+        Err(Stop::Failed(reason)) => {
+            catalog.jobs[at].state = State::Failed;
+            return Err(reason);
+        }
+    }
+    Ok(Progress::More)
+}
+
 /// Runs one step of the running job.
 pub(crate) fn step(
     map: &mut Map,
@@ -186,27 +299,24 @@ pub(crate) fn step(
     definition: &'static Definition,
     catalog: &mut Catalog,
 ) {
-    if let Some(at) = running(catalog) {
-        let mut job = catalog.jobs[at].clone();
-        match job.step(&mut Tx::new(map, now, definition, catalog)) {
-            true => catalog.jobs[at] = job,
-            false => drop(catalog.jobs.remove(at)),
-        }
+    if let Some(id) = running(catalog).map(|at| catalog.jobs[at].id)
+        && let Err(reason) = advance(map, now, definition, catalog, id)
+    {
+        log::error(&format!("a job has failed, {WAITS}: {reason}"));
     }
 }
 
-/// Runs a job to completion. Unless the job deletes, the active module must declare its table.
+/// Completes the job that writes the table or index with this id, if there is one. Unless the job deletes, the active
+/// module must declare its table.
 pub(crate) fn finish(
     map: &mut Map,
     now: &Context,
     definition: &'static Definition,
     catalog: &mut Catalog,
-    at: usize,
-) {
-    let mut job = catalog.jobs[at].clone();
-    let mut tx = Tx::new(map, now, definition, catalog);
-    while job.step(&mut tx) {}
-    catalog.jobs.remove(at);
+    id: u32,
+) -> Result<(), String> {
+    while advance(map, now, definition, catalog, id)? == Progress::More {}
+    Ok(())
 }
 
 /// Halves the step size after a trap. If the step had only one row, marks the job as failed.
@@ -218,7 +328,7 @@ pub(crate) fn slow_down(catalog: &mut Catalog) {
         job.state = State::Failed;
         let last = job.after.as_ref().map_or(&[][..], |it| skip(&it.0, 1));
         log::error(&format!(
-            "a job has trapped on the row of {} that follows {}, and waits for the next activation",
+            "a job has trapped on the row of {} that follows {}, {WAITS}",
             job.table,
             shown(last)
         ));

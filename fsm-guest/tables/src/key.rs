@@ -1,7 +1,7 @@
-//! Encodes keys as FoundationDB tuples, whose bytes sort in the same order as their values.
+//! The types that can be part of a key, and the keys of the map.
 
-use foundationdb_tuple::{PackResult, TupleDepth, TuplePack, TupleUnpack};
 use rkv_fsm::stored::Span;
+use rkv_tuple::{Element, end_of, numbered, pack_bool, pack_integer, pack_text};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -9,30 +9,40 @@ use serde_json::Value;
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be part of a key; use an integer or a string",
     label = "not a key",
-    note = "`bool` and `Steady` work too, and with `#[data]` a newtype of these or an enum without fields"
+    note = "`bool`, `Steady`, `Timestamp`, `Decimal`, `Uuid` and `Bytes` work too, and with `#[data]` a newtype of these or an enum without fields"
 )]
 pub trait KeyPart {
     /// Appends the value to `key` as one element of a tuple.
     fn pack(&self, key: &mut Vec<u8>);
 }
 
-macro_rules! packed_as {
-    ($wide:ty: $($narrow:ty),+) => {$(
-        impl KeyPart for $narrow {
+macro_rules! integers {
+    ($($unsigned:ty, $signed:ty);+) => {$(
+        impl KeyPart for $unsigned {
             fn pack(&self, key: &mut Vec<u8>) {
-                <$wide>::from(*self).pack_into_vec(key);
+                pack_integer(false, u128::from(*self), key);
+            }
+        }
+
+        impl KeyPart for $signed {
+            fn pack(&self, key: &mut Vec<u8>) {
+                pack_integer(*self < 0, u128::from(self.unsigned_abs()), key);
             }
         }
     )+};
 }
 
-packed_as!(u64: u8, u16, u32, u64);
-packed_as!(i64: i8, i16, i32, i64);
-packed_as!(bool: bool);
+integers!(u8, i8; u16, i16; u32, i32; u64, i64; u128, i128);
+
+impl KeyPart for bool {
+    fn pack(&self, key: &mut Vec<u8>) {
+        pack_bool(*self, key);
+    }
+}
 
 impl KeyPart for String {
     fn pack(&self, key: &mut Vec<u8>) {
-        self.pack_into_vec(key);
+        pack_text(self, key);
     }
 }
 
@@ -65,7 +75,7 @@ impl<T: KeyPart> Like<T> for &T {
 
 impl Like<String> for &str {
     fn pack_like(&self, key: &mut Vec<u8>) {
-        self.pack_into_vec(key);
+        pack_text(self, key);
     }
 }
 
@@ -127,61 +137,31 @@ several_parts! {
     [0 V A, 1 W B, 2 X C, 3 Y D, 4 Z E;]
 }
 
-/// Starts a key with the id of a table or index, and reserves capacity for the rest.
-pub(crate) fn numbered(id: u32) -> Vec<u8> {
-    let mut key = Vec::with_capacity(48);
-    KeyPart::pack(&id, &mut key);
-    key
-}
-
-/// The exclusive end of the keys that start with `tuple`. No element starts with 0xff, so 0xff sorts after every
-/// further element. It also excludes longer strings, in which 0xff follows an escaped zero byte.
-pub(crate) fn end_of(tuple: &[u8]) -> Vec<u8> {
-    [tuple, &[0xff]].concat()
-}
-
 /// The span of `tuple` and of all longer tuples that start with it.
 pub(crate) fn span_of(tuple: &[u8]) -> Span {
     Span::between(tuple, end_of(tuple))
 }
 
-/// The first element of a tuple, and the bytes of the others.
-struct First<'a, T>(T, &'a [u8]);
-
-impl<'a, T: TupleUnpack<'a>> TupleUnpack<'a> for First<'a, T> {
-    fn unpack(input: &'a [u8], depth: TupleDepth) -> PackResult<(&'a [u8], Self)> {
-        T::unpack(input, depth).map(|(rest, value)| (&[][..], Self(value, rest)))
-    }
+/// The map key of a row, or of an index entry whose values are part of `rest`.
+pub(crate) fn within(id: u32, rest: &[u8]) -> Vec<u8> {
+    let mut key = numbered(id);
+    key.extend_from_slice(rest);
+    key
 }
 
-/// Removes the first element of a tuple that this crate has packed.
-pub(crate) fn take(tuple: &mut &[u8]) -> Value {
-    fn element<'a, T: TupleUnpack<'a> + Into<Value>>(tuple: &mut &'a [u8]) -> Value {
-        let First(value, rest) = First::<T>::unpack_root(tuple).expect("a key is a tuple");
-        *tuple = rest;
-        value.into()
-    }
-    // The type codes of the encoding.
-    match tuple[0] {
-        0x02 => element::<String>(tuple),
-        0x26 | 0x27 => element::<bool>(tuple),
-        ..0x14 => element::<i64>(tuple),
-        _ => element::<u64>(tuple),
-    }
+/// The map key of an entry in an index.
+pub(crate) fn entry(index: u32, values: &[u8], key: &[u8]) -> Vec<u8> {
+    let mut entry = within(index, values);
+    entry.extend_from_slice(key);
+    entry
 }
 
-/// Skips the first `elements` elements of a tuple.
-pub(crate) fn skip(mut tuple: &[u8], elements: usize) -> &[u8] {
-    (0..elements).for_each(|_| drop(take(&mut tuple)));
-    tuple
-}
-
-/// A tuple as a JSON array.
-pub(crate) fn to_json(mut tuple: &[u8]) -> Value {
-    std::iter::from_fn(|| (!tuple.is_empty()).then(|| take(&mut tuple))).collect()
+/// Whether the values of an index entry lack a field. Such an entry never violates a unique index.
+pub(crate) fn has_null(values: &[u8]) -> bool {
+    rkv_tuple::elements(values).any(|it| it == Element::Null)
 }
 
 /// Formats a tuple for an error message.
 pub(crate) fn shown(tuple: &[u8]) -> String {
-    crate::call::brief(&to_json(tuple).to_string())
+    crate::call::brief(&rkv_tuple::to_json(tuple))
 }

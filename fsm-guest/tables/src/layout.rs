@@ -4,12 +4,15 @@
 //! | --- | --- |
 //! | `(0, "catalog")` | the [`Catalog`], which each call reads |
 //! | `(0, "id")` | the last number of `next_id` |
+//! | `(0, "id", table)` | the last number of a table's own counter |
 //! | `(0, "next")` | no timer is due before this steady time |
+//! | `(0, "passed", index)` | not JSON: a timer has handled all entries before this key |
+//! | `(0, "retry", round, time, entry…)` | a [timer that has failed](crate::timers) |
 //! | `(0, "schema")` | the [schema](crate::schema), for the host |
 //! | `(0, "shapes")` | [what the rows may hold](crate::columns) |
 //! | `(0, "timers")` | the [timers that were set aside](crate::timers) |
 //! | `(table, key…)` | a row |
-//! | `(index, values…, key…)` | empty |
+//! | `(index, values…, key…)` | empty, or the tuple `(round, time)` of a timer's retry |
 //!
 //! Values are JSON.
 
@@ -24,9 +27,16 @@ use crate::jobs::{Job, Kind};
 pub(crate) const CATALOG: &[u8] = b"\x14\x02catalog\0";
 pub(crate) const LAST_ID: &[u8] = b"\x14\x02id\0";
 pub(crate) const NEXT_TIMER: &[u8] = b"\x14\x02next\0";
+pub(crate) const PASSED: &[u8] = b"\x14\x02passed\0";
+pub(crate) const RETRY: &[u8] = b"\x14\x02retry\0";
 pub(crate) const SCHEMA: &[u8] = b"\x14\x02schema\0";
 pub(crate) const SHAPES: &[u8] = b"\x14\x02shapes\0";
 pub(crate) const TIMERS: &[u8] = b"\x14\x02timers\0";
+
+/// The key of a value that belongs to one table or index. `kind` is one of the constants above.
+pub(crate) fn own_key(kind: &[u8], id: u32) -> Vec<u8> {
+    [kind, &rkv_tuple::numbered(id)].concat()
+}
 
 /// Reads one of the JSON values listed above, or returns the default if it is missing.
 pub(crate) fn read<T: DeserializeOwned + Default>(map: &Map, key: &[u8]) -> T {
@@ -55,9 +65,22 @@ pub(crate) struct Catalog {
     /// The steady time of the next step of a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) jobs_ms: Option<u64>,
+    /// The import that has begun and not ended. Timers do not run during an import.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) import: Option<Import>,
 }
 
-/// The ids of a table and its indexes.
+/// What an import does to the existing rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Import {
+    /// Rows are added or replaced, and the service continues.
+    Merge,
+    /// Tables were emptied, so the service refuses all calls.
+    Replace,
+}
+
+/// The ids of a table and its indexes. All names are stored names.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub(crate) struct Place {
     pub(crate) id: u32,
@@ -72,6 +95,33 @@ impl Catalog {
     pub(crate) fn new_id(&mut self) -> u32 {
         self.last_id += 1;
         self.last_id
+    }
+
+    /// Queues a job that deletes the keys of a table or an index, in place of any job that writes them.
+    pub(crate) fn discard(&mut self, table: &str, index: Option<&str>, id: u32) {
+        self.jobs.retain(|job| job.id != id);
+        self.jobs.push(Job::new(Kind::Delete, table, index, id));
+    }
+
+    /// Removes a table with its indexes, and queues the jobs that delete their keys.
+    pub(crate) fn discard_table(&mut self, table: &str) -> Option<Place> {
+        let place = self.tables.remove(table)?;
+        self.discard(table, None, place.id);
+        for (index, id) in &place.indexes {
+            self.discard(table, Some(index), *id);
+        }
+        Some(place)
+    }
+
+    /// Gives an index a new id, and queues the jobs that build the new index and delete any old one.
+    pub(crate) fn rebuild(&mut self, table: &str, index: &str) {
+        let id = self.new_id();
+        let place = self.tables.entry(table.to_owned()).or_default();
+        if let Some(old) = place.indexes.insert(index.to_owned(), id) {
+            self.discard(table, Some(index), old);
+        }
+        self.jobs
+            .push(Job::new(Kind::Build, table, Some(index), id));
     }
 
     pub(crate) fn is_building(&self, index: u32) -> bool {

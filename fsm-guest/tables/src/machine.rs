@@ -6,9 +6,10 @@ use rkv_fsm::stored::{Map, StoredMachine, check_adoptable};
 use rkv_fsm::{Context, Description, Events};
 
 use crate::db::Access;
-use crate::layout::{self, CATALOG, Catalog, json};
+use crate::failure::BUILDING;
+use crate::layout::{self, CATALOG, Catalog, Import, json};
 use crate::timers::Timers;
-use crate::{Db, Result, Service, Tx, adopt, call, jobs};
+use crate::{Db, Result, Service, Tx, adopt, call, jobs, operator, refuse};
 
 const PROTOCOL: &str = "rkv:tables@1";
 
@@ -24,7 +25,7 @@ impl<S: Service> Machine<S> {
         run: impl FnOnce(&mut Tx<'_>) -> T,
     ) -> T {
         let catalog = layout::read(map, CATALOG);
-        let mut tx = Tx::new(map, now, S::DEFINITION, &catalog);
+        let mut tx = Tx::new(map, now, S::definition(), &catalog);
         let result = run(&mut tx);
         tx.finish(events);
         result
@@ -34,7 +35,7 @@ impl<S: Service> Machine<S> {
         run(&Db {
             access: Access::Read(map),
             now,
-            definition: S::DEFINITION,
+            definition: S::definition(),
             catalog: &layout::read(map, CATALOG),
         })
     }
@@ -42,10 +43,13 @@ impl<S: Service> Machine<S> {
 
 impl<S: Service> StoredMachine for Machine<S> {
     fn describe() -> Description {
-        let protocols = S::DEFINITION.protocols.iter().chain([&PROTOCOL]);
+        let protocols = S::definition()
+            .protocols
+            .iter()
+            .chain([&PROTOCOL, &operator::PROTOCOL]);
         Description {
-            name: S::DEFINITION.name.to_owned(),
-            version: S::DEFINITION.version.to_owned(),
+            name: S::definition().name.to_owned(),
+            version: S::definition().version.to_owned(),
             // The version of the map's layout. Each table has its own version.
             schema: 1,
             reads_schemas: vec![1],
@@ -55,7 +59,7 @@ impl<S: Service> StoredMachine for Machine<S> {
 
     fn adopt(map: &mut Map, now: &Context, before: Option<&Description>) -> Result<()> {
         check_adoptable(&Self::describe(), before)?;
-        adopt::adopt(map, now, S::DEFINITION)
+        adopt::adopt(map, now, S::definition())
     }
 
     fn apply(
@@ -64,8 +68,13 @@ impl<S: Service> StoredMachine for Machine<S> {
         command: Vec<u8>,
         events: &mut Events,
     ) -> Result<Vec<u8>> {
-        let (run, arguments) = call::find(S::DEFINITION.commands, "command", &command)?;
-        Self::transact(map, now, events, |tx| run(tx, arguments))
+        if operator::is_calling(now) {
+            return operator::apply(map, now, S::definition(), &command, events);
+        }
+        let (run, arguments) = call::find(S::definition().commands, "command", &command)?;
+        Self::transact(map, now, events, |tx| {
+            expect_all_rows(tx).and_then(|()| run(tx, arguments))
+        })
     }
 
     /// Runs due timers and one step of a job. The host undoes a call that traps and repeats it, and pauses the clock
@@ -73,21 +82,21 @@ impl<S: Service> StoredMachine for Machine<S> {
     /// the work, and the third runs no code of the author and only reduces the step size. This narrows the cause down
     /// to one row, which is set aside.
     fn wake(map: &mut Map, now: &Context, traps: u32, events: &mut Events) {
-        let definition = S::DEFINITION;
+        let definition = S::definition();
         let mut catalog: Catalog = layout::read(map, CATALOG);
-        let mut timers = Timers::read(map);
-        let due = timers.due(map, definition, &catalog, now.steady_ms);
+        let mut tx = Tx::new(map, now, definition, &catalog).of_timers();
+        let mut timers = Timers::read(&tx);
+        let due = timers.due(&tx);
         let is_job_due = catalog.jobs_ms.is_some_and(|ms| ms <= now.steady_ms);
         let part = match is_job_due {
             true => &due[..],
             false => &due[..due.len() / 2],
         };
-        let mut tx = Tx::new(map, now, definition, &catalog);
         match traps {
             0 => timers.run(&mut tx, &due),
             1 if is_job_due || !part.is_empty() => timers.run_part(&mut tx, part, due.len()),
-            _ if part.is_empty() => timers.slow_down(&due),
-            _ => timers.slow_down(part),
+            _ if part.is_empty() => timers.slow_down(&mut tx, &due),
+            _ => timers.slow_down(&mut tx, part),
         }
         tx.finish(events);
         if is_job_due && traps < 2 {
@@ -98,11 +107,27 @@ impl<S: Service> StoredMachine for Machine<S> {
             jobs::plan(map, now, definition, &mut catalog);
             map.set(CATALOG, &json(&catalog));
         }
-        timers.save(map, definition, &catalog);
+        timers.save(&mut Tx::new(map, now, definition, &catalog));
     }
 
     fn query(map: &Map, now: &Context, request: Vec<u8>) -> Result<Vec<u8>> {
-        let (run, arguments) = call::find(S::DEFINITION.queries, "query", &request)?;
-        Self::read(map, now, |db| run(db, arguments))
+        if operator::is_calling(now) {
+            return Self::read(map, now, |db| operator::query(db, &request));
+        }
+        let (run, arguments) = call::find(S::definition().queries, "query", &request)?;
+        Self::read(map, now, |db| {
+            expect_all_rows(db).and_then(|()| run(db, arguments))
+        })
+    }
+}
+
+/// Fails while an import replaces the rows, so that no function of the service sees only some of them.
+fn expect_all_rows(db: &Db<'_>) -> Result<()> {
+    match db.catalog.import {
+        Some(Import::Replace) => refuse(
+            BUILDING,
+            "an import is replacing the rows: if it was interrupted, repeat it, or end it with `rkv machine retry`",
+        ),
+        _ => Ok(()),
     }
 }

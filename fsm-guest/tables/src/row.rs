@@ -1,38 +1,28 @@
-//! Rows as JSON objects. From version 2 on, a row has its version in `$v`.
+//! Rows as they are stored: JSON objects with the stored names of their fields. From version 2 on, a row has its version
+//! in `$v`.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::Table;
-use crate::definition::Layout;
-use crate::layout::json;
+use crate::Result;
+use crate::definition::{Layout, Row, TableInfo};
+use crate::key::shown;
+use crate::layout::{Catalog, json};
 
-/// A row's packed values for each index of its table. `None` if the row is not in that index.
-pub(crate) type Values = Vec<Option<Vec<u8>>>;
+pub(crate) const VERSION: &str = "$v";
 
-/// The fields that a conversion must not change, each with its default as JSON for rows that lack the field.
+/// The fields of a JSON object. The values stay text, because `serde_json::Value` would round integers of 128 bits.
+pub(crate) type Object<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
+
+/// The key and indexed fields that a conversion is expected to leave unchanged, by their stored names. Each has its
+/// default as JSON, for rows that lack the field.
 pub(crate) type Carried = BTreeMap<String, String>;
 
-pub(crate) fn values<T: Table>(row: &T) -> Values {
-    let of_index = |index| {
-        let mut values = Vec::new();
-        row.pack_index(index, &mut values).map(|()| values)
-    };
-    (0..T::LAYOUT.indexes.len()).map(of_index).collect()
-}
-
-fn expect<T>(layout: &Layout, read: serde_json::Result<T>) -> T {
-    read.unwrap_or_else(|error| panic!("a row of {} cannot be read: {error}", layout.name))
-}
-
-pub(crate) fn parse<T: Table>(row: &[u8]) -> T {
-    expect(T::LAYOUT, serde_json::from_slice(row))
-}
-
-fn fields<'a>(layout: &Layout, row: &'a [u8]) -> BTreeMap<String, &'a RawValue> {
-    expect(layout, serde_json::from_slice(row))
+pub(crate) fn object(row: &[u8]) -> Result<Object<'_>, String> {
+    serde_json::from_slice(row).map_err(|error| error.to_string())
 }
 
 pub(crate) fn is_current(layout: &Layout, row: &[u8]) -> bool {
@@ -41,51 +31,138 @@ pub(crate) fn is_current(layout: &Layout, row: &[u8]) -> bool {
         #[serde(rename = "$v")]
         version: Option<u32>,
     }
-    let Versioned { version } = expect(layout, serde_json::from_slice(row));
-    version.unwrap_or(1) == layout.version
+    let versioned = serde_json::from_slice::<Versioned>(row);
+    // A row that is no object counts as current, so that reading it reports the error.
+    versioned.map_or(true, |it| it.version.unwrap_or(1) == layout.version)
 }
 
-/// Appends the row's version to its JSON, and copies the `kept` fields from the row that it replaces.
-pub(crate) fn complete(layout: &Layout, row: &mut Vec<u8>, old: Option<&[u8]>, kept: &[String]) {
+/// The stored form of a row. `kept` has fields that the active module does not know.
+pub(crate) fn to_stored(layout: &Layout, row: &[u8], kept: &Object<'_>) -> Vec<u8> {
+    let mut stored = match layout.renamed().next() {
+        None => row.to_vec(),
+        Some(_) => json(&with_stored_names(
+            layout,
+            object(row).expect("a row is an object"),
+        )),
+    };
     let mut append = |name: &str, value: &str| {
-        row.pop();
-        row.extend([b",", &json(&name)[..], b":", value.as_bytes(), b"}"].concat());
+        stored.pop();
+        stored.extend([b",", &json(&name)[..], b":", value.as_bytes(), b"}"].concat());
     };
     if layout.version > 1 {
-        append("$v", &layout.version.to_string());
+        append(VERSION, &layout.version.to_string());
     }
-    if let Some(old) = old.filter(|old| !kept.is_empty() && is_current(layout, old)) {
-        let old = fields(layout, old);
-        for (name, value) in kept.iter().filter_map(|name| old.get_key_value(name)) {
-            append(name, value.get());
-        }
+    for (name, value) in kept {
+        append(name, value.get());
     }
+    stored
+}
+
+pub(crate) fn with_stored_names<'a>(layout: &Layout, row: Object<'a>) -> Object<'a> {
+    let rename =
+        |(name, value): (Cow<'a, str>, _)| match layout.renamed().find(|it| it.name == name) {
+            Some(field) => (field.stored.into(), value),
+            None => (name, value),
+        };
+    row.into_iter().map(rename).collect()
+}
+
+/// The fields of a stored row that only other versions of the service know, and that a write must preserve.
+pub(crate) fn kept<'a>(layout: &Layout, names: &[String], old: Option<&'a [u8]>) -> Object<'a> {
+    let old = old.filter(|old| !names.is_empty() && is_current(layout, old));
+    let mut fields = old.and_then(|it| object(it).ok()).unwrap_or_default();
+    fields.retain(|name, _| names.iter().any(|kept| kept == name));
+    fields
 }
 
 /// A row that was converted from the previous version.
 #[derive(Debug)]
 pub(crate) struct Converted {
-    pub(crate) row: Vec<u8>,
-    /// A carried field that the author's conversion tried to change. `row` still has the old value.
-    pub(crate) changed: Option<String>,
+    pub(crate) row: Row,
+    /// The carried fields whose values the conversion has changed.
+    pub(crate) changed: Vec<String>,
+    /// The index values from before the conversion, if `changed` is not empty.
+    former_values: Option<Vec<Option<Vec<u8>>>>,
 }
 
-pub(crate) fn convert<T: Table>(old: &[u8], carried: &Carried) -> Converted {
-    let former = T::FORMER.expect("`adopt` has asked for `from`");
-    let new = json(&expect(T::LAYOUT, (former.read)(old)));
-    carry(T::LAYOUT, old, &new, carried)
-}
-
-fn carry(layout: &Layout, old: &[u8], new: &[u8], carried: &Carried) -> Converted {
-    let (old, mut new, mut changed) = (fields(layout, old), fields(layout, new), None);
+/// Converts a row of the previous version. Fails if that would change the row's key.
+pub(crate) fn convert(
+    table: &TableInfo,
+    old: &[u8],
+    carried: &Carried,
+) -> Result<Converted, String> {
+    let layout = table.layout;
+    let row = table.rows.read(&table.rows.convert(old)?)?;
+    let (old, mut fields) = (object(old)?, with_stored_names(layout, object(&row.json)?));
+    let mut changed = Vec::new();
     for (name, default) in carried {
-        let default = || expect(layout, serde_json::from_str(default));
-        let value = old.get(name).copied().unwrap_or_else(default);
-        if new.insert(name.clone(), value).map(RawValue::get) != Some(value.get()) {
-            changed = Some(name.clone());
+        let default = serde_json::from_str(default).map_err(|error| error.to_string())?;
+        let value = old.get(name.as_str()).copied().unwrap_or(default);
+        if fields.insert(name.into(), value).map(RawValue::get) != Some(value.get()) {
+            changed.push(name.clone());
         }
     }
-    let mut row = json(&new);
-    complete(layout, &mut row, None, &[]);
-    Converted { row, changed }
+    let key = layout.stored_names(layout.key);
+    if let Some(field) = changed.iter().find(|it| key.contains(it)) {
+        return Err(format!(
+            "the conversion changes `{field}`, which is part of the key: keep its value, or copy the rows to a new table"
+        ));
+    }
+    let former = (!changed.is_empty()).then(|| table.rows.read(&json(&fields)));
+    let former_values = former.transpose()?.map(|it| it.values);
+    Ok(Converted {
+        row,
+        changed,
+        former_values,
+    })
+}
+
+fn pending_conversion(
+    table: &TableInfo,
+    catalog: &Catalog,
+    stored: &[u8],
+) -> Option<Result<Converted, String>> {
+    let job = catalog.conversion(table.layout.stored)?;
+    (!is_current(table.layout, stored)).then(|| convert(table, stored, &job.carried))
+}
+
+/// A stored row as JSON that the table's type can read. Converts the row if it has the previous version.
+pub(crate) fn current(
+    table: &TableInfo,
+    catalog: &Catalog,
+    stored: Vec<u8>,
+) -> Result<Vec<u8>, String> {
+    match pending_conversion(table, catalog, &stored) {
+        Some(converted) => Ok(converted?.row.json),
+        None => Ok(stored),
+    }
+}
+
+/// A stored row with the values of its index entries. Until a row is converted, its entries have the old values.
+pub(crate) fn indexed(table: &TableInfo, catalog: &Catalog, stored: &[u8]) -> Result<Row, String> {
+    let Some(converted) = pending_conversion(table, catalog, stored).transpose()? else {
+        return table.rows.read(stored);
+    };
+    let mut row = converted.row;
+    row.values = converted.former_values.unwrap_or(row.values);
+    Ok(row)
+}
+
+/// The message for a stored row that cannot be read.
+pub(crate) fn unreadable(layout: &Layout, key: &[u8], reason: &str) -> String {
+    format!(
+        "the row {} of {} cannot be read: {reason}",
+        shown(key),
+        layout.name
+    )
+}
+
+/// Panics if a stored row cannot be read, so that the host undoes the call.
+pub(crate) fn expect<T>(layout: &Layout, key: &[u8], read: Result<T, String>) -> T {
+    read.unwrap_or_else(|reason| {
+        let message = unreadable(layout, key, &reason);
+        panic!(
+            "{message}. Replace it with `rkv machine put`, or remove it with `rkv machine delete`"
+        )
+    })
 }

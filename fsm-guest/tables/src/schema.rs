@@ -6,23 +6,31 @@ use schemars::generate::SchemaSettings;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-use crate::definition::{Call, Definition, Describe};
-use crate::shape::{Fields, fields};
+use crate::definition::{Call, Definition, Describe, TableInfo};
+use crate::shape::{Fields, fields, stored_fields};
 
 /// A service's types.
 #[derive(Debug)]
 pub(crate) struct Described {
     /// `tables`, `commands`, `queries`, `events` and `types`.
     pub(crate) schema: Value,
-    /// For each table of the definition: its fields, and the fields of its previous version.
-    pub(crate) tables: Vec<(Fields, Option<Fields>)>,
+    /// In the order of the definition.
+    pub(crate) tables: Vec<TableFields>,
     pub(crate) calls: BTreeMap<String, Fields>,
+}
+
+/// The fields of a table, by their stored names.
+#[derive(Debug)]
+pub(crate) struct TableFields {
+    pub(crate) fields: Fields,
+    /// The fields that the conversion reads from a row of the previous version.
+    pub(crate) former: Option<Fields>,
 }
 
 struct Generator(SchemaGenerator);
 
 impl Generator {
-    fn publish(&mut self, describe: Describe) -> Schema {
+    fn publish(&mut self, describe: impl Fn(&mut SchemaGenerator) -> Schema) -> Schema {
         let mut schema = describe(&mut self.0);
         for transform in self.0.transforms_mut() {
             transform.transform(&mut schema);
@@ -43,18 +51,24 @@ impl Generator {
 pub(crate) fn describe(definition: &Definition) -> Described {
     // A separate generator keeps the types of previous versions out of the published schema.
     let mut plain = SchemaGenerator::default();
+    let of_table = |table: &TableInfo| {
+        let (own, former) = (
+            table.rows.describe(&mut plain),
+            table.rows.describe_former(&mut plain),
+        );
+        let fields_of = |schema: Schema| fields(schema.as_value(), plain.definitions());
+        let stored =
+            |(name, field): (String, _)| (table.layout.stored_name(&name).to_owned(), field);
+        TableFields {
+            fields: fields_of(own).into_iter().map(stored).collect(),
+            former: former.map(|it| stored_fields(it.as_value(), plain.definitions())),
+        }
+    };
+    let tables = definition.tables.iter().map(of_table).collect();
     let mut fields_of = |describe: Describe| {
         let schema = describe(&mut plain);
         fields(schema.as_value(), plain.definitions())
     };
-    let tables = definition.tables.iter();
-    let tables = tables.map(|it| {
-        (
-            fields_of(it.describe),
-            it.describe_former.map(&mut fields_of),
-        )
-    });
-    let tables = tables.collect();
     let commands = definition.commands.iter();
     let commands = commands.map(|it| (format!("command {}", it.name), it.arguments));
     let queries = definition.queries.iter();
@@ -73,13 +87,23 @@ fn schema(definition: &Definition) -> Value {
     for table in definition.tables {
         let layout = table.layout;
         let indexes: BTreeMap<_, _> = layout.indexes.iter().map(|it| (it.name, it)).collect();
-        let described = json!({
-            "row": generator.publish(table.describe),
+        let renamed: BTreeMap<_, _> = layout.renamed().map(|it| (it.name, it.stored)).collect();
+        let mut described = json!({
+            "row": generator.publish(|it| table.rows.describe(it)),
             "key": layout.key,
             "version": layout.version,
             "indexes": indexes,
             "changes": layout.emits_changes,
         });
+        if layout.stored != layout.name {
+            described["stored"] = layout.stored.into();
+        }
+        if !renamed.is_empty() {
+            described["stored_fields"] = json!(renamed);
+        }
+        for index in layout.indexes.iter().filter(|it| it.stored != it.name) {
+            described["indexes"][index.name]["stored"] = index.stored.into();
+        }
         tables.insert(layout.name.to_owned(), described);
     }
     let events = definition.events.iter();

@@ -1,18 +1,19 @@
 //! Runs a service in native tests.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
 use rkv_fsm::Context;
 use rkv_fsm::stored::testing::Host;
 use rkv_fsm::testing::context;
+use rkv_tuple::numbered;
 use serde_json::Value;
 
-use crate::key::{numbered, skip, span_of};
+use crate::key::span_of;
 use crate::layout::{self, CATALOG, Catalog, SCHEMA};
-use crate::tx::entry;
-use crate::{Db, Machine, Result, Service, Steady, Tx};
+use crate::timers::{DueTime, Timers};
+use crate::verify::{self, Fault};
+use crate::{Db, Machine, Result, Service, Steady, Timestamp, Tx};
 
 /// After this many wakes at the same time, the test assumes that a timer keeps rescheduling itself, and panics.
 const MAX_WAKES_AT_ONCE: u32 = 100_000;
@@ -75,7 +76,7 @@ impl<S: Service> Test<S> {
     /// If a timer is due again and again without any time in between.
     pub fn advance(&mut self, time: Duration) {
         let (Steady(end_ms), mut at_once) = (Steady(self.now.steady_ms) + time, 0);
-        while let Some(due_ms) = self.host.wake_ms().filter(|due| *due <= end_ms) {
+        while let Some(due_ms) = self.next_work_ms().filter(|due| *due <= end_ms) {
             at_once = if due_ms > self.now.steady_ms {
                 0
             } else {
@@ -87,6 +88,12 @@ impl<S: Service> Test<S> {
         }
         self.move_to(end_ms);
         self.check();
+    }
+
+    /// Sets the wall clock and leaves the steady clock alone, as an outage does. Only set it back before the first timer.
+    pub fn set_timestamp(&mut self, time: Timestamp) -> &mut Self {
+        self.now.time_ms = time.unix_ms().max(0).unsigned_abs();
+        self
     }
 
     /// Takes the keys and data of the events that were emitted since the last call of this method.
@@ -131,6 +138,17 @@ impl<S: Service> Test<S> {
         &mut self.host
     }
 
+    /// The time of the next wake, skipping those that would only look at the wall clock.
+    fn next_work_ms(&self) -> Option<u64> {
+        let work_ms = self.read(|db| {
+            let timer_ms = Timers::read(db).next_ms(db, DueTime::steady_ms);
+            timer_ms.into_iter().chain(db.catalog.jobs_ms).min()
+        });
+        self.host
+            .wake_ms()
+            .map(|ms| ms.max(work_ms.unwrap_or_default()))
+    }
+
     fn move_to(&mut self, steady_ms: u64) {
         let passed = steady_ms.saturating_sub(self.now.steady_ms);
         self.now.steady_ms += passed;
@@ -151,24 +169,23 @@ impl<S: Service> Test<S> {
     fn check(&self) {
         self.read(|db| {
             let pairs = |id| db.map().scan(span_of(&numbered(id)));
-            for table in S::DEFINITION.tables {
-                let (layout, place) = (table.layout, &db.catalog.tables[table.layout.name]);
-                let rows = pairs(place.id).filter(|_| !layout.indexes.is_empty());
-                let rows: Vec<_> = rows.collect();
-                for (at, index) in layout.indexes.iter().enumerate() {
-                    let id = place.indexes[index.name];
-                    let job = db.catalog.jobs.iter().find(|job| job.id == id);
-                    let mut entries: BTreeSet<_> = pairs(id).map(|(entry, _)| entry).collect();
-                    let name = format!("{}.{}", layout.name, index.name);
-                    for (key, row) in &rows {
-                        let Some(values) = &(table.values)(db, row)[at] else {
-                            continue;
-                        };
-                        let is_ahead = job.is_some_and(|job| *key >= job.rest(db.catalog).start);
-                        let has_entry = entries.remove(&entry(id, values, skip(key, 1)));
-                        assert!(has_entry || is_ahead, "the index {name} lacks a row");
-                    }
-                    assert!(entries.is_empty(), "the index {name} has a wrong entry");
+            for table in S::definition()
+                .tables
+                .iter()
+                .filter(|it| !it.layout.indexes.is_empty())
+            {
+                let place = db.place(table);
+                let mut faults: Vec<Fault> = pairs(place.id)
+                    .flat_map(|(key, row)| verify::row(db, table, &key, &row))
+                    .collect();
+                for (at, index) in table.layout.indexes.iter().enumerate() {
+                    let entries = pairs(place.indexes[index.stored]);
+                    faults.extend(
+                        entries.filter_map(|(key, _)| verify::index_entry(db, table, at, &key)),
+                    );
+                }
+                if let Some(fault) = faults.iter().find(|it| !it.is_unreadable) {
+                    panic!("{}", fault.message);
                 }
             }
         });

@@ -232,7 +232,8 @@ async fn take(client: &Client, machine: &str, output: Output, source: &Path) -> 
             Start::Empty
         }
     };
-    let options = Options::default().start(start);
+    let effects = tried.tables.iter().flat_map(|it| &it.effects);
+    let options = Options::default().start(start).confirm(effects.count() > 0);
     let active = client.activate_with(&module.module, options).await?;
     Ok(switch::report(output, &active)?)
 }

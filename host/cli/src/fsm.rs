@@ -9,7 +9,7 @@ use rkv_client::Client;
 use rkv_client::machines::MAIN;
 use rkv_client::switch::Overview;
 
-use crate::args::{Fsm, Machine, Named, RawMessage, Request, WithMachine};
+use crate::args::{Call, Fsm, Machine, Named, RawMessage, Request, WithMachine};
 use crate::context::variable;
 use crate::keys::read;
 use crate::machine::ship;
@@ -41,7 +41,14 @@ pub(crate) async fn run(client: &Client, output: Output, fsm: Fsm) -> anyhow::Re
         Fsm::Activate(old) => Machine::Activate(named(old)),
         Fsm::Log(old) => Machine::Logs(named(old)),
         Fsm::Events(old) => Machine::Events(named(old)),
-        Fsm::Call(old) => Machine::Call(raw_request(old)),
+        Fsm::Call(old) => {
+            let Named { name, args } = raw_request(old);
+            let args = Call {
+                request: args,
+                deletes: false,
+            };
+            Machine::Call(Named { name, args })
+        }
         Fsm::Query(old) => Machine::Query(raw_request(old)),
     };
     machine::run(client, output, command).await

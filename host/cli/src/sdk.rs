@@ -63,9 +63,12 @@ const CORE: Package = package!["sdk" in ".":
 ];
 
 const TABLES: Package = package!["tables" in "tables":
-    "adopt.rs",
+    "adopt/columns.rs",
+    "adopt/indexes.rs",
+    "adopt/mod.rs",
+    "adopt/refusals.rs",
+    "adopt/survey.rs",
     "call.rs",
-    "columns.rs",
     "db.rs",
     "definition.rs",
     "jobs.rs",
@@ -73,14 +76,36 @@ const TABLES: Package = package!["tables" in "tables":
     "layout.rs",
     "lib.rs",
     "machine.rs",
+    "operator/input.rs",
+    "operator/mod.rs",
     "row.rs",
-    "rows.rs",
+    "scan.rs",
     "schema.rs",
-    "shape.rs",
+    "shape/messages.rs",
+    "shape/mod.rs",
     "testing.rs",
-    "timers.rs",
+    "timers/due.rs",
+    "timers/mod.rs",
+    "timers/retries.rs",
     "tx.rs",
-    "values.rs"
+    "typed/arguments.rs",
+    "typed/mod.rs",
+    "typed/rows.rs",
+    "typed/strict.rs",
+    "values/bytes.rs",
+    "values/decimal.rs",
+    "values/mod.rs",
+    "values/timestamp.rs",
+    "verify.rs",
+    "write.rs"
+];
+
+const TUPLE: Package = package!["tuple" in "tuple":
+    "decimal.rs",
+    "kind.rs",
+    "lib.rs",
+    "text.rs",
+    "time.rs"
 ];
 
 const MACROS: Package =
@@ -100,7 +125,7 @@ pub(crate) fn write(folder: &Path) -> io::Result<()> {
         folder,
         manifest,
         sources,
-    } in [CORE, TABLES, MACROS]
+    } in [CORE, TABLES, MACROS, TUPLE]
     {
         let manifest = manifest.replace("0.0.0", env!("CARGO_PKG_VERSION"));
         write(&format!("{folder}/Cargo.toml"), &manifest)?;
@@ -125,10 +150,15 @@ mod tests {
         }
     }
 
-    fn packages() -> [(PathBuf, Package); 3] {
+    fn packages() -> [(PathBuf, Package); 4] {
         let guests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fsm-guest");
-        [("sdk", CORE), ("tables", TABLES), ("tables-macros", MACROS)]
-            .map(|(name, it)| (guests.join(name), it))
+        [
+            ("sdk", CORE),
+            ("tables", TABLES),
+            ("tables-macros", MACROS),
+            ("tuple", TUPLE),
+        ]
+        .map(|(name, it)| (guests.join(name), it))
     }
 
     #[test]

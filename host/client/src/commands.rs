@@ -15,7 +15,21 @@ impl Client {
     /// # Errors
     /// See [`Error`]. A refusal of the module has its code in [`Problem::failure`](crate::Problem::failure).
     pub async fn apply_bytes(&self, command: impl Into<Bytes>) -> Result<Bytes, Error> {
-        let call = Call::post(self.route("apply"), command).once();
+        self.post_command("apply", command.into()).await
+    }
+
+    /// Like [`apply_bytes`](Self::apply_bytes), for a command that only deletes data. The cluster accepts the command
+    /// even if the machine or the disks are full. Only for root.
+    ///
+    /// # Errors
+    /// As [`apply_bytes`](Self::apply_bytes).
+    pub async fn apply_deletion(&self, command: impl Into<Bytes>) -> Result<Bytes, Error> {
+        self.post_command("apply?deletes=true", command.into())
+            .await
+    }
+
+    async fn post_command(&self, target: &str, command: Bytes) -> Result<Bytes, Error> {
+        let call = Call::post(self.route(target), command).once();
         let call = call.header("prefer", "forward");
         Ok(self.call(call, Repeat::Safe).await?.body)
     }

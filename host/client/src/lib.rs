@@ -37,6 +37,7 @@ pub mod machines;
 mod modules;
 mod nodes;
 mod one_cluster;
+pub mod operator;
 pub mod remedy;
 mod renewal;
 mod sse;

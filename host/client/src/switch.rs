@@ -26,6 +26,7 @@ pub struct Options {
     limits: Limits,
     quota_mb: Option<u64>,
     force: bool,
+    confirm: bool,
 }
 
 impl Options {
@@ -53,6 +54,13 @@ impl Options {
         Self { force, ..self }
     }
 
+    /// Accepts the [effects](crate::tables::Effect) that need confirmation. Only set it after a dry run has shown such an
+    /// effect, because older nodes refuse it.
+    #[must_use]
+    pub fn confirm(self, confirm: bool) -> Self {
+        Self { confirm, ..self }
+    }
+
     fn parameters(self) -> String {
         let start = match self.start {
             Start::State => "",
@@ -72,6 +80,9 @@ impl Options {
         }
         if self.force {
             parameters += "&force=true";
+        }
+        if self.confirm {
+            parameters += "&confirm=true";
         }
         parameters
     }
@@ -127,6 +138,12 @@ pub struct Activation {
     pub module: String,
     /// The log index of the switch.
     pub since: u64,
+    /// The time of the switch in ms since 1970, if the cluster has recorded it.
+    #[serde(default)]
+    pub time_ms: Option<u64>,
+    /// The user who asked for the switch, if the cluster has recorded one and the caller is root.
+    #[serde(default)]
+    pub user: Option<String>,
     /// The module's description of itself.
     #[serde(flatten)]
     pub description: Description,
@@ -237,11 +254,27 @@ impl Client {
         with_previous_state: bool,
         force: bool,
     ) -> Result<Activated, Error> {
+        self.roll_back_with(seen, with_previous_state, Options::default().force(force))
+            .await
+    }
+
+    /// As [`roll_back_from`](Self::roll_back_from). Of the options, only [`force`](Options::force) and
+    /// [`confirm`](Options::confirm) apply.
+    ///
+    /// # Errors
+    /// As [`roll_back`](Self::roll_back).
+    pub async fn roll_back_with(
+        &self,
+        seen: &Overview,
+        with_previous_state: bool,
+        Options { force, confirm, .. }: Options,
+    ) -> Result<Activated, Error> {
         let deadline = Instant::now() + self.timeout;
         let target = |expect: Option<&Activation>| {
             let parameters = [
                 with_previous_state.then(|| "state=previous".to_owned()),
                 force.then(|| "force=true".to_owned()),
+                confirm.then(|| "confirm=true".to_owned()),
                 expect.map(|active| format!("expect={}", encoded(&active.module))),
             ];
             let parameters: Vec<String> = parameters.into_iter().flatten().collect();

@@ -11,6 +11,7 @@ use crate::call::Repeat;
 use crate::commands::parse;
 use crate::keys::{encoded, to_json};
 use crate::machines::MAIN;
+use crate::operator::Selection;
 use crate::transport::Call;
 use crate::{Client, Error};
 
@@ -34,6 +35,55 @@ pub struct Schema {
     pub jobs: Vec<Job>,
     /// The rows on which a timer has trapped since the last activation.
     pub set_aside: Vec<Aside>,
+    /// The rows whose timer has returned an error, and will run again.
+    #[serde(default)]
+    pub retries: Retries,
+    /// The fields of each table, with the key first. Older nodes do not report them.
+    #[serde(default)]
+    pub columns: BTreeMap<String, Vec<Column>>,
+    /// `merge` or `replace` while an import has begun and not ended.
+    #[serde(default)]
+    pub import: Option<String>,
+}
+
+/// A field of a table.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Column {
+    /// The name of the field.
+    pub name: String,
+    /// `integer`, `number`, `boolean`, `string`, `decimal`, `date-time`, `steady`, `uuid`, `base64` or `json`.
+    pub r#type: String,
+    /// Whether the value can be null.
+    pub nullable: bool,
+    /// Whether a row must have this field.
+    pub required: bool,
+}
+
+/// The timers that wait for another attempt.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Retries {
+    /// Their number, up to 1,000.
+    pub count: u64,
+    /// The ten that run next.
+    pub next: Vec<Retry>,
+}
+
+/// A row whose timer has returned an error.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Retry {
+    /// The table.
+    pub table: String,
+    /// The timer.
+    pub timer: String,
+    /// The row's key. Null for a caller without the role root.
+    pub key: Value,
+    /// How often the timer has failed.
+    pub attempts: u32,
+    /// The last error. `None` for a caller without the role root.
+    pub message: Option<String>,
 }
 
 /// A table.
@@ -110,10 +160,23 @@ pub struct Aside {
 pub struct Outlook {
     /// Human-readable descriptions of the changes.
     pub changes: Vec<String>,
+    /// The changes that concern stored rows, with their numbers. Older nodes do not report them.
+    #[serde(default)]
+    pub effects: Vec<Effect>,
     /// The client requests that the new module would no longer accept.
     pub warnings: Vec<String>,
     /// The background jobs that would run after the activation.
     pub jobs: Vec<Job>,
+}
+
+/// A change of stored rows that an activation would make.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Effect {
+    /// A description, such as `deletes the table plans (2 rows)`.
+    pub text: String,
+    /// Whether the change deletes data or runs overdue timers.
+    pub needs_confirmation: bool,
 }
 
 /// Some rows of a table.
@@ -236,13 +299,12 @@ impl Client {
         after: Option<&str>,
         limit: u32,
     ) -> Result<Rows<Row>, Error> {
-        let [table, prefix, after] = [table, prefix, after.unwrap_or_default()].map(encoded);
-        let rest = format!("tables/{table}?limit={limit}&prefix={prefix}&after={after}");
-        self.get_json(&self.named(&rest)).await
+        self.select(&Selection::of(table).prefix(prefix), after, limit)
+            .await
     }
 
     /// The path of a route that exists only under `/machines/NAME`, and not under `/fsm`.
-    fn named(&self, rest: &str) -> String {
+    pub(crate) fn named(&self, rest: &str) -> String {
         let machine = encoded(self.machine.as_deref().unwrap_or(MAIN));
         format!("/machines/{machine}/{rest}")
     }

@@ -92,6 +92,11 @@ pub enum Operation {
         /// The size of the module.
         size: u64,
     },
+    /// Keeping the state of a memory machine for a rollback. Every snapshot contains that state.
+    KeepState {
+        /// The size of the state, less the size of the rollback state that it replaces.
+        growth: u64,
+    },
     /// Creating a data directory from a backup, and starting a node on it.
     Restore {
         /// The size of the backup.
@@ -118,6 +123,7 @@ impl Operation {
                 peak.saturating_sub(arrived)
             }
             Self::Upload { size } => size.saturating_mul(MODULE_FACTOR + SNAPSHOTS_ON_DISK),
+            Self::KeepState { growth } => growth.saturating_mul(SNAPSHOTS_ON_DISK),
             Self::Restore { size } => with_maps(size).saturating_add(FIXED_BYTES),
         }
     }
@@ -147,6 +153,7 @@ impl fmt::Display for Operation {
             Self::Send { .. } => "sending a snapshot",
             Self::Receive { .. } => "receiving a snapshot",
             Self::Upload { .. } => "storing this module",
+            Self::KeepState { .. } => "keeping the present state for a rollback",
             Self::Restore { .. } => "restoring this backup",
         })
     }

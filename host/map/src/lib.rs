@@ -46,7 +46,7 @@ pub use folder::{Folder, OsFolder, Space};
 pub use home::MapId;
 pub use map::{Map, Mark};
 pub use maps::{Flushing, Maps, inspect};
-pub use stats::{MAX_ROLLBACK_BYTES, RollbackState, Stats, Tally};
+pub use stats::{MAX_ROLLBACK_BYTES, PAIR_BYTES, RollbackState, Stats, Tally};
 pub use stream::{Export, Import, ImportCheck};
 pub use tree::is_catching_panics;
 pub use undo::Undo;

@@ -11,7 +11,7 @@ pub(crate) const LIVE: u8 = 0;
 pub(crate) const ROLLBACK: u8 = 1;
 
 /// The bytes that a pair counts towards the quota in addition to its key and its value.
-pub(crate) const PAIR_BYTES: u64 = 32;
+pub const PAIR_BYTES: u64 = 32;
 
 /// The size above which a map discards its rollback state, in bytes.
 pub const MAX_ROLLBACK_BYTES: u64 = 256 << 20;

@@ -7,7 +7,7 @@
 
 use std::ops::Bound::{Included, Unbounded};
 
-use crate::stats::{PAIR_BYTES, ROLLBACK, rollback_key};
+use crate::stats::{LIVE, PAIR_BYTES, ROLLBACK, rollback_key};
 use crate::{Map, MapError, RollbackState, Stats, Tally, View};
 
 const FORMAT: u8 = 1;
@@ -225,10 +225,22 @@ pub struct ImportCheck {
 impl ImportCheck {
     /// Takes the next bytes, which can end anywhere.
     pub fn write(&mut self, chunk: &[u8]) -> Result<(), MapError> {
+        self.visit(chunk, |_, _| {})
+    }
+
+    /// Like [`Self::write`], and calls `visit` with each pair of the module that these bytes complete.
+    pub fn visit(
+        &mut self,
+        chunk: &[u8],
+        mut visit: impl FnMut(&[u8], &[u8]),
+    ) -> Result<(), MapError> {
         self.parser.write(chunk, |item| {
             match item {
                 Item::Start(stats) => self.found = stats,
                 Item::Pair(key, value) => {
+                    if let [LIVE, own @ ..] = key {
+                        visit(own, value);
+                    }
                     if let Some(tally) = self.found.tally_of(key) {
                         tally.replace(key, None, Some(value));
                     }

@@ -44,7 +44,7 @@ pub use serve::serve;
 pub use status::{Check, ServerReport, Status};
 
 pub use rkv_machine::{
-    ActiveModule, Cluster, DryRun, EmittedEvent, EventId, EventNews, EventReader, Events,
-    EventsGone, KeyRange, MAX_KEYS, MachineHandle, MapStatus, Message, Previous, RangeMap,
-    Subscription,
+    ActiveModule, CallTotals, Cluster, DryRun, EmittedEvent, EventId, EventNews, EventReader,
+    Events, EventsGone, KeyRange, MAX_KEYS, MachineHandle, MapStatus, MapView, Message, Previous,
+    RangeMap, Subscription,
 };

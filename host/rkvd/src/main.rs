@@ -73,6 +73,10 @@ fn main() -> ExitCode {
             let result = recovery::dump(&options, &mut io::stdout());
             (recovered(result), NOT_DONE)
         }
+        Invocation::Tool(Tool::Export(options)) => {
+            let result = recovery::export(&options, &mut io::stdout());
+            (recovered(result), NOT_DONE)
+        }
         Invocation::Tool(Tool::Verify(options)) => {
             let result = recovery::verify(&options, &mut io::stdout());
             (recovered(result), NOT_DONE)

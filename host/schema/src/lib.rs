@@ -2,19 +2,33 @@
 //!
 //! The module wrote all of this data, so it is treated as untrusted input.
 
+mod columns;
+mod export;
+mod filter;
+mod listing;
 mod openapi;
+mod plan;
 mod rows;
 mod schema;
+mod service;
 mod status;
 #[cfg(test)]
 mod tests;
 
-pub use rows::{BadKey, Listing};
+pub use listing::{Page, Selection};
+pub use plan::Outlook;
 pub use schema::{Kind, Schema, is_name, message};
-pub use status::{Catalog, Outlook, set_aside, warnings};
+pub use service::{Pairs, Service, Visit};
+pub use status::{Catalog, Timers, warnings};
 
 /// The protocol of a module that writes a schema.
 pub const PROTOCOL: &str = "rkv:tables@1";
+
+/// The protocol of a module that takes the commands and queries of an operator.
+pub const OPERATOR_PROTOCOL: &str = "rkv:tables-operator@1";
+
+/// The caller that marks a message as an operator's. No user may call a machine under a name with a zero byte at its start.
+pub const OPERATOR: &str = "\0operator";
 
 /// The tuple `(0, "schema")`.
 pub const SCHEMA_KEY: &[u8] = b"\x14\x02schema\0";
@@ -27,6 +41,36 @@ pub const TIMERS_KEY: &[u8] = b"\x14\x02timers\0";
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the module lists {PROTOCOL}, but {0}")]
 pub struct Broken(String);
+
+/// Why the rows of a service cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The module violated the protocol.
+    #[error(transparent)]
+    Broken(#[from] Broken),
+    /// The service has no table of the given name.
+    #[error("there is no table `{name:.200}`. Its tables: {tables}")]
+    NoTable {
+        /// The name.
+        name: String,
+        /// The names of the service's tables, as a list.
+        tables: String,
+    },
+    /// A key, an index or a filter does not fit the table.
+    #[error("{0}")]
+    Request(String),
+    /// The pairs cannot be read, or the output cannot be written.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
+/// Joins names for a message.
+pub fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    match &names.collect::<Vec<_>>()[..] {
+        [] => "none".to_owned(),
+        names => names.join(", "),
+    }
+}
 
 fn parse<'a, T: serde::Deserialize<'a>>(what: &str, json: &'a [u8]) -> Result<T, Broken> {
     serde_json::from_slice(json).map_err(|error| {

@@ -19,6 +19,7 @@ impl Schema {
             }
         }
         let mut types = self.types.clone();
+        types.values_mut().for_each(downgrade);
         types.insert(PROBLEM.to_owned(), problem);
         json!({
             "openapi": "3.0.3",
@@ -31,6 +32,52 @@ impl Schema {
             },
         })
     }
+}
+
+/// Rewrites the keywords for tuples and for maps with integer keys, which OpenAPI 3.0 does not have.
+fn downgrade(schema: &mut Value) {
+    let Some(keywords) = schema.as_object_mut() else {
+        return;
+    };
+    let one_of = |mut all: Vec<Value>| {
+        all.dedup();
+        match all.len() {
+            1 => all.remove(0),
+            _ => json!({ "anyOf": all }),
+        }
+    };
+    let positions = keywords
+        .remove("prefixItems")
+        .or_else(|| keywords.get("items").cloned());
+    if let Some(Value::Array(positions)) = positions {
+        keywords.insert("items".to_owned(), one_of(positions));
+    }
+    if let Some(Value::Object(patterns)) = keywords.remove("patternProperties") {
+        keywords.insert(
+            "additionalProperties".to_owned(),
+            one_of(patterns.into_iter().map(|it| it.1).collect()),
+        );
+    }
+    for unknown in ["additionalItems", "propertyNames", "unevaluatedProperties"] {
+        keywords.remove(unknown);
+    }
+    if keywords.get("type").is_some_and(|it| it == "array") {
+        keywords.entry("items").or_insert(json!({}));
+    }
+    for (keyword, value) in keywords {
+        match (keyword.as_str(), value) {
+            ("properties", Value::Object(all)) => all.values_mut().for_each(downgrade),
+            ("allOf" | "anyOf" | "oneOf", Value::Array(all)) => all.iter_mut().for_each(downgrade),
+            ("items" | "additionalProperties" | "not", one) => downgrade(one),
+            _ => {}
+        }
+    }
+}
+
+fn downgraded(schema: &Map<String, Value>) -> Value {
+    let mut schema = Value::Object(schema.clone());
+    downgrade(&mut schema);
+    schema
 }
 
 fn operation(kind: Kind, name: &str, function: &Function) -> Value {
@@ -50,7 +97,7 @@ fn operation(kind: Kind, name: &str, function: &Function) -> Value {
     let mut done = json!({ "description": "Done" });
     // Client generators have no type for a result that is always null, so omit the body.
     if function.result.get("enum") != Some(&json!([null])) {
-        done["content"] = json!({ "application/json": { "schema": function.result } });
+        done["content"] = json!({ "application/json": { "schema": downgraded(&function.result) } });
     }
     let problem = |description: &str| {
         let schema = json!({ "$ref": format!("#/components/schemas/{PROBLEM}") });
@@ -64,7 +111,7 @@ fn operation(kind: Kind, name: &str, function: &Function) -> Value {
         "parameters": [parameter],
         "requestBody": {
             "required": true,
-            "content": { "application/json": { "schema": function.arguments } },
+            "content": { "application/json": { "schema": downgraded(&function.arguments) } },
         },
         "responses": {
             "200": done,

@@ -48,6 +48,9 @@ pub struct Schema {
     pub(crate) changes: Vec<String>,
     /// Changes of the last activation that may break clients.
     pub(crate) warnings: Vec<String>,
+    /// The stored fields that the conversions of the last activation do not read, by the stored name of the table.
+    #[serde(skip_serializing)]
+    pub(crate) lost_fields: BTreeMap<String, Vec<String>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -57,9 +60,25 @@ pub(crate) struct Table {
     #[serde(default = "first_version")]
     pub(crate) version: u32,
     #[serde(default)]
-    indexes: BTreeMap<String, Index>,
+    pub(crate) indexes: BTreeMap<String, Index>,
     #[serde(default)]
     changes: bool,
+    /// The name in the catalog, if the table was renamed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    stored: Option<String>,
+    /// The names in stored rows of the fields that were renamed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) stored_fields: BTreeMap<String, String>,
+}
+
+impl Table {
+    pub(crate) fn stored<'a>(&'a self, name: &'a str) -> &'a str {
+        self.stored.as_deref().unwrap_or(name)
+    }
+
+    pub(crate) fn stored_field<'a>(&'a self, name: &'a str) -> &'a str {
+        self.stored_fields.get(name).map_or(name, String::as_str)
+    }
 }
 
 fn first_version() -> u32 {
@@ -68,10 +87,13 @@ fn first_version() -> u32 {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Index {
-    fields: Vec<String>,
+pub(crate) struct Index {
+    pub(crate) fields: Vec<String>,
     unique: bool,
-    timer: bool,
+    pub(crate) timer: bool,
+    /// The name in the catalog, if the index's field was renamed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) stored: Option<String>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -132,7 +154,12 @@ impl Schema {
 
     /// Follows references to the schema that they point to.
     pub(crate) fn resolve<'a>(&'a self, schema: &'a Value) -> &'a Value {
-        let next = |it: &&'a Value| self.referred(it).or_else(|| it["allOf"].get(0));
+        let of_option = |it: &'a Value| it["anyOf"].get(0).filter(|_| is_option(it));
+        let next = |it: &&'a Value| {
+            self.referred(it)
+                .or_else(|| it["allOf"].get(0))
+                .or_else(|| of_option(it))
+        };
         let chain = std::iter::successors(Some(schema), next);
         chain.take(MAX_REFERENCES).last().unwrap_or(schema)
     }
@@ -158,6 +185,13 @@ impl Schema {
     pub fn table_names(&self) -> impl Iterator<Item = &str> {
         self.tables.keys().map(String::as_str)
     }
+}
+
+/// Whether a schema is the choice between one type and null.
+pub(crate) fn is_option(schema: &Value) -> bool {
+    let is_null =
+        |it: &Value| it["enum"][0].is_null() && it["nullable"] == true && it.get("type").is_none();
+    schema["anyOf"].get(1).is_some_and(is_null) && schema["anyOf"].get(2).is_none()
 }
 
 /// Whether a command, a query or a table can have this name.

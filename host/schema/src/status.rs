@@ -1,9 +1,9 @@
-//! The background work of a service: jobs, and rows that a timer has set aside.
+//! The background work of a service: jobs, and timers that have failed.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::{Broken, Schema, parse};
 
@@ -12,19 +12,27 @@ use crate::{Broken, Schema, parse};
 #[serde(default)]
 pub struct Catalog {
     #[serde(skip_serializing)]
-    pub(crate) tables: BTreeMap<String, TableEntry>,
-    jobs: Vec<Job>,
+    pub(crate) tables: BTreeMap<String, Place>,
+    pub(crate) jobs: Vec<Job>,
+    /// `merge` or `replace` while an import has begun and not ended.
+    import: Option<String>,
 }
 
+/// The ids of a table and its indexes.
 #[derive(Debug, Deserialize)]
-pub(crate) struct TableEntry {
+pub(crate) struct Place {
     pub(crate) id: u32,
+    #[serde(default)]
+    pub(crate) indexes: BTreeMap<String, u32>,
+    /// The fields that rows may have, and that the active module does not know.
+    #[serde(default)]
+    pub(crate) kept: Vec<String>,
 }
 
 /// A background job. Its position is omitted, because that is the key of a row and may be confidential.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-struct Job {
+pub(crate) struct Job {
     kind: String,
     table: String,
     index: Option<String>,
@@ -44,7 +52,25 @@ impl Catalog {
     /// The tables that have rows, and that the active module does not use.
     pub fn unused<'a>(&'a self, schema: &'a Schema) -> impl Iterator<Item = &'a str> {
         let names = self.tables.keys().map(String::as_str);
-        names.filter(|name| !schema.tables.contains_key(*name))
+        names.filter(|stored| {
+            schema
+                .tables
+                .iter()
+                .all(|(name, it)| it.stored(name) != *stored)
+        })
+    }
+
+    pub(crate) fn is_converting(&self, table: &str) -> bool {
+        self.jobs
+            .iter()
+            .any(|job| job.kind == "convert" && job.table == table)
+    }
+
+    pub(crate) fn is_building(&self, table: &str, index: &str) -> bool {
+        let mut jobs = self.jobs.iter();
+        jobs.any(|job| {
+            job.kind == "build" && job.table == table && job.index.as_deref() == Some(index)
+        })
     }
 }
 
@@ -54,42 +80,67 @@ impl Catalog {
 struct Aside {
     table: String,
     timer: String,
-    key: Value,
+    key: Option<Box<RawValue>>,
     stopped: bool,
 }
 
-fn rows_aside(json: Option<&[u8]>) -> Result<Vec<Aside>, Broken> {
-    #[derive(Default, Deserialize)]
-    #[serde(default)]
-    struct Timers {
-        aside: Vec<Aside>,
-    }
-    let Timers { aside } = parse("its list of timers", json.unwrap_or(b"{}"))?;
-    Ok(aside)
+/// A row whose timer has returned an error, and will run again.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Retry {
+    table: String,
+    timer: String,
+    key: Option<Box<RawValue>>,
+    attempts: u32,
+    message: Option<String>,
 }
 
-/// Lists the set-aside rows in the value of [`TIMERS_KEY`](crate::TIMERS_KEY). Their keys are null unless `has_keys` is
-/// true.
-///
-/// # Errors
-/// If the value is malformed.
-pub fn set_aside(json: Option<&[u8]>, has_keys: bool) -> Result<impl Serialize + use<>, Broken> {
-    let mut aside = rows_aside(json)?;
-    for row in aside.iter_mut().filter(|_| !has_keys) {
-        row.key = Value::Null;
-    }
-    Ok(aside)
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Retries {
+    /// At most 1,000.
+    count: u64,
+    next: Vec<Retry>,
 }
 
-/// Warnings about timers and jobs that need a fixed module, from the values of [`CATALOG_KEY`](crate::CATALOG_KEY) and
-/// [`TIMERS_KEY`](crate::TIMERS_KEY). Anyone can read warnings, so they never quote the module's data.
+/// The timers that have not run to completion.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Timers {
+    #[serde(rename(serialize = "set_aside"))]
+    aside: Vec<Aside>,
+    retries: Retries,
+    #[serde(skip_serializing)]
+    full_until: Option<u64>,
+}
+
+impl Timers {
+    /// Reads the value of [`TIMERS_KEY`](crate::TIMERS_KEY). The keys of rows and the messages of errors are null unless
+    /// `shows_data` is true.
+    ///
+    /// # Errors
+    /// If the value is malformed.
+    pub fn parse(json: Option<&[u8]>, shows_data: bool) -> Result<Self, Broken> {
+        let mut timers: Self = parse("its list of timers", json.unwrap_or(b"{}"))?;
+        if !shows_data {
+            timers.aside.iter_mut().for_each(|row| row.key = None);
+            for row in &mut timers.retries.next {
+                (row.key, row.message) = (None, None);
+            }
+        }
+        Ok(timers)
+    }
+}
+
+/// Warnings about timers, jobs and imports that need attention, from the values of [`CATALOG_KEY`](crate::CATALOG_KEY)
+/// and [`TIMERS_KEY`](crate::TIMERS_KEY). Anyone can read warnings, so they never quote the module's data.
 pub fn warnings(catalog: Option<&[u8]>, timers: Option<&[u8]>) -> Vec<String> {
-    let (Ok(catalog), Ok(aside)) = (Catalog::parse(catalog), rows_aside(timers)) else {
+    let (Ok(catalog), Ok(timers)) = (Catalog::parse(catalog), Timers::parse(timers, false)) else {
         return vec!["tables: the catalog or the list of timers is malformed".to_owned()];
     };
-    let timers = match aside.len() {
+    let aside = match timers.aside.len() {
         0 => None,
-        _ if aside.iter().any(|row| row.stopped) => {
+        _ if timers.aside.iter().any(|row| row.stopped) => {
             Some("timers: a timer has panicked on so many rows that it has stopped".to_owned())
         }
         1 => Some("timers: 1 row is set aside, because its timer has panicked".to_owned()),
@@ -98,29 +149,30 @@ pub fn warnings(catalog: Option<&[u8]>, timers: Option<&[u8]>) -> Vec<String> {
         )),
     };
     let has_failed = catalog.jobs.iter().any(|job| job.state == "failed");
-    let jobs = has_failed.then(|| "jobs: a job has panicked on a row".to_owned());
-    let panics = timers.into_iter().chain(jobs);
-    panics
-        .map(|what| format!("{what}: see `rkv machine describe`, and activate a fixed module"))
+    let jobs = has_failed.then(|| "jobs: a job has panicked or failed on a row".to_owned());
+    let advice = "see `rkv machine describe`, then activate a fixed module, or fix the row and run `rkv machine retry`";
+    let others = [
+        (
+            timers.retries.count > 0,
+            "timers: a timer has returned an error, and is being retried: see `rkv machine describe`",
+        ),
+        (
+            timers.full_until.is_some(),
+            "timers: the timers wait for room: delete rows, or raise the quota or enlarge the disk",
+        ),
+        (
+            catalog.import.is_some(),
+            "import: no timer runs until the import ends. If it was interrupted, repeat it, or end it with `rkv machine retry`",
+        ),
+    ];
+    let others = others
+        .into_iter()
+        .filter(|it| it.0)
+        .map(|it| it.1.to_owned());
+    aside
+        .into_iter()
+        .chain(jobs)
+        .map(|what| format!("{what}: {advice}"))
+        .chain(others)
         .collect()
-}
-
-/// What an activation does to the tables.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Outlook {
-    changes: Vec<String>,
-    warnings: Vec<String>,
-    /// The jobs that continue after the activation.
-    jobs: Vec<Job>,
-}
-
-impl Outlook {
-    /// Builds the outlook from the schema and catalog that the activation wrote.
-    pub fn new(schema: Schema, catalog: Catalog) -> Self {
-        Self {
-            changes: schema.changes,
-            warnings: schema.warnings,
-            jobs: catalog.jobs,
-        }
-    }
 }

@@ -30,7 +30,7 @@ use rkv_wasm::{Context, Event, Module};
 pub use error::{Refusal, StateError};
 pub use memory::{Memory, Proof};
 pub use saved::{CHUNK_BYTES, Chunks, Saved};
-pub use stored::{ROLLBACK_MS, Stored, Switch, frozen_map};
+pub use stored::{CallTotals, Calls, ROLLBACK_MS, Stored, Switch, frozen_map};
 
 /// A module with its state. Must not be used after a method has returned an error.
 pub trait State: Debug + Send {
@@ -55,6 +55,11 @@ pub trait State: Debug + Send {
 
     /// The current resource usage. Does not call the module.
     fn usage(&self) -> Usage;
+
+    /// The statistics of a service's functions. `None` for a memory machine.
+    fn calls(&self) -> Option<Arc<Calls>> {
+        None
+    }
 
     /// Downcasts to a stored machine. `None` for a memory machine.
     fn stored(&mut self) -> Option<&mut Stored> {

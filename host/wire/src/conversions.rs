@@ -128,6 +128,7 @@ impl From<&Activation> for schema::Activation {
             state: Some(state),
             keep_previous: activation.keep_previous,
             skip: activation.skip.clone(),
+            user: activation.user.clone(),
             only_first: activation.only_first,
         }
     }
@@ -154,6 +155,7 @@ impl TryFrom<schema::Activation> for Activation {
             },
             keep_previous: activation.keep_previous,
             skip: activation.skip,
+            user: activation.user,
             only_first: activation.only_first,
         })
     }

@@ -206,6 +206,8 @@ pub struct Activation {
     /// Whether the activation is rejected if the machine already has a module. Older builds ignore
     /// this field, so it needs log version 6.
     pub only_first: bool,
+    /// The user who asked for the activation, if authentication is on. Needs log version 10.
+    pub user: Option<String>,
 }
 
 /// The initial state of an activated module.

@@ -239,6 +239,8 @@ pub struct Activation {
     pub skip: Vec<u64>,
     #[prost(bool, tag = "12")]
     pub only_first: bool,
+    #[prost(string, optional, tag = "13")]
+    pub user: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Oneof)]

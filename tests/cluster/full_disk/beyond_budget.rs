@@ -2,6 +2,8 @@
 //!
 //! Mounts a tmpfs for each node, which needs root.
 
+use std::time::Duration;
+
 use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Cluster, SmallDisk, command_line, guest};
@@ -264,7 +266,17 @@ async fn a_module_that_does_not_fit_is_refused() {
         refusal = answer.to_string();
     }
     assert!(refusal.contains("storing this module needs"), "{refusal}");
-    upload(0).await.expect(200);
+    let first: Value = upload(0).await.expect(200).json();
+
+    // The remedy of the refusal works without further writes.
+    let first = first["module"].as_str().expect("an id");
+    let nodes = command_line::addresses(&cluster);
+    command_line::said(&nodes, &["module", "rm", first], 0).await;
+    until("another module fits", TIMEOUT, async || {
+        let answer = upload(9).await;
+        check(answer.status == 201, || answer.to_string())
+    })
+    .await;
     for _ in 0..300 {
         assert!(Writer::send(&client, Method::PUT, "key", &"x".repeat(100_000)).await);
     }
@@ -297,4 +309,45 @@ async fn a_memory_machine_stops_growing_while_its_snapshots_still_fit() {
     command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
     command_line::said(&nodes, &["compact"], 0).await;
     wait_until_a_put_is_accepted(&client).await;
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn root_can_empty_a_memory_machine_that_small_commands_have_filled() {
+    let mut cluster = Cluster::empty(&[]);
+    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
+    cluster.grow_to(1).await;
+    let client = cluster.client(1);
+    let module = client.post_until_final("/fsm/modules", guest("rkv-rows"));
+    let module: Value = module.await.expect(201).json();
+    let module = module["module"].as_str().expect("an id");
+    let add = format!("/machines/rows?module={module}");
+    client.send(Method::PUT, &add, "").await.expect(201);
+    // Padded, so that the command is as large as the row.
+    let grow = async |bytes: usize| {
+        let command = json!({"add": {"rows": 1, "bytes": bytes}}).to_string() + &" ".repeat(bytes);
+        client.post("/machines/rows/apply", command).await
+    };
+    while grow(100_000).await.status == 200 {}
+    // The estimate of the next snapshots falls with each snapshot, so a single refusal is not the end.
+    let remove = json!({"remove": {"rows": 1_000_000}}).to_string();
+    let mut refusals = 0;
+    while refusals < 50 {
+        let answer = grow(3_900).await;
+        if answer.text().contains("--deletes") {
+            refusals += 1;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        assert!([200, 507].contains(&answer.status), "{answer}");
+    }
+
+    let nodes = command_line::addresses(&cluster);
+    let call = ["machine", "call", "rows", "--raw", &remove, "--deletes"];
+    command_line::said(&nodes, &call, 0).await;
+    until("large rows are accepted again", 2 * TIMEOUT, async || {
+        let answer = grow(100_000).await;
+        check(answer.status == 200, || answer.to_string())
+    })
+    .await;
+    expect_no_full_disk(&cluster);
 }

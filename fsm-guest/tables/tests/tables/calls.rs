@@ -161,3 +161,83 @@ fn changed_commands_only_warn() {
     ];
     assert_eq!(changed.schema()["warnings"], json!(expected));
 }
+
+#[data]
+#[serde(tag = "kind")]
+enum Tagged {
+    Plain,
+    #[serde(alias = "Weighed")]
+    Sized {
+        #[serde(alias = "g")]
+        grams: Option<u8>,
+    },
+    Addressed(Address),
+}
+
+#[data]
+#[serde(untagged)]
+enum Untagged {
+    Many(Vec<Address>),
+    One { city: String },
+    Any { rest: serde_json::Value },
+}
+
+#[data]
+struct Flat {
+    #[serde(flatten)]
+    address: Address,
+}
+
+struct Enums;
+
+#[service]
+impl Enums {
+    pub fn nested(_: &Db, a: Option<Tagged>, b: Option<Untagged>) -> Result<bool> {
+        Ok(a.is_some() || b.is_some())
+    }
+
+    pub fn flat(_: &Db, #[arguments] flat: Flat) -> Result<Address> {
+        Ok(flat.address)
+    }
+}
+
+#[test]
+fn an_unknown_field_is_refused_in_every_kind_of_enum() {
+    let mut test = Test::<Enums>::new();
+    for (arguments, unknown) in [
+        (json!({"a": {"kind": "Sized", "grams": 1}}), ""),
+        (json!({"a": {"kind": "Sized", "g": 1}}), ""),
+        (json!({"b": {"rest": {"any": {"thing": 1}}}}), ""),
+        (json!({"a": {"kind": "Sized", "gramms": 1}}), "a.gramms"),
+        (json!({"a": {"kind": "Plain", "grams": 1}}), "a.grams"),
+        (json!({"a": {"kind": "Weighed", "gramms": 1}}), "a.gramms"),
+        (
+            json!({"a": {"kind": "Addressed", "city": "", "zip": 1}}),
+            "a.zip",
+        ),
+        (json!({"b": {"city": "", "rest": 1}}), "b.rest"),
+        (
+            json!({"b": [{"city": ""}, {"city": "", "zip": 1}]}),
+            "b.1.zip",
+        ),
+        (json!({"city": ""}), ""),
+        (json!({"city": "", "zip": 1}), "zip"),
+    ] {
+        let name = if arguments.get("city").is_some() {
+            "flat"
+        } else {
+            "nested"
+        };
+        match test
+            .host()
+            .query(&context(1), json!({ name: arguments }).to_string())
+        {
+            Ok(_) => assert_eq!(unknown, "", "{arguments}"),
+            Err(it) => assert!(
+                it.message
+                    .starts_with(&format!("unknown field `{unknown}`")),
+                "{arguments}: {it:?}"
+            ),
+        }
+    }
+}

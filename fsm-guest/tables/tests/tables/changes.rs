@@ -155,6 +155,7 @@ version!(renamed { #[key] pub id: u32, pub amount: Option<u16> });
 version!(same_name { #[key] pub id: u32, #[serde(rename = "count")] pub amount: u16 });
 version!(nested { #[key] pub id: u32, pub at: Vec<At> } #[data] #[derive(Debug, Clone, PartialEq)] pub struct At { x: u8, next: Option<Box<At>> });
 version!(deeper { #[key] pub id: u32, pub at: Vec<At> } #[data] #[derive(Debug, Clone, PartialEq)] pub struct At { x: u8, y: Option<u8>, next: Option<Box<At>> });
+version!(required { #[key] pub id: u32, pub at: Vec<At> } #[data] #[derive(Debug, Clone, PartialEq)] pub struct At { x: u8, y: u8, next: Option<Box<At>> });
 version!(floating { #[key] pub id: u32, pub count: u16, pub at: Option<At> } #[data] #[derive(Debug, Clone, PartialEq)] pub struct At { x: f64 });
 
 #[test]
@@ -174,7 +175,15 @@ fn what_would_misread_rows_is_refused_with_all_reasons() {
         json!([])
     );
     let nested = Test::<nested::V>::new().activate::<nested::V>().unwrap();
-    assert!(refusal::<deeper::V>(&nested).contains("items.at is stored as"));
+    let deeper = nested.activate::<deeper::V>().unwrap();
+    assert!(
+        refusal::<nested::V>(&deeper)
+            .starts_with("items.at[].y is stored, and the new type lacks it;")
+    );
+    assert!(
+        refusal::<required::V>(&nested)
+            .starts_with("items.at[].y is required, and stored rows lack it;")
+    );
     assert!(refusal::<floating::V>(&base()).contains("use `Finite`"));
 }
 

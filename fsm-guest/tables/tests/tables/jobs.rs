@@ -62,14 +62,14 @@ macro_rules! converted {
             impl From<Old> for Item {
                 fn from(Old { id, count }: Old) -> Self {
                     assert_ne!(id, $cursed);
-                    // Only beyond the rows that an activation tries.
-                    Self { id: id + id / 9_000, text: count.to_string() }
+                    Self { id, text: count.to_string() }
                 }
             }
         );
     };
 }
-converted!(faulty, 2, 5_000);
+// The only row that an activation does not try.
+converted!(faulty, 2, ROWS - 1);
 converted!(mended, 2, ROWS);
 converted!(third, 3, ROWS);
 version!(hasty (version = 2) { #[key] pub id: u32, pub text: String });
@@ -78,10 +78,10 @@ version!(hasty (version = 2) { #[key] pub id: u32, pub text: String });
 fn a_conversion_that_traps_waits_for_a_module_that_mends_it() {
     let mut test = large().activate::<faulty::V>().unwrap();
     let last = faulty::Item {
-        id: 10_000,
-        text: "10000".to_owned(),
+        id: 9_999,
+        text: "9999".to_owned(),
     };
-    assert_eq!(test.read(|db| db.get(10_000)), Some(last));
+    assert_eq!(test.read(|db| db.get(9_999)), Some(last));
     test.advance(LONG);
     assert!(test.has_jobs() && test.host().wake_ms().is_none() && !test.host().is_clock_held());
     assert!(refusal::<third::V>(&test).contains("wait for that job"));

@@ -4,13 +4,22 @@
 
 mod calls;
 mod changes;
+mod conversions;
 mod histories;
 mod jobs;
 mod layout;
+mod operator;
+mod readable;
+mod renames;
+mod retries;
 mod rows;
 mod timers;
+mod untyped;
+mod values;
 
-use rkv_tables::{Service, Test};
+use rkv_tables::rkv_fsm::Context;
+use rkv_tables::{Result, Service, Test};
+use serde_json::Value;
 
 /// A module with a table `items`, and a service `V` that has it.
 macro_rules! version {
@@ -39,4 +48,47 @@ use version;
 /// Why `Next` cannot be activated.
 fn refusal<Next: Service>(test: &Test<impl Service>) -> String {
     test.activate::<Next>().expect_err("it is refused").message
+}
+
+/// The context in which the host sends the messages of an operator.
+fn of_operator(test: &Test<impl Service>) -> Context {
+    Context {
+        caller: Some("\0operator".to_owned()),
+        ..test.read(|db| db.context().clone())
+    }
+}
+
+fn operate(test: &mut Test<impl Service>, command: Value) -> Result<()> {
+    let now = of_operator(test);
+    test.host()
+        .apply(now, format!("\0{command}"))
+        .response
+        .map(drop)
+}
+
+fn inquire(test: &mut Test<impl Service>, query: Value) -> Value {
+    let now = of_operator(test);
+    let answer = test.host().query(&now, format!("\0{query}")).unwrap();
+    serde_json::from_slice(&answer).unwrap()
+}
+
+/// One of the JSON values that the crate keeps for itself, such as `timers`.
+fn own_value(test: &mut Test<impl Service>, name: &str) -> Value {
+    let value = test
+        .host()
+        .map()
+        .get(format!("\x14\x02{name}\0").as_bytes());
+    serde_json::from_slice(&value.unwrap()).unwrap()
+}
+
+/// Writes a pair behind the back of the crate.
+fn tamper(test: &mut Test<impl Service>, key: &[u8], value: Option<&str>) {
+    let (written, _) = test.host().run(|map, _| {
+        match value {
+            Some(value) => map.set(key, value.as_bytes()),
+            None => map.delete(key),
+        }
+        Ok(())
+    });
+    written.unwrap();
 }

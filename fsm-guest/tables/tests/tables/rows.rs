@@ -3,10 +3,12 @@
 use std::ops::Bound::{Excluded, Unbounded};
 
 use rkv_tables::Test;
-use rkv_tables::failure::{DUPLICATE, NOT_FOUND, TOO_LONG};
+use rkv_tables::failure::{DUPLICATE, MALFORMED, NOT_FOUND, TOO_LONG};
 use rkv_tables::prelude::*;
 use rkv_tables::rkv_fsm::stored::testing::TRAPPED;
 use serde_json::json;
+
+use crate::version;
 
 #[data]
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -124,8 +126,12 @@ fn pages_have_each_row_once_and_a_cursor_cannot_leave_its_range() {
         );
         assert_eq!(of_a().page(None, 4).unwrap().next, None);
         let of_ab = || db.find(Part::BY_KEY, "ab").unwrap();
+        let genuine = of_a().page(None, 1).unwrap().next;
+        let refused = db.find(Part::BY_KIND, ()).unwrap().page(genuine.clone(), 9);
+        assert_eq!(refused.unwrap_err().code, MALFORMED);
+        let tag = &String::from(genuine.unwrap())[..8];
         for forged in ["", "00", "026100", "ffff"] {
-            let cursor = || Some(serde_json::from_value(json!(forged)).unwrap());
+            let cursor = || Some(serde_json::from_value(json!(format!("{tag}{forged}"))).unwrap());
             let pages = [
                 of_ab().page(cursor(), 9),
                 of_ab().backwards().page(cursor(), 9),
@@ -210,4 +216,81 @@ fn changes_of_rows_are_events() {
         test.events(),
         expected.map(|(key, data)| (key.to_owned(), data))
     );
+}
+
+#[test]
+fn an_attempt_undoes_only_its_own_part() {
+    let mut test = shop();
+    let done = test.run(|tx| {
+        tx.attempt(|tx| tx.put(&part("kept", 1)))?;
+        let outer = tx.attempt(|tx| {
+            tx.attempt(|tx| tx.delete(&part("kept", 1)))?;
+            assert!(
+                tx.attempt(|tx| tx.put(&part("x", 1)).and(refuse::<()>(10, "inner")))
+                    .is_err()
+            );
+            assert_eq!(tx.range::<Part>(..).count(), 6);
+            tx.next_id();
+            refuse::<()>(11, "outer")
+        });
+        Ok((
+            outer.unwrap_err().code,
+            tx.range::<Part>(..).count(),
+            tx.next_id(),
+        ))
+    });
+    assert_eq!(done, Ok((11, 7, 1)));
+    assert_eq!(test.events().len(), 1);
+}
+
+version!(numbered (unique(seat(hall, row))) { #[key] pub id: u64, pub hall: u8, pub row: Option<u8> });
+
+#[test]
+fn counters_can_be_set_and_that_of_a_table_passes_its_rows() {
+    use numbered::Item;
+    let with_id = |id| Item {
+        id,
+        ..Item::default()
+    };
+    let done = Test::<numbered::V>::new().run(|tx| {
+        [1, 40]
+            .into_iter()
+            .try_for_each(|id| tx.insert(&with_id(id)))?;
+        let stuck = with_id(tx.next_id());
+        assert!(
+            tx.insert(&stuck)
+                .unwrap_err()
+                .message
+                .contains("`rkv machine counter`")
+        );
+        let first = tx.next_id_of::<Item>();
+        tx.delete(&with_id(40))?;
+        let second = tx.next_id_of::<Item>();
+        tx.set_last_id_of::<Item>(99);
+        tx.set_last_id(7);
+        Ok([first, second, tx.next_id_of::<Item>(), tx.next_id()])
+    });
+    assert_eq!(done, Ok([41, 42, 100, 8]));
+}
+
+#[test]
+fn an_index_has_the_rows_that_lack_a_later_field() {
+    use numbered::Item;
+    let mut test = Test::<numbered::V>::new();
+    let rows = [(1, None), (2, None), (3, Some(0)), (4, Some(5))];
+    let put = |tx: &mut Tx, (id, row)| tx.put(&Item { id, hall: 1, row });
+    test.run(|tx| rows.into_iter().try_for_each(|it| put(tx, it)))
+        .unwrap();
+    assert_eq!(
+        test.run(|tx| put(tx, (5, Some(5)))).unwrap_err().code,
+        DUPLICATE
+    );
+    test.read(|db| {
+        let of_hall = || db.find(Item::BY_SEAT, 1).unwrap();
+        assert_eq!(of_hall().map(|it| it.id).collect::<Vec<_>>(), [1, 2, 3, 4]);
+        assert_eq!(
+            of_hall().range(..5).map(|it| it.id).collect::<Vec<_>>(),
+            [3]
+        );
+    });
 }

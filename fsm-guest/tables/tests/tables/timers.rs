@@ -115,13 +115,13 @@ fn timers_run_at_their_times_and_in_order() {
 }
 
 #[test]
-fn an_error_undoes_one_function_and_is_not_repeated() {
+fn an_error_undoes_one_function_and_keeps_its_timer() {
     let mut test = with([(10, ""), (10, "fail"), (10, "")]);
     test.advance(ms(100));
     assert_eq!(rung(&mut test), ["0 at 10", "2 at 10"]);
     assert_eq!(
         (left(&test), test.host().wake_ms()),
-        (vec![(1, false)], None)
+        (vec![(1, true)], Some(1_010))
     );
 }
 

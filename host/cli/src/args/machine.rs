@@ -10,6 +10,8 @@ use rkv_client::machine::Start;
 use rkv_client::machines::Limits;
 use rkv_client::switch::Options;
 
+use super::data;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Machine {
     /// List the machines with their modules, problems and sizes
@@ -41,7 +43,7 @@ pub(crate) enum Machine {
     /// Run a command, and print its result
     ///
     /// For a service, name one of its commands or queries. For any other machine, use --raw or --file.
-    Call(Named<Request>),
+    Call(Named<Call>),
     /// Run a query, and print its result
     ///
     /// For a service, name one of its queries. For any other machine, use --raw or --file.
@@ -49,7 +51,34 @@ pub(crate) enum Machine {
     /// Print the tables, commands and queries of a service, and the progress of its jobs
     Describe(Name),
     /// Print the rows of a service's table, one line of JSON each
-    Rows(Named<Rows>),
+    Rows(Named<data::Rows>),
+    /// Add a row to a service's table, or replace the row with the same key
+    ///
+    /// Indexes and timers are updated, but no function of the service runs. Fields that the row omits get their defaults.
+    Put(Named<data::Put>),
+    /// Delete a row of a service's table, even one that the module cannot read
+    ///
+    /// Exits with 3 if there is no such row.
+    Delete(Named<data::Delete>),
+    /// Print all rows and counters of a service at one moment, as lines of JSON or as CSV
+    Export(Named<data::Export>),
+    /// Add or replace the rows in a file
+    ///
+    /// Checks the whole file before it writes anything. No timer runs during the import. An import that was interrupted
+    /// can be repeated.
+    Import(Named<data::Import>),
+    /// Check the rows of a service against their types, and its indexes against the rows
+    ///
+    /// Exits with 4 if a fault remains.
+    Verify(Named<data::Verify>),
+    /// Run the timers and jobs of a service that have failed again, and end an interrupted import
+    Retry(Name),
+    /// Set the last number that a counter of a service has given out
+    Counter(Named<data::Counter>),
+    /// Print the calls, refusals, traps, time and fuel of each function of a service, on one node
+    Stats(Name),
+    /// Print the activations of a machine with their times and users, the newest first
+    History(Name),
     /// Print the raw key-value pairs of a stored machine
     State(Named<Pairs>),
     /// Print the events of a machine as they occur
@@ -169,15 +198,12 @@ pub(crate) struct Request {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Rows {
-    /// The name of the table
-    pub(crate) table: String,
-    /// Only rows whose key begins with these values: a JSON array, or a single value
-    #[arg(default_value = "", allow_negative_numbers = true)]
-    pub(crate) prefix: String,
-    /// Print at most this many rows [default: all]
-    #[arg(long, value_name = "NUMBER")]
-    pub(crate) limit: Option<u64>,
+pub(crate) struct Call {
+    #[command(flatten)]
+    pub(crate) request: Request,
+    /// Declare that the raw command only deletes data, so that a full machine or disk accepts it. Only for root
+    #[arg(long, conflicts_with = "function")]
+    pub(crate) deletes: bool,
 }
 
 #[derive(Debug, clap::Args)]

@@ -1,6 +1,7 @@
 //! The definition of the command line. The doc comments of commands and flags are their help texts.
 
 mod ca;
+pub(crate) mod data;
 mod fsm;
 mod help;
 mod keys;
@@ -21,7 +22,7 @@ use crate::syntax::Syntax;
 pub(crate) use ca::Ca;
 pub(crate) use fsm::{Fsm, RawMessage, WithMachine};
 pub(crate) use keys::{Bench, Find, Hold, Lease, List, Put, Within};
-pub(crate) use machine::{Add, LimitFlags, Machine, Named, Replace, Request, Rollback, Ship};
+pub(crate) use machine::{Add, Call, LimitFlags, Machine, Named, Replace, Request, Rollback, Ship};
 pub(crate) use module::{Module, SharedModule};
 pub(crate) use users::{Grant, NewUser, Role, Switch, Token, User};
 

@@ -7,14 +7,17 @@ use rkv_client::tables::Schema;
 use rkv_client::{Client, Error};
 
 use super::tables::print_json;
-use crate::args::Request;
+use crate::args::{Call, Request};
 use crate::keys::read;
 use crate::output::Output;
 
-pub(super) async fn call(client: &Client, output: Output, request: Request) -> anyhow::Result<()> {
-    let body = body(&request)?;
-    let Some(function) = &request.function else {
-        let response = output.response(client.apply_bytes(body).await)?;
+pub(super) async fn call(client: &Client, output: Output, call: Call) -> anyhow::Result<()> {
+    let body = body(&call.request)?;
+    let Some(function) = &call.request.function else {
+        let response = output.response(match call.deletes {
+            true => client.apply_deletion(body).await,
+            false => client.apply_bytes(body).await,
+        })?;
         return response.map_or(Ok(()), |response| print_raw(&response));
     };
     let schema: Schema = client.schema().await.map_err(suggest_raw)?;

@@ -56,6 +56,28 @@ fn text(schema: &Schema) -> String {
             ));
         }
     }
+    for retry in &schema.retries.next {
+        let (table, timer, attempts) = (&retry.table, &retry.timer, retry.attempts);
+        let row = Some(&retry.key)
+            .filter(|it| !it.is_null())
+            .map(|key| format!(" on the row {key}"));
+        let message = retry.message.as_ref().map(|it| format!(": {it}"));
+        let (row, message) = (row.unwrap_or_default(), message.unwrap_or_default());
+        lines.push(format!(
+            "retrying: the timer {table}.{timer} has failed{row}, attempt {attempts}{message}"
+        ));
+    }
+    let unlisted = schema
+        .retries
+        .count
+        .saturating_sub(schema.retries.next.len() as u64);
+    lines.extend((unlisted > 0).then(|| format!("retrying: at least {unlisted} more rows")));
+    lines.extend(
+        schema
+            .import
+            .iter()
+            .map(|_| "import: not ended, so no timer runs".to_owned()),
+    );
     let lines = lines.iter().map(|line| shown(line.as_bytes()));
     let lines: Vec<String> = lines.chain(schema.jobs.iter().map(tables::job)).collect();
     lines.join("\n")

@@ -46,8 +46,11 @@ pub(crate) fn findings(tried: &Trial) -> Vec<String> {
     of_tables.chain(of_commands).chain(warnings).collect()
 }
 
-fn outlook(outlook: &Outlook) -> Vec<String> {
-    let changes = outlook.changes.iter().map(|it| shown(it.as_bytes()));
+pub(super) fn outlook(outlook: &Outlook) -> Vec<String> {
+    let effects = outlook.effects.iter().map(|it| &it.text);
+    let changes = effects
+        .chain(&outlook.changes)
+        .map(|it| shown(it.as_bytes()));
     let warnings = outlook.warnings.iter();
     let warnings = warnings.map(|it| format!("warning: {}", shown(it.as_bytes())));
     let jobs = outlook.jobs.iter().map(tables::job);

@@ -1,11 +1,11 @@
-//! `rkv machine ls`, `status` and `state`.
+//! `rkv machine ls`, `status`, `history`, `stats` and `state`.
 
 use rkv_client::Client;
 use rkv_client::keys::encoded;
 use rkv_client::machines::Details;
 use rkv_client::switch::{Activation, Overview};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::output::{Output, shown};
 use crate::stats::room;
@@ -86,6 +86,40 @@ fn status_lines(overview: &Overview) -> Vec<String> {
         )
     }));
     lines
+}
+
+pub(super) async fn print_history(client: &Client, output: Output) -> anyhow::Result<()> {
+    let overview = client.overview().await?;
+    for it in overview.history.iter().chain(&overview.active).rev() {
+        let time = it
+            .time_ms
+            .map(|ms| rkv_tuple::time::format(ms.cast_signed()));
+        let (name, version) = (&it.description.name, &it.description.version);
+        let json = json!({ "time": time, "user": it.user, "index": it.since, "module": it.module, "name": name, "version": version });
+        let [time, user] =
+            [&time, &it.user].map(|it| shown(it.as_deref().unwrap_or("-").as_bytes()));
+        let title = shown(format!("{name} {version}").as_bytes());
+        output.print(&json, |_| format!("{time}\t{user}\t{}\t{title}", it.module))?;
+    }
+    Ok(())
+}
+
+pub(super) async fn print_calls(client: &Client, output: Output) -> anyhow::Result<()> {
+    Ok(output.print(&client.call_totals().await?, |all| {
+        let lines = all.iter().map(|(name, it)| {
+            let (name, calls) = (shown(name.as_bytes()), it.calls.max(1));
+            format!(
+                "\n{name}\t{}\t{}\t{}\t{}\t{}",
+                it.calls,
+                it.refusals,
+                it.traps,
+                it.time_us / calls,
+                it.fuel / calls
+            )
+        });
+        "function\tcalls\trefusals\ttraps\tµs per call\tfuel per call".to_owned()
+            + &lines.collect::<String>()
+    })?)
 }
 
 /// The pages are read one after another, so they are not one consistent snapshot.

@@ -3,15 +3,18 @@
 mod add;
 mod advice;
 mod calls;
+mod data;
 mod describe;
 pub(crate) mod dry_run;
 mod inspect;
+mod plan;
 pub(crate) mod ship;
 pub(crate) mod streams;
 pub(crate) mod switch;
 mod tables;
 
 use rkv_client::Client;
+use rkv_client::machine::Start;
 
 use crate::Outcome;
 use crate::args::{Machine, Named};
@@ -51,7 +54,9 @@ pub(crate) async fn run(
             let module = full_id(client, &args.module).await?;
             let target = Target::find(client, output, &name).await?;
             target.confirm(&args.how)?;
-            target.activate(&module, &args.how).await?;
+            let keeps_rows = args.how.start() != Start::Empty;
+            let is_confirmed = keeps_rows && target.review_plan(&module, args.how.yes).await?;
+            target.activate(&module, &args.how, is_confirmed).await?;
         }
         Machine::Rollback(Named { name, args }) => {
             let target = Target::find(client, output, &name).await?;
@@ -70,9 +75,28 @@ pub(crate) async fn run(
             calls::query(&client_of(&name), output, args).await?
         }
         Machine::Describe(it) => describe::run(&client_of(&it.name), output).await?,
-        Machine::Rows(Named { name, args }) => {
-            tables::print_rows(&client_of(&name), &args.table, &args.prefix, args.limit).await?;
+        Machine::Rows(Named { name, args }) => data::print_rows(&client_of(&name), &args).await?,
+        Machine::Put(Named { name, args }) => data::put(&client_of(&name), args).await?,
+        Machine::Delete(Named { name, args }) => {
+            return data::delete(&client_of(&name), &args).await;
         }
+        Machine::Export(Named { name, args }) => {
+            data::export(&client_of(&name), &name, &args).await?
+        }
+        Machine::Import(Named { name, args }) => {
+            data::import(&client_of(&name), output, &args).await?
+        }
+        Machine::Verify(Named { name, args }) => {
+            return data::verify(&client_of(&name), output, args.repair).await;
+        }
+        Machine::Retry(it) => client_of(&it.name).retry().await?,
+        Machine::Counter(Named { name, args }) => {
+            client_of(&name)
+                .set_counter(args.table.as_deref(), args.last, args.force)
+                .await?;
+        }
+        Machine::Stats(it) => inspect::print_calls(&client_of(&it.name), output).await?,
+        Machine::History(it) => inspect::print_history(&client_of(&it.name), output).await?,
         Machine::State(Named { name, args }) => {
             let prefix = args.prefix.as_encoded_bytes();
             inspect::print_pairs(&client_of(&name), output, &name, prefix, args.limit).await?;

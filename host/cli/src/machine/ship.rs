@@ -71,14 +71,32 @@ async fn replace(target: &Target, output: Output, module: &str, ship: &Ship) -> 
         return Ok(());
     }
     // A reset has no state to take over, and a start from a snapshot must not call the old module.
-    if ship.how.start() == Start::State {
-        let tried = target.client.trial(module, ship.commands).await?;
-        match &tried.dry_run.reason {
-            None => confirm_findings(&tried, ship.how.yes)?,
-            Some(reason) => handle_rejection(target, output, &tried, reason, ship)?,
+    let is_confirmed = match ship.how.start() {
+        Start::State => {
+            let tried = target
+                .client
+                .trial(module, ship.commands)
+                .await
+                .map_err(in_dry_run)?;
+            match &tried.dry_run.reason {
+                None => confirm_findings(&tried, ship.how.yes)?,
+                Some(reason) => handle_rejection(target, output, &tried, reason, ship)?,
+            }
+            target.confirm_plan(&tried, module, ship.how.yes).await?
         }
+        Start::Snapshot => target.review_plan(module, ship.how.yes).await?,
+        Start::Empty => false,
+    };
+    target.activate(module, &ship.how, is_confirmed).await
+}
+
+/// Names the step in which no node has answered.
+fn in_dry_run(error: Error) -> anyhow::Error {
+    match error {
+        Error::Unavailable { .. } => anyhow::Error::from(error)
+            .context("the dry run has not ended, and nothing was changed (a large state may need a longer --timeout)"),
+        error => error.into(),
     }
-    target.activate(module, &ship.how).await
 }
 
 /// Asks first, because the name may be a typo for an existing machine.

@@ -15,7 +15,7 @@ use crate::output::{Output, ask_on_terminal, shown};
 /// A machine whose module is about to be replaced.
 pub(crate) struct Target {
     pub(super) client: Client,
-    output: Output,
+    pub(super) output: Output,
     /// Escaped for the terminal.
     name: String,
     /// The modules and the rollback state before the change.
@@ -87,8 +87,18 @@ impl Target {
         ask_on_terminal(&question, how.yes)
     }
 
-    pub(super) async fn activate(&self, module: &str, how: &Replace) -> anyhow::Result<()> {
-        let options = how.limits.options().start(how.start());
+    /// `is_confirmed` is the result of [`Self::confirm_plan`].
+    pub(super) async fn activate(
+        &self,
+        module: &str,
+        how: &Replace,
+        is_confirmed: bool,
+    ) -> anyhow::Result<()> {
+        let options = how
+            .limits
+            .options()
+            .start(how.start())
+            .confirm(is_confirmed);
         let done = self.client.activate_with(module, options).await;
         report(self.output, &done.map_err(|error| self.explain(error))?)?;
         if how.start() == Start::Empty {
@@ -140,8 +150,13 @@ impl Target {
             self.protect_last_copy(how.yes)?;
         }
         let client = Advice::new(self.output.syntax, &self.name).attach(&self.client);
+        let is_confirmed = match self.seen.history.last().filter(|_| !how.previous) {
+            Some(before) => self.review_plan(&before.module, how.yes).await?,
+            None => false,
+        };
+        let options = Options::default().force(how.force).confirm(is_confirmed);
         let done = client
-            .roll_back_from(&self.seen, how.previous, how.force)
+            .roll_back_with(&self.seen, how.previous, options)
             .await;
         Ok(report(
             self.output,

@@ -1,36 +1,10 @@
-//! Prints the rows and the jobs of a service.
+//! Prints the JSON and the jobs of a service.
 
 use std::io::{self, Write};
 
-use rkv_client::Client;
 use rkv_client::tables::Job;
-use serde_json::value::RawValue;
 
 use crate::output::shown;
-
-/// Rows per request.
-const PAGE_ROWS: u64 = 1_000;
-
-/// The pages are read one after another, so they are not one consistent snapshot.
-pub(super) async fn print_rows(
-    client: &Client,
-    table: &str,
-    prefix: &str,
-    limit: Option<u64>,
-) -> anyhow::Result<()> {
-    let (mut left, mut after) = (limit.unwrap_or(u64::MAX), None);
-    while left > 0 {
-        let most = left.min(PAGE_ROWS) as u32;
-        let page = client.rows::<Box<RawValue>>(table, prefix, after.as_deref(), most);
-        let page = page.await?;
-        page.items
-            .iter()
-            .try_for_each(|row| print_json(row.get()))?;
-        after = page.next;
-        left = after.as_ref().map_or(0, |_| left - page.items.len() as u64);
-    }
-    Ok(())
-}
 
 /// Prints JSON on one line. Escapes the control characters that JSON allows, because a terminal would obey them.
 pub(super) fn print_json(json: &str) -> anyhow::Result<()> {
@@ -54,7 +28,9 @@ pub(super) fn job(job: &Job) -> String {
     let state = match job.state.as_str() {
         "full" => "waits for room: raise --quota-mb, or delete rows",
         "unused" => "waits for a module that has the table",
-        "failed" => "has trapped, and waits for the next activation: see `rkv machine logs`",
+        "failed" => {
+            "has failed, and waits for the next activation or `rkv machine retry`: see `rkv machine logs`"
+        }
         other => other,
     };
     let line = format!(

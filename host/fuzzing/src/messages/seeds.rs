@@ -134,6 +134,7 @@ fn entries() -> Vec<Seed> {
         keep_previous: true,
         skip: vec![8, 300],
         only_first: true,
+        user: Some("root".to_owned()),
     });
     let command = Proposal::Command(rkv_wire::Command {
         wall_ms: 1 << 40,

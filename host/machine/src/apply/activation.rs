@@ -82,7 +82,7 @@ impl Machine {
         let setup = self
             .context
             .lasting(self.context.setup(module, &activation.limits)?);
-        let active = ActiveModule::new(activation, setup.module.description().clone(), index);
+        let active = ActiveModule::new(activation, setup.module.description().clone(), entry);
         let next = match self.prepare(activation, entry, setup) {
             Ok(next) => next,
             Err(NoSwitch::Refused(failure)) => return Ok(Reply::Refused(failure)),
@@ -90,7 +90,7 @@ impl Machine {
         };
         failpoint::crash_at("activate-with-state");
         let dropped = next.dropped;
-        self.switch_to(next, active, activation);
+        self.switch_to(next, active, activation, entry.log_version);
         failpoint::crash_at("activate-after");
         tracing::info!(
             machine = self.context.label(),
@@ -157,14 +157,13 @@ impl Machine {
             StateSource::Reset => Next::open(setup, None, opening)?,
             StateSource::Previous => {
                 let kept = self.meta.previous.as_deref();
-                let (until, commands) =
-                    kept.map_or((entry.index(), 0), |it| (it.until, it.commands));
+                let until = kept.map_or(entry.index(), |it| it.until);
                 let saved = self
                     .previous
                     .clone()
                     .ok_or(MachineError::NoPrevious(until))?;
                 let mut next = Next::open(setup, Some(saved), opening)?;
-                next.dropped = self.meta.commands - commands;
+                next.dropped = self.meta.commands_since_previous();
                 next
             }
         };
@@ -187,7 +186,7 @@ impl Machine {
         let kept = self.meta.previous.as_deref().filter(|kept| kept.is_in_map);
         let dropped = match (activation.state, kept) {
             (StateSource::Migrate, _) if setup.module.description().stored => 0,
-            (StateSource::Previous, Some(kept)) => self.meta.commands - kept.commands,
+            (StateSource::Previous, Some(_)) => self.meta.commands_since_previous(),
             _ => return Ok(None),
         };
         let Some(stored) = self.state.as_mut().and_then(|state| state.stored()) else {
@@ -221,7 +220,13 @@ impl Machine {
         Ok(Some(saved))
     }
 
-    fn switch_to(&mut self, next: Next, active: ActiveModule, activation: &Activation) {
+    fn switch_to(
+        &mut self,
+        next: Next,
+        active: ActiveModule,
+        activation: &Activation,
+        log_version: u32,
+    ) {
         let (meta, index): (_, LogIndex) = (&mut self.meta, active.since);
         let is_in_map = next.state.is_none() && activation.keep_previous;
         let kept = meta.active.as_deref();
@@ -231,10 +236,11 @@ impl Machine {
             until: index,
             bytes: next.previous.as_ref().map_or(0, Saved::bytes),
             commands: meta.commands,
+            ticks: meta.ticks,
             is_in_map,
         });
         meta.note_time_of(activation);
-        meta.activate(active, activation.state, previous);
+        meta.activate(active, activation.state, previous, log_version);
         if let Some(replies) = next.replies {
             meta.replies = replies;
         }

@@ -73,7 +73,7 @@ impl Machine {
             Some(Proposal::Activate(activation)) => self.try_to_resume(activation, entry)?,
             Some(Proposal::Command(command)) => {
                 self.meta.time.advance(command.time());
-                self.meta.commands += 1;
+                self.meta.count(entry);
                 None
             }
             _ => Some(self.keep_books(entry)),

@@ -169,6 +169,10 @@ impl Machine {
         self.state.as_ref()?.map()
     }
 
+    pub(crate) fn calls(&self) -> Option<std::sync::Arc<rkv_state::Calls>> {
+        self.state.as_ref()?.calls()
+    }
+
     /// Whether the map already reflects entries after `index`. That happens only while a node starts.
     pub(crate) fn is_ahead_of(&self, index: Option<LogIndex>) -> bool {
         self.resumed_at > index

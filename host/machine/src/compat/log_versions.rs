@@ -38,3 +38,9 @@ pub(crate) fn skips_idle_flushes(log_version: u32) -> bool {
 pub(crate) fn discards_abandoned_uploads(log_version: u32) -> bool {
     log_version >= versions::HAS_BOUNDS
 }
+
+/// Whether a machine's metadata has the time and user of each activation, the number of ticks, and the idempotency keys
+/// of the rollback state.
+pub(crate) fn has_full_history(log_version: u32) -> bool {
+    log_version >= versions::HAS_BOUNDS
+}

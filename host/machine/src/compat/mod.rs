@@ -16,7 +16,7 @@ mod snapshot_pin;
 pub(crate) mod v5;
 
 pub(crate) use log_versions::{
-    ages_keys_by_cluster_time, discards_abandoned_uploads, expires_keys_at_every_command, rules_of,
-    seeds_activations, skips_idle_flushes,
+    ages_keys_by_cluster_time, discards_abandoned_uploads, expires_keys_at_every_command,
+    has_full_history, rules_of, seeds_activations, skips_idle_flushes,
 };
 pub(crate) use snapshot_pin::SnapshotPin;

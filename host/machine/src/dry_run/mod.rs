@@ -8,8 +8,9 @@ mod stop;
 
 use std::time::{Duration, Instant};
 
-use rkv_schema::{CATALOG_KEY, Catalog, Outlook, SCHEMA_KEY, Schema};
+use rkv_schema::{Outlook, Service};
 use rkv_state::{Opening, Proof, Refusal, Rules, Saved, Setup, StateError};
+use rkv_types::clock::Time;
 use rkv_types::{Description, Limits, ModuleId};
 use rkv_wasm::Context;
 use serde::Serialize;
@@ -132,14 +133,19 @@ fn restore(
         state_bytes: saved.as_ref().map_or(0, Saved::bytes),
         ..DryRun::default()
     };
+    let time = match opening {
+        Opening::Activation(_, now) => now.time,
+        _ => Time::default(),
+    };
     match migrate(setup, saved.clone(), opening) {
         Ok((migrated, memory_bytes)) => {
             (tried.migrated_bytes, tried.memory_bytes) = (migrated.bytes(), memory_bytes);
-            tried.state_changed = saved.map_or(Ok(false), |saved| differ(&saved, &migrated))?;
-            match outlook(&migrated)? {
-                Some(Ok(tables)) => tried.tables = Some(tables),
-                Some(Err(broken)) => tried.reason = Some(broken.to_string()),
-                None => {}
+            tried.state_changed = saved
+                .as_ref()
+                .map_or(Ok(false), |saved| differ(saved, &migrated))?;
+            match outlook(saved.as_ref(), &migrated, time) {
+                Ok(tables) => tried.tables = tables,
+                Err(error) => tried.reason = Some(error.to_string()),
             }
             if let Err(error) = read_back(setup, &migrated) {
                 tried.cannot_read_itself = true;
@@ -179,16 +185,28 @@ fn has_tables(state: &Saved) -> bool {
     state.description().speaks(rkv_schema::PROTOCOL)
 }
 
-/// Reads the schema and the catalog that a module with tables wrote when it took over the state. `None` for
-/// other modules.
-fn outlook(migrated: &Saved) -> Result<Option<Result<Outlook, rkv_schema::Broken>>, StateError> {
-    let Some((view, _)) = migrated.map().filter(|_| has_tables(migrated)) else {
+/// What a module with tables did when it took over the state `before`. `None` for other modules.
+fn outlook(
+    before: Option<&Saved>,
+    after: &Saved,
+    now: Time,
+) -> Result<Option<Outlook>, rkv_schema::Error> {
+    let open = |state: &Saved| {
+        state
+            .map()
+            .filter(|_| has_tables(state))
+            .map(|(view, _)| Service::open(view))
+    };
+    let Some(after) = open(after).transpose()? else {
         return Ok(None);
     };
-    let mut map = rkv_map::Map::from(view);
-    let schema = Schema::parse(map.get(SCHEMA_KEY)?.as_deref());
-    let catalog = Catalog::parse(map.get(CATALOG_KEY)?.as_deref());
-    Ok(Some(schema.and_then(|it| Ok(Outlook::new(it, catalog?)))))
+    // A module that has broken the protocol must still be replaceable.
+    let before = before.and_then(open).and_then(Result::ok);
+    let compared = Outlook::between(before.as_ref(), &after, now);
+    match compared {
+        Err(rkv_schema::Error::Broken(_)) => Outlook::between(None, &after, now).map(Some),
+        compared => compared.map(Some),
+    }
 }
 
 fn read_back(setup: &Setup, saved: &Saved) -> Result<(), StateError> {

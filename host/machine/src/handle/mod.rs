@@ -166,6 +166,16 @@ impl MachineHandle {
         &self.0.context.catalog.stores.registry
     }
 
+    /// Whether `module` is another version of the service that is active.
+    pub fn is_next_version(&self, module: rkv_types::ModuleId) -> bool {
+        let both = self.active().zip(self.registry().description(module));
+        both.is_some_and(|(active, new)| {
+            self.view().has_tables()
+                && new.speaks(rkv_schema::PROTOCOL)
+                && new.name == active.description.name
+        })
+    }
+
     /// The log indexes at which this node's snapshots have a state of this machine, oldest first.
     pub fn snapshots(&self) -> Vec<LogIndex> {
         self.0.context.catalog.parts_of(self.since())
@@ -207,6 +217,18 @@ impl MachineHandle {
             .call(|machine| machine.map().map(read).transpose())
             .await;
         page.inspect_err(|error| self.suspect(error))
+    }
+
+    /// The map of a stored machine as it is now. `None` for a memory machine. Drop the view soon: while it exists, the file
+    /// cannot reuse its pages.
+    ///
+    /// # Errors
+    /// If this node has no state that it can use.
+    pub async fn map_view(&self) -> Result<Option<rkv_map::View>, MachineError> {
+        match self.quarantine() {
+            Some(quarantine) => Err(MachineError::Quarantined(quarantine.reason)),
+            None => self.call(|machine| Ok(machine.map().map(Map::view))).await,
+        }
     }
 
     /// Starts a scrub of the map if `error`, from a reader other than the module, reports damage. The machine halts if

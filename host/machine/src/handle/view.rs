@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use rkv_map::{MapError, MapFile};
 use rkv_schema::{CATALOG_KEY, TIMERS_KEY};
-use rkv_state::Usage;
+use rkv_state::{Calls, Usage};
 use rkv_types::{LogIndex, Mark, ModuleId, StateDigest};
 
 use crate::apply::{Machine, Quarantine};
@@ -53,6 +53,10 @@ pub struct View {
     pub state_since: LogIndex,
     /// The number of commands that this machine has received since it was added.
     pub commands: u64,
+    /// The number of commands of clients that the rollback state lacks.
+    pub commands_since_previous: u64,
+    /// The statistics of a service's functions.
+    pub calls: Option<Arc<Calls>>,
     /// When this node applied the last command.
     pub last_command_at: Option<Instant>,
     /// The digest of all outcomes at the last entry applied.
@@ -104,8 +108,7 @@ impl View {
     pub(crate) fn next(&self, machine: &Machine) -> Self {
         let meta = &machine.meta;
         let (applied, usage) = (meta.applied.map(|id| id.index), machine.usage());
-        // Timers and jobs change only when the module wakes, and the last wake of a series changes `wake_ms`.
-        let has_same_tables = (self.usage.wake_ms, self.loads) == (usage.wake_ms, machine.loads)
+        let has_same_tables = (self.commands, self.loads) == (meta.commands, machine.loads)
             && self.active.as_ref().map_or(0, |it| it.since) == meta.active_since();
         Self {
             applied,
@@ -115,6 +118,8 @@ impl View {
             has_previous: machine.has_previous(),
             state_since: meta.state_since,
             commands: meta.commands,
+            commands_since_previous: meta.commands_since_previous(),
+            calls: machine.calls(),
             last_command_at: if meta.commands == self.commands {
                 self.last_command_at
             } else {
@@ -165,6 +170,11 @@ impl View {
     /// Whether the active module supports a protocol. `None` without a module.
     pub fn speaks(&self, protocol: &str) -> Option<bool> {
         Some(self.active.as_ref()?.description.speaks(protocol))
+    }
+
+    /// Whether the active module is a service.
+    pub fn has_tables(&self) -> bool {
+        self.speaks(rkv_schema::PROTOCOL) == Some(true)
     }
 
     /// Whether a module is active, or needed for a rollback.

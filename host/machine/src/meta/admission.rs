@@ -87,7 +87,9 @@ impl MachineMeta {
                 },
             };
             self.time = planned.time;
-            self.commands += 1;
+            self.count(entry);
+            self.kept_replies
+                .take_if(|it| it.until_ms <= planned.key_ms);
             let context = planned.context;
             if let Some(key) = &planned.key {
                 let (bytes, at) = (&planned.command.bytes, (context.index, planned.key_ms));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::machine_meta::{ActiveModule, MachineMeta, Previous};
+use super::machine_meta::{ActiveModule, KeptReplies, MachineMeta, Previous};
 use super::replies::KnownReplies;
 use crate::cluster::{ClusterState, MAIN};
 use rkv_auth::Auth;
@@ -64,10 +64,24 @@ struct MetaMessage {
     machines: Vec<MachineMessage>,
     #[prost(bytes = "bytes", tag = "18")]
     keys: Bytes,
+    #[prost(uint64, tag = "19")]
+    ticks: u64,
+    #[prost(message, optional, tag = "20")]
+    kept_replies: Option<KeptRepliesMessage>,
 }
 
 impl MetaMessage {
-    const LAST_FIELD: u32 = 18;
+    const LAST_FIELD: u32 = 20;
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct KeptRepliesMessage {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    replies: Vec<Bytes>,
+    #[prost(bytes = "bytes", tag = "2")]
+    keys: Bytes,
+    #[prost(uint64, tag = "3")]
+    until_ms: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -90,6 +104,10 @@ struct ActiveMessage {
     fingerprint: Bytes,
     #[prost(uint64, tag = "5")]
     since: u64,
+    #[prost(uint64, optional, tag = "6")]
+    time_ms: Option<u64>,
+    #[prost(string, optional, tag = "7")]
+    user: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -120,6 +138,8 @@ struct PreviousMessage {
     commands: u64,
     #[prost(bool, tag = "5")]
     is_in_map: bool,
+    #[prost(uint64, tag = "6")]
+    ticks: u64,
 }
 
 impl Wire for Header {
@@ -199,6 +219,12 @@ impl From<&MachineMeta> for MetaMessage {
             paused_ms: meta.paused_ms,
             previous: meta.previous.as_deref().map(Into::into),
             commands: meta.commands,
+            ticks: meta.ticks,
+            kept_replies: meta.kept_replies.as_ref().map(|kept| KeptRepliesMessage {
+                replies: kept.replies.to_messages(),
+                keys: kept.replies.bare_keys(),
+                until_ms: kept.until_ms,
+            }),
             replies: meta.replies.to_messages(),
             keys: meta.replies.bare_keys(),
             digest: Bytes::copy_from_slice(&meta.digest.0),
@@ -216,8 +242,14 @@ impl TryFrom<MetaMessage> for MachineMeta {
         let marks = message.marks.into_iter().map(Mark::try_from);
         let active = message.active.map(ActiveModule::try_from).transpose()?;
         let previous = message.previous.map(Previous::try_from).transpose()?;
+        let kept_replies = message.kept_replies.map(|kept| {
+            let (replies, until_ms) = (KnownReplies::read(kept.replies, &kept.keys), kept.until_ms);
+            replies.map(|replies| KeptReplies { replies, until_ms })
+        });
         Ok(Self {
             applied: None,
+            ticks: message.ticks,
+            kept_replies: kept_replies.transpose()?,
             time: Time {
                 wall_ms: message.clock_ms,
                 steady_ms: message.steady_ms,
@@ -260,6 +292,8 @@ impl From<&ActiveModule> for ActiveMessage {
             limits: Some((&active.limits).into()),
             fingerprint: Bytes::copy_from_slice(&active.fingerprint),
             since: active.since,
+            time_ms: active.time_ms,
+            user: active.user.clone(),
         }
     }
 }
@@ -283,6 +317,8 @@ impl TryFrom<ActiveMessage> for ActiveModule {
             limits: limits.into(),
             fingerprint: array(&message.fingerprint, "a fingerprint")?,
             since: message.since,
+            time_ms: message.time_ms,
+            user: message.user,
         })
     }
 }
@@ -294,6 +330,7 @@ impl From<&Previous> for PreviousMessage {
             until: previous.until,
             bytes: previous.bytes,
             commands: previous.commands,
+            ticks: previous.ticks,
             is_in_map: previous.is_in_map,
         }
     }
@@ -310,6 +347,7 @@ impl TryFrom<PreviousMessage> for Previous {
             bytes: message.bytes,
             commands: message.commands,
             is_in_map: message.is_in_map,
+            ticks: message.ticks,
         })
     }
 }

@@ -7,7 +7,9 @@ use rkv_types::{Description, Limits, LogIndex, Mark, ModuleId, StateDigest, Unkn
 use rkv_wasm::Context;
 use rkv_wire::{Activation, LogId, StateSource};
 
-use super::replies::KnownReplies;
+use super::replies::{KEPT_MS, KnownReplies};
+use crate::cluster::MachineEntry;
+use crate::compat;
 
 /// The maximum number of earlier modules in the history.
 const MAX_HISTORY: usize = 64;
@@ -25,17 +27,28 @@ pub struct ActiveModule {
     pub fingerprint: [u8; 32],
     /// The entry that activated it.
     pub since: LogIndex,
+    /// The wall clock of that entry, in ms since 1970. Unknown before log version 10.
+    pub time_ms: Option<u64>,
+    /// The user who asked for the activation, if that is known.
+    pub user: Option<String>,
 }
 
 impl ActiveModule {
-    /// The module of the activation at log index `since`.
-    pub(crate) fn new(activation: &Activation, description: Description, since: LogIndex) -> Self {
+    /// The module of the activation in `entry`.
+    pub(crate) fn new(
+        activation: &Activation,
+        description: Description,
+        entry: &MachineEntry,
+    ) -> Self {
+        let is_recorded = compat::has_full_history(entry.log_version);
         Self {
+            time_ms: is_recorded.then_some(activation.time_ms),
+            user: activation.user.clone().filter(|_| is_recorded),
             module: activation.module,
             description,
             limits: activation.limits.clone(),
             fingerprint: activation.fingerprint,
-            since,
+            since: entry.index(),
         }
     }
 }
@@ -52,8 +65,18 @@ pub struct Previous {
     pub bytes: u64,
     /// Value of [`MachineMeta::commands`] at that time.
     pub commands: u64,
+    /// Value of [`MachineMeta::ticks`] at that time.
+    pub ticks: u64,
     /// Whether the state is in a stored machine's map, as the old values of the keys that have changed since.
     pub is_in_map: bool,
+}
+
+/// The idempotency keys of a rollback state that has commands which the current state lacks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct KeptReplies {
+    pub(crate) replies: KnownReplies,
+    /// The steady time at which the last of these keys expires.
+    pub(crate) until_ms: u64,
 }
 
 /// The host's part of the replicated state of one state machine.
@@ -83,8 +106,11 @@ pub struct MachineMeta {
     pub previous: Option<Arc<Previous>>,
     /// The number of commands that this machine has received since it was added.
     pub commands: u64,
+    /// How many of these commands were ticks. Counted from log version 10.
+    pub ticks: u64,
     /// Replies to the last commands with an idempotency key.
     pub(crate) replies: KnownReplies,
+    pub(crate) kept_replies: Option<KeptReplies>,
     /// Digest of all entries and their outcomes.
     pub digest: StateDigest,
     /// The digest at the last checkpoints, the latest last; at most 16.
@@ -101,6 +127,23 @@ impl MachineMeta {
             self.history.last().map(|before| before.module),
             self.previous.as_ref().map(|kept| kept.active.module),
         ]
+    }
+
+    /// Counts the command in `entry`.
+    pub(crate) fn count(&mut self, entry: &MachineEntry) {
+        let is_tick = entry.command().is_some_and(|it| it.bytes.is_empty());
+        self.commands += 1;
+        self.ticks += u64::from(is_tick && compat::has_full_history(entry.log_version));
+    }
+
+    /// The number of commands of clients since the rollback state was kept.
+    pub fn commands_since_previous(&self) -> u64 {
+        let since = |kept: &Previous| {
+            self.commands
+                .saturating_sub(kept.commands)
+                .saturating_sub(self.ticks.saturating_sub(kept.ticks))
+        };
+        self.previous.as_deref().map_or(0, since)
     }
 
     /// Advances the wall clock to the time of an activation.
@@ -148,6 +191,7 @@ impl MachineMeta {
         next: ActiveModule,
         state: StateSource,
         previous: Option<Previous>,
+        log_version: u32,
     ) {
         if state != StateSource::Migrate {
             self.state_since = next.since;
@@ -155,7 +199,16 @@ impl MachineMeta {
                 self.set_back_at = next.since;
             }
         }
+        let is_set_aside = state != StateSource::Migrate
+            && previous.is_some()
+            && compat::has_full_history(log_version);
+        let set_aside = is_set_aside.then(|| KeptReplies {
+            replies: self.replies.clone(),
+            until_ms: self.time.steady_ms.saturating_add(KEPT_MS),
+        });
+        let kept = std::mem::replace(&mut self.kept_replies, set_aside);
         match (state, &self.previous) {
+            (StateSource::Previous, _) if let Some(kept) = kept => self.replies = kept.replies,
             // Forget the replies to commands that the new state lacks, so that a retry applies them. After a
             // replay, the caller sets the replies.
             (StateSource::Reset | StateSource::Snapshot(_), _) => self.replies.truncate(0),

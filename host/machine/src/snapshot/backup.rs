@@ -96,7 +96,7 @@ impl From<StorageError> for BackupError {
 /// A backup or snapshot that was checked completely.
 #[derive(Debug)]
 pub struct Backup {
-    contents: Contents,
+    pub(super) contents: Contents,
     covered: LogId,
     provenance: Option<Provenance>,
     cluster: ClusterState,
@@ -424,7 +424,7 @@ fn has_map(contents: &Contents, since: LogIndex, kind: Kind) -> Result<bool, Sto
     Ok(saved.is_some_and(|saved| saved.description().stored))
 }
 
-fn for_each_entry(
+pub(super) fn for_each_entry(
     contents: &Contents,
     since: LogIndex,
     mut take: impl FnMut(MachineEntry) -> Result<(), StorageError>,

@@ -11,6 +11,7 @@
 //! [`backup`] verifies such a file, and creates a cluster from it.
 
 mod backup;
+mod backup_rows;
 mod compat;
 mod log_suffix;
 mod part;
@@ -21,6 +22,7 @@ mod upkeep;
 mod write;
 
 pub use backup::{Backup, BackupError, Provenance};
+pub use backup_rows::BackupPairs;
 pub use plan::Purpose;
 pub use policy::{Actions, Observed, Policy};
 pub use write::{Progress, SnapshotJob};

@@ -92,10 +92,14 @@ impl Machines {
         state + kept_bytes(machine)
     }
 
-    /// How much more disk space the node's own snapshots take if a memory machine's state becomes its rollback state.
-    pub fn growth_by_rollback_state(&self, machine: &MachineHandle) -> u64 {
+    /// The operation of keeping a memory machine's state as its rollback state. `None` if that takes no further space.
+    pub fn keeping_rollback_state(&self, machine: &MachineHandle) -> Option<Operation> {
+        if machine.view().is_stored() {
+            return None;
+        }
         let state = self.catalog().state_bytes(machine.since());
-        SNAPSHOTS_ON_DISK * state.saturating_sub(kept_bytes(machine))
+        let growth = state.saturating_sub(kept_bytes(machine));
+        (growth > 0).then_some(Operation::KeepState { growth })
     }
 
     /// The disk space of the maps and snapshots that a snapshot from the leader replaces, in bytes.

@@ -25,7 +25,7 @@ pub(crate) enum Memory {
 }
 
 /// The most recent command with a given key that reached the module.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct First {
     pub(crate) op: Op,
     pub(crate) index: LogIndex,
@@ -35,11 +35,15 @@ pub(crate) struct First {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Keys(BTreeMap<Key, First>);
+pub(crate) struct Keys {
+    current: BTreeMap<Key, First>,
+    /// The keys of a rollback state that a reset or a rollback has replaced.
+    kept: Option<BTreeMap<Key, First>>,
+}
 
 impl Keys {
     pub(crate) fn memory(&self, key: Key, steady_ms: u64) -> Memory {
-        let Some(first) = self.0.get(&key) else {
+        let Some(first) = self.current.get(&key) else {
             return Memory::Forgotten;
         };
         match (first.memory, steady_ms - first.steady_ms) {
@@ -50,7 +54,7 @@ impl Keys {
     }
 
     pub(crate) fn known(&self, key: Key, steady_ms: u64) -> Option<&First> {
-        let first = self.0.get(&key);
+        let first = self.current.get(&key);
         first.filter(|_| self.memory(key, steady_ms) == Memory::Known)
     }
 
@@ -62,13 +66,20 @@ impl Keys {
             steady_ms: context.steady_ms,
             memory: Memory::Known,
         };
-        self.0.insert(key, first);
+        self.current.insert(key, first);
     }
 
     /// Updates the keys for an activation. For a rollback, `until` is the index of the activation
-    /// that replaced the restored state.
-    pub(crate) fn activate(&mut self, state: StateSource, until: LogIndex) {
-        for first in self.0.values_mut() {
+    /// that replaced the restored state. `keeps` is true if the replaced state is kept with its keys.
+    pub(crate) fn activate(&mut self, state: StateSource, until: LogIndex, keeps: bool) {
+        let replaced = (keeps && state != StateSource::Migrate).then(|| self.current.clone());
+        if let (Some(kept), StateSource::Previous) =
+            (std::mem::replace(&mut self.kept, replaced), state)
+        {
+            self.current = kept;
+            return;
+        }
+        for first in self.current.values_mut() {
             first.memory = match (state, first.memory) {
                 (StateSource::Reset, _) => Memory::Forgotten,
                 (StateSource::Previous, _) if first.index >= until => Memory::Forgotten,

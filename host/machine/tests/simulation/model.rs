@@ -244,7 +244,7 @@ impl Model {
         };
         let keys = self.keys.get_mut(name).unwrap();
         let steady_ms = machine.rows.clock(context.steady_ms);
-        machine.commands += 1;
+        machine.commands += u64::from(request.op != Op::Tick || !self.state.has_new_rules);
         if machine.is_quarantined {
             return Expected::Unapplied;
         }
@@ -318,10 +318,9 @@ impl Model {
         machine.before = machine.module.replace(activation.module);
         machine.memory_limit = activation.limits.memory_bytes;
         machine.is_quarantined = false;
-        self.keys
-            .get_mut(name)
-            .unwrap()
-            .activate(activation.state, until);
+        let keeps_keys = machine.kept.is_some() && self.state.has_new_rules;
+        let keys = self.keys.get_mut(name).unwrap();
+        keys.activate(activation.state, until, keeps_keys);
         Expected::Exactly(Reply::Activated { dropped })
     }
 }

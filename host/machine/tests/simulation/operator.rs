@@ -392,6 +392,7 @@ impl World<'_> {
         }
         Activation {
             only_first: false,
+            user: self.model.state.has_new_rules.then(|| "root".to_owned()),
             module,
             time_ms: self.steady_ms,
             limits,

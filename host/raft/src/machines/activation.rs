@@ -50,6 +50,8 @@ pub struct ActivateRequest {
     /// Allows a memory limit that not every member can provide, and allows discarding a state that
     /// cannot be kept for a rollback.
     pub force: bool,
+    /// The user who asks, for the history.
+    pub user: Option<String>,
 }
 
 /// The result of an activation.
@@ -115,9 +117,10 @@ impl Activations {
         if limits.quota_bytes == 0 {
             self.expect_readable(&request, &limits).await?;
         }
-        let growth = self.node.machines.growth_by_rollback_state(handle);
-        if request.start == StartWith::State && !handle.view().is_stored() && growth > 0 {
-            self.node.expect_room_for_rollback_state(growth).await?;
+        if request.start == StartWith::State
+            && let Some(keeping) = self.node.machines.keeping_rollback_state(handle)
+        {
+            self.node.expect_room(keeping).await?;
         }
         let mut turn = None;
         let state = match request.start {
@@ -149,6 +152,7 @@ impl Activations {
             keep_previous: handle.quarantine().is_none()
                 && !matches!(state, StateSource::Snapshot(_)),
             skip,
+            user: request.user.clone().filter(|_| self.node.records_users()),
             only_first: is_first && self.node.can_activate_only_first(),
         };
         let can_give_up = matches!(state, StateSource::Reset | StateSource::Previous);
@@ -244,6 +248,8 @@ impl Activations {
             StartWith::State if is_kept => {
                 ". A rollback with state=previous returns to the state that this module had, without the writes since"
             }
+            // The message of a service names the ways to keep the rows.
+            StartWith::State if self.handle.is_next_version(request.module) => "",
             StartWith::State => {
                 ". state=reset starts it with an empty state, and keeps the present one for a rollback"
             }
@@ -323,6 +329,7 @@ impl Activations {
         start: StartWith,
         expect: Option<ModuleId>,
         force: bool,
+        user: Option<String>,
     ) -> Result<Switched, ModuleCallError> {
         self.node.expect_leader()?;
         self.node.wait_for_machine(&self.handle).await?;
@@ -347,6 +354,7 @@ impl Activations {
             quota_bytes: None,
             start,
             force,
+            user,
         };
         self.activate(request).await
     }

@@ -44,6 +44,8 @@ pub struct Commands {
     ready_term: Arc<AtomicU64>,
     /// Read-locked by each command until it is applied. `pause` takes the write lock.
     gate: Arc<RwLock<()>>,
+    /// The last tick that this node has asked for on behalf of a query. Locked while it asks.
+    pub(super) last_refresh: Arc<tokio::sync::Mutex<Option<super::ticks::Refresh>>>,
 }
 
 impl Commands {
@@ -57,6 +59,7 @@ impl Commands {
             throttle: Arc::new(TrapThrottle::new()),
             ready_term: Arc::default(),
             gate: Arc::default(),
+            last_refresh: Arc::default(),
         }
     }
 
@@ -304,8 +307,13 @@ impl Commands {
                     let can_try = !is_stored || self.node.knows_disk_shortages();
                     may_shrink && shortage.allows_trials && can_try
                 };
-                let shortage = self.node.disks.shortage();
-                shortage.filter(|it| !is_tried(it)).map(|it| it.reason)
+                let shortage = self.node.disks.shortage().filter(|it| !is_tried(it));
+                shortage.map(|Shortage { reason, .. }| match command.protocol {
+                    Some(_) => reason,
+                    None => format!(
+                        "{reason}. Root can still send a command that deletes data, with `rkv machine call --deletes`"
+                    ),
+                })
             }
         };
         reason.map(ProposeError::NoRoom).map_or(Ok(()), Err)

@@ -9,7 +9,7 @@ use tokio::sync::RwLock;
 
 use crate::base::ProposeError;
 use crate::node::RaftNode;
-use rkv_machine::{Candidate, DryRun, MachineError, MachineHandle};
+use rkv_machine::{Candidate, DryRun, MachineError, MachineHandle, Operation};
 use rkv_types::{Description, Failure, Limits, ModuleId, NodeId};
 use rkv_wire::{MODULE_CHUNK_BYTES, Proposal, Reply};
 
@@ -103,7 +103,8 @@ impl Modules {
             .contains_key(&rkv_storage::module_id(&bytes));
         // Before the check, which stores the module's native code.
         if is_new && bytes.len() as u64 <= self.handle.registry().max_bytes() {
-            self.node.expect_room_for_module(bytes.len() as u64).await?;
+            let size = bytes.len() as u64;
+            self.node.expect_room(Operation::Upload { size }).await?;
         }
         let info = self.check(bytes.clone()).await?;
         let module = info.module;
@@ -137,7 +138,21 @@ impl Modules {
     ) -> Result<DryRun, ModuleCallError> {
         self.expect_uploaded(module)?;
         let active = self.handle.active();
-        let limits = active.map_or(Limits::DEFAULT, |active| active.limits.clone());
+        let mut limits = active.map_or(Limits::DEFAULT, |active| active.limits.clone());
+        // A rollback returns to the limits that its module had.
+        if let Some(before) = self
+            .handle
+            .view()
+            .history
+            .last()
+            .filter(|it| it.module == module)
+        {
+            limits.fuel_per_entry = limits.fuel_per_entry.max(before.limits.fuel_per_entry);
+            limits.memory_bytes = limits.memory_bytes.max(before.limits.memory_bytes);
+            if limits.quota_bytes > 0 {
+                limits.quota_bytes = limits.quota_bytes.max(before.limits.quota_bytes);
+            }
+        }
         let candidate = Candidate {
             module,
             limits,

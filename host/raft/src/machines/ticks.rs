@@ -1,11 +1,11 @@
 //! Ticks: empty commands that the leader proposes when a module has set a timer and no client sends
 //! a command.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::commands::Commands;
 use super::steady_clock::MAX_STEP;
-use crate::base::ProposeError;
+use crate::base::{ClientCommand, ProposeError};
 use rkv_machine::View;
 use rkv_types::clock;
 use rkv_wire::Proposal;
@@ -28,6 +28,9 @@ const MAX_SILENCE_MS: u64 = 60_000;
 /// The pause after a tick on which the module trapped, if its clock could not be paused. Each trap
 /// makes every node rebuild its state.
 const TRAP_PAUSE: Duration = Duration::from_secs(10);
+
+/// A query of a service first causes a tick if the last command is older than this.
+const MAX_QUERY_LAG: Duration = Duration::from_millis(500);
 
 /// When the module's next timer is due, unless its clock is paused.
 fn wake_ms(view: &View) -> Option<u64> {
@@ -53,6 +56,14 @@ pub(super) fn ahead_ms(view: &View) -> u64 {
     elapsed_ms.saturating_sub(MIN_SILENCE_MS)
 }
 
+/// A tick that a query has caused.
+#[derive(Debug)]
+pub(super) struct Refresh {
+    started: Instant,
+    ended: Instant,
+    result: Result<(), ProposeError>,
+}
+
 /// Counts the ticks since the module last had nothing left to do.
 #[derive(Debug, Default)]
 struct Burst(u32);
@@ -70,6 +81,42 @@ impl Burst {
 }
 
 impl Commands {
+    /// Brings the clocks of an idle service up to date, so that a linearizable read after this call sees the present
+    /// time. Adding the elapsed time on this node would not do: a later command could then see an earlier time.
+    pub async fn refresh_clocks(&self) -> Result<(), ProposeError> {
+        let is_recent = |at: Option<Instant>| at.is_some_and(|at| at.elapsed() < MAX_QUERY_LAG);
+        let view = self.handle.view();
+        // Neither clock suffices alone: a restart applies old commands again, and the leader's wall clock may be ahead.
+        let wall_lag = Duration::from_millis(clock::now_ms().saturating_sub(view.wall_ms));
+        if !view.has_tables() || is_recent(view.last_command_at) && wall_lag < MAX_QUERY_LAG {
+            return Ok(());
+        }
+        let asked_at = Instant::now();
+        let mut last = self.last_refresh.lock().await;
+        match &*last {
+            // The queries that have waited for an attempt share its result, so that they do not fail one after another.
+            Some(it) if it.ended >= asked_at => return it.result.clone(),
+            Some(it) if it.result.is_ok() && is_recent(Some(it.started)) => return Ok(()),
+            _ => {}
+        }
+        let started = Instant::now();
+        let tick = ClientCommand {
+            is_small: true,
+            auth_revision: self.node.cluster().auth.checked_revision(),
+            ..ClientCommand::default()
+        };
+        // Boxed, so that this large future does not enlarge the future of every query.
+        let result = Box::pin(self.propose(tick)).await.map(drop);
+        let ended = Instant::now();
+        last.insert(Refresh {
+            started,
+            ended,
+            result,
+        })
+        .result
+        .clone()
+    }
+
     /// Sends ticks for as long as this node runs and has the state machine.
     pub(super) async fn send_ticks(self) {
         let (mut burst, mut is_urgent) = (Burst::default(), false);

@@ -40,6 +40,11 @@ impl RaftNode {
         self.log_version() >= versions::HAS_MAPS
     }
 
+    /// Whether every member knows [`rkv_wire::Activation::user`].
+    pub(crate) fn records_users(&self) -> bool {
+        self.log_version() >= versions::HAS_BOUNDS
+    }
+
     /// Whether every member honours [`rkv_wire::Command::disk_room`] and [`rkv_wire::Command::limits_growth`].
     pub(crate) fn knows_disk_shortages(&self) -> bool {
         self.log_version() >= versions::HAS_BOUNDS

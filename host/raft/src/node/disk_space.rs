@@ -15,7 +15,7 @@ use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use rkv_machine::{Operation, Space};
-use rkv_types::NodeId;
+use rkv_types::{LogIndex, NodeId};
 use tokio::sync::watch;
 
 use super::RaftNode;
@@ -99,23 +99,28 @@ impl Disks {
 #[derive(Debug, Default)]
 struct Shrinking {
     commands: u64,
-    outdated_snapshots: u8,
-    last_snapshot: Option<Instant>,
+    /// The log index at which `commands` was first seen.
+    changed_at: Option<LogIndex>,
+    last_request: Option<Instant>,
 }
 
 impl Shrinking {
-    /// `commands` is the number of commands that all memory machines have applied.
-    fn needs_snapshot(&mut self, commands: u64) -> bool {
+    /// `commands` is the number of commands that all memory machines have applied up to the entry `applied`. `older` is
+    /// the index of the older snapshot.
+    fn needs_snapshot(
+        &mut self,
+        commands: u64,
+        applied: Option<LogIndex>,
+        older: Option<LogIndex>,
+        now: Instant,
+    ) -> bool {
         if std::mem::replace(&mut self.commands, commands) != commands {
-            self.outdated_snapshots = 2;
+            self.changed_at = applied;
         }
-        let is_recent = self
-            .last_snapshot
-            .is_some_and(|at| at.elapsed() < SNAPSHOT_INTERVAL);
-        let is_needed = self.outdated_snapshots > 0 && !is_recent;
+        let is_recent = (self.last_request).is_some_and(|at| now - at < SNAPSHOT_INTERVAL);
+        let is_needed = older < self.changed_at && !is_recent;
         if is_needed {
-            self.outdated_snapshots -= 1;
-            self.last_snapshot = Some(Instant::now());
+            self.last_request = Some(now);
         }
         is_needed
     }
@@ -159,39 +164,17 @@ impl RaftNode {
         self.disks.snapshot_growth.store(growth, Ordering::Relaxed);
     }
 
-    /// Fails unless this leader and a majority of the voters have room for a module of `size` bytes.
-    pub(crate) async fn expect_room_for_module(&self, size: u64) -> Result<(), ProposeError> {
+    /// Fails unless this leader and a majority of the voters have room for an operation that all nodes will carry out.
+    pub(crate) async fn expect_room(&self, operation: Operation) -> Result<(), ProposeError> {
         self.estimate_snapshots();
         let own = self.measure_disk();
         let limiting = self.limiting_disk(own, &self.ask_for_disks().await);
         [own, limiting].into_iter().try_for_each(|disk| {
-            let fits = self
-                .beside_snapshots(disk.space)
-                .check(Operation::Upload { size });
+            let fits = self.beside_snapshots(disk.space).check(operation);
             fits.map_err(|shortage| {
                 ProposeError::NoRoom(format!("on node {}, {shortage}", disk.id))
             })
         })
-    }
-
-    /// Fails unless this leader and a majority of the voters can write snapshots that are larger by `growth` bytes in
-    /// all. A snapshot that does not fit would stop every node.
-    pub(crate) async fn expect_room_for_rollback_state(
-        &self,
-        growth: u64,
-    ) -> Result<(), ProposeError> {
-        self.estimate_snapshots();
-        let own = self.measure_disk();
-        for disk in [own, self.limiting_disk(own, &self.ask_for_disks().await)] {
-            let (id, free) = (disk.id, self.beside_snapshots(disk.space).free);
-            if free < growth {
-                return Err(ProposeError::NoRoom(format!(
-                    "keeping the present state for a rollback needs {growth} bytes of disk space, and node {id} has \
-                     {free}: delete data, or enlarge the disk"
-                )));
-            }
-        }
-        Ok(())
     }
 
     fn limiting_disk(&self, own: Disk, others: &[Disk]) -> Disk {
@@ -199,6 +182,11 @@ impl RaftNode {
         let mut disks = [others, &[own]].concat();
         disks.retain(|disk| voters.contains(&disk.id));
         limiting_disk(disks, voters.len()).unwrap_or(own)
+    }
+
+    /// The total and free space of this node's disk.
+    pub fn own_disk(&self) -> Space {
+        self.machines.budget().disk()
     }
 
     /// On a leader, the smallest disk of all members. On other nodes, their own disk.
@@ -329,7 +317,7 @@ impl RaftNode {
             if leads {
                 self.disks.measured_term.send_replace(Some(term));
             }
-            if begins || has_lasted && shrinking.needs_snapshot(self.memory_commands()) {
+            if begins || has_lasted && self.may_shrink(&mut shrinking) {
                 self.ask_for_flushes().await;
             }
             let is_any_close = is_close(limiting) || is_close(own);
@@ -342,12 +330,13 @@ impl RaftNode {
         }
     }
 
-    fn memory_commands(&self) -> u64 {
-        let views = self.machines.all().into_iter().map(|it| it.view());
-        views
-            .filter(|it| !it.is_stored())
-            .map(|it| it.commands)
-            .sum()
+    /// Whether another snapshot may free disk space.
+    fn may_shrink(&self, shrinking: &mut Shrinking) -> bool {
+        let machines = &self.machines;
+        let views = machines.all().into_iter().map(|it| it.view());
+        let commands = views.filter(|it| !it.is_stored()).map(|it| it.commands);
+        let (commands, applied) = (commands.sum(), machines.dispatched());
+        shrinking.needs_snapshot(commands, applied, machines.older_snapshot(), Instant::now())
     }
 
     /// Requests a snapshot, which flushes all maps. If the request fails, the shortage is declared
@@ -379,6 +368,21 @@ impl RaftNode {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn snapshots_are_requested_until_both_follow_the_last_command() {
+        let (mut shrinking, start) = (Shrinking::default(), Instant::now());
+        let mut needs = |commands, older, intervals: u32| {
+            let now = start + SNAPSHOT_INTERVAL * intervals;
+            shrinking.needs_snapshot(commands, Some(20 + u64::from(intervals)), Some(older), now)
+        };
+        assert!(!needs(0, 5, 0), "no memory machine has changed");
+        assert!(needs(7, 5, 0));
+        assert!(!needs(7, 5, 0), "too soon");
+        assert!((1..9).all(|at| needs(7, 19, at)), "the snapshots are slow");
+        assert!(!needs(7, 20, 9));
+        assert!(needs(8, 20, 10));
+    }
 
     #[test]
     fn growth_is_limited_by_the_majority_with_the_most_room() {

@@ -11,7 +11,8 @@ use super::config_file::{ConfigFile, FileError};
 use super::{Flags, Settings};
 use crate::probe::Probe;
 use crate::recovery::{
-    DumpOptions, RecoverOptions, ResetRootOptions, RestoreOptions, SkipOptions, VerifyOptions,
+    DumpOptions, ExportOptions, RecoverOptions, ResetRootOptions, RestoreOptions, SkipOptions,
+    VerifyOptions,
 };
 use crate::{check, telemetry};
 
@@ -106,6 +107,8 @@ pub enum Tool {
     Verify(VerifyOptions),
     /// Print the pairs in the file of a stored machine, as of its last flush
     Dump(DumpOptions),
+    /// Print the rows of a service in a backup, as `rkv machine export` does
+    Export(ExportOptions),
 }
 
 /// The tools for modules.

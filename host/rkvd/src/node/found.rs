@@ -132,6 +132,7 @@ async fn try_activate(
         quota_bytes: None,
         start: StartWith::First,
         force: false,
+        user: None,
     };
     consensus.main.activations.activate(request).await?;
     Ok(true)

@@ -73,6 +73,9 @@ pub enum RecoveryError {
         /// The reason.
         reason: String,
     },
+    /// The rows of a service cannot be read from a backup.
+    #[error("{0}")]
+    NotExported(String),
     /// The WebAssembly engine does not work on this machine.
     #[error(transparent)]
     Engine(#[from] EngineError),

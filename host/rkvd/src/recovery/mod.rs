@@ -1,10 +1,11 @@
 //! Tools for the data directory of a node that does not run: `rkvd restore`, `recover`, `skip`,
-//! `reset-root`, `verify` and `dump`.
+//! `reset-root`, `verify`, `dump` and `export`.
 //!
 //! They print what they find and do. They use neither the network nor a running node.
 
 mod dump;
 mod error;
+mod export;
 mod first_index;
 mod owner;
 mod plan;
@@ -18,6 +19,7 @@ mod verify;
 
 pub use dump::{DumpOptions, dump};
 pub use error::RecoveryError;
+pub use export::{ExportOptions, export};
 pub use owner::for_owner;
 pub use recover::{RecoverOptions, recover};
 pub use reset_root::{ResetRootOptions, reset_root};

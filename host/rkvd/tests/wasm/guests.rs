@@ -12,5 +12,5 @@ guests! {
     faulty: "rkv-faulty",
     lock: "rkv-example-lock",
     quota: "rkv-quota-memory",
-    rate_limiter: "rkv-example-rate-limiter",
+    rate_limiter: "rkv-rate-limiter",
 }

@@ -39,6 +39,8 @@ pub(crate) enum Part<'a> {
     Function(&'a str),
     /// The schema of a service.
     Schema,
+    /// Commands that bypass the machine's own rules or the limits on its size. Only for root.
+    Operator,
 }
 
 impl Caller {
@@ -74,13 +76,14 @@ impl Caller {
         part: Part<'_>,
     ) -> Result<(), Refused> {
         let machine = match machine.beside_main() {
+            _ if matches!(part, Part::Operator) => return self.expect(auth, Needs::Root),
             Some(machine) => machine.as_str(),
             // Raw commands and queries to the store would bypass the key permissions.
             None if is_store => return self.expect(auth, Needs::Root),
             None => return self.expect(auth, Needs::Right(Right::Call)),
         };
         let covers_part = |granted: &str| match part {
-            Part::All => false,
+            Part::All | Part::Operator => false,
             Part::Function(function) => granted == function,
             Part::Schema => true,
         };

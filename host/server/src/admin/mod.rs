@@ -5,6 +5,7 @@ mod report;
 mod status;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -81,14 +82,21 @@ impl Service {
             .await
     }
 
-    /// Tries a module on a copy of a machine's state, and replays up to `commands` recent commands.
+    /// Tries a module on a copy of a machine's state, and replays up to `commands` recent commands. Waits
+    /// for at most `patience` until another dry run has ended.
     pub(crate) async fn dry_run(
         &self,
         machine: &RaftMachine,
         module: ModuleId,
         commands: u32,
+        patience: Duration,
     ) -> Result<DryRun, Error> {
-        let permit = permit(&self.dry_runs, "another dry run is under way on this node")?;
+        let waited =
+            tokio::time::timeout(patience, Arc::clone(&self.dry_runs).acquire_owned()).await;
+        let permit = match waited {
+            Ok(Ok(permit)) => permit,
+            _ => permit(&self.dry_runs, "another dry run is under way on this node")?,
+        };
         let modules = machine.modules.clone();
         let work = async move {
             let _permit = permit;

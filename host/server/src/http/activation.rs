@@ -1,21 +1,31 @@
 //! `/machines/{machine}/activate` and `/rollback`, which replace a machine's module.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use axum::Json;
+use axum::http::StatusCode;
 
 use super::Api;
 use super::machines::Target;
-use super::modules::find_module;
+use super::modules::{find_module, try_now};
 use super::parameters::Parameters;
-use crate::request::Problem;
-use rkv_raft::{ActivateRequest, StartWith, Switched};
+use crate::request::{Problem, Remedy};
+use rkv_raft::{ActivateRequest, RaftMachine, StartWith, Switched};
 use rkv_types::{Limits, ModuleId};
+
+/// How long the check for a confirmation waits for another dry run to end.
+const DRY_RUN_PATIENCE: Duration = Duration::from_secs(30);
 
 pub(super) async fn activate(
     api: Api,
     Target(machine): Target,
     parameters: Parameters,
 ) -> Result<Json<Switched>, Problem> {
-    let request = activate_request(&parameters, |text| find_module(&api, text))?;
+    let mut request = activate_request(&parameters, |text| find_module(&api, text))?;
+    request.user = api.caller().name().map(str::to_owned);
+    catch_up(&machine).await;
+    expect_confirmed(&api, &machine, (request.module, request.start), &parameters).await?;
     let work = async move { machine.activations.activate(request).await };
     Ok(Json(api.admin.finish("activate", work).await?))
 }
@@ -30,8 +40,78 @@ pub(super) async fn roll_back(
         .text("expect")?
         .map(|text| find_module(&api, &text));
     let expect = expect.transpose()?;
-    let work = async move { machine.activations.roll_back(start, expect, force).await };
+    catch_up(&machine).await;
+    let view = machine.handle.view();
+    // A repeated request must get the conflict of `expect`, and no question about the opposite rollback.
+    let is_expected = expect.is_none_or(|it| {
+        view.active
+            .as_ref()
+            .is_some_and(|active| active.module == it)
+    });
+    if let Some(before) = view.history.last().filter(|_| is_expected) {
+        expect_confirmed(&api, &machine, (before.module, start), &parameters).await?;
+    }
+    let user = api.caller().name().map(str::to_owned);
+    let work = async move {
+        machine
+            .activations
+            .roll_back(start, expect, force, user)
+            .await
+    };
     Ok(Json(api.admin.finish("rollback", work).await?))
+}
+
+/// Lets the view show all earlier activations. If that fails, the activation reports the cause, or repairs it.
+async fn catch_up(machine: &RaftMachine) {
+    if machine.wait_loaded().await.is_ok() && machine.handle.quarantine().is_none() {
+        let _ = machine.reads.catch_up().await;
+    }
+}
+
+/// Without `confirm=true`, refuses a return to an earlier version of a service that would delete data or run overdue
+/// timers. The author of that version cannot have meant the present rows. A new version declares what it deletes.
+async fn expect_confirmed(
+    api: &Api,
+    machine: &Arc<RaftMachine>,
+    (module, start): (ModuleId, StartWith),
+    parameters: &Parameters,
+) -> Result<(), Problem> {
+    let (view, keeps_rows) = (
+        machine.handle.view(),
+        matches!(start, StartWith::State | StartWith::Snapshot),
+    );
+    let is_active = view.active.as_ref().is_some_and(|it| it.module == module);
+    let returns =
+        view.has_tables() && !is_active && view.history.iter().any(|it| it.module == module);
+    if parameters.flag("confirm")? || !returns || !keeps_rows || view.quarantine().is_some() {
+        return Ok(());
+    }
+    let tried = try_now(api, machine, module, 0, DRY_RUN_PATIENCE)
+        .await
+        .map_err(Problem::not_applied)?;
+    let mut hazards: Vec<&str> = tried.tables.iter().flat_map(|it| it.hazards()).collect();
+    // The activation may have higher limits than the dry run.
+    if tried
+        .reason
+        .as_ref()
+        .is_some_and(|it| Remedy::of_dry_run(it, false).is_some())
+    {
+        hazards.push("there is no plan, because the dry run has reached a limit");
+    }
+    if hazards.is_empty() {
+        return Ok(());
+    }
+    let detail = format!(
+        "nothing was changed, because this needs confirm=true: {}",
+        hazards.join("; ")
+    );
+    Err(Problem::new(
+        StatusCode::CONFLICT,
+        "needs_confirmation",
+        "The change needs confirmation",
+        detail,
+    )
+    .not_applied())
 }
 
 pub(super) fn rollback_start(parameters: &Parameters) -> Result<StartWith, Problem> {
@@ -72,6 +152,7 @@ pub(super) fn activate_request(
         quota_bytes: number(parameters, "quota_mb")?.map(|mb| mb.saturating_mul(1 << 20)),
         start,
         force: parameters.force()?,
+        user: None,
     })
 }
 

@@ -12,11 +12,13 @@ use crate::request::Problem;
 pub(super) async fn apply(
     api: Api,
     Target(machine): Target,
-    Forwarded(command): Forwarded,
+    Forwarded(mut command): Forwarded,
+    parameters: Parameters,
     body: Body,
 ) -> Result<Bytes, Problem> {
     let limit = api.limits.max_body_bytes;
     let body = api.bodies.read(body, "the command", limit).await?;
+    command.is_small = parameters.flag("deletes")?;
     let response = api
         .machines
         .apply(api.caller(), &machine, body.bytes.clone(), command);

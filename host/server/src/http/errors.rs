@@ -64,6 +64,24 @@ impl From<rkv_schema::Broken> for Problem {
     }
 }
 
+impl From<rkv_schema::Error> for Problem {
+    fn from(error: rkv_schema::Error) -> Self {
+        let detail = error.to_string();
+        match error {
+            rkv_schema::Error::Broken(broken) => broken.into(),
+            rkv_schema::Error::NoTable { .. } => Self::new(
+                StatusCode::NOT_FOUND,
+                "no_such_table",
+                "No such table",
+                detail,
+            )
+            .not_applied(),
+            rkv_schema::Error::Request(_) => Self::bad_request(detail),
+            rkv_schema::Error::Io(_) => ReadError::Quarantined(detail).into(),
+        }
+    }
+}
+
 fn broken_module(detail: String) -> Problem {
     let title = "The module broke its protocol";
     Problem::new(StatusCode::BAD_GATEWAY, "broken_module", title, detail)
@@ -370,6 +388,7 @@ fn refused(detail: String, failure: Failure) -> Problem {
 fn trapped(detail: String) -> Problem {
     let title = "The module failed on the request";
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "trapped", title, detail)
+        .advise("`rkv machine logs` shows the module's log")
 }
 
 fn loading(detail: String) -> Problem {

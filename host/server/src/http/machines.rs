@@ -156,7 +156,8 @@ pub(super) async fn add(
     parameters: Parameters,
 ) -> Result<(StatusCode, Json<Switched>), Problem> {
     let name = machine_name(&name)?;
-    let request = activate_request(&parameters, |text| find_module(&api, text))?;
+    let mut request = activate_request(&parameters, |text| find_module(&api, text))?;
+    request.user = api.caller().name().map(str::to_owned);
     api.consensus.main.modules.find(request.module)?;
     let consensus = Arc::clone(&api.consensus);
     let work = async move { consensus.add_machine(&name, request).await };

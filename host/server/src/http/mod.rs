@@ -25,10 +25,12 @@ mod members;
 mod metrics;
 mod modules;
 mod openapi;
+mod operator;
 mod options;
 mod parameters;
 mod route;
 mod routes;
+mod rows;
 mod state;
 mod status;
 mod tables;
@@ -112,6 +114,7 @@ pub(crate) struct Shared {
     /// The OpenAPI document, built on first use.
     description: OnceLock<Bytes>,
     schemas: tables::Schemas,
+    readers: rows::Readers,
 }
 
 impl Api {
@@ -152,6 +155,7 @@ impl Api {
             console,
             description: OnceLock::new(),
             schemas: tables::Schemas::default(),
+            readers: rows::Readers::default(),
         };
         Self {
             kv: services.kv,

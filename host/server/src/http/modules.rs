@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::body::Body;
@@ -15,9 +16,11 @@ use serde::Serialize;
 use super::Api;
 use super::machines::{CATCH_UP_TIMEOUT, Id, Target};
 use super::parameters::Parameters;
+use crate::access::Needs;
 use crate::request::{Problem, Remedy};
 use rkv_raft::{
-    ActiveModule, ClusterStatus, DryRun, LogError, MapStatus, ModuleCallError, ModuleInfo, Previous,
+    ActiveModule, ClusterStatus, DryRun, LogError, MapStatus, ModuleCallError, ModuleInfo,
+    Previous, RaftMachine,
 };
 use rkv_types::{Description, Limits, LogIndex, MachineName, ModuleId, NodeId};
 
@@ -25,6 +28,9 @@ const WASM: &str = "application/wasm";
 
 /// The allowed lengths of an abbreviated module id, in hex digits.
 const SHORT_IDS: Range<usize> = 6..64;
+
+/// How long a dry run of a service waits for the present time.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The default number of commands that a dry run replays.
 const REPLAYED_COMMANDS: u32 = 1_000;
@@ -37,6 +43,11 @@ pub(super) const MAX_REPLAYED_COMMANDS: u32 = 100_000;
 struct ActiveView {
     module: ModuleId,
     since: LogIndex,
+    /// When and by whom the module was activated, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user: Option<String>,
     limits: Limits,
     #[serde(flatten)]
     description: Description,
@@ -96,6 +107,8 @@ impl From<&ActiveModule> for ActiveView {
         Self {
             module: active.module,
             since: active.since,
+            time_ms: active.time_ms,
+            user: None,
             limits: active.limits.clone(),
             description: active.description.clone(),
         }
@@ -139,12 +152,21 @@ pub(super) async fn overview(api: Api, Target(machine): Target) -> Result<Json<O
             .and_then(|map| map.rollback_bytes)
             .unwrap_or(previous.bytes),
         expires: previous.is_in_map,
-        commands_since: view.commands.saturating_sub(previous.commands),
+        commands_since: view.commands_since_previous,
         last_copy: view.is_previous_the_last_copy(),
     };
+    // Any user may read the overview, but not the names of other users.
+    let is_root = api
+        .caller()
+        .expect(&api.consensus.auth(), Needs::Root)
+        .is_ok();
+    let activation = |active: &ActiveModule| ActiveView {
+        user: active.user.clone().filter(|_| is_root),
+        ..active.into()
+    };
     Ok(Json(Overview {
-        active: view.active.as_deref().map(Into::into),
-        history: view.history.iter().map(Into::into).collect(),
+        active: view.active.as_deref().map(activation),
+        history: view.history.iter().map(activation).collect(),
         previous: view.previous.as_ref().map(previous),
         engine_fingerprint: ModuleId(handle.registry().fingerprint()),
         nodes: nodes
@@ -270,14 +292,39 @@ pub(super) async fn dry_run(
     })?;
     machine.wait_loaded().await?;
     let module = find_uploaded(&api, &id).await?;
-    let result = api.admin.dry_run(&machine, module, commands).await?;
+    let result = try_now(&api, &machine, module, commands, Duration::ZERO).await?;
     // No parameter helps a module that cannot read its own snapshot.
     let reason = result
         .reason
         .as_deref()
         .filter(|_| !result.cannot_read_itself);
-    let remedy = reason.map(Remedy::of_dry_run);
+    let remedy =
+        reason.and_then(|it| Remedy::of_dry_run(it, !machine.handle.is_next_version(module)));
     Ok(Json(DryRunView { result, remedy }))
+}
+
+/// A dry run on the present state, at the present time.
+pub(super) async fn try_now(
+    api: &Api,
+    machine: &Arc<RaftMachine>,
+    module: ModuleId,
+    commands: u32,
+    patience: Duration,
+) -> Result<DryRun, Problem> {
+    if machine.handle.view().has_tables() {
+        // Ignore a failure: a dry run also works without a leader.
+        let refresh = async {
+            (
+                machine.commands.refresh_clocks().await,
+                machine.reads.catch_up().await,
+            )
+        };
+        let _ = Box::pin(tokio::time::timeout(REFRESH_TIMEOUT, refresh)).await;
+    }
+    Ok(api
+        .admin
+        .dry_run(machine, module, commands, patience)
+        .await?)
 }
 
 pub(super) async fn drop_previous(Target(machine): Target) -> Result<(), Problem> {

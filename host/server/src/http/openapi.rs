@@ -105,6 +105,9 @@ fn is_required(route: &Route, name: &str) -> bool {
             | ("POST", "/leader", "id")
             | ("POST", "/fsm/activate", "module")
             | ("PUT", "/machines/{machine}", "module")
+            | ("DELETE", "/fsm/tables/{name}", "key")
+            | ("POST", "/fsm/tables/{name}/rebuild", "index")
+            | ("PUT", "/fsm/counter", "last")
             | ("PATCH", _, "add")
     )
 }
@@ -115,7 +118,7 @@ fn schema(route: &Route, name: &str) -> Value {
         "limit" | "max_changes" | "max_bytes" | "memory_mb" | "quota_mb" | "fuel" => {
             json!({ "type": "integer", "minimum": 1 })
         }
-        "preview" | "node" => json!({ "type": "integer", "minimum": 0 }),
+        "preview" | "node" | "last" | "version" => json!({ "type": "integer", "minimum": 0 }),
         "after" if route.path == "/leases" => json!({ "type": "integer", "format": "int64" }),
         "delimiter" | "search" => json!({ "type": "string", "minLength": 1 }),
         "in" => json!({ "enum": WITHIN.map(|(name, _)| name) }),
@@ -125,7 +128,9 @@ fn schema(route: &Route, name: &str) -> Value {
         "commands" => {
             json!({ "type": "integer", "minimum": 0, "maximum": MAX_REPLAYED_COMMANDS })
         }
-        "values" | "watch" | "force" | "count" | "details" => json!({ "type": "boolean" }),
+        "values" | "watch" | "force" | "count" | "details" | "deletes" | "confirm" | "replace" => {
+            json!({ "type": "boolean" })
+        }
         "consistency" => json!({ "enum": ["linearizable", "stale"] }),
         "scope" => json!({ "enum": ["node", "cluster"] }),
         "ttl" | "wait" => {
@@ -145,6 +150,9 @@ fn body(route: &Route) -> Option<Value> {
         "/fsm/apply" | "/fsm/query" => bytes(),
         "/fsm/commands/{name}" | "/fsm/queries/{name}" => {
             Some(json!({ "application/json": { "schema": { "type": "object" } } }))
+        }
+        "/fsm/tables/{name}" | "/fsm/tables/{name}/check" if is_write => {
+            Some(json!({ "application/json": {} }))
         }
         "/fsm/modules" if is_write => Some(json!({ "application/wasm": {} })),
         "/keys" if is_write => Some(json!({ "application/json": { "schema": {
@@ -186,6 +194,7 @@ fn answers(route: &Route) -> Value {
             "type": "object",
             "properties": { "accepted": { "type": "boolean" }, "remedy": remedy() },
         } } }),
+        "/fsm/export" => json!({ "application/x-ndjson": {} }),
         "/fsm/events" => json!({ "text/event-stream": {} }),
         "/txn" | "/leases" | "/history" | "/history/changes" | "/whoami" | "/servers"
         | "/stats" | "/fsm/log"

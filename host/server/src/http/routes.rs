@@ -11,8 +11,8 @@ use axum::routing::{self, MethodFilter};
 use super::route::{Names, Route, RouteTable};
 use super::{
     Api, activation, backup, certificates, commands, console, events, health, history, join, keys,
-    leases, lists, machines, members, metrics, modules, openapi, state, status, tables, txn, users,
-    whoami,
+    leases, lists, machines, members, metrics, modules, openapi, operator, rows, state, status,
+    tables, txn, users, whoami,
 };
 use crate::access::Needs;
 use crate::request::{Problem, body, wrong_method};
@@ -98,6 +98,17 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         "quota_mb",
         "fuel",
         "force",
+        "confirm",
+    ];
+    const ROLLBACK: Names = &["state", "expect", "force", "confirm"];
+    const ROWS: Names = &[
+        "prefix",
+        "after",
+        "limit",
+        "index",
+        "where",
+        "count",
+        "consistency",
     ];
     const ADD: Names = &["module", "memory_mb", "quota_mb", "fuel", "force"];
     const PAIRS: Names = &[
@@ -138,7 +149,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/leader" MEMBERS, &["id"] => members::transfer_leadership, by_leader: "Transfers leadership";
         POST "/upgrade" ROOT, &[] => members::finish_upgrade, by_leader: "Finishes an upgrade: older versions cannot be members any more";
         GET "/fsm" USER, &[] => modules::overview: "Shows the active module and earlier ones";
-        POST "/fsm/apply" KEYS, &[] => commands::apply: "Sends a command to the module";
+        POST "/fsm/apply" KEYS, &["deletes"] => commands::apply: "Sends a command to the module";
         POST "/fsm/query" KEYS, &["consistency"] => commands::query: "Sends a query to the module";
         GET "/fsm/events" KEYS, &["key", "prefix", "after", "topic"] => events::listen: "Streams the events of the module";
         GET "/fsm/log" MODULES, &["after", "node"] => modules::log: "Returns what the module has logged on a node";
@@ -150,12 +161,12 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/fsm/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over the state";
         DELETE "/fsm/previous" MODULES, &[] => modules::drop_previous, by_leader: "Deletes the state that was kept for a rollback";
         POST "/fsm/activate" MODULES, ACTIVATE => activation::activate, by_leader: "Activates a module";
-        POST "/fsm/rollback" MODULES, &["state", "expect", "force"] => activation::roll_back, by_leader: "Activates the previous module";
+        POST "/fsm/rollback" MODULES, ROLLBACK => activation::roll_back, by_leader: "Activates the previous module";
         GET "/machines" USER, &[] => machines::list: "Lists the state machines";
         GET "/machines/{machine}" USER, &[] => modules::overview: "Shows the active module of a state machine and earlier ones";
         PUT "/machines/{machine}" MODULES, ADD => machines::add, by_leader: "Adds a state machine with a module";
         DELETE "/machines/{machine}" MODULES, &[] => machines::remove, by_leader: "Removes a state machine and its state";
-        POST "/machines/{machine}/apply" KEYS, &[] => commands::apply: "Sends a command to a state machine";
+        POST "/machines/{machine}/apply" KEYS, &["deletes"] => commands::apply: "Sends a command to a state machine";
         POST "/machines/{machine}/query" KEYS, &["consistency"] => commands::query: "Sends a query to a state machine";
         GET "/machines/{machine}/events" KEYS, &["key", "prefix", "after"] => events::listen: "Streams the events of a state machine";
         GET "/machines/{machine}/state" ROOT, PAIRS => state::browse: "Lists the raw pairs of a stored machine";
@@ -163,12 +174,22 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/machines/{machine}/queries/{name}" KEYS, &["consistency"] => tables::query: "Runs a query of a state machine with tables";
         GET "/machines/{machine}/schema" KEYS, &["consistency"] => tables::schema: "Describes the tables, commands and queries of a state machine, and its jobs";
         GET "/machines/{machine}/openapi.json" KEYS, &[] => tables::openapi: "Returns the OpenAPI document of a state machine with tables";
-        GET "/machines/{machine}/tables/{name}" ROOT, &["prefix", "after", "limit", "consistency"] => tables::rows: "Lists the rows of a table";
+        GET "/machines/{machine}/tables/{name}" ROOT, ROWS => rows::list: "Lists the rows of a table";
+        PUT "/machines/{machine}/tables/{name}" ROOT, &["version"] => operator::put: "Adds or replaces rows of a table";
+        DELETE "/machines/{machine}/tables/{name}" ROOT, &["key"] => operator::delete: "Deletes a row of a table";
+        POST "/machines/{machine}/tables/{name}/check" ROOT, &["version", "replace"] => operator::check: "Checks rows without writing them";
+        GET "/machines/{machine}/tables/{name}/verify" ROOT, &["index", "after"] => operator::verify: "Compares the next rows of a table with their type and indexes";
+        POST "/machines/{machine}/tables/{name}/rebuild" ROOT, &["index"] => operator::rebuild: "Builds an index again";
+        GET "/machines/{machine}/export" ROOT, &["table", "consistency"] => rows::export: "Returns the rows and counters of a service at one moment";
+        POST "/machines/{machine}/import" ROOT, &["empty"] => operator::begin_import: "Pauses the timers of a service for an import, and empties tables";
+        POST "/machines/{machine}/retry" ROOT, &[] => operator::retry: "Ends an import, and runs failed timers and jobs again";
+        PUT "/machines/{machine}/counter" ROOT, &["table", "last", "force"] => operator::set_counter: "Sets a counter of a service";
+        GET "/machines/{machine}/stats" ROOT, &[] => operator::stats: "Returns the calls, refusals, time and fuel of each function of a service";
         GET "/machines/{machine}/log" MODULES, &["after", "node"] => modules::log: "Returns what the module of a state machine has logged on a node";
         POST "/machines/{machine}/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over a state machine";
         DELETE "/machines/{machine}/previous" MODULES, &[] => modules::drop_previous, by_leader: "Deletes the state that was kept for a rollback";
         POST "/machines/{machine}/activate" MODULES, ACTIVATE => activation::activate, by_leader: "Activates a module in a state machine";
-        POST "/machines/{machine}/rollback" MODULES, &["state", "expect", "force"] => activation::roll_back, by_leader: "Activates the previous module of a state machine";
+        POST "/machines/{machine}/rollback" MODULES, ROLLBACK => activation::roll_back, by_leader: "Activates the previous module of a state machine";
         GET "/health" NOTHING, &["serializable", "exclude"] => status::health: "Tells whether the node works";
         GET "/servers" USER, &[] => status::servers, by_member: "Lists the members";
         GET "/stats" USER, &["scope"] => status::stats: "Returns figures of the node or of all members";

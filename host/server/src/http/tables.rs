@@ -1,4 +1,4 @@
-//! The routes of a service: its commands, queries, schema and rows.
+//! The routes of a service: its commands, queries and schema.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use parking_lot::RwLock;
 use rkv_raft::RaftMachine;
-use rkv_schema::{CATALOG_KEY, Catalog, Kind, Listing, PROTOCOL, SCHEMA_KEY, Schema, TIMERS_KEY};
+use rkv_schema::{CATALOG_KEY, Catalog, Kind, SCHEMA_KEY, Schema, TIMERS_KEY, Timers, listed};
 use rkv_types::LogIndex;
 use serde::Serialize;
 
@@ -19,12 +19,13 @@ use super::machines::{Name, Target};
 use super::openapi::problem;
 use super::options::Forwarded;
 use super::parameters::Parameters;
-use super::state::{catch_up, page_size, pairs};
+use super::state::{catch_up, pairs};
 use crate::access::{Needs, Part};
 use crate::machines::Grant;
 use crate::request::Problem;
 
-const JSON: [(header::HeaderName, &str); 1] = [(header::CONTENT_TYPE, "application/json")];
+pub(super) const JSON: [(header::HeaderName, &str); 1] =
+    [(header::CONTENT_TYPE, "application/json")];
 
 /// The schemas of the active modules, by the log index of their activation.
 #[derive(Debug, Default)]
@@ -34,14 +35,9 @@ fn active_since(machine: &RaftMachine) -> Option<LogIndex> {
     machine.handle.view().active.as_ref().map(|it| it.since)
 }
 
-/// The schema of the module that is active on this node.
-async fn schema_of(api: &Api, machine: &RaftMachine) -> Result<Arc<Schema>, Problem> {
-    machine.wait_loaded().await?;
-    let since = active_since(machine).unwrap_or_default();
-    if let Some(known) = api.schemas.0.read().get(&since) {
-        return Ok(Arc::clone(known));
-    }
-    if machine.handle.view().speaks(PROTOCOL) != Some(true) {
+/// Fails unless the module that is active on this node is a service.
+pub(super) fn expect_tables(machine: &RaftMachine) -> Result<(), Problem> {
+    if !machine.handle.view().has_tables() {
         let name = machine.handle.name();
         let detail = match machine.handle.active() {
             None => format!("{name} has no module on this node, so it has no schema"),
@@ -53,6 +49,17 @@ async fn schema_of(api: &Api, machine: &RaftMachine) -> Result<Arc<Schema>, Prob
         let problem = Problem::new(StatusCode::CONFLICT, "no_schema", "No schema", detail);
         return Err(problem.not_applied());
     }
+    Ok(())
+}
+
+/// The schema of the module that is active on this node.
+async fn schema_of(api: &Api, machine: &RaftMachine) -> Result<Arc<Schema>, Problem> {
+    machine.wait_loaded().await?;
+    let since = active_since(machine).unwrap_or_default();
+    if let Some(known) = api.schemas.0.read().get(&since) {
+        return Ok(Arc::clone(known));
+    }
+    expect_tables(machine)?;
     let schema = Arc::new(Schema::parse(value(machine, SCHEMA_KEY).await?.as_deref())?);
     let machines = api.consensus.machines();
     let active: Vec<LogIndex> = machines.iter().filter_map(|it| active_since(it)).collect();
@@ -65,15 +72,6 @@ async fn schema_of(api: &Api, machine: &RaftMachine) -> Result<Arc<Schema>, Prob
 async fn value(machine: &RaftMachine, key: &[u8]) -> Result<Option<Vec<u8>>, Problem> {
     let (mut first, _) = pairs(machine, key, None, 1).await?;
     Ok(first.pop().filter(|it| it.0 == key).map(|it| it.1))
-}
-
-fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
-    let names = names.collect::<Vec<_>>().join(", ");
-    if names.is_empty() {
-        "none".to_owned()
-    } else {
-        names
-    }
 }
 
 /// Checks the right to call the function `name`, or any function if `name` is `None`. Call this before looking at the
@@ -176,23 +174,32 @@ pub(super) async fn schema(
     parameters: Parameters,
 ) -> Result<Response, Problem> {
     #[derive(Serialize)]
-    struct Status<'a, Aside> {
+    struct Status<'a, Columns> {
         #[serde(flatten)]
         schema: &'a Schema,
         #[serde(flatten)]
         catalog: &'a Catalog,
         unused_tables: Vec<&'a str>,
-        set_aside: Aside,
+        #[serde(flatten)]
+        timers: Timers,
+        columns: Columns,
+        /// The clocks at the last command, which turn a steady time into a time of day.
+        steady_ms: u64,
+        time_ms: u64,
     }
     let schema = &described(&api, &machine, &parameters).await?;
     let catalog = &Catalog::parse(value(&machine, CATALOG_KEY).await?.as_deref())?;
     let timers = value(&machine, TIMERS_KEY).await?;
     let may_read_rows = api.caller().expect(&api.consensus.auth(), Needs::Root);
+    let view = machine.handle.view();
     let status = Status {
         schema,
         catalog,
         unused_tables: catalog.unused(schema).collect(),
-        set_aside: rkv_schema::set_aside(timers.as_deref(), may_read_rows.is_ok())?,
+        timers: Timers::parse(timers.as_deref(), may_read_rows.is_ok())?,
+        columns: schema.columns(),
+        steady_ms: view.steady_ms,
+        time_ms: view.wall_ms,
     };
     Ok(Json(status).into_response())
 }
@@ -209,33 +216,4 @@ pub(super) async fn openapi(
         .as_ref()
         .map_or("", |it| &it.description.version);
     Ok(Json(schema.openapi(&name, version, problem())).into_response())
-}
-
-pub(super) async fn rows(
-    api: Api,
-    Target(machine): Target,
-    Name(name): Name,
-    parameters: Parameters,
-) -> Result<Response, Problem> {
-    let most = page_size(&parameters)?;
-    catch_up(&machine, &parameters).await?;
-    let schema = schema_of(&api, &machine).await?;
-    let catalog = Catalog::parse(value(&machine, CATALOG_KEY).await?.as_deref())?;
-    let listing = Listing::of(&schema, &catalog, &name).ok_or_else(|| {
-        let (machine, tables) = (machine.handle.name(), listed(schema.table_names()));
-        let detail = format!("{machine} has no table `{name:.200}`. Its tables: {tables}");
-        Problem::new(
-            StatusCode::NOT_FOUND,
-            "no_such_table",
-            "No such table",
-            detail,
-        )
-    })??;
-    let key = |parameter: &str| {
-        let key = listing.key(parameters.text(parameter)?.as_deref());
-        key.map_err(|error| Problem::bad_request(format!("{parameter}: {error}")))
-    };
-    let (prefix, after) = (key("prefix")?, key("after")?);
-    let (rows, more) = pairs(&machine, &prefix, Some(&after), most).await?;
-    Ok(Json(listing.page(&prefix, &rows, more)?).into_response())
 }

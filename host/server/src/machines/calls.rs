@@ -40,7 +40,8 @@ impl Service {
         Grant::new(&self.consensus, caller, machine, part).await
     }
 
-    /// Applies a raw command.
+    /// Applies a raw command. Only root may declare that the command cannot grow the state, because the host cannot
+    /// check that.
     pub(crate) async fn apply(
         &self,
         caller: &Caller,
@@ -54,7 +55,11 @@ impl Service {
         // Also audit a command that fails before it is proposed.
         audit::note(Notes::log);
         wait_for_module(machine, self.timeout).await?;
-        let grant = self.authorize(caller, machine, Part::All).await?;
+        let part = match client.is_small {
+            true => Part::Operator,
+            false => Part::All,
+        };
+        let grant = self.authorize(caller, machine, part).await?;
         grant.apply(bytes, client).await
     }
 

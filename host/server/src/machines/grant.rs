@@ -6,8 +6,9 @@ use bytes::Bytes;
 use rkv_auth::Auth;
 use rkv_kv_api::PROTOCOL;
 use rkv_raft::{ClientCommand, Consensus, RaftMachine};
+use rkv_schema::OPERATOR;
 
-use super::{Consistency, Error, read};
+use super::{Consistency, Error, read, refresh_clocks};
 use crate::access::{self, Caller, Part, Refused};
 use crate::audit::{self, Notes};
 
@@ -37,6 +38,10 @@ impl<'a> Grant<'a> {
     ) -> Result<Self, Refused> {
         let check = |auth: Arc<Auth>| {
             let was_store = is_store(machine);
+            // A service would take such a user for the operator.
+            if caller.name().is_some_and(|name| name.starts_with('\0')) {
+                return Err(Refused::Denied);
+            }
             caller.expect_to_call(&auth, machine.handle.name(), was_store, part)?;
             Ok(Self {
                 consensus: Arc::clone(consensus),
@@ -52,13 +57,44 @@ impl<'a> Grant<'a> {
 
     /// Proposes a command, and returns the module's response.
     pub(crate) async fn apply(&self, bytes: Bytes, client: ClientCommand) -> Result<Bytes, Error> {
+        self.propose(ClientCommand { bytes, ..client }, None).await
+    }
+
+    /// Like [`Self::apply`], but the module sees the operator as the caller. The grant must be for [`Part::Operator`].
+    pub(crate) async fn apply_as_operator(
+        &self,
+        bytes: Bytes,
+        client: ClientCommand,
+    ) -> Result<Bytes, Error> {
+        self.expect_operator()?;
+        self.propose(
+            ClientCommand {
+                bytes: of_operator(&bytes),
+                ..client
+            },
+            Some(OPERATOR),
+        )
+        .await
+    }
+
+    async fn propose(
+        &self,
+        command: ClientCommand,
+        as_caller: Option<&str>,
+    ) -> Result<Bytes, Error> {
         audit::note(Notes::log);
-        let command = ClientCommand { bytes, ..client };
         let signed = || async {
-            let auth_revision = self.confirm().await?;
-            Ok(self.caller.sign(command.clone(), auth_revision))
+            let mut signed = self.caller.sign(command.clone(), self.confirm().await?);
+            signed.caller = as_caller.map(str::to_owned).or(signed.caller);
+            Ok(signed)
         };
         access::propose_checked(&self.consensus, &self.machine.commands, signed).await
+    }
+
+    fn expect_operator(&self) -> Result<(), Refused> {
+        matches!(self.part, Part::Operator)
+            .then_some(())
+            .ok_or(Refused::Denied)
     }
 
     /// Runs a query, and returns the module's response.
@@ -68,7 +104,29 @@ impl<'a> Grant<'a> {
         consistency: Consistency,
     ) -> Result<Bytes, Error> {
         self.confirm().await?;
-        let caller = self.caller.name().map(Arc::from);
+        refresh_clocks(&self.machine, consistency).await?;
+        self.read(self.caller.name(), query, consistency).await
+    }
+
+    /// Like [`Self::query`], but the module sees the operator as the caller. The grant must be for [`Part::Operator`].
+    pub(crate) async fn query_as_operator(&self, query: Bytes) -> Result<Bytes, Error> {
+        self.expect_operator()?;
+        self.confirm().await?;
+        self.read(
+            Some(OPERATOR),
+            of_operator(&query),
+            Consistency::Linearizable,
+        )
+        .await
+    }
+
+    async fn read(
+        &self,
+        caller: Option<&str>,
+        query: Bytes,
+        consistency: Consistency,
+    ) -> Result<Bytes, Error> {
+        let caller = caller.map(Arc::from);
         let answer = read(&self.machine, caller, query, consistency).await;
         // A linearizable read catches up with the log, which may reveal a revocation from before the request.
         self.expect_valid()?;
@@ -95,6 +153,11 @@ impl<'a> Grant<'a> {
         }
         Ok(auth.checked_revision())
     }
+}
+
+/// The zero byte makes a module of an earlier release refuse the message, even if it has a function of the same name.
+fn of_operator(json: &[u8]) -> Bytes {
+    [&[0], json].concat().into()
 }
 
 fn is_store(machine: &RaftMachine) -> bool {

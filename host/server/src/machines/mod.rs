@@ -11,4 +11,4 @@ mod reads;
 pub(crate) use calls::Service;
 pub(crate) use error::Error;
 pub(crate) use grant::Grant;
-pub(crate) use reads::{Consistency, read, wait_for_module};
+pub(crate) use reads::{Consistency, read, refresh_clocks, wait_for_module};

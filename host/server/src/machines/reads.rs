@@ -4,11 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rkv_raft::{RaftMachine, ReadError, Reads};
+use rkv_raft::{ProposeError, RaftMachine, ReadError, Reads};
 use tokio::time::Instant;
 
 /// The pause before retrying a read that found no leader.
 const ELECTION_PAUSE: Duration = Duration::from_millis(50);
+
+/// How long a stale read of an idle service waits for the present time.
+const STALE_REFRESH_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// How up to date the result of a read must be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,6 +39,30 @@ pub(crate) async fn read(
         }
         Consistency::Stale => reads.stale(caller, query).await,
     }
+}
+
+/// Lets the next read of a service see the present time. If the cluster cannot apply commands to the machine, the read
+/// sees the time of the last command.
+pub(crate) async fn refresh_clocks(
+    machine: &RaftMachine,
+    consistency: Consistency,
+) -> Result<(), ReadError> {
+    if !machine.handle.view().has_tables() {
+        return Ok(());
+    }
+    if consistency != Consistency::Stale {
+        return match machine.commands.refresh_clocks().await {
+            // The read would wait as long again, and then fail too.
+            Err(ProposeError::NoLeader) => Err(ReadError::NoLeader),
+            _ => Ok(()),
+        };
+    }
+    let _ = Box::pin(tokio::time::timeout(
+        STALE_REFRESH_TIMEOUT,
+        machine.commands.refresh_clocks(),
+    ))
+    .await;
+    Ok(())
 }
 
 /// A linearizable read that is retried while there is no leader.

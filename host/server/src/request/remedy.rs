@@ -146,12 +146,15 @@ impl Remedy {
         (!actions.is_empty()).then_some(Self { reason, actions })
     }
 
-    /// The remedy for a dry run in which the module could not take over the state.
-    pub(crate) fn of_dry_run(reason: &str) -> Self {
+    /// The remedy for a dry run in which the module could not take over the state. `offers_reset` is false for a new
+    /// version of a service, whose message names the ways to keep the rows.
+    pub(crate) fn of_dry_run(reason: &str, offers_reset: bool) -> Option<Self> {
         let mut limits = LIMITS.iter();
         let limit = limits.find(|(trap, _)| reason.contains(&trap.to_string()));
-        let action = limit.map_or(Action::ResetState, |(_, action)| *action);
-        Self::new(reason.to_owned(), action)
+        let action = limit
+            .map(|it| it.1)
+            .or(offers_reset.then_some(Action::ResetState));
+        action.map(|action| Self::new(reason.to_owned(), action))
     }
 }
 
@@ -193,7 +196,7 @@ mod tests {
 
     #[test]
     fn a_module_that_mentions_memory_has_not_hit_a_limit() {
-        let remedy = Remedy::of_dry_run("no table `memory` (code 3)");
+        let remedy = Remedy::of_dry_run("no table `memory` (code 3)", true).unwrap();
         assert_eq!(remedy.actions, [Action::ResetState]);
     }
 

@@ -5,17 +5,20 @@
 //! memory is the same on all nodes, as are its fuel use and whether it runs out of memory. Queries use a separate
 //! instance.
 
+mod calls;
 mod takeover;
 #[cfg(test)]
 mod tests;
 mod transfer;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rkv_map::{EncodeMeta, Export, Map, Undo, View};
 use rkv_types::TrapKind;
 use rkv_wasm::{Access, Called, Context, Event, Halt, Lent, StoredInstance};
 
+pub use calls::{CallTotals, Calls};
 pub use takeover::Switch;
 pub(crate) use transfer::for_memory;
 
@@ -38,6 +41,9 @@ const WAKE_ATTEMPTS: u32 = 3;
 /// How long the rollback state is kept, in steady time from the first command after the activation.
 pub const ROLLBACK_MS: u64 = 24 * 60 * 60 * 1_000;
 
+/// The protocol of a service, whose messages name a function.
+const TABLES_PROTOCOL: &str = "rkv:tables@1";
+
 /// The longest call that counts as short. Calls may wait for the disk, so fuel does not show whether they are short.
 const SHORT_CALL: Duration = Duration::from_millis(2);
 
@@ -57,6 +63,7 @@ pub struct Stored {
     fuel_burnt: u64,
     recovery: Duration,
     streak: Streak,
+    calls: Arc<Calls>,
 }
 
 /// The result of a transaction, or the reason why it was undone.
@@ -74,6 +81,7 @@ impl Stored {
             fuel_burnt: 0,
             recovery: Duration::ZERO,
             streak: Streak::default(),
+            calls: Arc::default(),
         }
     }
 
@@ -110,6 +118,18 @@ impl Stored {
     /// Drops the rollback state.
     pub fn drop_rollback_state(&mut self) {
         self.access().map.drop_rollback_state();
+    }
+
+    /// Makes a call, and counts it for `function` if the module is a service.
+    fn counted<T>(&mut self, function: &str, call: impl FnOnce(&mut Self) -> Done<T>) -> Done<T> {
+        if !self.setup.module.description().speaks(TABLES_PROTOCOL) {
+            return call(self);
+        }
+        let (started, fuel) = (Instant::now(), self.fuel_burnt);
+        let done = call(self);
+        self.calls
+            .record(function, &done, started.elapsed(), self.fuel_burnt - fuel);
+        done
     }
 
     fn follow(&mut self, rules: Rules) {
@@ -162,7 +182,10 @@ impl Stored {
         let quota_bytes = quota_bytes.saturating_add(quota_bytes / 10);
         self.access().map.wake_at(None);
         for traps in 0..WAKE_ATTEMPTS {
-            match self.transaction(quota_bytes, |it, map| it.wake(map, now, traps).map(Ok))? {
+            let wake = |this: &mut Self| {
+                this.transaction(quota_bytes, |it, map| it.wake(map, now, traps).map(Ok))
+            };
+            match self.counted(calls::TIMERS, wake)? {
                 Ok(events) => return Ok(events),
                 Err(failed) => {
                     let (machine, index) = (self.setup.machine.as_deref(), now.index);
@@ -220,7 +243,9 @@ impl Stored {
                     let used = self.map().stats().live.used_bytes();
                     quota_bytes = quota_bytes.min(used.saturating_add(room));
                 }
-                self.transaction(quota_bytes, |it, map| it.apply(map, now, bytes))?
+                self.counted(calls::function_of(now.1, bytes), |this| {
+                    this.transaction(quota_bytes, |it, map| it.apply(map, now, bytes))
+                })?
             }
         };
         let response = done.map(|(response, mut own)| {
@@ -296,11 +321,13 @@ impl State for Stored {
         self.check()?;
         let started = Instant::now();
         let answers = queries.iter().map(|query| {
-            let (answer, fuel) = in_instance(&self.setup, &mut self.for_queries, |instance| {
-                instance.query(&mut self.access, (now, caller), query)
-            });
-            self.fuel_burnt = self.fuel_burnt.saturating_add(fuel);
-            answer
+            self.counted(calls::function_of(caller, query), |this| {
+                let (answer, fuel) = in_instance(&this.setup, &mut this.for_queries, |instance| {
+                    instance.query(&mut this.access, (now, caller), query)
+                });
+                this.fuel_burnt = this.fuel_burnt.saturating_add(fuel);
+                answer
+            })
         });
         let answers = answers.collect();
         self.streak.record(started.elapsed() <= SHORT_CALL);
@@ -334,6 +361,10 @@ impl State for Stored {
                 rollback_bytes: stats.rollback.map(|rollback| rollback.tally.used_bytes()),
             }),
         }
+    }
+
+    fn calls(&self) -> Option<Arc<Calls>> {
+        Some(Arc::clone(&self.calls))
     }
 
     fn stored(&mut self) -> Option<&mut Stored> {

@@ -285,6 +285,7 @@ impl Log {
             keep_previous: true,
             skip: Vec::new(),
             only_first: false,
+            user: None,
         }
     }
 

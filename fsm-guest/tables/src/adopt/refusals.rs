@@ -1,0 +1,108 @@
+//! The reasons for refusing a module that follow from its declarations alone.
+
+use super::columns::{Columns, Stored};
+use crate::definition::Layout;
+use crate::schema::TableFields;
+
+/// Why the module cannot use the stored rows of a table.
+pub(super) fn of_table(
+    layout: &Layout,
+    new: &TableFields,
+    stored: &Stored,
+    is_converting: bool,
+) -> Vec<String> {
+    let (name, version, next) = (layout.name, stored.version, stored.version + 1);
+    let fields = &new.fields;
+    let floats = fields.iter().filter(|(_, field)| field.shape.has_float());
+    let floats =
+        floats.map(|(it, _)| format!("{name}.{it} has a float, and JSON has no NaN: use `Finite`"));
+    let mut reasons: Vec<String> = floats.collect();
+    if layout.stored_names(layout.key) != stored.key
+        || !stored.key.iter().all(|it| stored.keeps_order(it, fields))
+    {
+        let key = stored.key.join(", ");
+        reasons.push(format!(
+            "the key of {name} is ({key}), and its fields, types and variant names cannot change: copy the rows to a new table"
+        ));
+    }
+    let of_former = |columns: &Columns, missing: String| {
+        let Some(former) = &new.former else {
+            return vec![missing];
+        };
+        let mut reasons = columns.misreadings(&format!("in `from`, {name}"), former);
+        let (unknown, unread) = (
+            columns.added(former).join(", "),
+            columns.unread(former).join(", "),
+        );
+        if !unknown.is_empty() && !unread.is_empty() {
+            reasons.push(format!(
+                "in `from`, {name} reads {unknown}, which no row has, and would lose {unread}: use the stored names"
+            ));
+        }
+        reasons
+    };
+    if layout.version == version {
+        let mut misread = stored.columns.misreadings(name, fields);
+        let taken = layout
+            .renamed()
+            .filter(|it| stored.columns.get(it.name).is_some());
+        misread.extend(taken.map(|it| {
+            format!("{name}.{} cannot be the new name of {}, because rows may have another field of that name", it.name, it.stored)
+        }));
+        let (added, removed) = (stored.columns.added(fields), stored.columns.removed(fields));
+        if let ([_, ..], [first, ..]) = (&added[..], &removed[..]) {
+            let (added, removed) = (added.join(", "), removed.join(", "));
+            misread.push(format!(
+                "{name} loses {removed} and gains {added}, which looks like a rename (declare one with \
+                 `#[serde(alias = \"{first}\")]`, or ship the two changes one after the other)"
+            ));
+        }
+        if !misread.is_empty() {
+            misread.push(format!(
+                "to convert the rows, write `#[table({name}, version = {next}, from = Old)]`"
+            ));
+        }
+        reasons.extend(misread);
+        if is_converting {
+            let missing = format!("the rows of {name} are still being converted: keep `from`");
+            reasons.extend(of_former(&stored.former, missing));
+            // Its values would stay only in the rows that are converted already.
+            let early = removed
+                .iter()
+                .filter(|it| stored.columns.is_in_all_rows(it));
+            reasons.extend(early.map(|it| {
+                format!("the rows of {name} are still being converted: remove {it} after that job")
+            }));
+        }
+    } else if layout.version != next {
+        let own = layout.version;
+        reasons.push(format!(
+            "{name} is stored in version {version}, so only versions {version} and {next} can read it, not {own}"
+        ));
+    } else if is_converting {
+        reasons.push(format!(
+            "the rows of {name} are still being converted to version {version}: wait for that job"
+        ));
+    } else {
+        let missing = format!("version {next} of {name} needs `from = Old`, for the stored rows");
+        reasons.extend(of_former(&stored.columns, missing));
+    }
+    reasons
+}
+
+/// Refuses to replace the table `name`, which has rows, by a `new` table that has all of its fields and the same key.
+pub(super) fn renamed_table(
+    name: &str,
+    stored: &Stored,
+    new: &[(&Layout, &TableFields)],
+) -> Option<String> {
+    let is_alike = |(layout, new): &&(&Layout, &TableFields)| {
+        layout.stored_names(layout.key) == stored.key
+            && stored.columns.removed(&new.fields).is_empty()
+    };
+    let new = new.iter().find(is_alike)?.0.name;
+    Some(format!(
+        "the table {name} is removed and {new} is added with the same fields, which looks like a rename: declare one with \
+         `#[table({new}, alias = {name})]`, or delete the old rows with `#[service(drop({name}))]`"
+    ))
+}

@@ -1,0 +1,142 @@
+//! Reads the first rows of a table with the new module. A schema does not show everything that a type demands: `try_from`
+//! can refuse or change a value, and the keys of a map have no range.
+
+use std::collections::BTreeSet;
+
+use rkv_tuple::{numbered, skip};
+
+use super::columns::Stored;
+use super::{AT_ONCE, Adoption};
+use crate::db::Access;
+use crate::definition::TableInfo;
+use crate::key::span_of;
+use crate::shape::Fields;
+use crate::{Db, jobs, row, verify};
+
+/// The number of rows that are read if no type seems to have changed. Otherwise [`AT_ONCE`] rows are read.
+const SAMPLE_ROWS: u64 = 1_000;
+
+/// The survey ends early after this many bytes for each row that it may read.
+const BYTES_PER_ROW: u64 = 1 << 10;
+
+#[derive(Default)]
+struct Findings {
+    /// Whether all rows were read.
+    is_complete: bool,
+    /// The first row that the module cannot read, and whether converting the row has failed.
+    unreadable: Option<(String, bool)>,
+    /// The indexes that lack the entry of a row.
+    stale_indexes: BTreeSet<&'static str>,
+    /// The indexed fields that the conversion changes.
+    changed_fields: Vec<String>,
+}
+
+impl Adoption<'_> {
+    /// `before` is the table as the previous module has left it.
+    pub(super) fn survey(&mut self, table: &'static TableInfo, fields: &Fields, before: &Stored) {
+        let (layout, name) = (table.layout, table.layout.name);
+        let retyped = || layout.fields.iter().filter(|it| before.is_retyped(it));
+        let is_changed = before.type_names.is_empty()
+            || layout.version != before.version
+            || retyped().count() > 0;
+        let found = self.read_rows(table, if is_changed { AT_ONCE } else { SAMPLE_ROWS });
+        match found.unreadable {
+            // Earlier releases accepted rows that they could not read. Only a newer module lets an operator remove them.
+            Some((reason, false)) if before.type_names.is_empty() => self.warnings.push(format!(
+                "{reason}. After the activation, `rkv machine verify` lists all such rows"
+            )),
+            Some((reason, _)) => return self.reasons.push(reason),
+            None => {}
+        }
+        let mut rebuilt = jobs::rebuild_changed(&mut self.catalog, layout, &found.changed_fields);
+        for index in layout
+            .indexes
+            .iter()
+            .filter(|it| found.stale_indexes.contains(it.name))
+        {
+            self.catalog.rebuild(layout.stored, index.stored);
+            rebuilt.push(index.name);
+        }
+        let rebuilt = rebuilt
+            .iter()
+            .map(|it| format!("the index {name}.{it} is built again, because its values change"));
+        self.changes.extend(rebuilt);
+
+        if before.type_names.is_empty()
+            && !found.is_complete
+            && layout.fields.iter().any(|it| !it.is_builtin())
+        {
+            self.warnings.push(format!(
+                "{name} was written with an earlier SDK: if one of its types has become stricter, run `rkv machine verify` \
+                 after the activation"
+            ));
+        }
+        for field in retyped().filter(|_| !found.is_complete) {
+            let (field_name, type_name) = (field.name, field.type_name);
+            let has_number_keys = fields
+                .get(field.stored)
+                .is_some_and(|it| it.shape.has_number_keys());
+            let unproven = format!(
+                "{name}.{field_name} becomes `{type_name}`, and the table is too large to try all rows"
+            );
+            if layout.key.contains(&field_name) && !before.packs_alike(layout, field.stored, fields)
+            {
+                self.reasons.push(format!(
+                    "{unproven}: keep the type of the key, or copy the rows to a new table"
+                ));
+            } else if layout.version != before.version {
+                // The conversion reads every row.
+            } else if has_number_keys {
+                self.reasons.push(format!("{unproven}: convert the rows"));
+            } else if !field.is_builtin() {
+                self.warnings.push(format!(
+                    "{unproven}: run `rkv machine verify` after the activation"
+                ));
+            }
+        }
+    }
+
+    fn read_rows(&self, table: &'static TableInfo, most_rows: u64) -> Findings {
+        let db = &Db {
+            access: Access::Read(self.map),
+            now: self.now,
+            definition: self.definition,
+            catalog: &self.catalog,
+        };
+        let (layout, mut found) = (table.layout, Findings::default());
+        let conversion = self.catalog.conversion(layout.stored);
+        let span = conversion.map_or_else(
+            || span_of(&numbered(db.place(table).id)),
+            |it| it.rest(db.catalog),
+        );
+        let page = self.map.page(
+            &span,
+            false,
+            most_rows as u32,
+            (most_rows * BYTES_PER_ROW) as u32,
+        );
+        found.is_complete = !page.more;
+        for (map_key, stored) in page.pairs {
+            if let Some(job) = conversion.filter(|_| !row::is_current(layout, &stored)) {
+                match row::convert(table, &stored, &job.carried) {
+                    Ok(converted) => found.changed_fields.extend(converted.changed),
+                    Err(reason) => {
+                        found.unreadable =
+                            Some((row::unreadable(layout, skip(&map_key, 1), &reason), true));
+                        break;
+                    }
+                }
+                continue;
+            }
+            for fault in verify::row(db, table, &map_key, &stored) {
+                found.stale_indexes.extend(fault.index);
+                if fault.is_unreadable {
+                    found.unreadable.get_or_insert((fault.message, false));
+                }
+            }
+        }
+        found.changed_fields.sort();
+        found.changed_fields.dedup();
+        found
+    }
+}

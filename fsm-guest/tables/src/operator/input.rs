@@ -1,0 +1,171 @@
+//! Checks the rows that an operator sends.
+
+use std::cell::OnceCell;
+
+use schemars::SchemaGenerator;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::call::brief;
+use crate::definition::{Row, TableInfo};
+use crate::failure::MALFORMED;
+use crate::key::{has_null, shown};
+use crate::layout::json;
+use crate::row::{self, Object, VERSION};
+use crate::write::check_length;
+use crate::{Db, Failure, Result, shape};
+
+/// What a pair counts towards the quota besides its key and value, and an upper bound for the id that starts its key.
+const PAIR_BYTES: usize = 32 + 3;
+
+/// Rows for one table.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Batch<'a> {
+    pub(super) table: String,
+    /// The version of the rows that have no `$v`. By default, that of the table.
+    version: Option<u32>,
+    /// Whether the table will be emptied first, so that its present rows cannot conflict.
+    #[serde(default)]
+    replaces: bool,
+    #[serde(borrow)]
+    pub(super) rows: Vec<&'a RawValue>,
+    /// Caches the names of the fields that the table's conversion reads.
+    #[serde(skip)]
+    former_fields: OnceCell<Vec<String>>,
+}
+
+/// The result of checking a batch.
+#[derive(Default, Serialize)]
+pub(super) struct Checked {
+    /// For each valid row, its key and its values in unique indexes as JSON, each after the name of the index. The
+    /// caller finds duplicates among all batches.
+    claims: Vec<Vec<String>>,
+    /// Why the row after those is invalid.
+    error: Option<String>,
+    /// How many more bytes of the quota the valid rows take, and how many are available now.
+    growth: i64,
+    room: i64,
+}
+
+/// The declared and the stored names of the fields of a table's previous version.
+fn former_fields(table: &TableInfo) -> Vec<String> {
+    let mut generator = SchemaGenerator::default();
+    let schema = table
+        .rows
+        .describe_former(&mut generator)
+        .unwrap_or_default();
+    let names = [shape::fields, shape::stored_fields]
+        .map(|of| of(schema.as_value(), generator.definitions()));
+    names.into_iter().flat_map(|it| it.into_keys()).collect()
+}
+
+impl Batch<'_> {
+    /// Parses a row. Also returns its fields that only other versions of the service know.
+    pub(super) fn read<'a>(
+        &self,
+        db: &Db<'_>,
+        table: &TableInfo,
+        input: &'a RawValue,
+    ) -> Result<(Row, Object<'a>)> {
+        let (layout, names) = (table.layout, &db.place(table).kept);
+        let read = || {
+            let mut fields =
+                row::object(input.get().as_bytes()).map_err(|_| "a row is a JSON object")?;
+            let version = match fields.remove(VERSION) {
+                Some(version) => version.get().parse().map_err(|_| "`$v` is not a version")?,
+                None => self.version.unwrap_or(layout.version),
+            };
+            if version == layout.version - 1 {
+                let converted = table.rows.convert(input.get().as_bytes())?;
+                let known = self.former_fields.get_or_init(|| former_fields(table));
+                if let Some(name) = fields
+                    .keys()
+                    .find(|name| known.iter().all(|it| it != *name))
+                {
+                    return Err(format!(
+                        "the conversion does not read the field `{}`",
+                        brief(name)
+                    ));
+                }
+                return Ok((table.rows.read(&converted)?, Object::new()));
+            }
+            if version != layout.version {
+                let own = layout.version;
+                return Err(format!(
+                    "the row has version {version}, and the table version {own}: activate a module for version {version}"
+                ));
+            }
+            let kept = fields
+                .extract_if(.., |name, _| names.iter().any(|it| it == name))
+                .collect();
+            Ok((
+                table
+                    .rows
+                    .read_strictly(&String::from_utf8_lossy(&json(&fields)))?,
+                kept,
+            ))
+        };
+        read().map_err(|message| Failure {
+            code: MALFORMED,
+            message,
+        })
+    }
+
+    pub(super) fn check(&self, db: &Db<'_>, table: &TableInfo) -> Checked {
+        let space = db.usage();
+        let mut checked = Checked {
+            room: i64::try_from(space.quota_bytes).unwrap_or(i64::MAX)
+                - space.used_bytes.cast_signed(),
+            ..Checked::default()
+        };
+        let failure = self
+            .rows
+            .iter()
+            .try_for_each(|input| self.check_row(db, table, input, &mut checked));
+        checked.error = failure.err().map(|it| it.message);
+        checked
+    }
+
+    fn check_row(
+        &self,
+        db: &Db<'_>,
+        table: &TableInfo,
+        input: &RawValue,
+        checked: &mut Checked,
+    ) -> Result<()> {
+        let (layout, (row, _)) = (table.layout, self.read(db, table, input)?);
+        check_length(layout, "the key", row.key.len())?;
+        let mut claims = vec![format!("key {}", rkv_tuple::to_json(&row.key))];
+        let mut entry_bytes = 0;
+        for (index, values) in layout.indexes.iter().zip(&row.values) {
+            let Some(values) = values else { continue };
+            entry_bytes += PAIR_BYTES + values.len() + row.key.len();
+            check_length(layout, index.name, values.len() + row.key.len())?;
+            if index.unique && !has_null(values) {
+                claims.push(format!("{} {}", index.name, rkv_tuple::to_json(values)));
+                if !self.replaces {
+                    let id = db.place(table).indexes[index.stored];
+                    db.check_entry((layout, index, id), values, &row.key)
+                        .map_err(|failure| Failure {
+                            message: format!(
+                                "{}, so the row {} cannot have it",
+                                failure.message,
+                                shown(&row.key)
+                            ),
+                            ..failure
+                        })?;
+                }
+            }
+        }
+        let old = (!self.replaces)
+            .then(|| db.stored(table, &row.key))
+            .flatten();
+        checked.growth += match old {
+            Some(old) => row.json.len() as i64 - old.len() as i64,
+            None => (PAIR_BYTES + row.key.len() + row.json.len() + entry_bytes) as i64,
+        };
+        checked.claims.push(claims);
+        Ok(())
+    }
+}

@@ -1,0 +1,326 @@
+//! The commands and queries of an operator, which bypass the functions of the service.
+//!
+//! The host sends them with the caller [`CALLER`], which no user can be. Each is a zero byte, and then a JSON object with
+//! one member, as in
+//! `{"delete":{"table":"bookings","key":"1501"}}`.
+
+mod input;
+
+use rkv_fsm::stored::Map;
+use rkv_fsm::{Context, Events};
+use rkv_tuple::{Kind as KeyKind, numbered};
+use serde::{Deserialize, Serialize};
+
+use crate::call::{brief, list};
+use crate::definition::{Definition, IndexInfo, TableInfo};
+use crate::failure::{MALFORMED, NOT_FOUND};
+use crate::jobs::{self, State};
+use crate::key::{entry, shown, span_of};
+use crate::layout::{self, CATALOG, Catalog, Import, LAST_ID, Place, json, own_key};
+use crate::timers::Timers;
+use crate::{Cursor, Db, Result, Tx, refuse, row, verify};
+use input::Batch;
+
+pub(crate) const PROTOCOL: &str = "rkv:tables-operator@1";
+
+const CALLER: &str = "\0operator";
+
+/// The maximum number of pairs, and of bytes, that one step of `verify` reads.
+const VERIFY_PAIRS: u32 = 1_000;
+const VERIFY_BYTES: u32 = 1 << 20;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+enum Command<'a> {
+    /// Adds or replaces rows.
+    Put(#[serde(borrow)] Batch<'a>),
+    /// Deletes the row with a packed key.
+    Delete { table: String, key: Cursor },
+    /// Sets the counter of a table or of the service. Only `lowers` allows a number below the present one.
+    Counter {
+        table: Option<String>,
+        last: u64,
+        lowers: bool,
+    },
+    /// Rebuilds an index.
+    Rebuild { table: String, index: String },
+    /// Pauses the timers for an import, and empties some tables.
+    BeginImport { empty: Vec<String> },
+    /// Ends an import, and retries all timers and jobs that have failed.
+    Resume {},
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+enum Query<'a> {
+    /// Checks rows without writing them.
+    Check(#[serde(borrow)] Batch<'a>),
+    /// Checks the next rows of a table, or the next entries of one of its indexes.
+    Verify {
+        table: String,
+        index: Option<String>,
+        after: Option<Cursor>,
+    },
+}
+
+pub(crate) fn is_calling(now: &Context) -> bool {
+    now.caller.as_deref() == Some(CALLER)
+}
+
+fn parse<'a, T: Deserialize<'a>>(message: &'a [u8]) -> Result<T> {
+    serde_json::from_slice(message.get(1..).unwrap_or_default())
+        .or_else(|error| refuse(MALFORMED, brief(&error.to_string())))
+}
+
+fn table(definition: &Definition, name: &str) -> Result<&'static TableInfo> {
+    let tables = definition.tables;
+    tables.iter().find(|it| it.layout.name == name).map_or_else(
+        || {
+            let names = list(tables.iter().map(|it| it.layout.name));
+            refuse(
+                MALFORMED,
+                format!("there is no table `{}`. There are: {names}", brief(name)),
+            )
+        },
+        Ok,
+    )
+}
+
+fn position(table: &TableInfo, index: &str) -> Result<usize> {
+    let missing = || {
+        refuse(
+            MALFORMED,
+            format!("{} has no index `{}`", table.layout.name, brief(index)),
+        )
+    };
+    table
+        .layout
+        .indexes
+        .iter()
+        .position(|it| it.name == index)
+        .map_or_else(missing, Ok)
+}
+
+/// The indexes that a command leaves with wrong entries, by the stored names of table and index.
+type Stale = Vec<(&'static str, &'static str)>;
+
+pub(crate) fn apply(
+    map: &mut Map,
+    now: &Context,
+    definition: &'static Definition,
+    message: &[u8],
+    events: &mut Events,
+) -> Result<Vec<u8>> {
+    let (command, mut stale) = (parse(message)?, Stale::new());
+    let mut catalog: Catalog = layout::read(map, CATALOG);
+    let mut tx = Tx::new(map, now, definition, &catalog);
+    write(&mut tx, &command, &mut stale)?;
+    tx.finish(events);
+    for (table, index) in stale {
+        catalog.rebuild(table, index);
+    }
+    match &command {
+        Command::BeginImport { empty } => begin_import(map, definition, &mut catalog, empty)?,
+        Command::Resume {} => {
+            catalog.import = None;
+            catalog
+                .jobs
+                .iter_mut()
+                .for_each(|job| job.state = State::Queued);
+        }
+        _ => {}
+    }
+    // Keep the time of a running job, or a series of commands would postpone the job for ever.
+    let scheduled_ms = catalog.jobs_ms;
+    jobs::plan(map, now, definition, &mut catalog);
+    catalog.jobs_ms = catalog.jobs_ms.map(|ms| ms.min(scheduled_ms.unwrap_or(ms)));
+    map.set(CATALOG, &json(&catalog));
+    let tx = &mut Tx::new(map, now, definition, &catalog);
+    match command {
+        Command::Resume {} => Timers::restart(tx),
+        _ => Timers::read(tx).save(tx),
+    }
+    Ok(b"null".to_vec())
+}
+
+/// The part of a command that leaves the catalog as it is.
+fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()> {
+    let definition = tx.definition;
+    match command {
+        Command::Put(batch) => {
+            let table = table(definition, &batch.table)?;
+            for input in &batch.rows {
+                let (row, mut kept) = batch.read(tx, table, input)?;
+                let old = tx.stored(table, &row.key);
+                let before = old
+                    .as_ref()
+                    .map(|old| entries(tx, table, &row.key, old, stale));
+                for (name, value) in row::kept(table.layout, &tx.place(table).kept, old.as_deref())
+                {
+                    kept.entry(name).or_insert(value);
+                }
+                tx.replace(table, &row, &before.unwrap_or_default(), &kept)?;
+            }
+        }
+        Command::Delete {
+            table: name,
+            key: Cursor(key),
+        } => {
+            let table = table(definition, name)?;
+            let Some(old) = tx.stored(table, key) else {
+                return refuse(NOT_FOUND, format!("{name} has no row {}", shown(key)));
+            };
+            let before = entries(tx, table, key, &old, stale);
+            tx.erase(table, key, &before);
+        }
+        Command::Counter {
+            table: name,
+            last,
+            lowers,
+        } => {
+            let key = match name {
+                Some(name) => own_key(LAST_ID, tx.place(table(definition, name)?).id),
+                None => LAST_ID.to_vec(),
+            };
+            let least = if *lowers {
+                0
+            } else {
+                layout::read(tx.map(), &key)
+            };
+            tx.write(key, Some(&json(&least.max(*last))));
+        }
+        Command::Rebuild { table: name, index } => {
+            let table = table(definition, name)?;
+            let index = &table.layout.indexes[position(table, index)?];
+            stale.push((table.layout.stored, index.stored));
+        }
+        Command::BeginImport { .. } | Command::Resume {} => {}
+    }
+    Ok(())
+}
+
+/// The values of a stored row's index entries, also if the module cannot read the row. An index in which the entry is not
+/// found is added to `stale`.
+fn entries(
+    db: &Db<'_>,
+    table: &TableInfo,
+    key: &[u8],
+    stored: &[u8],
+    stale: &mut Stale,
+) -> Vec<Option<Vec<u8>>> {
+    let layout = table.layout;
+    let read = row::indexed(table, db.catalog, stored)
+        .map(|it| it.values)
+        .ok();
+    let of_index = |(at, index): (usize, &IndexInfo)| {
+        let id = db.place(table).indexes[index.stored];
+        let values = match &read {
+            Some(values) => Some(values[at].clone()),
+            None => guess_values(stored, &layout.stored_names(index.fields)),
+        };
+        let exists = |values: &Vec<u8>| db.map().get(&entry(id, values, key)).is_some();
+        match values {
+            Some(None) => return None,
+            Some(Some(values)) if exists(&values) => return Some(values),
+            // The job has not reached this row.
+            _ if read.is_some() && db.catalog.is_building(id) => {}
+            _ if stale.contains(&(layout.stored, index.stored)) => {}
+            _ => stale.push((layout.stored, index.stored)),
+        }
+        None
+    };
+    layout.indexes.iter().enumerate().map(of_index).collect()
+}
+
+/// Packs fields of a row by their JSON types. The inner `None` means that the row is not in the index.
+fn guess_values(stored: &[u8], fields: &[String]) -> Option<Option<Vec<u8>>> {
+    let (row, mut values) = (row::object(stored).ok()?, Vec::new());
+    for name in fields {
+        let json = row.get(name.as_str())?.get();
+        if json == "null" && values.is_empty() {
+            return Some(None);
+        }
+        let mut kinds = [KeyKind::Integer, KeyKind::Bool, KeyKind::Text].into_iter();
+        kinds
+            .find_map(|kind| kind.parse_json(json))?
+            .pack(&mut values);
+    }
+    Some(Some(values))
+}
+
+fn begin_import(
+    map: &mut Map,
+    definition: &Definition,
+    catalog: &mut Catalog,
+    empty: &[String],
+) -> Result<()> {
+    for name in empty {
+        let stored = table(definition, name)?.layout.stored;
+        let old = catalog.discard_table(stored).unwrap_or_default();
+        let new = Place {
+            id: catalog.new_id(),
+            indexes: old
+                .indexes
+                .into_keys()
+                .map(|name| (name, catalog.new_id()))
+                .collect(),
+            kept: old.kept,
+        };
+        // The counter continues, so that no number is given out twice.
+        if let Some(last) = map.get(&own_key(LAST_ID, old.id)) {
+            map.delete(&own_key(LAST_ID, old.id));
+            map.set(&own_key(LAST_ID, new.id), &last);
+        }
+        catalog.tables.insert(stored.to_owned(), new);
+    }
+    let import = if empty.is_empty() {
+        Import::Merge
+    } else {
+        Import::Replace
+    };
+    catalog.import = catalog.import.max(Some(import));
+    Ok(())
+}
+
+pub(crate) fn query(db: &Db<'_>, message: &[u8]) -> Result<Vec<u8>> {
+    #[derive(Serialize)]
+    struct Verified {
+        checked: usize,
+        faults: Vec<verify::Fault>,
+        after: Option<Cursor>,
+    }
+    let (table, index, after) = match parse(message)? {
+        Query::Check(batch) => {
+            return Ok(json(&batch.check(db, table(db.definition, &batch.table)?)));
+        }
+        Query::Verify {
+            table: name,
+            index,
+            after,
+        } => (table(db.definition, &name)?, index, after),
+    };
+    let (place, at) = (
+        db.place(table),
+        index.map(|it| position(table, &it)).transpose()?,
+    );
+    let id = at.map_or(place.id, |at| {
+        place.indexes[table.layout.indexes[at].stored]
+    });
+    let span = span_of(&numbered(id)).after(&after.map(|it| it.0).unwrap_or_default());
+    let mut page = db.map().page(&span, false, VERIFY_PAIRS, VERIFY_BYTES);
+    let faults = page.pairs.iter().flat_map(|(key, value)| match at {
+        Some(at) => verify::index_entry(db, table, at, key)
+            .into_iter()
+            .collect(),
+        None => verify::row(db, table, key, value),
+    });
+    Ok(json(&Verified {
+        faults: faults.collect(),
+        checked: page.pairs.len(),
+        after: page
+            .pairs
+            .pop()
+            .filter(|_| page.more)
+            .map(|it| Cursor(it.0)),
+    }))
+}

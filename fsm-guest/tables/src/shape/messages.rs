@@ -1,0 +1,102 @@
+//! Describes shapes, and their differences, for people.
+
+use std::fmt;
+
+use serde_json::Value;
+
+use super::{Form, Shape};
+use crate::call::brief;
+
+impl Shape {
+    /// Describes the innermost part of `old` that this shape does not read, as text to follow the name of the field.
+    pub(crate) fn misreading(&self, old: &Self) -> Option<String> {
+        let unread = old
+            .0
+            .iter()
+            .find(|old| !self.0.iter().any(|it| it.reads(old)))?;
+        let inner = self
+            .most_like(unread)
+            .and_then(|new| new.misread_part(unread));
+        Some(inner.unwrap_or_else(|| match unread.rules.get("const") {
+            Some(name @ Value::String(_)) => format!(
+                " has the stored variant {name}, which the new type lacks (`#[serde(alias = {name})]` declares a rename)"
+            ),
+            _ => {
+                let [old, new] = [old, self].map(|it| brief(&it.to_string()));
+                format!(" is stored as `{old}`, which `{new}` does not read")
+            }
+        }))
+    }
+
+    /// The form that has probably replaced `old`: it has the same type, and reads the most of its parts.
+    fn most_like(&self, old: &Form) -> Option<&Form> {
+        let shares_parts = |new: &&Form| new.parts.keys().any(|name| old.parts.contains_key(name));
+        let read_parts = |new: &&Form| {
+            let both = new
+                .parts
+                .iter()
+                .filter_map(|(name, it)| Some((it, old.parts.get(name)?)));
+            both.filter(|(new, old)| new.reads(old)).count()
+        };
+        let forms = self
+            .0
+            .iter()
+            .filter(|new| new.rules.get("type") == old.rules.get("type"));
+        forms.filter(shares_parts).max_by_key(read_parts)
+    }
+}
+
+impl Form {
+    fn misread_part(&self, old: &Self) -> Option<String> {
+        let step = |part: &str| {
+            part.strip_prefix("properties/")
+                .map_or_else(|| "[]".to_owned(), |it| format!(".{it}"))
+        };
+        let changed = old
+            .parts
+            .iter()
+            .find_map(|(part, old)| match self.parts.get(part) {
+                Some(new) => Some(step(part) + &new.misreading(old)?),
+                None => Some(step(part) + " is stored, and the new type lacks it"),
+            });
+        let mut added = self.parts.keys().filter(|it| !old.parts.contains_key(*it));
+        let required = added.find(|part| self.default_rule(part).is_none());
+        changed.or_else(|| Some(step(required?) + " is required, and stored rows lack it"))
+    }
+}
+
+impl fmt::Display for Shape {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let forms: Vec<String> = self.0.iter().map(Form::to_string).collect();
+        f.write_str(&forms.join(" | "))
+    }
+}
+
+impl fmt::Display for Form {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = |rule| self.rules.get(rule).and_then(Value::as_str);
+        match (self.rules.get("const"), self.range) {
+            (Some(constant), _) => write!(f, "{constant}"),
+            (_, Some((min, max))) => match (min < 0, u64::BITS - max.leading_zeros()) {
+                (false, bits) if min == 0 && bits % 8 == 0 => write!(f, "u{bits}"),
+                (true, bits) if bits % 8 == 7 => write!(f, "i{}", bits + 1),
+                _ => write!(f, "{min}..={max}"),
+            },
+            _ if self.parts.is_empty() => {
+                f.write_str(text("format").or(text("type")).unwrap_or("any"))
+            }
+            _ => {
+                let part = |(name, shape): (&String, &Shape)| match name.strip_prefix("properties/")
+                {
+                    Some(name) => format!("{name}: {shape}"),
+                    None => shape.to_string(),
+                };
+                let parts: Vec<String> = self.parts.iter().map(part).collect();
+                match text("type") {
+                    Some("array") => write!(f, "[{}]", parts.join(", ")),
+                    _ => write!(f, "{{{}}}", parts.join(", ")),
+                }
+            }
+        }
+    }
+}

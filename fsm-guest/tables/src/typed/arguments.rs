@@ -1,0 +1,73 @@
+//! The arguments and the result of a Rust function.
+
+use schemars::{JsonSchema, SchemaGenerator};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::strict;
+use crate::call::list;
+use crate::failure::MALFORMED;
+use crate::layout::json;
+use crate::{Result, refuse};
+
+/// Parses the arguments of the function `name`. Refuses unknown fields at any depth. `is_own` is true if the author
+/// declares the type `A`, and false if the macro does.
+///
+/// # Errors
+///
+/// [`MALFORMED`]. The message names the invalid argument, and lists all arguments.
+pub fn arguments<A: DeserializeOwned + JsonSchema>(
+    name: &str,
+    json: &str,
+    is_own: bool,
+) -> Result<A> {
+    strict::parse(json, is_own).or_else(|reason| {
+        let schema = A::json_schema(&mut SchemaGenerator::default());
+        let properties = schema.get("properties").and_then(Value::as_object);
+        let names = list(
+            properties
+                .into_iter()
+                .flat_map(|it| it.keys())
+                .map(String::as_str),
+        );
+        refuse(
+            MALFORMED,
+            format!("{reason}. The arguments of {name}: {names}"),
+        )
+    })
+}
+
+/// The return type of a command or query.
+#[diagnostic::on_unimplemented(
+    message = "a command or query returns `Result<T>`, not `{Self}`",
+    note = "write `-> Result<{Self}>`, and wrap the value in `Ok`"
+)]
+pub trait Outcome {
+    /// The value that the client receives.
+    type Value;
+
+    /// Converts the return value to a `Result`.
+    ///
+    /// # Errors
+    ///
+    /// If the function has refused.
+    fn into_result(self) -> Result<Self::Value>;
+}
+
+impl<T> Outcome for Result<T> {
+    type Value = T;
+
+    fn into_result(self) -> Self {
+        self
+    }
+}
+
+/// Encodes the result of a function as JSON.
+///
+/// # Errors
+///
+/// If the function has refused.
+pub fn reply(outcome: impl Outcome<Value: Serialize>) -> Result<Vec<u8>> {
+    outcome.into_result().map(|value| json(&value))
+}

@@ -1,0 +1,319 @@
+//! The front end for Rust: tables whose rows are structs. The macros generate the implementations of these traits.
+
+mod arguments;
+mod rows;
+mod strict;
+
+use std::any::Any;
+use std::fmt;
+use std::marker::PhantomData;
+use std::ops::RangeBounds;
+
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::call::brief;
+use crate::definition::{Layout, Row, RowType, TableInfo};
+use crate::failure::{MALFORMED, NOT_FOUND};
+use crate::key::shown;
+use crate::layout::json;
+use crate::scan::Scan;
+use crate::{Db, Parts, Prefix, Result, Tx, refuse, row};
+pub use arguments::{Outcome, arguments, reply};
+pub use rows::{Page, Rows};
+
+/// The schema of a type, or a `$ref` to it.
+pub fn referenced<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
+    generator.subschema_for::<T>()
+}
+
+/// The schema of a type, never a `$ref`.
+pub fn inline<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
+    T::json_schema(generator)
+}
+
+/// The function of a timer.
+pub type Timer<T> = fn(&mut Tx<'_>, T) -> Result<()>;
+
+/// The rows of a table. [`#[table]`](crate::table) implements it.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a table",
+    note = "write `#[table(NAME)]` above its struct"
+)]
+pub trait Table: Serialize + DeserializeOwned + JsonSchema + 'static {
+    /// The types of the key's fields, as a tuple.
+    type Key;
+    #[doc(hidden)]
+    const LAYOUT: &'static Layout;
+    #[doc(hidden)]
+    const FORMER: Option<Former<Self>>;
+    #[doc(hidden)]
+    fn pack_key(&self, key: &mut Vec<u8>);
+    /// Appends the row's values for an index. Returns `None` if the row is not in that index.
+    #[doc(hidden)]
+    fn pack_index(&self, index: usize, values: &mut Vec<u8>) -> Option<()>;
+    /// The function of the timer at this position.
+    #[doc(hidden)]
+    fn timer(index: usize) -> Option<Timer<Self>>;
+}
+
+/// How to read rows of the table's previous version.
+#[derive(Debug)]
+pub struct Former<T> {
+    /// The schema of the previous row type.
+    pub describe: fn(&mut SchemaGenerator) -> Schema,
+    /// Decodes a row of the previous version, and converts it.
+    pub read: fn(&[u8]) -> Result<T, String>,
+}
+
+/// Decodes a stored row.
+///
+/// # Errors
+///
+/// The message begins with the field that is wrong.
+pub fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
+    serde_json::from_slice(json).map_err(|error| strict::locate::<T>(json, &error))
+}
+
+/// The row type of the struct `T`.
+struct Typed<T>(PhantomData<fn() -> T>);
+
+/// Describes the table whose rows are `T`.
+#[must_use]
+pub const fn table_of<T: Table>() -> TableInfo {
+    TableInfo {
+        layout: T::LAYOUT,
+        rows: &Typed::<T>(PhantomData),
+    }
+}
+
+fn key_of(row: &impl Table) -> Vec<u8> {
+    let mut key = Vec::with_capacity(32);
+    row.pack_key(&mut key);
+    key
+}
+
+fn untyped<T: Table>(row: &T) -> Row {
+    let of_index = |index| {
+        let mut values = Vec::new();
+        row.pack_index(index, &mut values).map(|()| values)
+    };
+    Row {
+        json: json(row),
+        key: key_of(row),
+        values: (0..T::LAYOUT.indexes.len()).map(of_index).collect(),
+    }
+}
+
+/// Encodes a row, and checks that decoding it gives the same row. Types can fail that in many ways: maps with integer
+/// keys in a tagged enum, deep nesting, or a `try_from` that changes the value.
+fn read_back<T: Table>(row: &T) -> Result<Row, String> {
+    let written = json(row);
+    let read = untyped(&parse::<T>(&written)?);
+    // The members of a `HashMap` or a `HashSet` may come in another order.
+    let value = |json: &[u8]| {
+        serde_json::from_slice::<Value>(json)
+            .ok()
+            .map(without_order)
+    };
+    match read.json == written || value(&read.json) == value(&written) {
+        true => Ok(read),
+        false => Err(format!(
+            "it would be read as {}",
+            brief(&String::from_utf8_lossy(&read.json))
+        )),
+    }
+}
+
+fn without_order(value: Value) -> Value {
+    match value {
+        Value::Object(members) => members
+            .into_iter()
+            .map(|(name, it)| (name, without_order(it)))
+            .collect(),
+        Value::Array(items) => {
+            let mut items: Vec<Value> = items.into_iter().map(without_order).collect();
+            items.sort_by_cached_key(Value::to_string);
+            items.into()
+        }
+        scalar => scalar,
+    }
+}
+
+impl<T: Table> RowType for Typed<T> {
+    fn describe(&self, generator: &mut SchemaGenerator) -> Schema {
+        referenced::<T>(generator)
+    }
+
+    fn describe_former(&self, generator: &mut SchemaGenerator) -> Option<Schema> {
+        T::FORMER.map(|former| (former.describe)(generator))
+    }
+
+    fn read(&self, json: &[u8]) -> Result<Row, String> {
+        parse::<T>(json).map(|row| untyped(&row))
+    }
+
+    fn read_strictly(&self, json: &str) -> Result<Row, String> {
+        read_back(&strict::parse::<T>(json, false)?)
+    }
+
+    fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
+        let former = T::FORMER.ok_or("the module has no `from` for the previous version")?;
+        Ok(json(&(former.read)(old)?))
+    }
+
+    fn fire(&self, tx: &mut Tx<'_>, index: usize, json: &[u8]) -> Result<()> {
+        let function = T::timer(index).expect("the index is a timer");
+        function(tx, parse(json).expect("the row was just written"))
+    }
+}
+
+fn packed<Key, Rest>(prefix: &impl Prefix<Key, Rest>) -> Vec<u8> {
+    let mut tuple = Vec::with_capacity(32);
+    prefix.pack_prefix(&mut tuple);
+    tuple
+}
+
+impl Db<'_> {
+    /// The row with a key: one value, or a tuple of them.
+    #[must_use]
+    pub fn get<T: Table>(&self, key: impl Prefix<T::Key, ()>) -> Option<T> {
+        self.get_packed(&packed(&key))
+    }
+
+    /// As [`get`](Self::get), for a row that has to exist.
+    ///
+    /// # Errors
+    ///
+    /// [`NOT_FOUND`].
+    pub fn require<T: Table>(&self, key: impl Prefix<T::Key, ()>) -> Result<T> {
+        let key = packed(&key);
+        match self.get_packed(&key) {
+            Some(row) => Ok(row),
+            None => refuse(
+                NOT_FOUND,
+                format!("{} has no row {}", T::LAYOUT.name, shown(&key)),
+            ),
+        }
+    }
+
+    /// The rows whose key begins with a value in a range, in the order of their keys. `..` gives all.
+    pub fn range<T: Table<Key: Parts>>(
+        &self,
+        first: impl RangeBounds<<T::Key as Parts>::First>,
+    ) -> Rows<'_, T, T::Key> {
+        let table = self.table::<T>();
+        Rows::new(Scan::new(self, table, None, self.place(table).id, &[])).range(first)
+    }
+
+    /// The rows whose first values in an index are `prefix`, in the order of that index and then of their keys. The prefix
+    /// is one value, a tuple of them, or `()` for all rows. `BY_KEY` is the index of the table's own key.
+    ///
+    /// # Errors
+    ///
+    /// [`BUILDING`](crate::failure::BUILDING).
+    pub fn find<T: Table, Key, Rest>(
+        &self,
+        index: Index<T, Key>,
+        prefix: impl Prefix<Key, Rest>,
+    ) -> Result<Rows<'_, T, Rest>> {
+        let scan = self.scan(self.table::<T>(), index.position, &packed(&prefix));
+        scan.map(Rows::new)
+    }
+
+    fn get_packed<T: Table>(&self, key: &[u8]) -> Option<T> {
+        let json = self.get_json(self.table::<T>(), key)?;
+        Some(row::expect(T::LAYOUT, key, parse(&json)))
+    }
+
+    fn table<T: Table>(&self) -> &'static TableInfo {
+        let listed = self.definition.table(T::LAYOUT.stored);
+        let listed = listed.filter(|table| (table.rows as &dyn Any).is::<Typed<T>>());
+        listed.unwrap_or_else(|| {
+            panic!(
+                "add `{}` to `#[service(tables(..))]`",
+                std::any::type_name::<T>()
+            )
+        })
+    }
+}
+
+impl Tx<'_> {
+    /// Adds a row.
+    ///
+    /// # Errors
+    ///
+    /// [`DUPLICATE`](crate::failure::DUPLICATE) if there is one with this key, and those of [`put`](Self::put).
+    pub fn insert<T: Table>(&mut self, row: &T) -> Result<()> {
+        self.store_typed(row, false)
+    }
+
+    /// Adds a row, or replaces the one with its key. Fields that only another version of the service knows are kept.
+    ///
+    /// # Errors
+    ///
+    /// [`MALFORMED`] if the row could not be read back, and those of [`store`](Self::store).
+    pub fn put<T: Table>(&mut self, row: &T) -> Result<()> {
+        self.store_typed(row, true)
+    }
+
+    /// Deletes the row with the key of this one, if there is any.
+    ///
+    /// # Errors
+    ///
+    /// None. It returns a `Result` so that a command can end with it.
+    pub fn delete<T: Table>(&mut self, row: &T) -> Result<()> {
+        self.remove(self.table::<T>(), &key_of(row));
+        Ok(())
+    }
+
+    /// Returns the next number of the counter of the table `T`, starting at 1. If the table's key begins with an integer,
+    /// the number is also higher than that of every row.
+    pub fn next_id_of<T: Table>(&mut self) -> u64 {
+        self.next_id_in(self.table::<T>())
+    }
+
+    /// Makes [`next_id_of`](Self::next_id_of) continue after `last`.
+    pub fn set_last_id_of<T: Table>(&mut self, last: u64) {
+        self.set_last_id_in(self.table::<T>(), last);
+    }
+
+    fn store_typed<T: Table>(&mut self, row: &T, replaces: bool) -> Result<()> {
+        let table = self.table::<T>();
+        match read_back(row) {
+            Ok(row) => self.store(table, &row, replaces),
+            Err(reason) => {
+                let (table, key) = (T::LAYOUT.name, shown(&key_of(row)));
+                refuse(
+                    MALFORMED,
+                    format!("the row {key} of {table} could not be read back: {reason}"),
+                )
+            }
+        }
+    }
+}
+
+/// An index of the rows `T`, sorted by fields whose types are the tuple `Key`. A table has a constant for each index:
+/// `BY_KEY`, and `BY_` followed by the name of the index.
+pub struct Index<T, Key> {
+    /// `None` for the table's own key.
+    position: Option<usize>,
+    types: PhantomData<fn(T, Key)>,
+}
+
+impl<T, Key> Index<T, Key> {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn new(position: Option<usize>) -> Self {
+        let types = PhantomData;
+        Self { position, types }
+    }
+}
+
+impl<T, Key> fmt::Debug for Index<T, Key> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Index").field(&self.position).finish()
+    }
+}

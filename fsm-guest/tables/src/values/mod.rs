@@ -1,0 +1,148 @@
+//! Types for fields, arguments and results.
+
+mod bytes;
+#[cfg(feature = "decimal")]
+mod decimal;
+mod timestamp;
+
+use std::ops::{Add, Sub};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::KeyPart;
+pub use bytes::{Bytes, Uuid};
+#[cfg(feature = "decimal")]
+pub use decimal::Decimal;
+pub use timestamp::Timestamp;
+
+macro_rules! described {
+    ($type:ty, $schema:tt) => {
+        impl schemars::JsonSchema for $type {
+            fn inline_schema() -> bool {
+                true
+            }
+
+            fn schema_name() -> std::borrow::Cow<'static, str> {
+                stringify!($type).into()
+            }
+
+            fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+                schemars::json_schema!($schema)
+            }
+        }
+    };
+}
+use described;
+
+/// Makes a type a JSON string, through its `Display` and `FromStr`. `Debug` shows the same text.
+macro_rules! written_as_text {
+    ($type:ty) => {
+        impl serde::Serialize for $type {
+            fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+                to.collect_str(self)
+            }
+        }
+
+        impl<'de> serde::Deserialize<'de> for $type {
+            fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+                let text = String::deserialize(from)?;
+                text.parse().map_err(serde::de::Error::custom)
+            }
+        }
+
+        impl std::fmt::Debug for $type {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                std::fmt::Display::fmt(self, f)
+            }
+        }
+    };
+}
+use written_as_text;
+
+/// The type of a timer's field: [`Steady`] or [`Timestamp`].
+#[diagnostic::on_unimplemented(
+    message = "a timer needs an `Option<Steady>` or an `Option<Timestamp>`"
+)]
+pub trait Time {}
+
+impl Time for Steady {}
+impl Time for Timestamp {}
+
+/// A moment on the cluster's steady clock, in milliseconds. That clock never jumps, and stands still while the cluster
+/// cannot apply commands.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Steady(pub u64);
+
+described!(Steady, { "type": "integer", "format": "steady-ms", "minimum": 0 });
+
+impl Add<Duration> for Steady {
+    type Output = Self;
+
+    fn add(self, time: Duration) -> Self {
+        let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        Self(self.0.saturating_add(ms))
+    }
+}
+
+impl Sub for Steady {
+    type Output = Duration;
+
+    /// Zero if `earlier` is later.
+    fn sub(self, earlier: Self) -> Duration {
+        Duration::from_millis(self.0.saturating_sub(earlier.0))
+    }
+}
+
+impl KeyPart for Steady {
+    fn pack(&self, key: &mut Vec<u8>) {
+        self.0.pack(key);
+    }
+}
+
+/// A float that JSON can hold: neither NaN nor infinite.
+#[derive(Debug, Clone, Copy, Default, PartialEq, PartialOrd, Serialize, Deserialize)]
+pub struct Finite(f64);
+
+described!(Finite, { "type": "number" });
+
+impl Finite {
+    /// `None` for NaN and the infinities.
+    #[must_use]
+    pub fn new(number: f64) -> Option<Self> {
+        number.is_finite().then_some(Self(number))
+    }
+
+    /// The number.
+    #[must_use]
+    pub fn get(self) -> f64 {
+        self.0
+    }
+}
+
+/// Where a [`Page`](crate::Page) ends. A client that changes it stays within the rows of its query.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct Cursor(pub(crate) Vec<u8>);
+
+described!(Cursor, { "type": "string", "description": "The `next` of the page before" });
+
+impl From<Cursor> for String {
+    fn from(cursor: Cursor) -> Self {
+        let digits = cursor.0.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+        digits
+            .filter_map(|digit| char::from_digit(digit.into(), 16))
+            .collect()
+    }
+}
+
+impl TryFrom<String> for Cursor {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let digit = |byte: &u8| char::from(*byte).to_digit(16);
+        let byte = |pair: &[u8]| Some((digit(&pair[0])? << 4 | digit(pair.get(1)?)?) as u8);
+        let bytes: Option<Vec<u8>> = text.as_bytes().chunks(2).map(byte).collect();
+        bytes.map(Self).ok_or("not the `next` of a page")
+    }
+}

@@ -1,0 +1,98 @@
+//! Compares rows with their type and with their indexes.
+
+use rkv_tuple::skip;
+use serde::Serialize;
+
+use crate::definition::{IndexInfo, TableInfo};
+use crate::key::{entry, shown};
+use crate::{Db, row};
+
+/// Something that is wrong with a row or an index entry.
+#[derive(Debug, Serialize)]
+pub(crate) struct Fault {
+    pub(crate) message: String,
+    /// The index, if rebuilding it repairs the fault.
+    pub(crate) index: Option<&'static str>,
+    /// Whether the row's type cannot read the row.
+    #[serde(skip)]
+    pub(crate) is_unreadable: bool,
+}
+
+impl Fault {
+    fn of_row(message: String, is_unreadable: bool) -> Self {
+        Self {
+            message,
+            index: None,
+            is_unreadable,
+        }
+    }
+
+    fn of_index(table: &TableInfo, index: &IndexInfo, problem: &str, key: &[u8]) -> Self {
+        let (table, name, key) = (table.layout.name, index.name, shown(key));
+        Self {
+            message: format!("the index {table}.{name} {problem} the row {key}"),
+            index: Some(name),
+            is_unreadable: false,
+        }
+    }
+}
+
+/// The faults of a pair of a table.
+pub(crate) fn row(
+    db: &Db<'_>,
+    table: &'static TableInfo,
+    map_key: &[u8],
+    stored: &[u8],
+) -> Vec<Fault> {
+    let (layout, key) = (table.layout, skip(map_key, 1));
+    let read = row::indexed(table, db.catalog, stored).and_then(|row| match row.key == key {
+        true => Ok(row),
+        false => Err(format!("its key is read as {}", shown(&row.key))),
+    });
+    let row = match read {
+        Ok(row) => row,
+        Err(reason) => return vec![Fault::of_row(row::unreadable(layout, key, &reason), true)],
+    };
+    let of_index = |(index, values): (&IndexInfo, &Option<Vec<u8>>)| {
+        let (values, id) = (values.as_ref()?, db.place(table).indexes[index.stored]);
+        let job = db.catalog.jobs.iter().find(|job| job.id == id);
+        if job.is_some_and(|job| *map_key >= *job.rest(db.catalog).start) {
+            return None;
+        }
+        if db.map().get(&entry(id, values, key)).is_none() {
+            return Some(Fault::of_index(table, index, "lacks", key));
+        }
+        let refusal = db.check_entry((layout, index, id), values, key).err()?;
+        Some(Fault::of_row(
+            format!("the row {}: {}", shown(key), refusal.message),
+            false,
+        ))
+    };
+    layout
+        .indexes
+        .iter()
+        .zip(&row.values)
+        .filter_map(of_index)
+        .collect()
+}
+
+/// The fault of an entry of the index at position `at`. An entry of a row that cannot be read has none.
+pub(crate) fn index_entry(
+    db: &Db<'_>,
+    table: &TableInfo,
+    at: usize,
+    map_key: &[u8],
+) -> Option<Fault> {
+    let index = &table.layout.indexes[at];
+    let key = skip(map_key, 1 + index.fields.len());
+    let Some(stored) = db.stored(table, key) else {
+        return Some(Fault::of_index(table, index, "has an entry without", key));
+    };
+    let values = row::indexed(table, db.catalog, &stored)
+        .ok()?
+        .values
+        .swap_remove(at);
+    let own = values.map(|it| entry(db.place(table).indexes[index.stored], &it, key));
+    (own.as_deref() != Some(map_key))
+        .then(|| Fault::of_index(table, index, "has a wrong entry for", key))
+}

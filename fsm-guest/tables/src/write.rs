@@ -1,0 +1,211 @@
+//! Writes rows and updates their indexes, without Rust types.
+
+use rkv_tuple::{Element, skip};
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use crate::definition::{IndexInfo, Layout, Row, TableInfo};
+use crate::failure::{DUPLICATE, TOO_LONG};
+use crate::key::{entry, has_null, shown, span_of, within};
+use crate::row::{self, Object};
+use crate::{Db, Result, Tx, refuse, timers};
+
+const MAX_KEY_BYTES: usize = 4 << 10;
+
+/// The index values of a row. Empty for a row that does not exist.
+type Values<'a> = &'a [Option<Vec<u8>>];
+
+impl Db<'_> {
+    /// Fails unless the row with `key` can have an entry with `values` in the index with this id.
+    pub(crate) fn check_entry(
+        &self,
+        (layout, index, id): (&Layout, &IndexInfo, u32),
+        values: &[u8],
+        key: &[u8],
+    ) -> Result<()> {
+        check_length(layout, index.name, values.len() + key.len())?;
+        if !index.unique || has_null(values) {
+            return Ok(());
+        }
+        let same = self
+            .map()
+            .page(&span_of(&within(id, values)), false, 2, u32::MAX);
+        if same
+            .pairs
+            .iter()
+            .all(|(it, _)| skip(it, 1 + index.fields.len()) == key)
+        {
+            return Ok(());
+        }
+        let (table, index, values) = (layout.name, index.name, shown(values));
+        refuse(
+            DUPLICATE,
+            format!("another row of {table} has the {index} {values}"),
+        )
+    }
+}
+
+impl Tx<'_> {
+    /// Adds a row, or with `replaces` also replaces the row with its key. `row` must be the result of
+    /// [`RowType::read`](crate::untyped::RowType::read).
+    ///
+    /// # Errors
+    ///
+    /// [`DUPLICATE`], [`TOO_LONG`], and [`BUILDING`](crate::failure::BUILDING) while a unique index is rebuilt.
+    pub fn store(&mut self, table: &TableInfo, row: &Row, replaces: bool) -> Result<()> {
+        let (layout, place) = (table.layout, self.place(table));
+        let needs_old = !replaces || !layout.indexes.is_empty() || !place.kept.is_empty();
+        let old = needs_old.then(|| self.stored(table, &row.key)).flatten();
+        if !replaces && old.is_some() {
+            return refuse(DUPLICATE, self.duplicate(layout, &row.key));
+        }
+        let before = self.entries_of(table, &row.key, old.as_deref());
+        // A partial index cannot prove that a value is unique.
+        for (index, _, new) in moves(layout, &before, &row.values) {
+            if index.unique && new.is_some_and(|values| !has_null(values)) {
+                self.complete_index(table, index)?;
+            }
+        }
+        self.replace(
+            table,
+            row,
+            &before,
+            &row::kept(layout, &place.kept, old.as_deref()),
+        )
+    }
+
+    /// Deletes the row with a packed key, if there is one.
+    pub fn remove(&mut self, table: &TableInfo, key: &[u8]) {
+        if let Some(old) = self.stored(table, key) {
+            let before = self.entries_of(table, key, Some(&old));
+            self.erase(table, key, &before);
+        }
+    }
+
+    /// Writes a row whose index entries had the values `before`. Checks all indexes first, so that an error changes
+    /// nothing. If a unique index is still being built, a duplicate may only be found by its job.
+    pub(crate) fn replace(
+        &mut self,
+        table: &TableInfo,
+        row: &Row,
+        before: Values<'_>,
+        kept: &Object<'_>,
+    ) -> Result<()> {
+        let (layout, place, key) = (table.layout, self.place(table), &row.key);
+        check_length(layout, "the key", key.len())?;
+        for (index, _, new) in moves(layout, before, &row.values) {
+            let Some(values) = new else { continue };
+
+            self.check_entry((layout, index, place.indexes[index.stored]), values, key)?;
+        }
+        self.move_entries(table, key, before, &row.values);
+        self.note_change(layout, key, Some(&row.json));
+        self.write(
+            within(place.id, key),
+            Some(&row::to_stored(layout, &row.json, kept)),
+        );
+        Ok(())
+    }
+
+    /// Deletes a row whose index entries have the values `before`.
+    pub(crate) fn erase(&mut self, table: &TableInfo, key: &[u8], before: Values<'_>) {
+        self.move_entries(table, key, before, &[]);
+        self.note_change(table.layout, key, None);
+        self.write(within(self.place(table).id, key), None);
+    }
+
+    pub(crate) fn add_entry(&mut self, index: &IndexInfo, id: u32, values: &[u8], key: &[u8]) {
+        let entry = entry(id, values, key);
+        if index.timer {
+            timers::arm(self, id, &entry);
+        }
+        self.write(entry, Some(&[]));
+    }
+
+    fn entries_of(
+        &self,
+        table: &TableInfo,
+        key: &[u8],
+        stored: Option<&[u8]>,
+    ) -> Vec<Option<Vec<u8>>> {
+        let Some(stored) = stored.filter(|_| !table.layout.indexes.is_empty()) else {
+            return Vec::new();
+        };
+        row::expect(table.layout, key, row::indexed(table, self.catalog, stored)).values
+    }
+
+    fn move_entries(
+        &mut self,
+        table: &TableInfo,
+        key: &[u8],
+        before: Values<'_>,
+        after: Values<'_>,
+    ) {
+        for (index, old, new) in moves(table.layout, before, after) {
+            let id = self.place(table).indexes[index.stored];
+            if let Some(old) = old.map(|values| entry(id, values, key)) {
+                if index.timer {
+                    timers::cancel_retry(self, &old);
+                }
+                self.write(old, None);
+            }
+            if let Some(values) = new {
+                self.add_entry(index, id, values, key);
+            }
+        }
+    }
+
+    fn duplicate(&self, layout: &Layout, key: &[u8]) -> String {
+        let first = rkv_tuple::elements(key)
+            .next()
+            .as_ref()
+            .and_then(Element::as_u64);
+        let advice = match first.is_some() && first == self.last_id {
+            true => ". If `next_id` is behind the rows, raise it with `rkv machine counter`",
+            false => "",
+        };
+        format!("{} already has the row {}{advice}", layout.name, shown(key))
+    }
+
+    fn note_change(&mut self, layout: &Layout, key: &[u8], row: Option<&[u8]>) {
+        #[derive(Serialize)]
+        struct Change<'a> {
+            key: Option<&'a RawValue>,
+            row: Option<&'a RawValue>,
+        }
+        if !layout.emits_changes {
+            return;
+        }
+        let parts = rkv_tuple::elements(key).map(|it| it.to_text());
+        let name = parts.fold(layout.name.to_owned(), |name, part| name + "/" + &part);
+        let key = rkv_tuple::to_json(key);
+        let change = Change {
+            key: serde_json::from_str(&key).ok(),
+            row: row.and_then(|row| serde_json::from_slice(row).ok()),
+        };
+        self.emit_json(name, &change);
+    }
+}
+
+/// The indexes in which a row's values change, with the old and the new values.
+fn moves<'a>(
+    layout: &'a Layout,
+    before: Values<'a>,
+    after: Values<'a>,
+) -> impl Iterator<Item = (&'a IndexInfo, Option<&'a [u8]>, Option<&'a [u8]>)> {
+    let all = layout.indexes.iter().enumerate().map(move |(at, index)| {
+        let [old, new] = [before, after].map(|it| it.get(at).and_then(Option::as_deref));
+        (index, old, new)
+    });
+    all.filter(|(_, old, new)| old != new)
+}
+
+pub(crate) fn check_length(layout: &Layout, what: &str, bytes: usize) -> Result<()> {
+    if bytes <= MAX_KEY_BYTES {
+        return Ok(());
+    }
+    let table = layout.name;
+    let message =
+        format!("{what} of a row of {table} takes {bytes} bytes, more than {MAX_KEY_BYTES}");
+    refuse(TOO_LONG, message)
+}

@@ -1,0 +1,137 @@
+//! A conversion converts all fields of all rows, or does not happen.
+
+use rkv_tables::Test;
+use rkv_tables::failure::BUILDING;
+use rkv_tables::prelude::*;
+use serde_json::json;
+
+use crate::{operate, own_value, refusal, version};
+
+/// The number of rows that an activation tries.
+const TRIED: u32 = 10_000;
+const LONG: Duration = Duration::from_secs(10);
+
+version!(euros { #[key] pub id: u32, #[index] pub amount: u32, #[unique] pub code: Option<u32>, pub note: Option<String> });
+
+macro_rules! converted {
+    ($module:ident, $note:ident, $convert:expr) => {
+        version!($module (version = 2, from = Old) { #[key] pub id: u32, #[index] pub amount: u32, #[unique] pub code: Option<u32> }
+            #[data] pub struct Old { id: u32, amount: u32, code: Option<u32>, $note: Option<String> }
+            impl From<Old> for Item {
+                fn from(Old { id, amount, code, .. }: Old) -> Self {
+                    ($convert)(Self { id, amount, code })
+                }
+            }
+        );
+    };
+}
+converted!(cents, note, |it: Item| Item {
+    amount: it.amount * 100,
+    code: it.code.map(|code| code + 1),
+    ..it
+});
+converted!(typo, memo, |it| it);
+converted!(merging, note, |it: Item| Item {
+    code: it.code.map(|_| 0),
+    ..it
+});
+converted!(moving, note, |it: Item| Item {
+    id: it.id + it.amount,
+    ..it
+});
+
+/// Only the three rows after the first `plain` have an amount and a code.
+fn table(plain: u32) -> Test<euros::V> {
+    let mut test = Test::<euros::V>::new();
+    let row = |id: u32| euros::Item {
+        id,
+        amount: if id < plain { 0 } else { 49 },
+        code: id.checked_sub(plain),
+        note: None,
+    };
+    test.run(|tx| (0..plain + 3).try_for_each(|id| tx.put(&row(id))))
+        .unwrap();
+    test
+}
+
+#[test]
+fn indexed_fields_are_converted_in_every_row() {
+    for plain in [0, TRIED + 500] {
+        let mut test = table(plain).activate::<cents::V>().unwrap();
+        let last: cents::Item = test.read(|db| db.require(plain + 2)).unwrap();
+        assert_eq!((last.amount, last.code), (4_900, Some(3)));
+        test.run(|tx| tx.delete(&last)).unwrap();
+        test.advance(LONG);
+        let count =
+            |amount| test.read(|db| db.find(cents::Item::BY_AMOUNT, amount).unwrap().count());
+        assert_eq!((count(49), count(4_900), test.has_jobs()), (0, 2, false));
+        let coded = test.read(|db| db.find(cents::Item::BY_CODE, 1).unwrap().next());
+        assert_eq!(coded.map(|it| it.id), Some(plain));
+    }
+}
+
+#[test]
+fn a_wrong_name_in_the_old_type_is_refused_and_unread_fields_are_announced() {
+    version!(forgetful (version = 2, from = Old) { #[key] pub id: u32 }
+        #[data] pub struct Old { id: u32, amount: u32 }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self {
+                Self { id: old.id }
+            }
+        }
+    );
+    assert!(
+        refusal::<typo::V>(&table(0)).contains("reads memo, which no row has, and would lose note")
+    );
+    let schema = table(0).activate::<forgetful::V>().unwrap().schema();
+    assert_eq!(schema["lost_fields"], json!({"items": ["code", "note"]}));
+}
+
+#[test]
+fn a_conversion_never_makes_duplicates_or_moves_a_row_unnoticed() {
+    assert_eq!(
+        refusal::<merging::V>(&table(0)),
+        "items.code cannot be unique: several rows have [0]"
+    );
+    let large = table(TRIED);
+
+    let mut test = large.activate::<merging::V>().unwrap();
+    test.advance(LONG);
+    assert_eq!(
+        own_value(&mut test, "catalog")["jobs"][0]["state"],
+        "failed"
+    );
+    let new = merging::Item {
+        id: 1,
+        amount: 0,
+        code: Some(7),
+    };
+    assert_eq!(test.run(|tx| tx.put(&new)).unwrap_err().code, BUILDING);
+    let fixed = [1, 2].map(|it| json!({"id": TRIED + it, "amount": 0, "code": it}));
+    operate(&mut test, json!({"put": {"table": "items", "rows": fixed}})).unwrap();
+    operate(&mut test, json!({"resume": {}})).unwrap();
+    test.advance(LONG);
+    test.run(|tx| tx.put(&new)).unwrap();
+    let misspelled = json!([{"id": 1, "amount": 0, "nite": "", "$v": 1}]);
+    let refused = operate(
+        &mut test,
+        json!({"put": {"table": "items", "rows": misspelled}}),
+    );
+    assert!(refused.unwrap_err().message.ends_with("`nite`"));
+
+    let mut test = large.activate::<moving::V>().unwrap();
+    test.advance(LONG);
+    assert_eq!(
+        own_value(&mut test, "catalog")["jobs"][0]["state"],
+        "failed"
+    );
+    let mut fixed = test.activate::<cents::V>().unwrap();
+    fixed.advance(LONG);
+    assert_eq!(
+        fixed
+            .read(|db| db.get::<cents::Item>(TRIED))
+            .unwrap()
+            .amount,
+        4_900
+    );
+}

@@ -1,0 +1,212 @@
+//! The commands and queries of an operator.
+
+use rkv_tables::Test;
+use rkv_tables::failure::{BUILDING, DUPLICATE, MALFORMED, NOT_FOUND};
+use rkv_tables::prelude::*;
+use rkv_tables::rkv_fsm::testing::context;
+use serde_json::{Value, json};
+
+use crate::{inquire, operate, tamper};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[table(users)]
+struct User {
+    #[key]
+    id: u8,
+    #[unique]
+    name: String,
+    #[timer(leave)]
+    until: Option<Steady>,
+}
+
+fn leave(tx: &mut Tx, user: User) -> Result<()> {
+    tx.delete(&user)
+}
+
+struct Club;
+
+#[service(tables(User))]
+impl Club {
+    pub fn names(db: &Db) -> Result<Vec<String>> {
+        Ok(db.find(User::BY_NAME, ())?.map(|it| it.name).collect())
+    }
+}
+
+fn put(test: &mut Test<Club>, rows: Value) -> Result<()> {
+    operate(test, json!({"put": {"table": "users", "rows": rows}}))
+}
+
+fn club() -> Test<Club> {
+    let mut test = Test::<Club>::new();
+    put(
+        &mut test,
+        json!([{"id": 1, "name": "ann"}, {"id": 2, "name": "bob"}]),
+    )
+    .unwrap();
+    test
+}
+
+fn faults(test: &mut Test<Club>) -> Vec<String> {
+    let of = |index| {
+        inquire(test, json!({"verify": {"table": "users", "index": index}}))["faults"].take()
+    };
+    let faults = [None, Some("name"), Some("until")].map(of);
+    let messages = faults.iter().flat_map(|it| it.as_array().unwrap());
+    messages
+        .map(|it| it["message"].as_str().unwrap().to_owned())
+        .collect()
+}
+
+#[test]
+fn rows_are_checked_and_keep_indexes_and_timers_right() {
+    let mut test = club();
+    for (row, code, reason) in [
+        (json!({"id": 3, "name": "ann"}), DUPLICATE, "has the name"),
+        (
+            json!({"id": 300, "name": "x"}),
+            MALFORMED,
+            "id: invalid value",
+        ),
+        (
+            json!({"id": 3, "name": "x", "nmae": 1}),
+            MALFORMED,
+            "unknown field `nmae`",
+        ),
+        (
+            json!({"id": 3, "name": "x", "$v": 2}),
+            MALFORMED,
+            "has version 2",
+        ),
+        (json!([3, "x"]), MALFORMED, "a JSON object"),
+    ] {
+        let rows = json!([{"id": 9, "name": "undone"}, row]);
+        let failure = put(&mut test, rows.clone()).unwrap_err();
+        assert!(
+            failure.code == code && failure.message.contains(reason),
+            "{failure:?}"
+        );
+        let checked = inquire(
+            &mut test,
+            json!({"check": {"table": "users", "rows": rows}}),
+        );
+        assert_eq!(checked["claims"], json!([["key [9]", "name [\"undone\"]"]]));
+        assert!(
+            checked["error"].as_str().unwrap().contains(reason),
+            "{checked}"
+        );
+    }
+    put(&mut test, json!([{"id": 1, "name": "cy", "until": 500}])).unwrap();
+    assert_eq!(test.read(Club::names).unwrap(), ["bob", "cy"]);
+    test.advance(SECOND);
+    assert_eq!(test.read(Club::names).unwrap(), ["bob"]);
+}
+
+#[test]
+fn a_client_cannot_send_them() {
+    let command = json!({"delete": {"table": "users", "key": "1501"}}).to_string();
+    let refused = club()
+        .host()
+        .apply(context(1), command)
+        .response
+        .unwrap_err();
+    assert!(refused.message.starts_with("there is no command `delete`"));
+}
+
+#[test]
+fn a_row_that_cannot_be_read_is_found_replaced_and_deleted() {
+    for damaged in [r#"{"id":1,"name":"ann","until":null,"id":1}"#, "no JSON"] {
+        for replaces in [false, true] {
+            let mut test = club();
+            tamper(&mut test, b"\x15\x01\x15\x01", Some(damaged));
+            assert!(faults(&mut test)[0].starts_with("the row [1] of users cannot be read"));
+            let trap = test.run(|tx| tx.require::<User>(1).map(drop)).unwrap_err();
+            assert!(trap.message.contains("the row [1] of users"), "{trap:?}");
+            let delete = json!({"delete": {"table": "users", "key": "1501"}});
+            match replaces {
+                true => put(&mut test, json!([{"id": 1, "name": "cy"}])).unwrap(),
+                false => operate(&mut test, delete.clone()).unwrap(),
+            }
+            assert_eq!(test.has_jobs(), damaged == "no JSON");
+            test.advance(SECOND);
+            assert_eq!(
+                test.read(Club::names).unwrap(),
+                ["bob", "cy"][..1 + usize::from(replaces)]
+            );
+            assert_eq!(
+                operate(&mut test, delete).err().map(|it| it.code),
+                (!replaces).then_some(NOT_FOUND)
+            );
+        }
+    }
+}
+
+#[test]
+fn a_wrong_index_is_found_and_rebuilt() {
+    let mut test = club();
+    tamper(&mut test, b"\x15\x02\x02ann\0\x15\x01", None);
+    tamper(&mut test, b"\x15\x02\x02cy\0\x15\x02", Some(""));
+    tamper(&mut test, b"\x15\x02\x02di\0\x15\x04", Some(""));
+    let expected = [
+        "lacks the row [1]",
+        "has a wrong entry for the row [2]",
+        "has an entry without the row [4]",
+    ];
+    assert_eq!(
+        faults(&mut test),
+        expected.map(|it| format!("the index users.name {it}"))
+    );
+    operate(
+        &mut test,
+        json!({"rebuild": {"table": "users", "index": "name"}}),
+    )
+    .unwrap();
+    let twin = User {
+        id: 3,
+        name: "ann".into(),
+        until: None,
+    };
+    assert_eq!(test.run(|tx| tx.put(&twin)).unwrap_err().code, BUILDING);
+    test.advance(SECOND);
+    assert_eq!(
+        (
+            faults(&mut test).len(),
+            test.read(Club::names).unwrap().len()
+        ),
+        (0, 2)
+    );
+}
+
+#[test]
+fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
+    let mut test = club();
+    let names = |test: &mut Test<Club>| {
+        test.host()
+            .query(&context(1), r#""names""#)
+            .map_err(|it| it.code)
+    };
+    operate(
+        &mut test,
+        json!({"counter": {"table": "users", "last": 50, "lowers": false}}),
+    )
+    .unwrap();
+    for (empty, seen) in [
+        (json!([]), Ok(br#"["ann","bob","cy"]"#.to_vec())),
+        (json!(["users"]), Err(BUILDING)),
+    ] {
+        operate(&mut test, json!({"begin_import": {"empty": empty}})).unwrap();
+        put(&mut test, json!([{"id": 3, "name": "cy", "until": 0}])).unwrap();
+        test.advance(SECOND);
+        assert_eq!(names(&mut test), seen);
+    }
+    put(&mut test, json!([{"id": 4, "name": "ann"}])).unwrap();
+    operate(
+        &mut test,
+        json!({"counter": {"table": "users", "last": 9, "lowers": false}}),
+    )
+    .unwrap();
+    operate(&mut test, json!({"resume": {}})).unwrap();
+    test.advance(SECOND);
+    assert_eq!(names(&mut test), Ok(br#"["ann"]"#.to_vec()));
+    assert_eq!(test.run(|tx| Ok(tx.next_id_of::<User>())), Ok(51));
+}

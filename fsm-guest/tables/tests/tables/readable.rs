@@ -1,0 +1,173 @@
+//! What was acknowledged can be read back, replaced and deleted.
+
+use std::collections::{BTreeMap, HashSet};
+
+use rkv_tables::Test;
+use rkv_tables::failure::{DUPLICATE, MALFORMED};
+use rkv_tables::prelude::*;
+use serde_json::{Value, json};
+
+use crate::{refusal, version};
+
+#[data]
+#[derive(Debug, Clone, PartialEq)]
+#[serde(tag = "kind")]
+pub enum Price {
+    Tiers { cents: BTreeMap<u32, i64> },
+}
+
+/// Is read in lower case, and needs an `@`.
+#[data]
+#[derive(Debug, Default, Clone, PartialEq)]
+#[serde(try_from = "String")]
+pub struct Email(String);
+
+impl TryFrom<String> for Email {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        text.contains('@')
+            .then(|| Self(text.to_lowercase()))
+            .ok_or("not an address")
+    }
+}
+
+version!(odd { #[key] pub id: u32, pub price: Option<Price>, pub any: Value, pub email: Option<Email> });
+
+#[test]
+fn a_row_that_could_not_be_read_back_is_refused() {
+    let (plain, mut test) = (odd::Item::default, Test::<odd::V>::new());
+    let price = Some(Price::Tiers {
+        cents: [(1, 5)].into(),
+    });
+    for (row, reason) in [
+        (odd::Item { price, ..plain() }, "price: invalid type"),
+        (
+            odd::Item {
+                any: (0..127).fold(json!(1), |it, _| json!([it])),
+                ..plain()
+            },
+            "recursion limit",
+        ),
+        (
+            odd::Item {
+                email: Some(Email("ann".into())),
+                ..plain()
+            },
+            "email: not an address",
+        ),
+        (
+            odd::Item {
+                email: Some(Email("A@b".into())),
+                ..plain()
+            },
+            r#"would be read as {"id":0"#,
+        ),
+    ] {
+        let Failure { code, message } = test.run(|tx| tx.put(&row)).unwrap_err();
+        assert!(code == MALFORMED && message.contains(reason), "{message}");
+    }
+    test.run(|tx| tx.put(&plain())).unwrap();
+}
+
+version!(loose { #[key] pub id: u32, #[unique] pub email: String });
+version!(strict { #[key] pub id: u32, #[unique] pub email: Email });
+
+fn with_last_emails(plain: u32, last: &[&str]) -> Test<loose::V> {
+    let mut test = Test::<loose::V>::new();
+    let emails = (0..plain)
+        .map(|it| format!("{it}@x"))
+        .chain(last.iter().map(|it| (*it).to_owned()));
+    test.run(|tx| {
+        (0..)
+            .zip(emails)
+            .try_for_each(|(id, email)| tx.put(&loose::Item { id, email }))
+    })
+    .unwrap();
+    test
+}
+
+#[test]
+fn a_stricter_type_rebuilds_its_index_or_is_refused() {
+    for plain in [0, 10_100] {
+        let mut test = with_last_emails(plain, &["Ann@x"])
+            .activate::<strict::V>()
+            .unwrap();
+        let again = strict::Item {
+            id: u32::MAX,
+            email: Email("ann@x".into()),
+        };
+        assert!(test.run(|tx| tx.put(&again)).is_err());
+        test.advance(Duration::from_secs(5));
+        assert_eq!(test.run(|tx| tx.put(&again)).unwrap_err().code, DUPLICATE);
+    }
+    let reason = refusal::<strict::V>(&with_last_emails(1, &["ann"]));
+    assert_eq!(
+        reason,
+        "the row [1] of items cannot be read: email: not an address"
+    );
+    assert!(
+        refusal::<strict::V>(&with_last_emails(0, &["A@x", "a@x"])).contains("cannot be unique")
+    );
+}
+
+version!(text_key { #[key] pub email: String });
+version!(email_key { #[key] pub email: Email });
+version!(wide_map { #[key] pub id: u32, pub counts: BTreeMap<u64, u8> });
+version!(narrow_map { #[key] pub id: u32, pub counts: BTreeMap<u8, u8> });
+
+#[test]
+fn a_type_with_the_same_schema_must_read_all_rows() {
+    let mut test = Test::<text_key::V>::new();
+    test.run(|tx| {
+        tx.put(&text_key::Item {
+            email: "A@x".into(),
+        })
+    })
+    .unwrap();
+    assert!(refusal::<email_key::V>(&test).ends_with(r#"its key is read as ["a@x"]"#));
+    for (rows, reason) in [
+        (300, "the row [256] of items cannot be read"),
+        (10_001, "too large to try all rows"),
+    ] {
+        let mut test = Test::<wide_map::V>::new();
+        let row = |id: u32| wide_map::Item {
+            id,
+            counts: [(u64::from(id) * u64::from(rows < 1_000), 1)].into(),
+        };
+        test.run(|tx| (0..rows).try_for_each(|id| tx.put(&row(id))))
+            .unwrap();
+        assert!(refusal::<narrow_map::V>(&test).contains(reason));
+    }
+}
+
+version!(unindexed { #[key] pub id: u32, pub email: String });
+
+#[test]
+fn an_index_is_not_built_over_a_value_that_put_would_refuse() {
+    let mut test = Test::<unindexed::V>::new();
+    test.run(|tx| {
+        tx.put(&unindexed::Item {
+            id: 7,
+            email: "x".repeat(5_000),
+        })
+    })
+    .unwrap();
+    assert!(refusal::<loose::V>(&test).ends_with("more than 4096, in the row [7]"));
+}
+
+version!(free { #[key] pub id: u32, pub tags: HashSet<u32>, pub meta: BTreeMap<String, Value> });
+version!(fixed { #[key] pub id: u32, pub tags: HashSet<u32>, pub meta: Meta }
+    #[data] #[derive(Debug, Default, Clone, PartialEq)] pub struct Meta { color: Option<String> }
+);
+
+#[test]
+fn a_set_may_change_its_order_but_a_map_cannot_become_a_struct() {
+    let mut test = Test::<free::V>::new();
+    let row = free::Item {
+        tags: (0..50).collect(),
+        ..free::Item::default()
+    };
+    test.run(|tx| tx.put(&row)).unwrap();
+    assert!(refusal::<fixed::V>(&test).starts_with("items.meta is stored as"));
+}

@@ -1,0 +1,195 @@
+//! Renamed fields, tables and variants need no conversion.
+
+use rkv_tables::Test;
+use rkv_tables::prelude::*;
+use serde_json::json;
+
+use crate::{refusal, version};
+
+version!(old { #[key] pub id: u32, #[index] pub note: String });
+version!(new { #[key] #[serde(alias = "id")] pub number: u32, #[index] #[serde(alias = "note")] pub memo: String });
+version!(converted (version = 2, from = Old) { #[key] #[serde(alias = "id")] pub number: u32, pub length: u64 }
+    #[data] pub struct Old { #[serde(alias = "id")] number: u32, #[serde(alias = "note")] memo: String }
+    impl From<Old> for Item {
+        fn from(old: Old) -> Self {
+            Self { number: old.number, length: old.memo.len() as u64 }
+        }
+    }
+);
+
+fn old() -> Test<old::V> {
+    let mut test = Test::<old::V>::new();
+    test.run(|tx| {
+        tx.put(&old::Item {
+            id: 1,
+            note: "a".into(),
+        })
+    })
+    .unwrap();
+    test
+}
+
+#[test]
+fn a_renamed_field_keeps_its_values_and_its_index_in_both_directions() {
+    let mut test = old().activate::<new::V>().unwrap();
+    let schema = test.schema();
+    assert_eq!(schema["changes"], json!([]));
+    assert_eq!(
+        schema["tables"]["items"]["stored_fields"],
+        json!({"memo": "note", "number": "id"})
+    );
+    test.run(|tx| {
+        tx.put(&new::Item {
+            number: 2,
+            memo: "a".into(),
+        })
+    })
+    .unwrap();
+    assert_eq!(
+        test.read(|db| db.find(new::Item::BY_MEMO, "a").unwrap().count()),
+        2
+    );
+    let back = test.activate::<old::V>().unwrap();
+    assert_eq!(
+        back.read(|db| db.get(2)),
+        Some(old::Item {
+            id: 2,
+            note: "a".into()
+        })
+    );
+    let next = test.activate::<converted::V>().unwrap();
+    assert_eq!(
+        next.read(|db| db.get(2)),
+        Some(converted::Item {
+            number: 2,
+            length: 1
+        })
+    );
+}
+
+macro_rules! renamed_table {
+    ($module:ident, $($options:tt)*) => {
+        mod $module {
+            use super::*;
+
+            #[table($($options)*)]
+            pub struct Article { #[key] pub id: u32, pub note: String }
+
+            pub struct V;
+
+            #[service(tables(Article))]
+            impl V {}
+        }
+    };
+}
+renamed_table!(declared, articles, alias = items);
+renamed_table!(undeclared, articles);
+
+#[test]
+fn a_renamed_table_must_be_declared() {
+    let test = old().activate::<declared::V>().unwrap();
+    assert_eq!(test.read(|db| db.range::<declared::Article>(..).count()), 1);
+    assert_eq!(
+        test.activate::<old::V>()
+            .unwrap()
+            .read(|db| db.range::<old::Item>(..).count()),
+        1
+    );
+    assert!(refusal::<undeclared::V>(&test).contains("`#[table(articles, alias = items)]`"));
+    Test::<old::V>::new().activate::<undeclared::V>().unwrap();
+}
+
+macro_rules! with_variants {
+    ($module:ident, $mark:meta, { $($plain:tt)* }, { $($rich:tt)* }) => {
+        version!($module { #[key] pub id: u32, #[$mark] pub state: State, pub outer: Option<Outer>, pub inner: Option<Inner> }
+            #[data] #[derive(Debug, Default, Clone, PartialEq)] pub enum State { #[default] $($plain)*, Off }
+            #[data] #[derive(Debug, Clone, PartialEq)] pub enum Outer { $($rich)* }
+            #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind")] pub enum Inner { $($rich)* }
+        );
+    };
+}
+with_variants!(on, index, { On }, { Card { last: u8 } });
+with_variants!(
+    active,
+    index,
+    {
+        #[serde(alias = "On")]
+        Active
+    },
+    {
+        #[serde(alias = "Card")]
+        Credit { last: u8 }
+    }
+);
+with_variants!(forgotten, index, { Active }, { Card { last: u8 } });
+with_variants!(on_in_key, key, { On }, { Card { last: u8 } });
+with_variants!(
+    active_in_key,
+    key,
+    {
+        #[serde(alias = "On")]
+        Active
+    },
+    { Card { last: u8 } }
+);
+
+#[test]
+fn a_renamed_variant_needs_its_alias_for_good() {
+    let mut test = Test::<on::V>::new();
+    let (outer, inner) = (
+        Some(on::Outer::Card { last: 1 }),
+        Some(on::Inner::Card { last: 2 }),
+    );
+    test.run(|tx| {
+        tx.put(&on::Item {
+            outer,
+            inner,
+            ..on::Item::default()
+        })
+    })
+    .unwrap();
+    assert!(
+        refusal::<forgotten::V>(&test).contains(r#"`#[serde(alias = "On")]` declares a rename"#)
+    );
+    let test = test.activate::<active::V>().unwrap();
+    let row = test.read(|db| {
+        db.find(active::Item::BY_STATE, active::State::Active)
+            .unwrap()
+            .next()
+    });
+    assert_eq!(row.unwrap().inner, Some(active::Inner::Credit { last: 2 }));
+    assert!(refusal::<forgotten::V>(&test).contains(r#"the stored variant "On""#));
+    assert!(
+        refusal::<active_in_key::V>(&Test::<on_in_key::V>::new())
+            .contains("variant names cannot change")
+    );
+}
+
+with_variants!(
+    spelled,
+    key,
+    {
+        #[serde(alias = "on")]
+        On
+    },
+    {
+        #[serde(alias = "card")]
+        Card { last: u8 }
+    }
+);
+
+#[test]
+fn an_alias_that_no_row_has_can_come_and_go() {
+    let test = Test::<on_in_key::V>::new()
+        .activate::<spelled::V>()
+        .unwrap();
+    test.activate::<on_in_key::V>().unwrap();
+}
+
+version!(both { #[key] pub id: u32, pub note: String, pub memo: Option<String> });
+
+#[test]
+fn a_field_cannot_take_the_name_of_a_hidden_one() {
+    let hidden = Test::<both::V>::new().activate::<old::V>().unwrap();
+    assert!(refusal::<new::V>(&hidden).starts_with("items.memo cannot be the new name of note"));
+}

@@ -1,0 +1,108 @@
+//! Arguments of the `rkv machine` commands for the data of a service.
+//!
+//! The structs have no doc comments, because clap would show those instead of the description of the command.
+
+use std::path::PathBuf;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Format {
+    Ndjson,
+    Csv,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Rows {
+    /// The name of the table
+    pub(crate) table: String,
+    /// Only rows whose key, or index, begins with these values: a JSON array, or a single value
+    #[arg(default_value = "", allow_negative_numbers = true)]
+    pub(crate) prefix: String,
+    /// Read the rows in the order of this index
+    #[arg(long, value_name = "NAME")]
+    pub(crate) index: Option<String>,
+    /// Only rows that meet this condition: a field, one of `=` `!=` `<` `<=` `>` `>=` `^=`, and a value. Can be repeated
+    #[arg(long = "where", value_name = "CONDITION")]
+    pub(crate) filters: Vec<String>,
+    /// Print only the number of rows
+    #[arg(long, conflicts_with = "limit")]
+    pub(crate) count: bool,
+    /// Print at most this many rows [default: all]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) limit: Option<u64>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Put {
+    /// The name of the table
+    pub(crate) table: String,
+    /// The row, as a JSON object. `-` is standard input
+    pub(crate) row: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Delete {
+    /// The name of the table
+    pub(crate) table: String,
+    /// The key of the row: a JSON array, or a single value
+    #[arg(allow_negative_numbers = true)]
+    pub(crate) key: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Export {
+    /// Only this table
+    #[arg(long, value_name = "NAME", required_if_eq("format", "csv"))]
+    pub(crate) table: Option<String>,
+    /// The format of the output
+    #[arg(long, default_value = "ndjson")]
+    pub(crate) format: Format,
+    /// Read a file of `rkv backup` instead of the cluster. Needs rkvd on this machine
+    #[arg(long, value_name = "BACKUP")]
+    pub(crate) from: Option<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Import {
+    /// An export, CSV with a header, or one row of JSON on each line. `-` is standard input
+    pub(crate) file: PathBuf,
+    /// The table for CSV or plain rows. From an export, import only this table
+    #[arg(long, value_name = "NAME")]
+    pub(crate) table: Option<String>,
+    /// The format of the file [default: from its name and content]
+    #[arg(long)]
+    pub(crate) format: Option<Format>,
+    /// First delete all rows of the tables in the file. The service refuses all calls until the import ends
+    #[arg(long)]
+    pub(crate) replace: bool,
+    /// Leave out this column or field. For an export, write TABLE or TABLE.FIELD. Can be repeated
+    #[arg(long, value_name = "NAME")]
+    pub(crate) ignore: Vec<String>,
+    /// Only check the file
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// The most rows in one command. Lower it if the module runs out of fuel
+    #[arg(long, value_name = "NUMBER", default_value_t = 500, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) batch: u16,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Verify {
+    /// Build the indexes that have faults again
+    #[arg(long)]
+    pub(crate) repair: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Counter {
+    /// The next number will be one higher
+    pub(crate) last: u64,
+    /// The table's own counter, instead of that of the whole service
+    #[arg(long, value_name = "NAME")]
+    pub(crate) table: Option<String>,
+    /// Also lower the counter, so that numbers are given out again. Otherwise a higher counter stays as it is
+    #[arg(long)]
+    pub(crate) force: bool,
+}

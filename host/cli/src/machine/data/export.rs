@@ -1,0 +1,130 @@
+//! `rkv machine export`.
+
+use std::io::{self, BufRead, BufReader, BufWriter, IsTerminal, Write};
+use std::path::Path;
+use std::process::Stdio;
+
+use anyhow::{Context, bail};
+use rkv_client::Client;
+use rkv_client::tables::Column;
+
+use super::csv;
+use super::source::{Fields, Header, Line};
+use crate::args::data::{Export, Format};
+use crate::daemon::daemon;
+use crate::output::shown;
+
+/// Prints the lines of an export in the format that the user has chosen.
+struct Printer {
+    out: BufWriter<io::Stdout>,
+    is_terminal: bool,
+    format: Format,
+    /// For CSV, once the header is printed.
+    columns: Option<Vec<Column>>,
+    /// Whether a row has fields that the CSV lacks.
+    has_hidden_fields: bool,
+}
+
+impl Printer {
+    fn take(&mut self, line: &[u8]) -> anyhow::Result<()> {
+        let line = str::from_utf8(line)?;
+        let text = match (self.format, &self.columns) {
+            (Format::Ndjson, _) => line.to_owned(),
+            (Format::Csv, None) => {
+                let columns = serde_json::from_str::<Header>(line)?
+                    .columns
+                    .into_values()
+                    .next();
+                csv::record(
+                    self.columns
+                        .insert(columns.unwrap_or_default())
+                        .iter()
+                        .map(|it| it.name.clone()),
+                )
+            }
+            (Format::Csv, Some(columns)) => {
+                let Some(row) = serde_json::from_str::<Line<'_>>(line)?.row else {
+                    return Ok(());
+                };
+                let Fields(fields) = serde_json::from_str(row.get())?;
+                if fields.contains_key("$v") || fields.contains_key("$damaged") {
+                    bail!(
+                        "a row is damaged or not converted yet, and CSV cannot show that: see `rkv machine verify`, or \
+                         leave out --format csv"
+                    );
+                }
+                self.has_hidden_fields |= fields.len() > columns.len();
+                csv::record(columns.iter().enumerate().map(|(at, it)| {
+                    csv::cell(
+                        fields.get(&it.name).map_or("null", |it| it.get()),
+                        it,
+                        at == 0,
+                    )
+                }))
+            }
+        };
+        let is_unsafe = self.is_terminal && text.contains(char::is_control);
+        Ok(writeln!(
+            self.out,
+            "{}",
+            if is_unsafe {
+                shown(text.as_bytes())
+            } else {
+                text
+            }
+        )?)
+    }
+}
+
+pub(crate) async fn run(client: &Client, machine: &str, args: &Export) -> anyhow::Result<()> {
+    let mut printer = Printer {
+        out: BufWriter::new(io::stdout()),
+        is_terminal: io::stdout().is_terminal(),
+        format: args.format,
+        columns: None,
+        has_hidden_fields: false,
+    };
+    match &args.from {
+        Some(backup) => from_backup(backup, machine, args.table.as_deref(), &mut printer)?,
+        None => {
+            let mut export = client.export_rows(args.table.as_deref()).await?;
+            while let Some(line) = export.next().await? {
+                printer.take(&line)?;
+            }
+        }
+    }
+    if printer.has_hidden_fields {
+        eprintln!("warning: the CSV lacks the fields that only other versions of the service know");
+    }
+    Ok(printer.out.flush()?)
+}
+
+fn from_backup(
+    backup: &Path,
+    machine: &str,
+    table: Option<&str>,
+    printer: &mut Printer,
+) -> anyhow::Result<()> {
+    let mut command = daemon();
+    command
+        .arg("export")
+        .args(table.map(|it| format!("--table={it}")));
+    command
+        .arg("--")
+        .arg(backup)
+        .arg(machine)
+        .stdout(Stdio::piped());
+    let mut child = command
+        .spawn()
+        .context("cannot run rkvd, which reads the backup")?;
+    let mut lines = BufReader::new(child.stdout.take().context("rkvd has no output")?).split(b'\n');
+    let printed = lines.try_for_each(|line| printer.take(&line?));
+    // Closing the pipe ends rkvd, if it is still writing.
+    drop(lines);
+    let status = child.wait()?;
+    printed?;
+    if !status.success() {
+        bail!("the backup was not exported");
+    }
+    Ok(())
+}

@@ -1,0 +1,216 @@
+//! `rkv machine import`: checks a whole file, keeps its rows in a temporary file, and then writes them.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader, BufWriter, Seek, Write};
+
+use anyhow::{Context, bail};
+use rkv_client::Client;
+use rkv_client::operator::{Batch, Selection};
+use rkv_client::tables::Schema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::claims::Claims;
+use super::source::{Row, Source};
+use super::wait_for_jobs;
+use crate::args::data::Import;
+use crate::output::{Output, confirm, shown};
+
+/// A batch ends before the row that would make it larger than this.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// Consecutive rows of one table.
+#[derive(Default, Serialize, Deserialize)]
+struct Rows {
+    table: String,
+    version: Option<u32>,
+    lines: Vec<u64>,
+    /// The rows, each followed by a comma.
+    json: String,
+}
+
+impl Rows {
+    fn takes(&self, row: &Row, most: u16) -> bool {
+        (&self.table, self.version) == (&row.table, row.version)
+            && self.lines.len() < most.into()
+            && self.json.len() + row.json.len() <= BATCH_BYTES
+    }
+
+    fn batch(&self) -> Batch {
+        Batch {
+            table: self.table.clone(),
+            version: self.version,
+            json: format!("[{}]", self.json.trim_end_matches(',')).into(),
+        }
+    }
+
+    fn place(&self) -> String {
+        match self.lines[..] {
+            [first, .., last] => format!("lines {first} to {last}"),
+            _ => format!("line {}", self.lines[0]),
+        }
+    }
+}
+
+/// The rows that have passed the check.
+struct Checked {
+    /// Has one [`Rows`] on each line.
+    file: BufWriter<File>,
+    rows: u64,
+    claims: Claims,
+    growth: i64,
+    room: i64,
+}
+
+impl Checked {
+    async fn add(&mut self, client: &Client, rows: Rows, replace: bool) -> anyhow::Result<()> {
+        if rows.lines.is_empty() {
+            return Ok(());
+        }
+        let checked = client.check_rows(&rows.batch(), replace).await;
+        let checked = checked.map_err(|error| match error.code() {
+            Some("trapped") if rows.lines.len() > 1 => {
+                anyhow::Error::from(error).context("try a lower --batch")
+            }
+            _ => error.into(),
+        });
+        let checked = checked.with_context(|| rows.place())?;
+        if let (Some(reason), Some(line)) = (&checked.error, rows.lines.get(checked.claims.len())) {
+            bail!("line {line}: {reason}");
+        }
+        for (line, claims) in rows.lines.iter().zip(&checked.claims) {
+            claims
+                .iter()
+                .try_for_each(|claim| self.claims.add(*line, &rows.table, claim))?;
+        }
+        self.rows += rows.lines.len() as u64;
+        (self.growth, self.room) = (self.growth + checked.growth, checked.room);
+        Ok(writeln!(self.file, "{}", json!(rows))?)
+    }
+}
+
+/// What these tables and their finished indexes count towards the quota.
+async fn bytes_of(client: &Client, tables: &[String]) -> anyhow::Result<u64> {
+    let (schema, mut bytes): (Schema, _) = (client.schema().await?, 0);
+    for (name, table) in schema.tables.iter().filter(|it| tables.contains(it.0)) {
+        bytes += client.count_bytes(&Selection::of(name)).await?;
+        for index in table.indexes.keys() {
+            // An index that is being built cannot be counted. Leaving it out only underestimates the room.
+            bytes += client
+                .count_bytes(&Selection::of(name).index(index))
+                .await
+                .unwrap_or_default();
+        }
+    }
+    Ok(bytes)
+}
+
+/// Returns the file with the checked rows, and their number.
+async fn check(
+    client: &Client,
+    source: &mut Source<'_>,
+    args: &Import,
+) -> anyhow::Result<(File, u64)> {
+    let mut checked = Checked {
+        file: BufWriter::new(
+            tempfile::tempfile().context("cannot create a temporary file: set TMPDIR")?,
+        ),
+        rows: 0,
+        claims: Claims::default(),
+        growth: 0,
+        room: 0,
+    };
+    let mut rows = Rows::default();
+    while let Some(row) = source.next()? {
+        if !rows.takes(&row, args.batch) {
+            checked
+                .add(client, std::mem::take(&mut rows), args.replace)
+                .await?;
+            (rows.table, rows.version) = (row.table, row.version);
+        }
+        rows.lines.push(row.line);
+        rows.json.extend([&row.json, ","]);
+    }
+    checked.add(client, rows, args.replace).await?;
+    if let Some(it) = checked.claims.first_duplicate()? {
+        bail!(
+            "line {}: the {} is the same as in line {}",
+            it.line,
+            it.label,
+            it.earlier_line
+        );
+    }
+    if checked.growth > checked.room && args.replace {
+        checked.room += bytes_of(client, &source.tables()?).await?.cast_signed();
+    }
+    if checked.growth > checked.room.max(0) {
+        let (needed, room) = (
+            checked.growth.unsigned_abs().div_ceil(1 << 20),
+            checked.room.max(0) >> 20,
+        );
+        bail!(
+            "the rows need {needed} MiB, and the quota has room for {room}: raise it with `rkv machine activate --quota-mb`"
+        );
+    }
+    let mut file = checked.file.into_inner()?;
+    file.rewind()?;
+    Ok((file, checked.rows))
+}
+
+async fn write(
+    client: &Client,
+    file: File,
+    source: &Source<'_>,
+    is_emptied: bool,
+) -> anyhow::Result<()> {
+    if is_emptied {
+        // The old rows count towards the quota until they are deleted.
+        wait_for_jobs(client, |job| job.kind == "delete").await?;
+    }
+    // Counters first, so that the service does not give out the number of a row that is about to be written.
+    for (table, last) in &source.counters {
+        client.set_counter(table.as_deref(), *last, false).await?;
+    }
+    for line in BufReader::new(file).lines() {
+        let rows: Rows = serde_json::from_str(&line?)?;
+        client
+            .put_rows(&rows.batch())
+            .await
+            .with_context(|| rows.place())?;
+    }
+    Ok(client.retry().await?)
+}
+
+pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyhow::Result<()> {
+    const UNCHANGED: &str = "nothing was imported";
+    let schema: Schema = client.schema().await?;
+    let mut source = Source::open(args, &schema).context(UNCHANGED)?;
+    let tables = source.tables().context(UNCHANGED)?;
+    let (file, rows) = check(client, &mut source, args).await.context(UNCHANGED)?;
+    if args.dry_run {
+        return Ok(output.print(&json!({ "checked": rows }), |_| {
+            format!("{rows} rows can be imported")
+        })?);
+    }
+    let emptied = if args.replace { tables } else { Vec::new() };
+    let names = shown(emptied.join(", ").as_bytes());
+    if !emptied.is_empty()
+        && !args.yes
+        && !confirm(&format!(
+            "Replace all rows of {names} by the {rows} rows of the file?"
+        ))?
+    {
+        bail!("{UNCHANGED}: replacing all rows of {names} needs confirmation (--yes)");
+    }
+    let written = async {
+        client.begin_import(&emptied).await?;
+        write(client, file, &source, !emptied.is_empty()).await
+    };
+    written.await.context(
+        "the import is incomplete, so no timer runs, and after --replace the service refuses all calls: repeat the import, or \
+         keep what was written with `rkv machine retry`",
+    )?;
+    Ok(output.print(&json!({ "imported": rows }), |_| {
+        format!("{rows} rows imported")
+    })?)
+}

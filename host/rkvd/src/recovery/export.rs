@@ -1,0 +1,42 @@
+//! `rkvd export`: prints the rows of a service in a backup.
+
+use std::io::{self, BufWriter, Write};
+use std::path::PathBuf;
+
+use rkv_machine::Backup;
+use rkv_schema::Service;
+
+use super::Outcome;
+use super::error::RecoveryError;
+
+/// Options of `rkvd export`.
+#[derive(Debug, Clone, clap::Args)]
+pub struct ExportOptions {
+    /// A file of `rkv backup`
+    #[arg(value_name = "FILE")]
+    pub backup: PathBuf,
+    /// The name of the machine
+    #[arg(value_name = "NAME")]
+    pub machine: String,
+    /// Only this table
+    #[arg(long)]
+    pub table: Option<String>,
+}
+
+/// Prints the same lines as an export from a running cluster. Changes nothing.
+///
+/// # Errors
+/// If the backup is damaged, or lacks the service.
+pub fn export(options: &ExportOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
+    let backup = Backup::open(&options.backup, drop).map_err(RecoveryError::Backup)?;
+    let pairs = backup
+        .service(&options.machine)
+        .map_err(RecoveryError::NotExported)?;
+    let exported = Service::open(pairs)
+        .and_then(|it| it.export(options.table.as_deref(), &mut BufWriter::new(out)));
+    match exported {
+        Err(rkv_schema::Error::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => {}
+        exported => exported.map_err(|error| RecoveryError::NotExported(error.to_string()))?,
+    }
+    Ok(Outcome::Good)
+}

@@ -1,0 +1,128 @@
+//! Writes the data of a service as lines of JSON. Equal data gives equal lines, whatever the history of the service.
+//!
+//! ```text
+//! {"rkv_export":1,"tables":{…},"types":{…},"columns":{…}}   the schema
+//! {"table":"bookings","row":{…}}                            by the name of the table, then by key
+//! {"counter":"bookings","last":7}                           null is the counter of the whole service
+//! {"end":true}                                              shows that the file is complete
+//! ```
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use rkv_tuple::{numbered, skip};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::rows::{self, Row};
+use crate::service::get;
+use crate::{Error, Pairs, Service, parse};
+
+/// The tuple `(0, "id")`, which is followed by the id of the table for a table's own counter.
+const COUNTER_KEY: &[u8] = b"\x14\x02id\0";
+
+fn write_line(out: &mut impl Write, value: &impl Serialize) -> io::Result<()> {
+    serde_json::to_writer(&mut *out, value)?;
+    out.write_all(b"\n")
+}
+
+impl<P: Pairs> Service<P> {
+    /// Fails unless the service has this table.
+    ///
+    /// # Errors
+    /// The names of its tables.
+    pub fn expect_table(&self, name: &str) -> Result<(), Error> {
+        self.table(name).map(drop)
+    }
+
+    /// Writes one table with its counter. Without `only`, writes all tables and counters, including the tables that the
+    /// active module does not use.
+    ///
+    /// # Errors
+    /// If the pairs cannot be read, or `out` fails.
+    pub fn export(&self, only: Option<&str>, out: &mut impl Write) -> Result<(), Error> {
+        #[derive(Serialize)]
+        struct Header<Tables, Types, Columns> {
+            rkv_export: u32,
+            tables: Tables,
+            types: Types,
+            columns: Columns,
+        }
+        let names = self
+            .schema
+            .table_names()
+            .filter(|it| only.is_none_or(|only| only == *it));
+        let tables = only.map_or(Ok(()), |it| self.expect_table(it));
+        let tables = tables.and_then(|()| {
+            names
+                .map(|it| self.table(it))
+                .collect::<Result<Vec<_>, _>>()
+        })?;
+        let header = Header {
+            rkv_export: 1,
+            tables: tables
+                .iter()
+                .map(|it| (it.name, it.table))
+                .collect::<BTreeMap<_, _>>(),
+            types: &self.schema.types,
+            columns: tables
+                .iter()
+                .map(|it| (it.name, &it.columns))
+                .collect::<BTreeMap<_, _>>(),
+        };
+        write_line(out, &header)?;
+        for rows in &tables {
+            self.write_table(rows.name, rows.place.id, out, |key, stored| {
+                rows.present(key, stored)
+            })?;
+        }
+        if only.is_none() {
+            for name in self.catalog.unused(&self.schema) {
+                self.write_table(name, self.catalog.tables[name].id, out, |_, stored| {
+                    rows::parse(stored)
+                })?;
+            }
+            self.write_counter(None, COUNTER_KEY, out)?;
+        }
+        write_line(out, &json!({ "end": true }))?;
+        Ok(out.flush()?)
+    }
+
+    fn write_table(
+        &self,
+        table: &str,
+        id: u32,
+        out: &mut impl Write,
+        present: impl Fn(&[u8], &[u8]) -> Row,
+    ) -> Result<(), Error> {
+        #[derive(Serialize)]
+        struct Line<'a> {
+            table: &'a str,
+            row: Row,
+        }
+        let mut written = Ok(());
+        self.scan_all(id, &mut |key, stored| {
+            let row = present(skip(key, 1), stored);
+            // A module in another language may write line breaks between the parts of a value.
+            written = serde_json::to_string(&Line { table, row })
+                .map_err(io::Error::from)
+                .and_then(|line| writeln!(out, "{}", line.replace(['\n', '\r'], " ")));
+            written.is_ok()
+        })?;
+        written?;
+        self.write_counter(Some(table), &[COUNTER_KEY, &numbered(id)].concat(), out)
+    }
+
+    fn write_counter(
+        &self,
+        table: Option<&str>,
+        key: &[u8],
+        out: &mut impl Write,
+    ) -> Result<(), Error> {
+        let Some(value) = get(&self.pairs, key)? else {
+            return Ok(());
+        };
+        let last: u64 = parse("a counter", &value)?;
+        Ok(write_line(out, &json!({ "counter": table, "last": last }))?)
+    }
+}

@@ -1,0 +1,189 @@
+//! Lists and counts the rows of a table, page by page.
+
+use rkv_tuple::{end_of, numbered, skip};
+use serde::Serialize;
+
+use crate::filter::Filter;
+use crate::rows::{Row, Rows};
+use crate::service::get;
+use crate::{Error, Pairs, Service, listed};
+
+/// A page ends after it has examined this many rows or bytes, even if none has matched.
+const MAX_EXAMINED_ROWS: usize = 50_000;
+const MAX_EXAMINED_BYTES: usize = 32 << 20;
+
+/// A page takes no further row once it has this many bytes.
+const FULL_PAGE_BYTES: usize = 4 << 20;
+
+const MAX_FILTERS: usize = 20;
+
+/// Which rows to list.
+#[derive(Debug, Default)]
+pub struct Selection {
+    /// The index that gives the order. By default, the key does.
+    pub index: Option<String>,
+    /// The first values of the key or index: a JSON array, or one value as plain text.
+    pub prefix: String,
+    /// The `next` of the page before.
+    pub after: String,
+    /// Conditions that all must hold, such as `show=1`.
+    pub filters: Vec<String>,
+    /// The maximum number of rows. `None` only counts them.
+    pub limit: Option<usize>,
+}
+
+/// Some rows of a table.
+#[derive(Debug, Default, Serialize)]
+pub struct Page {
+    items: Vec<Row>,
+    /// The position of the last row that was examined, if more rows follow. It is a string, because some JSON parsers
+    /// round large numbers.
+    next: Option<String>,
+    /// The number of matching rows up to `next`, if they are only counted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    count: Option<u64>,
+    /// What the pairs of those rows or index entries count towards the quota, if all of them are counted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bytes: Option<u64>,
+}
+
+impl<P: Pairs> Service<P> {
+    /// The next page of a table's rows.
+    ///
+    /// # Errors
+    /// If the selection does not fit the table, or the rows cannot be read.
+    pub fn page(&self, table: &str, selection: &Selection) -> Result<Page, Error> {
+        let rows = self.table(table)?;
+        if selection.filters.len() > MAX_FILTERS {
+            return Err(Error::Request(format!(
+                "there are more than {MAX_FILTERS} filters"
+            )));
+        }
+        let filters = selection.filters.iter().map(|it| Filter::parse(&rows, it));
+        let filters = filters.collect::<Result<Vec<_>, _>>()?;
+        let (id, index_fields) = self.order(&rows, selection.index.as_deref())?;
+        if index_fields.first().is_some_and(|first| {
+            filters
+                .iter()
+                .any(|it| it.field == *first && it.wants_null())
+        }) {
+            return Err(Error::Request(
+                "an index has no rows whose first field is null: leave out the index".to_owned(),
+            ));
+        }
+        let fields = [index_fields, &rows.table.key].concat();
+        let mut prefix = [
+            numbered(id),
+            rows.pack("prefix", &fields, &selection.prefix)?,
+        ]
+        .concat();
+        for field in fields.iter().skip(rkv_tuple::elements(&prefix).count() - 1) {
+            let mut own = filters.iter().filter(|it| it.field == *field);
+            let Some(value) = own.find_map(Filter::only_value) else {
+                break;
+            };
+            prefix.extend(value);
+        }
+        let after = [
+            numbered(id),
+            rows.pack("after", &fields, &selection.after)?,
+            vec![0],
+        ]
+        .concat();
+        let start = if selection.after.is_empty() {
+            &prefix
+        } else {
+            (&prefix).max(&after)
+        };
+
+        let mut page = Page {
+            count: selection.limit.is_none().then_some(0),
+            ..Page::default()
+        };
+        let (mut examined, mut page_bytes, mut last, mut failure) = ((0, 0), 0, Vec::new(), None);
+        self.pairs
+            .scan(start, &end_of(&prefix), &mut |map_key, value| {
+                let is_full = selection
+                    .limit
+                    .is_some_and(|limit| page.items.len() >= limit)
+                    || page_bytes >= FULL_PAGE_BYTES;
+                if is_full || examined.0 >= MAX_EXAMINED_ROWS || examined.1 >= MAX_EXAMINED_BYTES {
+                    page.next = Some(rkv_tuple::to_json(skip(&last, 1)));
+                    return false;
+                }
+                map_key.clone_into(&mut last);
+                examined.0 += 1;
+                if let Some(count) = page.count.as_mut().filter(|_| filters.is_empty()) {
+                    *count += 1;
+                    *page.bytes.get_or_insert(0) +=
+                        (map_key.len() + value.len()) as u64 + rkv_map::PAIR_BYTES;
+                    return true;
+                }
+                let key = skip(map_key, 1 + index_fields.len());
+                let found = match index_fields {
+                    [] => Ok(value.to_vec()),
+                    _ => self.row_of_entry(&rows, key),
+                };
+                let Ok(stored) = found.map_err(|error| failure = Some(error)) else {
+                    return false;
+                };
+                examined.1 += stored.len();
+                let row = rows.present(key, &stored);
+                if filters
+                    .iter()
+                    .all(|it| it.matches(rows.field(&row, &it.field)))
+                {
+                    match &mut page.count {
+                        Some(count) => *count += 1,
+                        None => {
+                            page_bytes += stored.len();
+                            page.items.push(row);
+                        }
+                    }
+                }
+                true
+            })?;
+        failure.map_or(Ok(page), Err)
+    }
+
+    /// The id and the fields of an index. Without an index, the table's id and no fields.
+    fn order<'a>(
+        &self,
+        rows: &Rows<'a>,
+        index: Option<&str>,
+    ) -> Result<(u32, &'a [String]), Error> {
+        let Some(name) = index else {
+            return Ok((rows.place.id, &[]));
+        };
+        let (table, indexes) = (rows.name, &rows.table.indexes);
+        let found = indexes
+            .get(name)
+            .filter(|it| !it.fields.is_empty())
+            .and_then(|index| {
+                let stored = index.stored.as_deref().unwrap_or(name);
+                Some((stored, *rows.place.indexes.get(stored)?, &index.fields[..]))
+            });
+        let Some((stored, id, fields)) = found else {
+            let names = listed(indexes.keys().map(String::as_str));
+            return Err(Error::Request(format!(
+                "{table} has no index `{name:.200}`. Its indexes: {names}"
+            )));
+        };
+        match self.catalog.is_building(rows.table.stored(table), stored) {
+            true => Err(Error::Request(format!(
+                "the index {table}.{name} is still being built: wait, or leave it out"
+            ))),
+            false => Ok((id, fields)),
+        }
+    }
+
+    fn row_of_entry(&self, rows: &Rows<'_>, key: &[u8]) -> Result<Vec<u8>, Error> {
+        let stored = get(&self.pairs, &[&numbered(rows.place.id), key].concat())?;
+        stored.ok_or_else(|| {
+            let key = rkv_tuple::to_json(key);
+            Error::Request(format!(
+                "the index has the missing row {key:.200}: run `rkv machine verify --repair`"
+            ))
+        })
+    }
+}

@@ -1,0 +1,335 @@
+//! What an activation does to the stored data, with numbers of rows.
+//!
+//! The host derives the plan by comparing the service before and after a dry run. So modules of earlier releases get a plan
+//! too, and counting costs no fuel.
+
+use std::fmt;
+
+use rkv_tuple::{Element, Kind};
+use rkv_types::clock::Time;
+use serde::Serialize;
+
+use crate::columns::Type;
+use crate::rows::{self, Row, Rows};
+use crate::status::Job;
+use crate::{Error, Pairs, Service};
+
+/// Counting stops after this many rows or bytes of one table.
+const MAX_COUNTED_ROWS: u64 = 1_000_000;
+const MAX_COUNTED_BYTES: usize = 256 << 20;
+
+/// What an activation does to the tables.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Outlook {
+    /// The changes as the module describes them, except those that `effects` has with numbers.
+    changes: Vec<String>,
+    effects: Vec<Effect>,
+    warnings: Vec<String>,
+    /// The jobs that continue after the activation.
+    jobs: Vec<Job>,
+}
+
+/// A change that concerns stored rows.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+struct Effect {
+    text: String,
+    /// Whether the change deletes data or runs overdue timers.
+    needs_confirmation: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Count {
+    rows: u64,
+    /// False if counting has stopped early.
+    is_exact: bool,
+}
+
+impl fmt::Display for Count {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.rows, self.is_exact) {
+            (1, true) => f.write_str("1 row"),
+            (rows, true) => write!(f, "{rows} rows"),
+            (0, false) => f.write_str("too many rows to count"),
+            (rows, false) => write!(f, "at least {rows} rows"),
+        }
+    }
+}
+
+impl Outlook {
+    /// Compares a service before and after an activation at the time `now`. `before` is `None` for an empty state.
+    ///
+    /// # Errors
+    /// If the rows cannot be read.
+    pub fn between<P: Pairs>(
+        before: Option<&Service<P>>,
+        after: &Service<P>,
+        now: Time,
+    ) -> Result<Self, Error> {
+        let mut outlook = Self {
+            changes: after.schema.changes.clone(),
+            effects: Vec::new(),
+            warnings: after.schema.warnings.clone(),
+            jobs: after.catalog.jobs.clone(),
+        };
+        let Some(before) = before else {
+            return Ok(outlook);
+        };
+        for (stored, place) in &before.catalog.tables {
+            let (old, new) = (before.stored_as(stored)?, after.stored_as(stored)?);
+            let name = new
+                .as_ref()
+                .or(old.as_ref())
+                .map_or(&**stored, |it| it.name);
+            let mut table = TablePlan {
+                outlook: &mut outlook,
+                before,
+                after,
+                name,
+                id: place.id,
+            };
+            if after
+                .catalog
+                .tables
+                .get(stored)
+                .is_none_or(|it| it.id != place.id)
+            {
+                table.restate(
+                    &format!("the table {stored} is deleted"),
+                    "deletes the table {}",
+                    true,
+                )?;
+                continue;
+            }
+            match (&old, &new) {
+                (Some(_), None) => {
+                    let change = format!("the table {stored} is removed, and its rows stay");
+                    table.restate(&change, "hides the table {}, and keeps its rows", false)?;
+                }
+                (None, Some(_)) => {
+                    table.note("the table {} comes back with its old rows", None, false)?
+                }
+                _ => {}
+            }
+            if let Some(new) = &new {
+                let lost = after.schema.lost_fields.get(stored);
+                table.fields(old.as_ref(), new, &place.kept, lost)?;
+                table.indexes(old.as_ref(), new)?;
+            }
+            table.timers(old.as_ref(), new.as_ref(), now)?;
+        }
+        Ok(outlook)
+    }
+
+    /// The effects that delete data or run overdue timers.
+    pub fn hazards(&self) -> impl Iterator<Item = &str> {
+        let effects = self.effects.iter().filter(|it| it.needs_confirmation);
+        effects.map(|it| it.text.as_str())
+    }
+}
+
+impl<P: Pairs> Service<P> {
+    /// The table of the active module whose rows are stored under this name.
+    fn stored_as(&self, stored: &str) -> Result<Option<Rows<'_>>, Error> {
+        let found = self
+            .schema
+            .tables
+            .iter()
+            .find(|(name, it)| it.stored(name) == stored);
+        found.map(|(name, _)| self.table(name)).transpose()
+    }
+}
+
+/// Adds the effects on one table that exists before the activation.
+struct TablePlan<'a, P> {
+    outlook: &'a mut Outlook,
+    before: &'a Service<P>,
+    after: &'a Service<P>,
+    name: &'a str,
+    id: u32,
+}
+
+/// Decides whether a stored row is affected.
+type Affects<'a> = Option<&'a dyn Fn(&Row) -> bool>;
+
+fn value<'a>(row: &'a Row, field: &str) -> Option<&'a str> {
+    row.get(field).map(|it| it.get()).filter(|it| *it != "null")
+}
+
+/// The declared and the stored names of the fields that have timers.
+fn timer_fields<'a>(rows: Option<&Rows<'a>>) -> Vec<(&'a str, &'a str)> {
+    let Some(&Rows { table, .. }) = rows else {
+        return Vec::new();
+    };
+    let timers = table.indexes.values().filter(|it| it.timer);
+    let names = timers.filter_map(|it| it.fields.first());
+    names
+        .map(|name| (name.as_str(), table.stored_field(name)))
+        .collect()
+}
+
+impl<P: Pairs> TablePlan<'_, P> {
+    fn count(&self, service: &Service<P>, affects: Affects<'_>) -> Result<Count, Error> {
+        let (mut count, mut rows, mut bytes) = (
+            Count {
+                rows: 0,
+                is_exact: true,
+            },
+            0,
+            0,
+        );
+        service.scan_all(self.id, &mut |_, stored| {
+            count.is_exact = rows < MAX_COUNTED_ROWS && bytes < MAX_COUNTED_BYTES;
+            count.rows += u64::from(affects.is_none_or(|it| it(&rows::parse(stored))));
+            (rows, bytes) = (rows + 1, bytes + stored.len());
+            count.is_exact
+        })?;
+        Ok(count)
+    }
+
+    /// Adds an effect on the rows from before the activation.
+    fn note(
+        &mut self,
+        text: &str,
+        affects: Affects<'_>,
+        needs_confirmation: bool,
+    ) -> Result<(), Error> {
+        self.add(text, self.count(self.before, affects)?, needs_confirmation);
+        Ok(())
+    }
+
+    /// Adds an effect, unless it affects no row. `{}` in the text stands for the name of the table.
+    fn add(&mut self, text: &str, count: Count, needs_confirmation: bool) {
+        if count.rows > 0 || !count.is_exact {
+            let text = format!("{} ({count})", text.replacen("{}", self.name, 1));
+            self.outlook.effects.push(Effect {
+                text,
+                needs_confirmation,
+            });
+        }
+    }
+
+    /// Adds an effect on all rows, in place of the module's line `change` that says the same without a number.
+    fn restate(&mut self, change: &str, text: &str, needs_confirmation: bool) -> Result<(), Error> {
+        let effects = self.outlook.effects.len();
+        self.note(text, None, needs_confirmation)?;
+        if self.outlook.effects.len() > effects {
+            self.outlook.changes.retain(|it| it != change);
+        }
+        Ok(())
+    }
+
+    fn fields(
+        &mut self,
+        old: Option<&Rows<'_>>,
+        new: &Rows<'_>,
+        kept: &[String],
+        lost: Option<&Vec<String>>,
+    ) -> Result<(), Error> {
+        let stored_names = |rows: &Rows<'_>| -> Vec<String> {
+            rows.columns
+                .iter()
+                .map(|it| rows.table.stored_field(it.name).to_owned())
+                .collect()
+        };
+        let (old_fields, new_fields) =
+            (old.map(stored_names).unwrap_or_default(), stored_names(new));
+        let version = new.table.version;
+        if lost.is_some() || old.is_some_and(|old| old.table.version != version) {
+            let change = format!(
+                "the rows of {} are converted to version {version}",
+                self.name
+            );
+            self.restate(
+                &change,
+                &format!("converts {{}} to version {version}"),
+                false,
+            )?;
+            // A module of an earlier release does not tell which fields its conversion reads.
+            let missing = old_fields
+                .iter()
+                .chain(kept)
+                .filter(|it| !new_fields.contains(it));
+            let (verb, fields): (_, Vec<_>) = match lost {
+                Some(lost) => ("deletes", lost.iter().collect()),
+                None => ("may delete", missing.collect()),
+            };
+            for field in fields {
+                let text = format!("the conversion {verb} the values of {{}}.{field}");
+                self.note(&text, Some(&|row| value(row, field).is_some()), true)?;
+            }
+            return Ok(());
+        }
+        for field in old_fields.iter().filter(|it| !new_fields.contains(it)) {
+            let text = format!("hides the field {{}}.{field}, and keeps its values");
+            self.note(&text, Some(&|row| value(row, field).is_some()), false)?;
+        }
+        for field in kept.iter().filter(|it| new_fields.contains(it)) {
+            let text = format!("the field {{}}.{field} comes back with its old values");
+            self.note(&text, Some(&|row| value(row, field).is_some()), false)?;
+        }
+        Ok(())
+    }
+
+    fn indexes(&mut self, old: Option<&Rows<'_>>, new: &Rows<'_>) -> Result<(), Error> {
+        let is_old = |id: &u32| old.is_none_or(|old| old.place.indexes.values().any(|it| it == id));
+        for (index, _) in new.place.indexes.iter().filter(|(_, id)| !is_old(id)) {
+            self.note(&format!("builds the index {{}}.{index}"), None, false)?;
+        }
+        Ok(())
+    }
+
+    fn timers(
+        &mut self,
+        old: Option<&Rows<'_>>,
+        new: Option<&Rows<'_>>,
+        now: Time,
+    ) -> Result<(), Error> {
+        let (old_timers, new_timers) = (timer_fields(old), timer_fields(new));
+        let lacks = |timers: &[(&str, &str)], stored: &str| timers.iter().all(|it| it.1 != stored);
+        for (name, stored) in old_timers.iter().filter(|it| lacks(&new_timers, it.1)) {
+            let text = format!("the timer {{}}.{name} is set, and will not run any more");
+            self.note(&text, Some(&|row| value(row, stored).is_some()), false)?;
+        }
+        let is_converted = old
+            .zip(new)
+            .is_some_and(|(old, new)| old.table.version != new.table.version);
+        let is_converting =
+            new.is_some_and(|it| self.after.catalog.is_converting(it.table.stored(it.name)));
+        for (name, stored) in &new_timers {
+            let is_new = lacks(&old_timers, stored);
+            if is_converting && is_new {
+                let text = format!(
+                    "the timer {{}}.{name} runs at once for each row that its conversion makes overdue"
+                );
+                self.note(&text, None, true)?;
+                continue;
+            }
+            if !is_new && !is_converted {
+                continue;
+            }
+            let column = new.and_then(|it| it.column(name));
+            let default = column.map(|it| it.default.to_string()).unwrap_or_default();
+            let is_steady = column.is_none_or(|it| it.r#type != Type::Scalar(Kind::Timestamp));
+            let is_overdue = |row: &Row| {
+                let json = row.get(*stored).map_or(&*default, |it| it.get());
+                match is_steady {
+                    true => json.parse().is_ok_and(|ms: u64| ms <= now.steady_ms),
+                    false => matches!(Kind::Timestamp.parse_json(json), Some(Element::Text(time))
+                        if time <= rkv_tuple::time::format(now.wall_ms.cast_signed())),
+                }
+            };
+            let mut overdue = self.count(self.after, Some(&is_overdue))?;
+            if !is_new {
+                // Only those that the conversion has made overdue.
+                let due_anyway = self.count(self.before, Some(&is_overdue))?.rows;
+                (overdue.rows, overdue.is_exact) = (overdue.rows.saturating_sub(due_anyway), true);
+            }
+            self.add(
+                &format!("the timer {{}}.{name} is overdue, and will run at once"),
+                overdue,
+                true,
+            );
+        }
+        Ok(())
+    }
+}

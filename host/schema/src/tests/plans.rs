@@ -1,0 +1,131 @@
+//! The plan of an activation.
+
+use rkv_types::clock::Time;
+
+use super::*;
+
+const ROWS: [(u32, &str, &str); 3] = [
+    (1, "[1]", r#"{"id":1,"note":"a","until":5}"#),
+    (1, "[2]", r#"{"id":2,"note":null,"until":500}"#),
+    (1, "[3]", r#"{"id":3,"note":"c","until":null}"#),
+];
+
+/// A version of the table `t`. It has `fields`, and the rows may have the others too.
+fn version(fields: &[&str], has_timer: bool) -> (Value, Value) {
+    let properties: Value = fields.iter().map(|it| (*it, json!({}))).collect();
+    let mut table = json!({ "key": ["id"], "row": { "properties": properties } });
+    if has_timer {
+        table["indexes"] = json!({ "until": { "fields": ["until"], "timer": true } });
+    }
+    let kept: Vec<_> = ["note", "until"]
+        .into_iter()
+        .filter(|it| !fields.contains(it))
+        .collect();
+    (
+        json!({ "tables": { "t": table } }),
+        json!({ "tables": { "t": { "id": 1, "kept": kept } } }),
+    )
+}
+
+/// The effects, with `!` before those that need confirmation.
+fn effects(before: &(Value, Value), after: &(Value, Value)) -> Vec<String> {
+    let [before, after] = [before, after].map(|it| service(&it.0, &it.1.to_string(), &ROWS));
+    let now = Time {
+        wall_ms: 0,
+        steady_ms: 100,
+    };
+    let outlook = json!(Outlook::between(Some(&before), &after, now).unwrap());
+    let line = |it: &Value| {
+        format!(
+            "{}{}",
+            if it["needs_confirmation"] == true {
+                "!"
+            } else {
+                ""
+            },
+            it["text"].as_str().unwrap()
+        )
+    };
+    outlook["effects"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(line)
+        .collect()
+}
+
+#[test]
+fn every_change_of_stored_data_is_listed_with_its_rows() {
+    let (all, few) = (
+        version(&["id", "note", "until"], true),
+        version(&["id", "until"], false),
+    );
+    let (unused, dropped) = ((json!({}), all.1.clone()), (json!({}), json!({})));
+    let mut converted = version(&["id", "until"], true);
+    converted.0["tables"]["t"]["version"] = 2.into();
+    let of_earlier_release = converted.clone();
+    converted.0["lost_fields"] = json!({ "t": ["note"] });
+    let mut converting = converted.clone();
+    converting.1["jobs"] = json!([{ "kind": "convert", "table": "t" }]);
+    converting.0["lost_fields"]["t"] = json!([]);
+    let (stopped, overdue) = (
+        "the timer t.until is set, and will not run any more (2 rows)",
+        "!the timer t.until is overdue, and will run at once (1 row)",
+    );
+    for (before, after, expected) in [
+        (&all, &all, &[][..]),
+        (
+            &all,
+            &few,
+            &[
+                "hides the field t.note, and keeps its values (2 rows)",
+                stopped,
+            ],
+        ),
+        (
+            &few,
+            &all,
+            &[
+                "the field t.note comes back with its old values (2 rows)",
+                overdue,
+            ],
+        ),
+        (
+            &all,
+            &unused,
+            &["hides the table t, and keeps its rows (3 rows)", stopped],
+        ),
+        (
+            &unused,
+            &all,
+            &["the table t comes back with its old rows (3 rows)", overdue],
+        ),
+        (
+            &few,
+            &converting,
+            &[
+                "converts t to version 2 (3 rows)",
+                "!the timer t.until runs at once for each row that its conversion makes overdue (3 rows)",
+            ],
+        ),
+        (&unused, &dropped, &["!deletes the table t (3 rows)"]),
+        (
+            &all,
+            &converted,
+            &[
+                "converts t to version 2 (3 rows)",
+                "!the conversion deletes the values of t.note (2 rows)",
+            ],
+        ),
+        (
+            &all,
+            &of_earlier_release,
+            &[
+                "converts t to version 2 (3 rows)",
+                "!the conversion may delete the values of t.note (2 rows)",
+            ],
+        ),
+    ] {
+        assert_eq!(effects(before, after), expected);
+    }
+}

@@ -1,0 +1,235 @@
+//! The commands with which root reads, changes, exports and imports rows.
+
+use std::process::Stdio;
+
+use rkv_tests::command_line::{addresses, command as rkv, said, warned};
+use rkv_tests::wait::{TIMEOUT, check, until};
+
+use super::*;
+
+/// Runs `rkv machine VERB seats ARGUMENTS`, and returns its output, or its errors if `code` is not 0.
+async fn machine(cluster: &Cluster, words: &[&str], code: i32) -> String {
+    let (nodes, all) = (
+        addresses(cluster),
+        [&["machine", words[0], "seats"], &words[1..]].concat(),
+    );
+    match code {
+        0 => said(&nodes, &all, code).await,
+        _ => warned(&nodes, &all, code).await,
+    }
+}
+
+fn file(cluster: &Cluster, name: &str, content: impl AsRef<[u8]>) -> String {
+    let path = cluster.folder().join(name);
+    std::fs::write(&path, content).expect("writes");
+    path.display().to_string()
+}
+
+#[tokio::test]
+async fn rows_are_put_filtered_and_deleted_with_their_indexes_and_timers() {
+    let (cluster, client) = start(1, &[]).await;
+    hold(&client, 2, ["A1"]).await;
+    for row in [
+        r#"{"show":1,"seat":"A1","customer":"ann","ticket":"T"}"#,
+        r#"{"show":1,"seat":"A2","customer":"anna"}"#,
+        r#"{"show":3,"seat":"A1","customer":"late","until":0}"#,
+    ] {
+        machine(&cluster, &["put", "bookings", row], 0).await;
+    }
+    until("the timer has run", TIMEOUT, async || {
+        check(rows(&client).await.len() == 3, String::new)
+    })
+    .await;
+    let count = [
+        "rows", "bookings", "--index", "customer", "--where", "show=1", "--count",
+    ];
+    assert_eq!(machine(&cluster, &count, 0).await, "2\n");
+    let found = machine(
+        &cluster,
+        &[
+            "rows",
+            "bookings",
+            "--where",
+            "customer^=an",
+            "--where",
+            "ticket=null",
+        ],
+        0,
+    )
+    .await;
+    assert_eq!(
+        found,
+        "{\"customer\":\"anna\",\"seat\":\"A2\",\"show\":1,\"ticket\":null,\"until\":null}\n"
+    );
+
+    for (row, reason) in [
+        (
+            r#"{"show":4,"seat":"A1","customer":"","ticket":"T"}"#,
+            "another row of bookings has the ticket",
+        ),
+        (
+            r#"{"show":-4,"seat":"A1","customer":""}"#,
+            "show: invalid value",
+        ),
+    ] {
+        let told = machine(&cluster, &["put", "bookings", row], 1).await;
+        assert!(told.contains(reason), "{told}");
+    }
+    let smuggled = client
+        .post(
+            &format!("{SEATS}/apply"),
+            r#"{"begin_import":{"empty":["bookings"]}}"#,
+        )
+        .await;
+    assert!(
+        smuggled.problem(422).detail.contains("there is no command"),
+        "{smuggled}"
+    );
+    for code in [0, 3] {
+        machine(&cluster, &["delete", "bookings", r#"[1,"A1"]"#], code).await;
+    }
+    assert_eq!(machine(&cluster, &count, 0).await, "1\n");
+    let told = warned(&addresses(&cluster), &["machine", "verify", "seats"], 0).await;
+    assert_eq!(told, "2 rows checked, 0 faults\n");
+}
+
+#[tokio::test]
+async fn one_service_is_restored_from_a_backup() {
+    let (cluster, client) = start(1, &[]).await;
+    hold(&client, 1, 0..700).await;
+    machine(&cluster, &["counter", "41"], 0).await;
+    let before = machine(&cluster, &["export"], 0).await;
+    let backup = file(
+        &cluster,
+        "backup.rkv",
+        client.get("/backup").await.expect(200).body,
+    );
+    hold(&client, 2, ["later"]).await;
+    client.put("other", "stays").await;
+
+    let exported = machine(&cluster, &["export", "--from", &backup], 0).await;
+    assert_eq!(exported, before);
+    let cut = file(
+        &cluster,
+        "cut.ndjson",
+        exported.replace("{\"end\":true}\n", ""),
+    );
+    assert!(
+        machine(&cluster, &["import", &cut], 1)
+            .await
+            .contains("cut short")
+    );
+    let whole = file(&cluster, "whole.ndjson", exported);
+    assert!(
+        machine(&cluster, &["import", &whole, "--replace"], 1)
+            .await
+            .contains("--yes")
+    );
+    assert_eq!(
+        machine(&cluster, &["import", &whole, "--replace", "--yes"], 0).await,
+        "700 rows imported\n"
+    );
+    assert_eq!(machine(&cluster, &["export"], 0).await, before);
+    assert_eq!(client.value("other").await.expect("a value"), "stays");
+}
+
+#[tokio::test]
+async fn a_bad_file_changes_nothing_and_csv_comes_back_as_it_was() {
+    let (cluster, client) = start(1, &[]).await;
+    let good = "\u{feff}Bookings\r\nShow;Seat;Customer;Ticket;Until\r\n1;A1;=1+1;T;\r\n;;;;\r\n1;\"A;2\";\"a\"\"b\";;\r\n";
+    let import = async |content: String, code| {
+        let path = file(&cluster, "rows.csv", content);
+        machine(
+            &cluster,
+            &["import", &path, "--table", "bookings", "--batch", "1"],
+            code,
+        )
+        .await
+    };
+    for (last, reason) in [
+        ("5000000000;A3;;;", "line 6: show: invalid value"),
+        (
+            "1;A1;;;",
+            "line 6: the key of bookings is the same as in line 3",
+        ),
+        (
+            "2;A1;;T;",
+            "line 6: the ticket of bookings is the same as in line 3",
+        ),
+    ] {
+        let told = import(format!("{good}{last}"), 1).await;
+        assert!(
+            told.contains(&format!("nothing was imported: {reason}")),
+            "{told}"
+        );
+    }
+    assert_eq!(rows(&client).await.len(), 0);
+    import(good.to_owned(), 0).await;
+    let before = rows(&client).await;
+    let csv = machine(
+        &cluster,
+        &["export", "--table", "bookings", "--format", "csv"],
+        0,
+    )
+    .await;
+    assert_eq!(
+        csv,
+        "show,seat,customer,ticket,until\n1,A1,'=1+1,T,\n1,\"A;2\",\"a\"\"b\",,\n"
+    );
+    import(csv, 0).await;
+    assert_eq!(rows(&client).await, before);
+}
+
+#[tokio::test]
+async fn an_import_that_is_killed_is_reported_and_can_be_repeated() {
+    const ROWS: usize = 1_500;
+    let (mut cluster, client) = start(1, &[]).await;
+    let row = |seat| {
+        format!("{{\"show\":1,\"seat\":\"{seat}\",\"customer\":\"\",\"ticket\":\"{seat}\"}}\n")
+    };
+    let path = file(
+        &cluster,
+        "rows.ndjson",
+        (0..ROWS).map(row).collect::<String>(),
+    );
+    let words = ["import", &path, "--table", "bookings", "--replace", "--yes"];
+    let slowly = [
+        &["machine", "import", "seats"],
+        &words[1..],
+        &["--batch", "2"],
+    ]
+    .concat();
+    let mut import = rkv(&addresses(&cluster), &slowly)
+        .stdout(Stdio::null())
+        .spawn()
+        .expect("it starts");
+    until("the first rows are written", 4 * TIMEOUT, async || {
+        check(
+            get(&client, "tables/bookings?count=true").await["count"] != 0,
+            String::new,
+        )
+    })
+    .await;
+    cluster.node_mut(1).kill9();
+    import.kill().and_then(|()| import.wait()).expect("it ends");
+    cluster.restart(1).await;
+    assert!(rows(&client).await.len() < ROWS);
+    assert!(
+        machine(&cluster, &["call", "mine"], 1)
+            .await
+            .contains("an import is replacing the rows")
+    );
+    assert!(
+        client
+            .get("/readyz")
+            .await
+            .text()
+            .contains("machine seats: import: ")
+    );
+
+    machine(&cluster, &words, 0).await;
+    assert_eq!(rows(&client).await.len(), ROWS);
+    machine(&cluster, &["verify"], 0).await;
+    machine(&cluster, &["call", "mine"], 0).await;
+    assert!(!client.get("/readyz").await.text().contains("import: "));
+}

@@ -1,0 +1,127 @@
+//! The plan before a switch, what a rollback remembers, and the rules that hold on a node as in a test.
+
+use reqwest::Method;
+use rkv_tests::command_line::{addresses, said, warned};
+use rkv_tests::wait::{TIMEOUT, check, until};
+
+use super::*;
+
+#[tokio::test]
+async fn a_switch_that_deletes_rows_needs_confirmation_unless_a_new_version_declares_it() {
+    let (cluster, client) = start(1, &[]).await;
+    let (nodes, dropping) = (addresses(&cluster), upload(&client, "rkv-seats-0").await);
+    hold(&client, 1, ["a", "b"]).await;
+    let told = warned(&nodes, &["machine", "activate", "seats", &dropping], 1).await;
+    assert!(
+        told.contains("(--yes): deletes the table bookings (2 rows)"),
+        "{told}"
+    );
+    assert_eq!(rows(&client).await.len(), 2);
+    said(
+        &nodes,
+        &["fsm", "activate", "--machine", "seats", &dropping],
+        0,
+    )
+    .await;
+
+    activate(&client, "rkv-example-seats").await.expect(200);
+    hold(&client, 1, ["new"]).await;
+    for path in ["rollback".to_owned(), format!("activate?module={dropping}")] {
+        let refused = client
+            .post(&format!("{SEATS}/{path}"), "")
+            .await
+            .problem(409);
+        assert!(
+            refused
+                .detail
+                .ends_with("confirm=true: deletes the table bookings (1 row)"),
+            "{refused:?}"
+        );
+    }
+    warned(&nodes, &["fsm", "rollback", "--machine", "seats"], 1).await;
+    assert_eq!(rows(&client).await.len(), 1);
+    let told = warned(&nodes, &["machine", "rollback", "seats", "--yes"], 0).await;
+    assert!(
+        told.starts_with("deletes the table bookings (1 row)\n"),
+        "{told}"
+    );
+
+    let history = said(&nodes, &["machine", "history", "seats"], 0).await;
+    assert_eq!(history.lines().count(), 4, "{history}");
+    assert!(
+        history.starts_with("20") && history.contains(&format!("Z\t-\t{dropping}\tseats 0.")),
+        "{history}"
+    );
+}
+
+#[tokio::test]
+async fn an_overflow_traps_and_a_query_of_an_idle_service_sees_the_time_pass() {
+    let (mut cluster, client) = start(2, &[]).await;
+    activate(&client, "rkv-seats-0").await.expect(200);
+    let trap = command(&client, "subtract", json!({ "from": 100, "amount": 101 })).await;
+    assert!(
+        trap.problem(422).detail.contains("`rkv machine logs`"),
+        "{trap}"
+    );
+
+    let follower = cluster.follower().await;
+    let follower = cluster.client(follower);
+    for consistency in ["linearizable", "stale"] {
+        let path = format!("{SEATS}/queries/clocks?consistency={consistency}");
+        let clocks = async || {
+            follower
+                .post(&path, "")
+                .await
+                .expect(200)
+                .json::<[u64; 2]>()
+        };
+        let first = clocks().await;
+        until("both clocks advance", TIMEOUT, async || {
+            let now = clocks().await;
+            check(now[0] > first[0] && now[1] > first[1], || {
+                format!("{now:?}")
+            })
+        })
+        .await;
+    }
+    assert_eq!(
+        client.get(SEATS).await.json::<Value>()["previous"]["commands_since"],
+        1,
+        "ticks do not count"
+    );
+    let stats = said(&addresses(&cluster), &["machine", "stats", "seats"], 0).await;
+    assert!(stats.contains("\nsubtract\t1\t0\t1\t"), "{stats}");
+    let metrics = client.get("/metrics").await.expect(200);
+    assert!(
+        metrics.text().contains("rkv_service_traps_total{"),
+        "{metrics}"
+    );
+}
+
+#[tokio::test]
+async fn a_state_that_comes_back_knows_its_idempotency_keys() {
+    let (mut cluster, client) = start(1, &[]).await;
+    activate(&client, "rkv-seats-2").await.expect(200);
+    let (path, body) = (
+        format!("{SEATS}/commands/hold"),
+        r#"{"show":1,"seats":["a"]}"#,
+    );
+    let hold_once = async || {
+        client
+            .send_with(Method::POST, &path, &[("idempotency-key", "k")], body)
+            .await
+            .status
+    };
+    assert_eq!(hold_once().await, 200);
+    for expected_rows in [0, 1] {
+        client
+            .post_until_final(&format!("{SEATS}/rollback?state=previous"), "")
+            .await
+            .expect(200);
+        cluster.node_mut(1).kill9();
+        cluster.restart(1).await;
+        assert_eq!(rows(&client).await.len(), expected_rows);
+    }
+    // Applied again, the command would be refused as a duplicate.
+    assert_eq!(hold_once().await, 200);
+}
