@@ -99,6 +99,8 @@ type NodeStats = { id: number; stats: Stats | null };
 type Activation = {
   module: string;
   since: number;
+  time_ms?: number;
+  user?: string;
   name: string;
   version: string;
   schema: number;
@@ -122,13 +124,20 @@ type Module = {
 
 type Remedy = { reason: string; actions: string[] };
 
+type Outlook = {
+  changes: string[];
+  effects?: { text: string; needs_confirmation: boolean }[];
+  warnings: string[];
+  jobs: Job[];
+};
+
 type DryRun = {
   accepted: boolean;
   reason: string | null;
   remedy?: Remedy;
   state_bytes: number;
   state_changed: boolean;
-  tables?: { changes: string[]; warnings: string[]; jobs: Job[] };
+  tables?: Outlook;
   elapsed_ms: number;
   replay?: {
     commands: number;

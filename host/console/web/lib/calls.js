@@ -188,39 +188,43 @@ export const upload = (file) =>
   patient({ ...call("POST", ["fsm", "modules"], {}, ["module", "upload"], `./${file.name}`), body: file });
 /** @param {string} module */
 export const removeModule = (module) => call("DELETE", ["fsm", "modules", module], {}, ["module", "rm"], module);
-/** @param {string} machine @param {string} module */
-export const dryRun = (machine, module) =>
+/** @param {string} machine @param {string} module @param {number} [commands] How many recent ones to replay. */
+export const dryRun = (machine, module, commands) =>
   patient({
-    ...call("POST", ["machines", machine, "modules", module, "dry-run"], {}, ["machine", "dry-run"], machine, module),
+    ...call(
+      "POST",
+      ["machines", machine, "modules", module, "dry-run"],
+      { commands },
+      ["machine", "dry-run"],
+      machine,
+      module,
+    ),
     isRead: true,
   });
 
-/** @param {string} machine @param {string} module @param {string | undefined} expect @param {Values} values */
-export function activate(machine, module, expect, { start, force }) {
+// A switch is shown as `rkv api`. The subcommands expect the module that is active when they run, so a repeated
+// `rkv machine rollback` would undo the first one.
+
+/**
+ * @param {string} machine @param {string} module @param {string | undefined} expect @param {Values} values
+ * @param {boolean} confirms
+ */
+export function activate(machine, module, expect, { start, force }, confirms) {
   const query = {
     module,
     expect,
     state: start === "reset" ? start : undefined,
     from: start === "snapshot" ? start : undefined,
     force: force ? true : undefined,
+    confirm: confirms || undefined,
   };
-  const flags = [
-    ...flagIf("--reset", query.state),
-    ...flagIf("--from-snapshot", query.from),
-    ...flagIf("--force", force),
-  ];
-  return patient(
-    call("POST", ["machines", machine, "activate"], query, ["machine", "activate", "--yes", ...flags], machine, module),
-  );
+  return patient(call("POST", ["machines", machine, "activate"], query));
 }
 
-/** @param {string} machine @param {string} expect @param {Values} values */
-export function rollBack(machine, expect, { state, force }) {
-  const flags = [...flagIf("--previous", state === "previous"), ...flagIf("--force", force)];
-  const query = { expect, state, force: force ? true : undefined };
-  return patient(
-    call("POST", ["machines", machine, "rollback"], query, ["machine", "rollback", "--yes", ...flags], machine),
-  );
+/** @param {string} machine @param {string} expect @param {Values} values @param {boolean} confirms */
+export function rollBack(machine, expect, { state, force }, confirms) {
+  const query = { expect, state, force: force ? true : undefined, confirm: confirms || undefined };
+  return patient(call("POST", ["machines", machine, "rollback"], query));
 }
 
 /** @param {string} machine @param {string} module @param {string} memory */

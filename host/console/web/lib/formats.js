@@ -28,6 +28,12 @@ export function duration(seconds) {
 export const clock = (ms) => new Date(ms).toLocaleTimeString("en-GB");
 
 /**
+ * The local date and time.
+ * @param {number} ms Since 1970.
+ */
+export const dateTime = (ms) => new Date(ms).toLocaleString("sv-SE");
+
+/**
  * Indents an object or an array as text, so that numbers stay exact. Null for anything else.
  * @param {string} text
  */

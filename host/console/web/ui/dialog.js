@@ -30,6 +30,7 @@ export const tell = (title, ...content) =>
  * @property {string} title
  * @property {Child} [content] What will happen.
  * @property {Field[]} [fields]
+ * @property {(values: Values) => Child} [preview] What will happen with these values.
  * @property {(values: Values) => Call[]} calls Sent one after the other. May throw for values that make no sense.
  * @property {string} submit
  * @property {boolean} [isDangerous]
@@ -47,6 +48,7 @@ export function ask(action) {
   /** @param {() => void} close @param {AbortSignal} signal */
   const build = (close, signal) => {
     const [lines, outcome] = [h("div", "commands"), h("div", { "aria-live": "polite" })];
+    const preview = h("div", "stack");
     const typed = input({ name: "typed", label: "" });
     const submit = h("button", { type: "submit", class: action.isDangerous ? "danger" : "primary" }, action.submit);
     const cancel = button("Cancel", close);
@@ -65,6 +67,8 @@ export function ask(action) {
       submit.disabled = word !== "" && values.typed !== word;
       left = null;
       try {
+        fill(preview);
+        fill(preview, action.preview?.(values));
         fill(lines, commands(action.calls(values)));
       } catch (error) {
         fill(lines, h("p", "hint", error instanceof Error ? error.message : ""));
@@ -112,6 +116,7 @@ export function ask(action) {
       { input: update, submit: onSubmit },
       action.content,
       action.fields?.map(input),
+      preview,
       typed,
       lines,
       outcome,

@@ -43,7 +43,18 @@ export const loading = (what = "Loading") => h("p", "loading", `${what}…`);
 export function button(label, act, { kind, lacks, name } = {}) {
   const reason = lacks ? `Needs ${lacks}` : null;
   // Not `disabled`: then the keyboard could not reach the reason.
-  const click = () => (reason ? toast(reason) : act());
+  /** @param {{ currentTarget: HTMLElement }} event */
+  const click = async ({ currentTarget: self }) => {
+    if (reason) return toast(reason);
+    // An action may need seconds to open its dialog. A second click must not open another one.
+    if (self.ariaBusy) return;
+    self.ariaBusy = "true";
+    try {
+      await act();
+    } finally {
+      self.ariaBusy = null;
+    }
+  };
   return h(
     "button",
     { type: "button", class: kind, "aria-label": name, "aria-disabled": Boolean(reason), title: reason, click },
@@ -132,6 +143,8 @@ const HINTS = {
   no_quorum: "If this lasts, the screen Cluster tells which nodes are missing.",
   no_leader: "If this lasts, the screen Cluster tells which nodes are missing.",
   permission_denied: "Your name in the top bar shows your rights.",
+  needs_confirmation:
+    "The plan has changed since this dialog was opened. Open it again to see and confirm the new plan.",
   not_kv: "The state machine main has a module that is no key-value store.",
 };
 

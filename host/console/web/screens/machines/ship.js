@@ -21,6 +21,7 @@ import {
   problem,
   table,
 } from "../../ui/parts.js";
+import { planOf, planView } from "./plan.js";
 import { jobsTable } from "./tables.js";
 import { afterSwitch, isStore, lastCopy, moduleName, shortId } from "./versions.js";
 
@@ -109,15 +110,7 @@ function findings(tried) {
       badge("good", "Accepted"),
       ` It takes over the state of ${size(bytes)} in ${digits(ms)} ms. Writes wait about that long at the switch.`,
     ),
-    tables && [
-      tables.changes.length > 0 &&
-        h(
-          "ul",
-          "",
-          tables.changes.map((it) => h("li", "", it)),
-        ),
-      jobsTable(tables.jobs),
-    ],
+    tables && [planView(tables), jobsTable(tables.jobs)],
     count === 0 && h("p", "hint", "The log has no recent commands to compare."),
     count > 0 &&
       h(
@@ -136,25 +129,32 @@ function findings(tried) {
  * `seen` is what the dry run has compared with.
  * @param {string} machine @param {Module} module @param {Overview} seen @param {DryRun | null} tried
  */
-function activate(machine, module, seen, tried) {
+async function activate(machine, module, seen, tried) {
+  const plan = await planOf(machine, seen.active, module.module);
+  /** @param {Values} values */
+  const confirms = ({ start }) => plan.needsConfirmation && start !== "reset";
   /** @type {[string, string][]} */
   const options = [
     ["state", "The present state"],
     ["snapshot", "The last snapshot and the commands since, if the active module is broken"],
     ["reset", machine === "main" ? "An empty state: all keys are gone" : "An empty state"],
   ];
-  const old = seen.active ? `${seen.active.name} ${seen.active.version}` : "no module";
+  const old = seen.active
+    ? `${seen.active.name} ${seen.active.version} (${seen.active.module.slice(0, 12)})`
+    : "no module";
   const kept = lastCopy(seen.previous);
   const losesStore = machine === "main" && isStore(seen.active) && !isStore(module.description);
   ask({
-    title: `Activate ${moduleName(module)}`,
+    title: `Activate ${moduleName(module)} (${module.module.slice(0, 12)})`,
     content: [
       h(
         "p",
         "",
         `It replaces ${old} in ${machine}, on every node at the same log entry. If another module was activated meanwhile, nothing happens.`,
       ),
-      tried?.accepted === false && notice("warn", "The dry run has shown that it cannot take over the present state."),
+      tried?.accepted === false &&
+        !plan.content &&
+        notice("warn", "The dry run has shown that it cannot take over the present state."),
       losesStore &&
         notice(
           "warn",
@@ -163,12 +163,14 @@ function activate(machine, module, seen, tried) {
       kept.warning,
     ],
     fields: [{ name: "start", label: "It starts with", options }, ...kept.fields],
+    preview: ({ start }) => start !== "reset" && plan.content,
     calls(values) {
       kept.expectConsent(values);
-      return [calls.activate(machine, module.module, seen.active?.module, values)];
+      return [calls.activate(machine, module.module, seen.active?.module, values, confirms(values))];
     },
     submit: "Activate",
-    typed: ({ start }) => (start === "reset" || kept.isLast ? machine : ""),
+    isDangerous: plan.needsConfirmation,
+    typed: (values) => (values.start === "reset" || kept.isLast || confirms(values) ? machine : ""),
     done: (switched) =>
       afterSwitch(moduleName(module), switched).finally(() => go("machines", { name: machine, tab: "versions" })),
   });

@@ -3,12 +3,13 @@
 import { send } from "../../lib/api.js";
 import * as calls from "../../lib/calls.js";
 import { h, view } from "../../lib/dom.js";
-import { counted, digits, size } from "../../lib/formats.js";
+import { counted, dateTime, digits, size } from "../../lib/formats.js";
 import { look } from "../../lib/monitor.js";
 import { forRight } from "../../lib/rights.js";
 import { link } from "../../lib/route.js";
 import { ask, tell } from "../../ui/dialog.js";
 import { badge, button, loadInto, notice, problem, table } from "../../ui/parts.js";
+import { planOf } from "./plan.js";
 
 /** @param {Module} module */
 export const moduleName = ({ description }) =>
@@ -69,7 +70,14 @@ async function rollBack(machine, onDone) {
   const { active, history, previous } = await send(calls.overview(machine));
   const before = history.at(-1);
   if (!active || !before) throw new Error("No module was active before this one.");
-  const name = `${before.name} ${before.version}`;
+  // Two builds can have the same name and version.
+  const isAlike = before.name === active.name && before.version === active.version;
+  /** @param {Activation} it */
+  const nameOf = (it) => `${it.name} ${it.version}${isAlike ? ` (${it.module.slice(0, 12)})` : ""}`;
+  const name = nameOf(before);
+  const plan = await planOf(machine, active, before.module);
+  /** @param {Values} values */
+  const confirms = ({ state }) => plan.needsConfirmation && state === "migrate";
   const kept = lastCopy(previous);
   /** @type {[string, string][]} */
   const options = [["migrate", "The present state"]];
@@ -80,24 +88,21 @@ async function rollBack(machine, onDone) {
   ask({
     title: `Roll back to ${name}`,
     content: [
-      h(
-        "p",
-        "",
-        `It replaces ${active.name} ${active.version} on every node, unless another module is activated first.`,
-      ),
+      h("p", "", `It replaces ${nameOf(active)} on every node, unless another module is activated first.`),
       kept.warning,
     ],
     fields: [
       { name: "state", label: "It continues with", options, hint, value: kept.isLast ? "previous" : "migrate" },
       ...kept.fields,
     ],
+    preview: ({ state }) => state === "migrate" && plan.content,
     calls(values) {
       if (values.state === "migrate") kept.expectConsent(values);
-      return [calls.rollBack(machine, active.module, values)];
+      return [calls.rollBack(machine, active.module, values, confirms(values))];
     },
     submit: "Roll back",
     isDangerous: true,
-    typed: ({ state }) => (state === "previous" || kept.isLast ? machine : ""),
+    typed: (values) => (values.state === "previous" || kept.isLast || confirms(values) ? machine : ""),
     done: (switched) => afterSwitch(name, switched).finally(onDone),
   });
 }
@@ -158,10 +163,11 @@ export const versionsTab = (machine) =>
           shortId(it.module),
           it.schema,
           digits(it.since),
+          [it.time_ms ? dateTime(it.time_ms) : "–", it.user && h("span", "hint", ` by ${it.user}`)],
           active && at === 1 && button("Roll back", back, { lacks }),
         ]);
       return [
-        table("Versions", ["Version", "Module", "#Schema", "#Since log entry", ""], rows),
+        table("Versions", ["Version", "Module", "#Schema", "#Since log entry", "Activated", ""], rows),
         h("p", "", h("a", { href: link("machines", { name: machine, tab: "ship" }) }, "Ship a new version")),
         modules && [
           h("h3", "", "Modules in the cluster"),

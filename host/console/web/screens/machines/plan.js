@@ -1,0 +1,48 @@
+// What a switch of the module will do to the tables of a service.
+
+import { send } from "../../lib/api.js";
+import * as calls from "../../lib/calls.js";
+import { h } from "../../lib/dom.js";
+import { hasTables } from "../../lib/schema.js";
+import { badge, notice } from "../../ui/parts.js";
+
+/** @param {Outlook | undefined} tables */
+const hasHazards = (tables) => tables?.effects?.some((it) => it.needs_confirmation) ?? false;
+
+/** @param {Outlook} tables */
+export function planView({ changes, effects = [] }) {
+  /** @param {boolean} needsConfirmation */
+  const texts = (needsConfirmation) =>
+    effects.filter((it) => it.needs_confirmation === needsConfirmation).map((it) => it.text);
+  const lines = [
+    ...texts(true).map((it) => h("li", "", h("strong", "", it), " ", badge("bad", "Needs confirmation"))),
+    ...[...texts(false), ...changes].map((it) => h("li", "", it)),
+  ];
+  return h(
+    "section",
+    { class: "plan", "aria-label": "Plan" },
+    h("h3", "", "Plan"),
+    lines.length ? h("ul", "", lines) : h("p", "", "No table, field, index or timer changes."),
+  );
+}
+
+/**
+ * The plan as of now, for the dialog of a switch. An earlier dry run may have counted other rows and timers.
+ * @param {string} machine @param {Activation | null} active @param {string} module
+ * @returns {Promise<{ content: Child, needsConfirmation: boolean }>}
+ */
+export async function planOf(machine, active, module) {
+  if (!hasTables(active)) return { content: null, needsConfirmation: false };
+  try {
+    /** @type {DryRun} */
+    const { accepted, reason, tables } = await send(calls.dryRun(machine, module, 0));
+    const content = accepted
+      ? tables && [planView(tables), tables.warnings.map((it) => notice("warn", `For clients: ${it}`))]
+      : notice("warn", h("strong", "", "It does not take over the present state: "), reason);
+    return { content, needsConfirmation: hasHazards(tables) };
+  } catch (error) {
+    // A switch can work where a dry run fails, as on a quarantined node. The leader still refuses a harmful rollback.
+    const content = notice("warn", h("strong", "", "There is no plan: "), Object(error).message);
+    return { content, needsConfirmation: false };
+  }
+}
