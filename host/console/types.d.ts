@@ -156,6 +156,7 @@ type Type = {
   format?: string;
   description?: string;
   default?: unknown;
+  nullable?: boolean;
   enum?: unknown[];
   items?: Type;
   properties?: Record<string, Type>;
@@ -176,10 +177,35 @@ type Schema = {
   queries: Schema["commands"];
   types: Record<string, Type>;
   jobs: Job[];
-  set_aside: { table: string; timer: string; key: unknown; stopped: boolean }[];
+  /** `fetchSchema` keeps the keys of rows as JSON text, here and in `retries`. */
+  set_aside: { table: string; timer: string; key: string | null; stopped: boolean }[];
+  /** For each table, the fields of the key first. */
+  columns: Record<string, Column[]>;
+  retries: {
+    count: number;
+    next: { table: string; timer: string; key: string | null; attempts: number; message: string | null }[];
+  };
+  /** `merge` or `replace` while an import has begun and not ended. */
+  import: string | null;
+  /** The two clocks at the last command. */
+  steady_ms: number;
+  time_ms: number;
 };
 
-type Query = Record<string, Bytes | number | boolean | undefined>;
+type Column = { name: string; type: string; nullable: boolean; required: boolean };
+
+type Table = Schema["tables"][string] & { machine: string; name: string; columns: Column[]; schema: Schema };
+
+/** The JSON of each field, as the node has written it. */
+type Row = Map<string, string>;
+
+/** `prefix` and `after` are JSON arrays, and `where` has conditions such as `show=1`. */
+type RowSelection = { where?: string[]; index?: string; prefix?: string; after?: string };
+
+type CallTotals = { calls: number; refusals: number; traps: number; time_us: number; fuel: number };
+
+/** An array repeats its parameter. */
+type Query = Record<string, Bytes | Bytes[] | number | boolean | undefined>;
 
 /** A request, and how the same is done in a shell. */
 type Call = {

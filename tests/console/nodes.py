@@ -131,7 +131,8 @@ class Cluster:
         )[0]
 
     def follower(self):
-        return min(set(self.processes) - {self.leader()})
+        """Or the only node."""
+        return min(set(self.processes) - {self.leader()} or self.processes)
 
     def environment(self):
         variables = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}

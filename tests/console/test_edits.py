@@ -61,6 +61,71 @@ def test_the_diff_of_a_long_line_shows_the_change(cluster, console):
     expect(console.dialog.locator(".added")).to_have_text(f"+ …{'a' * 60}!{'b' * 60}…")
 
 
+def test_the_diff_shows_two_edits_that_are_far_apart(clusters, console):
+    cluster = clusters(size=1)
+    for separator in "\n ":
+        cluster.put({"key": separator.join(f"<{at}>" for at in range(6000))})
+        edit(console, cluster, "key", lambda text: text.replace("<5>", "first").replace("<5990>", "second"))
+        console.click("Review and save")
+        added = console.dialog.locator(".added").all_text_contents()
+        assert "first" in added[0] and "second" in added[-1] and len("".join(added)) < 400
+
+
+def test_json_is_edited_with_indentation_and_not_broken_without_a_warning(clusters, console):
+    cluster = clusters(size=1)
+    cluster.put({"key": '{"a": [1, 2], "b": "x, y: z"}\n'})
+    area = edit(console, cluster, "key", lambda text: text.replace("2", "3"))
+    assert area.input_value().count("\n") == 6
+    save(console)
+    assert cluster.value("key") == b'{"a": [1, 3], "b": "x, y: z"}\n'
+    edit(console, cluster, "key", lambda text: text.replace("3", "3,"))
+    console.click("Review and save")
+    expect(console.dialog).to_contain_text("The value was valid JSON, and the new one is not.")
+    expect(console.dialog.get_by_role("button", name="Save anyway")).to_be_visible()
+
+
+def test_a_new_key_outlasts_escape_a_change_of_rights_and_the_refusal_of_a_proxy(clusters, console):
+    cluster = clusters(size=1)
+    cluster.put({"a": "x"})
+    cluster.require_users()
+    for line in ["role add app", "role grant app readwrite a*", "user add ann:secret --role app"]:
+        cluster.rkv(*line.split())
+    page = console.open(cluster, "keys")
+    console.sign_in("ann")
+    console.click("New key")
+    console.fill(key="a ", value="typed")
+    for _ in range(3):
+        page.keyboard.press("Escape")
+    frame = page.locator(".frame").element_handle()
+    cluster.rkv("role", "grant", "app", "read", "b*")
+    frame.wait_for_element_state("hidden")
+    page.route("**/txn", lambda route: route.fulfill(status=413, body="too large"), times=1)
+    console.click("Create key")
+    expect(console.dialog.get_by_role("alert")).to_contain_text("too large for a proxy")
+    expect(console.dialog.get_by_role("alert")).not_to_contain_text("unknown")
+    console.submit()
+    assert cluster.value("a ") == b"typed"
+    expect(console.names()).to_have_text(["a", "a\\x20"])
+
+
+def test_the_focus_stays_in_the_screen(clusters, console):
+    cluster = clusters(size=1)
+    cluster.put({f"key{at}": "a" for at in range(60)})
+    edit(console, cluster, "key1", lambda _: "b")
+    page, focus = console.page, console.page.locator("main:focus, main :focus")
+    save(console)
+    expect(page.get_by_role("button", name="Edit")).to_be_visible()
+    expect(focus).to_have_count(1)
+    page.keyboard.press("Control+k")
+    page.keyboard.type("state m\n")
+    expect(page.get_by_role("heading", name="main")).to_be_visible()
+    expect(focus).to_have_count(1)
+    page.get_by_role("link", name="State", exact=True).click()
+    console.click("Next page")
+    expect(page.get_by_role("button", name="Previous page")).to_be_visible()
+    expect(focus).to_have_count(1)
+
+
 def test_an_edit_outlasts_a_visit_to_another_screen(cluster, console):
     cluster.put({"key": "a"})
     edit(console, cluster, "key", lambda _: "unsaved")

@@ -54,8 +54,13 @@ def test_sign_in_and_diagnosis_work_without_a_majority(cluster, console):
     expect(page.get_by_text("No majority: 1 of 3 nodes")).to_be_visible()
     expect(page.get_by_text("rkvd recover").first).to_be_visible()
     assert page.evaluate("sessionStorage.length + localStorage.length") == 0
+    expect(page.get_by_text("remove it and add")).to_have_count(0)
+    expect(page.get_by_role("button", name=f"Remove node {others[0]}")).to_be_disabled()
     page.get_by_role("link", name="Keys").click()
+    expect(page.get_by_role("alert")).to_contain_text("No leader can be elected until more nodes are back")
     console.click("Show stale data")
+    console.click("Export")
+    assert json.loads(console.download(console.submit))["value"] == "value"
     console.row("kept").click()
     expect(page.get_by_role("group", name="Value", exact=True)).to_have_text("value")
     expect(page.get_by_text("Stale reads.")).to_be_visible()

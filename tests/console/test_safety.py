@@ -171,6 +171,7 @@ def write_through(console, cluster, base):
     console.page.get_by_role("link", name="Keys").click()
     console.click("New key")
     console.fill(key="a/b", value="c")
+    console.dialog.get_by_text("As a command").click()
     console.click("Copy the curl command")
     expect(console.dialog.get_by_text("Copied", exact=True)).to_be_visible()
     console.submit()
@@ -207,6 +208,11 @@ def test_below_a_path_behind_nginx(cluster, consoles):
         until("nginx listens", (place / "pid").exists)
         console = consoles(permissions=["clipboard-write"])
         write_through(console, cluster, f"http://{address}/rkv")
+        console.click("New key")
+        console.fill(key="a/c", value="d")
+        line = console.dialog.locator("[data-what='the rkv command'] pre").text_content()
+        cluster.shell(line, RKV_ENDPOINTS="")
+        assert cluster.value("a/c") == b"d"
         console.page.goto(f"http://{address}/wrong/")
         expect(console.page.get_by_text("proxy_set_header Host $http_host;")).to_be_visible()
     finally:

@@ -1,6 +1,5 @@
 """Every screen with realistic data. With RKV_SCREENSHOTS=FOLDER, a picture of each is kept."""
 
-import json
 import os
 from pathlib import Path
 
@@ -28,7 +27,7 @@ def test_each_screen_shows_its_data(cluster, console):
     expect(console.page.get_by_role("alert")).to_have_count(0)
 
 
-@pytest.mark.parametrize("width", [390, 1440])
+@pytest.mark.parametrize("width", [390, 800, 1440])
 def test_each_screen_passes_axe_and_fits_its_width(cluster, consoles, width):
     places = screens(*furnish(cluster))
     console = consoles(viewport={"width": width, "height": 844})
@@ -53,6 +52,10 @@ def test_each_screen_passes_axe_and_fits_its_width(cluster, consoles, width):
         visit(page, fragment, text)
         check(name)
 
+    visit(page, "machines?name=ledger", "Add a row")
+    console.click("Add a row")
+    check("add-row")
+    console.click("Cancel")
     visit(page, "keys?prefix=config/&key=config/checkout", "Edit")
     console.click("Edit")
     page.get_by_label("New value").fill(cluster.value("config/checkout").decode().replace("db-1", "db-2"))
@@ -126,39 +129,6 @@ def test_the_keyboard_alone_reaches_everything(cluster, console):
     keyboard.press("/")
     keyboard.type("motd\n")
     expect(console.names()).to_have_text(["motd"])
-
-
-def test_a_service_has_forms_paged_rows_and_jobs(cluster, console):
-    cluster.rkv("machine", "add", "seats", module("rkv-example-seats"))
-    page = console.open(cluster, "machines", name="seats", tab="call")
-    page.get_by_label("Command or query").select_option("hold")
-    page.get_by_label("show", exact=True).fill("1")
-    page.get_by_label("seats", exact=True).fill('["a"], "seconds": 0')
-    console.click("Send")
-    expect(page.get_by_role("alert")).to_contain_text("eats is not JSON")
-    seats = [f'<b>"{{{at:02}' for at in range(60)]
-    page.get_by_label("seats", exact=True).fill(json.dumps(seats))
-    console.click("Send")
-    expect(page.get_by_role("heading", name="Answer")).to_be_visible()
-    console.click("Send")
-    expect(page.get_by_role("alert")).to_contain_text("already has the row")
-
-    console.open(cluster, "machines", name="seats", tab="tables")
-    shown = page.get_by_role("table", name="Rows").locator("tbody tr > :nth-child(2)")
-    expect(shown).to_have_text(seats[:50])
-    console.click("Next page")
-    expect(shown).to_have_text(seats[50:])
-    page.get_by_label("Keys that begin with").fill(json.dumps([1, seats[7]]))
-    page.keyboard.press("Enter")
-    expect(shown).to_have_text([seats[7]])
-
-    # At this quota the job waits, so it is there for as long as the test looks.
-    many = json.dumps({"show": 2, "seats": [str(at) for at in range(10_001)]})
-    cluster.rkv("machine", "call", "seats", "hold", many)
-    used = next(it for it in cluster.api("GET", "/machines") if it["machine"] == "seats")["map"]["used_bytes"]
-    quota = str(used // 2**20 + 1)
-    cluster.rkv("fsm", "ship", module("rkv-seats-2"), "--unchecked", "--quota-mb", quota, "--yes")
-    expect(page.get_by_role("table", name="Jobs")).to_contain_text("build the index bookings.euros")
 
 
 def test_the_pairs_of_a_stored_machine_are_paged_and_stay_text(cluster, console):

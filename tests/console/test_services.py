@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from nodes import module
+from nodes import module, until
 from playwright.sync_api import expect
 
 
@@ -13,11 +13,31 @@ def node(clusters):
 
 
 def show(console, node, name, **query):
-    return console.open(node, "machines", base=node.url(1), name=name, **query)
+    return console.open(node, "machines", name=name, **query)
 
 
 def call(node, machine, command, **arguments):
     return node.api("POST", f"/machines/{machine}/commands/{command}", json.dumps(arguments))
+
+
+def rows(node, machine, table):
+    return node.api("GET", f"/machines/{machine}/tables/{table}")["items"]
+
+
+def column(page, number):
+    return page.get_by_role("table", name="Rows").locator(f"tbody tr > :nth-child({number})")
+
+
+def add_filter(page, field, comparison, value=None):
+    page.get_by_label("Field of the filter").select_option(field)
+    page.get_by_label("Comparison").select_option(label=comparison)
+    if value is not None:
+        page.get_by_label("Value of the filter").fill(value)
+    page.get_by_role("button", name="Filter", exact=True).click()
+
+
+def fill_row(console, **fields):
+    console.fill(**{f"field-{name}": value for name, value in fields.items()})
 
 
 def test_a_switch_that_deletes_rows_shows_its_plan_and_needs_confirmation(node, console):
@@ -45,3 +65,157 @@ def test_a_switch_that_deletes_rows_shows_its_plan_and_needs_confirmation(node, 
     # The command of the dialog must not undo the rollback.
     node.shell(f"! {line}")
     assert active() == dropping
+
+
+@pytest.mark.smoke
+def test_rows_are_filtered_edited_and_stay_current(node, console):
+    node.rkv("machine", "add", "seats", module("rkv-example-seats"))
+    call(node, "seats", "hold", show=1, seats=["ann", "bob"])
+    page = show(console, node, "seats")
+    add_filter(page, "seat", "begins with", "an")
+    expect(column(page, 2)).to_have_text(["ann"])
+    call(node, "seats", "hold", show=1, seats=["anna"])
+    expect(column(page, 2)).to_have_text(["ann", "anna"])
+    expect(column(page, 5).last).to_contain_text("in 10 min")
+
+    before = rows(node, "seats", "bookings")[1]
+    column(page, 2).last.click()
+    page.reload()
+    console.click("Edit")
+    fill_row(console, ticket="<b>T")
+    console.submit()
+    expect(column(page, 4)).to_have_text(["null", "<b>T"])
+    assert rows(node, "seats", "bookings")[1] == before | {"ticket": "<b>T"}
+    console.click("Delete")
+    console.submit()
+    expect(column(page, 2)).to_have_text(["ann"])
+
+
+def test_an_edit_keeps_every_digit_and_the_changes_of_others(node, console):
+    node.rkv("machine", "add", "billing", module("rkv-example-billing"))
+    page = show(console, node, "billing", table="invoices")
+    row = {"number": 2**64 - 1, "subscription": 2**53 + 1, "month": "2020-01-01T00:00:00Z", "units": 1, "total": "1.10"}
+    console.click("Add a row")
+    fill_row(console, **{name: str(value) for name, value in (row | {"units": "1.5"}).items()})
+    console.click("Add row")
+    expect(console.dialog.get_by_role("alert")).to_contain_text("units needs a whole number")
+    fill_row(console, units="-1")
+    console.click("Add row")
+    expect(console.dialog.get_by_role("alert")).to_contain_text("-1")
+    fill_row(console, units="1")
+    console.submit()
+    expect(column(page, 1)).to_have_text([str(2**64 - 1)])
+    [stored] = rows(node, "billing", "invoices")
+    assert stored | {"month": row["month"]} == row
+
+    console.click("Add a row")
+    fill_row(console, **{name: str(value) for name, value in row.items()})
+    console.click("Add row")
+    expect(console.dialog.get_by_role("alert")).to_contain_text("exists already")
+    console.click("Close")
+
+    console.click("Edit")
+    fill_row(console, total="2.50")
+    node.api("PUT", "/machines/billing/tables/invoices", json.dumps(stored | {"units": 7}))
+    console.click("Save row")
+    expect(console.dialog.get_by_role("alert")).to_contain_text("units changed meanwhile")
+    expect(console.dialog.get_by_label("units")).to_have_value("7")
+    node.shell(console.dialog.locator("[data-what='the rkv command'] pre").text_content())
+    assert rows(node, "billing", "invoices") == [stored | {"units": 7, "total": "2.50"}]
+    console.click("Close")
+
+    expect(page.get_by_role("region", name="Row", exact=True)).to_contain_text("2.50")
+    console.click("Edit as JSON")
+    area = console.dialog.get_by_label("The row as JSON")
+    area.fill(area.input_value().replace("2.50", "3.00"))
+    console.submit()
+    assert rows(node, "billing", "invoices") == [stored | {"units": 7, "total": "3.00"}]
+    console.click("Delete")
+    node.shell(console.dialog.locator("[data-what='the rkv command'] pre").text_content())
+    console.click("Cancel")
+    expect(page.get_by_text("There is no such row")).to_be_visible()
+
+
+def test_rows_are_paged_ordered_opened_and_exported(node, console):
+    node.rkv("machine", "add", "seats", module("rkv-example-seats"))
+    seats, long = [f'<b>"{{{at:02}' for at in range(60)], "long " * 100 + "end"
+    call(node, "seats", "hold", show=1, seats=seats)
+    row = {"show": 2, "seat": " null", "customer": "zoe", "ticket": long, "until": None}
+    node.api("PUT", "/machines/seats/tables/bookings", json.dumps(row))
+    page = show(console, node, "seats")
+    expect(column(page, 2)).to_have_text(seats[:50])
+    expect(page.get_by_text("61 rows")).to_be_visible()
+    column(page, 2).last.scroll_into_view_if_needed()
+    expect(page.get_by_role("columnheader", name="customer")).to_be_in_viewport()
+    console.click("Next page")
+    page.reload()
+    expect(column(page, 2)).to_have_text([*seats[50:], '" null"'])
+    column(page, 4).last.click()
+    expect(page.get_by_role("group", name="ticket")).to_have_text(long)
+    page.keyboard.press("Escape")
+    expect(column(page, 1).last.get_by_role("link")).to_be_focused()
+
+    page.get_by_label("Order").select_option("ticket")
+    expect(column(page, 3)).to_have_text(["zoe"])
+    page.get_by_label("Order").select_option("")
+    add_filter(page, "until", "is null")
+    add_filter(page, "seat", "=", " null")
+    expect(page.get_by_text("1 matching row")).to_be_visible()
+    for scope in ("matching", "table", "all"):
+        console.click("Export")
+        console.fill(scope=scope)
+        line = console.dialog.locator("[data-what='the rkv command'] pre").text_content()
+        exported = console.download(console.submit)
+        assert exported == node.shell(f"{line}; cat *.ndjson; rm *.ndjson")
+        assert json.loads(exported) == row if scope == "matching" else exported.count(b'{"table":"bookings"') == 61
+
+    node.kill(1)
+    expect(page.get_by_text(" s old")).to_be_visible()
+    expect(column(page, 3)).to_have_text(["zoe"])
+
+
+def test_a_filter_searches_past_an_empty_page_and_jobs_and_imports_are_shown(node, console):
+    node.rkv("machine", "add", "seats", module("rkv-example-seats"))
+    for number in range(6):
+        call(node, "seats", "hold", show=number, seats=[str(at) for at in range(9000)])
+    call(node, "seats", "hold", show=9, seats=["last"])
+    page = show(console, node, "seats", where="seat^=la")
+    expect(column(page, 2)).to_have_text(["last"])
+    expect(page.get_by_text("1 matching row")).to_be_visible()
+
+    node.api("POST", "/machines/seats/import")
+    console.click("Resume…")
+    console.submit()
+    expect(page.get_by_text("An import has begun")).to_have_count(0)
+
+    # At this quota the job waits, so it is there for as long as the test looks.
+    used = next(it for it in node.api("GET", "/machines") if it["machine"] == "seats")["map"]["used_bytes"]
+    node.rkv("fsm", "ship", module("rkv-seats-2"), "--unchecked", "--quota-mb", str(used // 2**20 + 1), "--yes")
+    expect(page.get_by_role("table", name="Jobs")).to_contain_text("build the index bookings.euros")
+    expect(page.get_by_role("columnheader", name="euros")).to_be_visible()
+
+
+def test_an_answer_belongs_to_its_arguments_and_events_outlast_other_tabs(node, console):
+    node.rkv("machine", "add", "seats", module("rkv-example-seats"))
+    page = show(console, node, "seats", tab="call")
+    page.get_by_label("Command or query").select_option("hold")
+    page.get_by_label("show", exact=True).fill("1")
+    page.get_by_label("seats", exact=True).fill('["a"], "seconds": 0')
+    console.click("Send")
+    expect(page.get_by_role("alert")).to_contain_text("seats is not JSON")
+    page.get_by_label("seats", exact=True).fill('["A1", "A2"]')
+    console.click("Send")
+    expect(page.get_by_text("The command has succeeded")).to_be_visible()
+    page.get_by_label("seats", exact=True).fill('["A1"]')
+    expect(page.get_by_text("The command has succeeded")).to_have_count(0)
+    console.click("Send")
+    expect(page.get_by_role("alert")).to_contain_text("already has the row")
+    expect(page.get_by_role("table", name="Calls")).to_contain_text("hold")
+
+    until("it listens", lambda: page.title() and any("/events" in it.url and it.response() for it in console.requests))
+    call(node, "seats", "buy", show=1, seat="A1", ticket="first")
+    page.get_by_role("link", name="Backup").click()
+    call(node, "seats", "buy", show=1, seat="A2", ticket="second")
+    page.go_back()
+    page.get_by_role("link", name="Events").click()
+    expect(page.get_by_role("table", name="Events").locator("tbody tr")).to_contain_text(["second", "first"])

@@ -6,8 +6,15 @@ import { frame } from "./screens/frame.js";
 import { signInScreen } from "./screens/sign-in.js";
 import { button, problem } from "./ui/parts.js";
 
+/** @type {{ user: string | null, element: HTMLElement } | null} */
+let shown = null;
+
 function show() {
-  fill(document.body, session.me ? frame(session.me) : signInScreen());
+  const [{ me }, before] = [session, shown];
+  shown = me && { user: me.user, element: frame(me) };
+  // If only the rights have changed, an open dialog stays.
+  if (shown && before?.user === shown.user) before.element.replaceWith(shown.element);
+  else fill(document.body, shown?.element ?? signInScreen());
 }
 
 async function begin() {

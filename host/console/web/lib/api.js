@@ -59,6 +59,21 @@ const silence = (call, detail) =>
   new ApiError({ detail, code: "no_answer", outcome: isWrite(call) ? "unknown" : undefined });
 
 /**
+ * An error that is not from the node. A proxy that refuses a request has not passed it on.
+ * @param {Call} call @param {number} status
+ */
+function ofProxy(call, status) {
+  const detail = `Something between the browser and the node has answered with the status ${status}.`;
+  if (status < 400 || status >= 499 || status === 408) return silence(call, detail);
+  if (status !== 413) return new ApiError({ detail, code: "proxy" });
+  return new ApiError({
+    detail:
+      "The request is too large for a proxy between the browser and the node. For nginx, raise client_max_body_size.",
+    code: "proxy",
+  });
+}
+
+/**
  * @template T
  * @param {Call} call @param {(response: Response) => Promise<T>} read @param {AbortSignal | undefined} signal @param {string} authorization
  */
@@ -86,7 +101,7 @@ async function attempt(call, read, signal, authorization) {
     });
     if (response.ok) return await read(response);
     if (response.headers.get("content-type") === "application/problem+json") throw new ApiError(await response.json());
-    throw silence(call, `Something between the browser and the node has answered with the status ${response.status}.`);
+    throw ofProxy(call, response.status);
   } catch (error) {
     if (error instanceof ApiError) throw error;
     throw silence(

@@ -64,10 +64,15 @@ export function toPlain(bytes) {
 export const readable = (bytes) => escaped(toText(bytes) ?? bytes.replace(/[^ -~\n]/g, (it) => `\\x${hexOf(it)}`));
 
 /**
- * A key in one line. No two keys look the same.
+ * A key in one line. No two keys look the same, so a space that a page would not show is escaped.
  * @param {Bytes} key
  */
-export const shown = (key) => readable(key.replaceAll("\\", "\\\\")).replaceAll("\n", "\\n").replaceAll("\t", "\\t");
+export const shown = (key) =>
+  readable(key.replaceAll("\\", "\\\\"))
+    .replaceAll("\n", "\\n")
+    .replaceAll("\t", "\\t")
+    .replace(/^ | $|(?<= ) /g, "\\x20")
+    .replace(/(?! )[\p{Zs}\u00ad\u2060]/gu, (it) => `\\u${it.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
 /** @param {string | undefined} text @param {string | undefined} base64 @returns {Bytes} */
 export const either = (text, base64) => (base64 === undefined ? fromText(text ?? "") : atob(base64));
@@ -111,7 +116,7 @@ export const unpercent = (text) =>
 
 /** @param {Query} query */
 export function queryText(query) {
-  const pairs = Object.entries(query).filter(([, value]) => value !== undefined);
+  const pairs = Object.entries(query).flatMap(([name, values]) => [values ?? []].flat().map((it) => [name, it]));
   return pairs.map(([name, value], at) => `${at ? "&" : "?"}${name}=${percent(String(value))}`).join("");
 }
 

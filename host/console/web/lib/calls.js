@@ -66,8 +66,9 @@ export const search = (prefix, text, within, paging, isStale) =>
 /** @param {Bytes} prefix @param {boolean} isStale */
 export const count = (prefix, isStale = false) =>
   call("GET", ["keys"], { prefix, count: true, consistency: consistency(isStale) });
-/** @param {Bytes} prefix @param {Query} paging */
-export const page = (prefix, paging) => call("GET", ["keys"], { prefix, values: true, ...paging });
+/** @param {Bytes} prefix @param {Query} paging @param {boolean} isStale */
+export const page = (prefix, paging, isStale) =>
+  call("GET", ["keys"], { prefix, values: true, ...paging, consistency: consistency(isStale) });
 /** @param {Bytes} prefix @param {number} after */
 export const watch = (prefix, after) => call("GET", ["keys"], { prefix, watch: true, values: false, after });
 /** @param {Bytes} key @param {boolean} isStale @param {number} [preview] */
@@ -140,9 +141,15 @@ export function removePrefix(prefix) {
     text === null ? undefined : ["del", "--yes", `--prefix=${text}`],
   );
 }
-/** @param {Bytes} prefix @returns {Call} */
-export const exportPrefix = (prefix) => ({
-  ...call("GET", ["keys"], { prefix, values: true }, ["export"], toPlain(prefix)),
+/** @param {Bytes} prefix @param {boolean} isStale @returns {Call} */
+export const exportPrefix = (prefix, isStale) => ({
+  ...call(
+    "GET",
+    ["keys"],
+    { prefix, values: true, consistency: consistency(isStale) },
+    isStale ? undefined : ["export"],
+    toPlain(prefix),
+  ),
   accept: "application/x-ndjson",
   saveAs: "keys.ndjson",
 });
@@ -278,15 +285,64 @@ export const run = (machine, name, isQuery, json) => ({
   body: fromText(json),
   ...(isQuery ? { isRead: true } : { once: randomId() }),
 });
-/** @param {string} machine @param {string} table @param {string} prefix @param {string} [after] */
-export const rows = (machine, table, prefix, after = "") =>
-  call(
+/** @param {Table} table @param {RowSelection} selection @param {Query} more @param {string[]} flags */
+function listing({ machine, name }, { where = [], index = "", prefix = "", after = "" }, more, flags) {
+  /** @param {string} text */
+  const given = (text) => fromText(text) || undefined;
+  const words = [...(index ? ["--index", index] : []), ...where.flatMap((it) => ["--where", it]), ...flags];
+  return call(
     "GET",
-    ["machines", machine, "tables", table],
-    { prefix: fromText(prefix) || undefined, after: fromText(after) || undefined, limit: 50 },
-    ["machine", "rows"],
-    ...[machine, table, prefix].filter(Boolean),
+    ["machines", machine, "tables", name],
+    { where: where.map(fromText), index: given(index), prefix: given(prefix), after: given(after), ...more },
+    ["machine", "rows", ...words],
+    ...[machine, name, prefix].filter(Boolean),
   );
+}
+/** @param {Table} table @param {RowSelection} selection @param {number} [limit] */
+export const rows = (table, selection, limit) => listing(table, selection, { limit }, []);
+/** @param {Table} table @param {RowSelection} selection */
+export const countRows = (table, selection) => listing(table, selection, { count: true }, ["--count"]);
+/** @param {Table} table @param {RowSelection} selection @returns {Call} */
+export const exportMatching = (table, selection) => ({
+  ...rows(table, selection),
+  saveAs: `${table.machine}-${table.name}-matching.ndjson`,
+  isSeries: true,
+});
+/** @param {string} machine @param {string} [table] @returns {Call} */
+export const exportTables = (machine, table) => ({
+  ...call(
+    "GET",
+    ["machines", machine, "export"],
+    { table: table && fromText(table) },
+    ["machine", "export", ...(table ? ["--table", table] : [])],
+    machine,
+  ),
+  saveAs: `${machine}${table ? `-${table}` : ""}.ndjson`,
+  seconds: 900,
+});
+/** @param {Table} table @param {string} json @returns {Call} */
+export const putRow = ({ machine, name }, json) => ({
+  ...call("PUT", ["machines", machine, "tables", name], {}, ["machine", "put"], machine, name, json),
+  body: fromText(json),
+  once: randomId(),
+});
+/** @param {Table} table @param {string} key @returns {Call} */
+export const deleteRow = ({ machine, name }, key) => ({
+  ...call(
+    "DELETE",
+    ["machines", machine, "tables", name],
+    { key: fromText(key) },
+    ["machine", "delete"],
+    machine,
+    name,
+    key,
+  ),
+  once: randomId(),
+});
+/** @param {string} machine */
+export const retry = (machine) => call("POST", ["machines", machine, "retry"], {}, ["machine", "retry"], machine);
+/** @param {string} machine */
+export const callTotals = (machine) => call("GET", ["machines", machine, "stats"], {}, ["machine", "stats"], machine);
 /** @param {string} machine @param {string} [after] */
 export const events = (machine, after) =>
   call("GET", ["machines", machine, "events"], { after }, ["machine", "events"], machine);

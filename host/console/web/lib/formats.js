@@ -62,6 +62,25 @@ export function indented(text) {
 }
 
 /**
+ * JSON in one line, with every number and string as it is written. Null if the text is not JSON.
+ * @param {string} text @param {string} gap What follows each comma and colon.
+ */
+export function packed(text, gap = "") {
+  try {
+    JSON.parse(text);
+  } catch {
+    return null;
+  }
+  let [line, inString] = ["", false];
+  for (const [token] of text.matchAll(/\\.|[^\\",:]+|./gs)) {
+    if (token === '"') inString = !inString;
+    if (inString) line += token;
+    else line += token === "," || token === ":" ? token + gap : token.replace(/\s/g, "");
+  }
+  return line;
+}
+
+/**
  * Sixteen bytes to a line.
  * @param {Bytes} bytes @returns {string[]}
  */

@@ -37,6 +37,19 @@ export function leader() {
   return leaders.sort((a, b) => b.term - a.term)[0];
 }
 
+function attendance() {
+  const voters = (leader() ?? answering().find((it) => it.id === monitor.own) ?? answering()[0])?.voters ?? [];
+  const present = answering().filter((it) => voters.includes(it.id));
+  return { voters, present, majority: Math.floor(voters.length / 2) + 1 };
+}
+
+/** Says how many nodes answer, if they are known to be too few to elect a leader. */
+export function missingMajority() {
+  const { voters, present, majority } = attendance();
+  if (monitor.error || !monitor.time || leader() || present.length >= majority) return null;
+  return `No majority: ${present.length} of ${counted(voters.length, "node")} answering, ${majority} needed`;
+}
+
 /** @param {Stats} stats @returns {Omit<Finding, "nodes">[]} */
 function findingsOf(stats) {
   const checks = failedChecks(stats).filter(([name]) => name !== "quorum" || !stats.checks?.leader);
@@ -95,7 +108,10 @@ export function findings() {
     const silent = {
       tone: "bad",
       what: "No answer.",
-      remedy: "Start the node, or check the network. If it is lost for good, remove it and add a new one.",
+      // Removing a node needs a majority.
+      remedy: missingMajority()
+        ? MAJORITY
+        : "Start the node, or check the network. If it is lost for good, remove it and add a new one.",
     };
     for (const it of stats ? findingsOf(stats) : [silent])
       all.set(it.what, { ...it, nodes: [...(all.get(it.what)?.nodes ?? []), id] });
@@ -110,13 +126,8 @@ export function verdict() {
     return { tone: "bad", word: "No status", sentence: `This node tells no status.${age}` };
   }
   if (!monitor.time) return { tone: "plain", word: "Checking", sentence: "Asking the nodes" };
-  const voters = (leader() ?? answering().find((it) => it.id === monitor.own) ?? answering()[0])?.voters ?? [];
-  const present = answering().filter((it) => voters.includes(it.id));
-  const majority = Math.floor(voters.length / 2) + 1;
-  if (!leader() && present.length < majority) {
-    const sentence = `No majority: ${present.length} of ${counted(voters.length, "node")} answering, ${majority} needed. Writes are refused`;
-    return { tone: "bad", word: "No majority", sentence };
-  }
+  const [{ present, majority }, missing] = [attendance(), missingMajority()];
+  if (missing) return { tone: "bad", word: "No majority", sentence: `${missing}. Writes are refused` };
   if (!leader()) return { tone: "warn", word: "No leader", sentence: "No leader: the nodes are holding an election" };
   const spare = present.filter((it) => !failedChecks(it).length).length - majority;
   const margin = spare > 0 ? `survives the loss of ${counted(spare, "node")}` : "cannot lose a node";

@@ -1,5 +1,8 @@
 // The types of a service with tables, and its JSON. Numbers stay text: JavaScript would round the large ones.
 
+import { request } from "./api.js";
+import * as calls from "./calls.js";
+
 /** @param {Activation | null} active */
 export const hasTables = (active) => Boolean(active?.protocols.includes("rkv:tables@1"));
 
@@ -43,6 +46,27 @@ export function choicesOf(type) {
 }
 
 /**
+ * Indented JSON with the shape of a type, for the user to fill in.
+ * @param {Schema} schema @param {Type} type
+ */
+export function sampleOf(schema, type) {
+  /** @param {Type} declared @param {number} depth @returns {unknown} */
+  const sample = (declared, depth) => {
+    if (declared.default !== undefined) return declared.default;
+    // A type may contain itself.
+    if (depth > 4 || (depth > 0 && (declared.nullable || declared.anyOf?.some(isNull)))) return null;
+    const inner = resolved(schema, declared);
+    if (inner.enum) return inner.enum[0];
+    if (inner.oneOf?.length) return sample(inner.oneOf[0], depth + 1);
+    if (inner.type === "array") return inner.items ? [sample(inner.items, depth + 1)] : [];
+    if (inner.type === "object")
+      return Object.fromEntries(fieldsOf(schema, inner).map(([name, it]) => [name, sample(it, depth + 1)]));
+    return { string: "", integer: 0, number: 0, boolean: false }[inner.type ?? ""] ?? null;
+  };
+  return JSON.stringify(sample(type, 0), null, 2);
+}
+
+/**
  * The members of a JSON object or array as they are written. Those of an object are name and value in turns.
  * @param {string} json
  */
@@ -62,4 +86,18 @@ export function membersOf(json) {
 export function objectOf(json) {
   const members = membersOf(json);
   return new Map(members.flatMap((it, at) => (at % 2 ? [] : [[String(JSON.parse(it)), members[at + 1]]])));
+}
+
+/** @param {string} machine @param {import("./api.js").Options} options @returns {Promise<Schema>} */
+export async function fetchSchema(machine, options) {
+  const text = await request(calls.schema(machine), (response) => response.text(), options);
+  const [schema, members] = [JSON.parse(text), objectOf(text)];
+  /** @param {{ key: unknown }[]} rows @param {string} json */
+  const keepKeys = (rows, json = "") =>
+    membersOf(json).forEach((it, at) => {
+      rows[at].key &&= objectOf(it).get("key");
+    });
+  keepKeys(schema.set_aside, members.get("set_aside"));
+  keepKeys(schema.retries.next, objectOf(members.get("retries") ?? "").get("next"));
+  return schema;
 }

@@ -2,6 +2,7 @@
 
 import { BASE, target } from "./api.js";
 import { escaped, toPlain } from "./bytes.js";
+import { monitor } from "./monitor.js";
 import { session } from "./session.js";
 
 /** Linux takes 128 KiB for one argument. */
@@ -33,9 +34,12 @@ function bodyOf(body) {
   return { pipe: `printf %s ${btoa(String(body))} | base64 -d | `, curl: " --data-binary @-", rkv: " --body -" };
 }
 
-/** `rkv` knows no path, so behind a proxy it needs the user's own context. */
+/** `rkv` knows no path, so behind a proxy that adds one it gets the node's own address. */
 function endpoint() {
-  if (BASE.pathname !== "/") return "";
+  if (BASE.pathname !== "/") {
+    const address = monitor.members.find((it) => it.id === monitor.own)?.http_addr ?? "HOST:PORT";
+    return ` -e ${quoted(`${session.isPermanent && !address.includes("://") ? "https://" : ""}${address}`)}`;
+  }
   const isSecure = BASE.protocol === "https:";
   return ` -e ${quoted(`${isSecure ? "https://" : ""}${BASE.hostname}:${BASE.port || (isSecure ? 443 : 80)}`)}`;
 }
@@ -46,7 +50,7 @@ function credentials() {
   return session.by ? `${ca} -H "Authorization: Bearer $RKV_TOKEN"` : ca;
 }
 
-/** @param {Call} call @returns {{ rkv: string, curl: string | null }} */
+/** @param {Call} call @returns {{ rkv: string | null, curl: string | null }} */
 export function commandLines(call) {
   const { pipe, curl, rkv } = bodyOf(call.body);
   /** @param {string} line */
@@ -63,7 +67,8 @@ export function commandLines(call) {
   const api = `${pipe}rkv${endpoint()} api ${call.method} ${quoted(`/${target(call)}`)}${rkv}`;
   const url = quoted(BASE.href + target(call));
   return {
-    rkv: own && call.rkv?.saves ? own : saved(own || api),
+    // `rkv api` cannot ask for another format.
+    rkv: !call.rkv && call.accept ? null : own && call.rkv?.saves ? own : saved(own || api),
     curl: call.isSeries ? null : saved(`${pipe}curl${flags.join("")} ${url}${credentials()}${curl}`),
   };
 }

@@ -39,3 +39,22 @@ export async function every(signal, ms, work) {
     await wait(signal, Math.max(ms / 4, ms - (performance.now() - began)));
   }
 }
+
+/**
+ * Reads something now, every second, and after each of the events. A slow read is repeated less often: the pause is at
+ * least `factor` times as long as the read.
+ * @param {AbortSignal} signal @param {[EventTarget, string][]} events @param {() => unknown} read
+ */
+export async function poll(signal, events, read, factor = 10) {
+  let isDue = false;
+  const note = () => {
+    isDue = true;
+  };
+  for (const [target, name] of events) target.addEventListener(name, note, { signal });
+  do {
+    const began = performance.now();
+    isDue = false;
+    await read();
+    if (!isDue) await wait(signal, Math.min(30_000, Math.max(1000, factor * (performance.now() - began))), events);
+  } while (await visible(signal));
+}

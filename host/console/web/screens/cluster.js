@@ -4,7 +4,7 @@ import { ApiError, request } from "../lib/api.js";
 import * as calls from "../lib/calls.js";
 import { h, patch, view } from "../lib/dom.js";
 import { counted, digits, size } from "../lib/formats.js";
-import { failedChecks, findings, leader, verdict } from "../lib/health.js";
+import { failedChecks, findings, leader, missingMajority, verdict } from "../lib/health.js";
 import { KEPT_MS, lagOf, look, monitor, onLook } from "../lib/monitor.js";
 import { forRight } from "../lib/rights.js";
 import { quoted } from "../lib/shell.js";
@@ -91,7 +91,7 @@ function roleOf(stats) {
 
 /** @param {NodeStats} node @returns {Child[]} */
 function row({ id, stats }) {
-  const lacks = forRight("members");
+  const lacks = forRight("members") ?? (missingMajority() && "a majority of the nodes");
   const { resident_bytes: memory = 0, disk_bytes: disk = 0, disk_free_bytes: free = 0 } = stats?.resources ?? {};
   const canLead = stats?.voters.includes(id) && leader() && leader().id !== id;
   return [
@@ -104,7 +104,7 @@ function row({ id, stats }) {
     stats?.version ?? "–",
     [
       canLead && button("Make leader", () => transfer(id), { kind: "quiet", lacks, name: `Make leader: node ${id}` }),
-      button("Remove", () => remove(id), { kind: "quiet", lacks, name: `Remove node ${id}` }),
+      button("Remove", () => remove(id), { kind: "quiet destructive", lacks, name: `Remove node ${id}` }),
     ],
   ];
 }

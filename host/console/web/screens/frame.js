@@ -1,6 +1,8 @@
 // What is around every screen: the sidebar, the top bar and the keys that work everywhere.
 
+import { BASE } from "../lib/api.js";
 import { fill, h, patch, view } from "../lib/dom.js";
+import { keepFocus } from "../lib/focus.js";
 import { verdict } from "../lib/health.js";
 import { monitor, onLook, watchCluster } from "../lib/monitor.js";
 import { rangeText } from "../lib/rights.js";
@@ -71,8 +73,9 @@ export const frame = (me) =>
     const show = () => {
       const id = route().screen || "cluster";
       if (id === shown) return;
+      // A new frame after a change of rights keeps the dialog, and what the user has typed into it.
+      if (shown) for (const dialog of document.querySelectorAll("dialog")) dialog.close();
       shown = id;
-      for (const dialog of document.querySelectorAll("dialog")) dialog.close();
       const [, title, build] = SCREENS.find(([known]) => known === id) ?? [
         id,
         "Not found",
@@ -103,7 +106,10 @@ export const frame = (me) =>
         h("a", { href: link("cluster"), class: "plain" }, badge(tone, word)),
       );
     });
-    show();
+    keepFocus(main, signal);
+    // Below a path, the commands that a screen shows need the address of the node.
+    if (BASE.pathname === "/" || monitor.time) show();
+    else monitor.addEventListener("change", show, { signal, once: true });
     return [
       h(
         "nav",

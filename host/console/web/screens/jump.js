@@ -4,6 +4,7 @@ import { send } from "../lib/api.js";
 import { folderOf, fromText, keyOf, shown } from "../lib/bytes.js";
 import * as calls from "../lib/calls.js";
 import { fill, h } from "../lib/dom.js";
+import { focusPlace } from "../lib/focus.js";
 import { machines } from "../lib/monitor.js";
 import { link } from "../lib/route.js";
 import { open } from "../ui/dialog.js";
@@ -39,6 +40,8 @@ export function jump(screens) {
     const choose = (at) => {
       location.hash = places[at][1];
       close();
+      const main = document.querySelector("main");
+      if (main) focusPlace(main);
     };
     const draw = () => {
       const state = (/** @type {number} */ at) => ({

@@ -94,7 +94,7 @@ const detail = (id) =>
             ["After a renewal", duration(lease.granted_ttl)],
             ["Keys", keys.length],
           ]),
-          h("div", "bar", button("Renew", renew, { lacks }), button("End", end, { lacks })),
+          h("div", "bar", button("Renew", renew, { lacks }), button("End", end, { kind: "destructive", lacks })),
           h(
             "ul",
             "keys",

@@ -2,7 +2,7 @@
 
 import { send } from "../lib/api.js";
 import { fill, h, view } from "../lib/dom.js";
-import { button, commands, copyable, input, notice, problem, toast, valuesOf } from "./parts.js";
+import { button, commands, copyable, foldedCommands, input, notice, problem, toast, valuesOf } from "./parts.js";
 
 /** @param {string} title @param {(close: () => void, signal: AbortSignal) => Child} build @param {string} kind */
 export function open(title, build, kind = "") {
@@ -35,8 +35,9 @@ export const tell = (title, ...content) =>
  * @property {string} submit
  * @property {boolean} [isDangerous]
  * @property {string | ((values: Values) => string)} [typed] What the user has to type first.
- * @property {(values: Values, signal: AbortSignal, progress: (text: string) => void) => Promise<unknown>} [run] In place of sending `calls`.
+ * @property {(values: Values, signal: AbortSignal, progress: (text: string) => void, calls: Call[]) => Promise<unknown>} [run] In place of sending `calls`.
  * @property {(answer: any, values: Values) => string | void | Promise<string | void>} done Returns what to tell the user.
+ * @property {boolean} [keepsText] Whether Escape leaves the dialog open once the user has typed something.
  * @property {string} [kind]
  */
 
@@ -47,7 +48,8 @@ export const tell = (title, ...content) =>
 export function ask(action) {
   /** @param {() => void} close @param {AbortSignal} signal */
   const build = (close, signal) => {
-    const [lines, outcome] = [h("div", "commands"), h("div", { "aria-live": "polite" })];
+    const [lines, fault, outcome] = [h("div", "commands"), h("p", "hint"), h("div", { "aria-live": "polite" })];
+    const folded = foldedCommands(lines);
     const preview = h("div", "stack");
     const typed = input({ name: "typed", label: "" });
     const submit = h("button", { type: "submit", class: action.isDangerous ? "danger" : "primary" }, action.submit);
@@ -57,7 +59,7 @@ export function ask(action) {
      * @type {Call[] | null}
      */
     let left = null;
-    let isBusy = false;
+    let [isBusy, hasText] = [false, false];
 
     const update = () => {
       const values = valuesOf(form);
@@ -70,15 +72,17 @@ export function ask(action) {
         fill(preview);
         fill(preview, action.preview?.(values));
         fill(lines, commands(action.calls(values)));
+        fill(fault);
       } catch (error) {
-        fill(lines, h("p", "hint", error instanceof Error ? error.message : ""));
+        fill(lines);
+        fill(fault, error instanceof Error ? error.message : "");
       }
     };
 
     /** @param {Values} values */
     const carryOut = async (values) => {
       if (!left) left = action.calls(values);
-      if (action.run) return action.run(values, signal, (text) => fill(outcome, notice("plain", text)));
+      if (action.run) return action.run(values, signal, (text) => fill(outcome, notice("plain", text)), left);
       let answer;
       for (const queue = left; queue.length; queue.shift()) answer = await send(queue[0]);
       return answer;
@@ -99,7 +103,7 @@ export function ask(action) {
         if (told) toast(told);
       } catch (error) {
         // What `calls` has thrown stands there already.
-        if (!left) fill(lines);
+        if (!left) fill(fault);
         // A request that was sent goes on after its dialog is closed.
         if (signal.aborted) tell(action.title, problem(error));
         else fill(outcome, problem(error));
@@ -108,18 +112,35 @@ export function ask(action) {
       fill(cancel, "Close");
     };
 
+    const onInput = () => {
+      hasText = true;
+      update();
+    };
+    /** @param {KeyboardEvent} event */
+    const keydown = (event) => {
+      if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && action.keepsText) form.requestSubmit();
+    };
+    /** @param {KeyboardEvent} event */
+    const guard = (event) => {
+      if (event.key !== "Escape" || !hasText || !form.closest("dialog:last-of-type")) return;
+      event.preventDefault();
+      fill(outcome, notice("plain", `What you have typed is not saved. ${cancel.textContent} discards it.`));
+    };
+    if (action.keepsText) addEventListener("keydown", guard, { signal });
+
     // With the focus on Cancel, no key that is held down can confirm a deletion.
     cancel.autofocus = Boolean(action.isDangerous && !action.typed && !action.fields);
     submit.autofocus = !action.isDangerous && !action.fields;
     const form = h(
       "form",
-      { input: update, submit: onSubmit },
+      { input: onInput, keydown, submit: onSubmit },
       action.content,
       action.fields?.map(input),
       preview,
       typed,
-      lines,
+      fault,
       outcome,
+      folded,
       h("div", "buttons", cancel, submit),
     );
     update();

@@ -1,7 +1,7 @@
 // A line over time.
 
 import { h, svg } from "../lib/dom.js";
-import { digits, duration } from "../lib/formats.js";
+import { clock, digits } from "../lib/formats.js";
 
 /** Samples further apart than this are not joined: the page was hidden, or the node did not answer. */
 const GAP_MS = 7000;
@@ -37,6 +37,11 @@ export function graph(title, unit, points, spanMs) {
       h("span", "", title),
       h("strong", "", value === null || now - time > GAP_MS ? "–" : digits(value), h("small", "", ` ${unit}`)),
     ),
+    h(
+      "div",
+      "scale hint",
+      [top, top / 2, 0].map((it) => h("span", "", digits(it))),
+    ),
     svg(
       "svg",
       {
@@ -45,9 +50,13 @@ export function graph(title, unit, points, spanMs) {
         role: "img",
         "aria-label": `${title}: at most ${digits(highest)} ${unit}`,
       },
-      svg("path", { class: "grid", d: "M0 2H300M0 40H300M0 78H300" }),
+      svg("path", { class: "grid", d: "M0 2H300M0 40H300M0 78H300M0 2V78M150 2V78M300 2V78" }),
       svg("path", { class: "line", d: path }),
     ),
-    h("p", "hint", h("span", "", `last ${duration(spanMs / 1000)}`), h("span", "", `0 to ${digits(top)}`)),
+    h(
+      "p",
+      "hint",
+      [1, 0.5, 0].map((share) => h("span", "", clock(now - share * spanMs).slice(0, 5))),
+    ),
   );
 }

@@ -1,7 +1,8 @@
 // Small pieces that all screens use.
 
-import { ApiError } from "../lib/api.js";
+import { ApiError, lacksMajority } from "../lib/api.js";
 import { fill, h } from "../lib/dom.js";
+import { missingMajority } from "../lib/health.js";
 import { commandLines } from "../lib/shell.js";
 
 /** Characters of a command that are shown. Copying takes all of them. */
@@ -82,15 +83,12 @@ async function copy(text, near) {
   if (!isCopied) throw new Error("not copied");
 }
 
-/**
- * Text with a button that copies it.
- * @param {string} text @param {string} what
- */
-export function copyable(text, what) {
+/** @param {() => string} read @param {string} what */
+export function copyButton(read, what) {
   const act = async () => {
     fill(
       copier,
-      await copy(text, copier).then(
+      await copy(read(), copier).then(
         () => "Copied",
         () => "Not copied",
       ),
@@ -98,6 +96,15 @@ export function copyable(text, what) {
     setTimeout(() => fill(copier, "Copy"), 2000);
   };
   const copier = button("Copy", act, { kind: "quiet", name: `Copy ${what}` });
+  return copier;
+}
+
+/**
+ * Text with a button that copies it.
+ * @param {string} text @param {string} what
+ */
+export function copyable(text, what) {
+  const copier = copyButton(() => text, what);
   const part = text.length > MAX_COMMAND ? `${text.slice(0, MAX_COMMAND)}… (Copy takes all of it)` : text;
   return h("div", { class: "copyable", "data-what": what }, h("pre", { tabindex: 0 }, part), copier);
 }
@@ -109,11 +116,11 @@ export function copyable(text, what) {
 export function commands(calls) {
   try {
     const lines = calls.map(commandLines);
-    const curl = lines.map((it) => it.curl);
+    const [rkv, curl] = [lines.map((it) => it.rkv), lines.map((it) => it.curl)];
     return [
-      copyable(lines.map((it) => it.rkv).join("\n"), "the rkv command"),
+      !rkv.includes(null) && copyable(rkv.join("\n"), "the rkv command"),
       curl.includes(null)
-        ? h("p", "hint", "There is no single request for curl: this is a series of transactions.")
+        ? h("p", "hint", "There is no single request for curl: this is a series of requests.")
         : copyable(curl.join("\n"), "the curl command"),
     ];
   } catch (error) {
@@ -121,11 +128,14 @@ export function commands(calls) {
   }
 }
 
+/** @param {Child} lines */
+export const foldedCommands = (lines) => h("details", "commands", h("summary", "", "As a command"), lines);
+
 /**
  * The same for what a screen shows, folded away.
  * @param {Call[]} calls
  */
-export const asCommand = (...calls) => h("details", "commands", h("summary", "", "As a command"), commands(calls));
+export const asCommand = (...calls) => foldedCommands(commands(calls));
 
 /** @param {string} title @param {Child[]} content */
 export const empty = (title, ...content) => h("div", "empty", h("p", "title", title), content);
@@ -163,16 +173,21 @@ export function problem(error, ...actions) {
     applied: "This has taken effect, but its answer is lost.",
   };
   const title = titles[known.outcome ?? ""];
+  // The node cannot tell a short election from the loss of its majority, and promises a new leader in both cases.
+  const missing = lacksMajority(known) && missingMajority();
+  const message = missing ? `${missing}. No leader can be elected until more nodes are back.` : known.message;
   const box = notice(
     title ? "warn" : "bad",
     title && h("p", "title", title),
     h(
       "p",
       "",
-      known.message.replace(/^[a-z](?![\w-]*[_/.=])/, (letter) => letter.toUpperCase()),
+      message.replace(/^[a-z](?![\w-]*[_/.=])/, (letter) => letter.toUpperCase()),
     ),
     known.advice.map((it) => h("p", "", it)),
-    HINTS[known.code] && h("p", "", HINTS[known.code]),
+    missing
+      ? h("p", "", "The screen Cluster tells which nodes are missing.")
+      : HINTS[known.code] && h("p", "", HINTS[known.code]),
     known.requestId && h("p", "hint", `${known.code} · request ${known.requestId}`),
     actions.length > 0 && h("div", "buttons", actions),
   );

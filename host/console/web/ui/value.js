@@ -3,10 +3,14 @@
 import { readable, toPlain, toText } from "../lib/bytes.js";
 import { diff } from "../lib/diff.js";
 import { fill, h } from "../lib/dom.js";
-import { counted, hexDump, indented, protobuf, size } from "../lib/formats.js";
+import { counted, hexDump, hexText, indented, protobuf, size } from "../lib/formats.js";
+import { copyButton } from "./parts.js";
 
 /** Characters that are drawn. A browser takes seconds to lay out more. */
 const MAX_SHOWN = 256 << 10;
+
+/** Characters of JSON that get colours, which take an element for each token. */
+const MAX_COLOURED = 32 << 10;
 
 /** Of a diff: unchanged lines around a change, and all lines. */
 const [CONTEXT, MAX_LINES] = [3, 400];
@@ -36,12 +40,26 @@ function bestFormat(bytes) {
   return toText(bytes) === null ? "Hex" : "Text";
 }
 
+/**
+ * JSON with its names, strings, numbers and literals marked. The text may be cut off anywhere.
+ * @param {string} text @returns {Child}
+ */
+export function coloured(text) {
+  if (text.length > MAX_COLOURED) return text;
+  const parts = text.split(/("[^"\\]*(?:\\.[^"\\]*)*"?|-?\d[\d.eE+-]*|true|false|null)/);
+  return parts.map((part, at) => {
+    if (at % 2 === 0) return part;
+    const kind = part.startsWith('"') ? (parts[at + 1].startsWith(":") ? "name" : "string") : "literal";
+    return h("span", `json-${kind}`, part);
+  });
+}
+
 /** @param {string} text @param {string} label @param {string} kind */
 export const block = (text, label, kind = "") =>
   h(
     "pre",
     { class: `value ${kind}`, tabindex: 0, role: "group", "aria-label": label },
-    text.slice(0, MAX_SHOWN) || h("span", "hint", "(empty)"),
+    kind === "json" ? coloured(text.slice(0, MAX_SHOWN)) : text.slice(0, MAX_SHOWN) || h("span", "hint", "(empty)"),
     text.length > MAX_SHOWN && h("span", "hint", `\n… only the first ${size(MAX_SHOWN)} of the text are shown`),
   );
 
@@ -63,10 +81,11 @@ export function valueView(bytes, label, choice = {}) {
             "value hint",
             `This is not ${format === "JSON" ? "an object or array of JSON" : "a protobuf message"}.`,
           )
-        : block(text, label, format === "Hex" ? "unwrapped" : ""),
+        : block(text, label, { Hex: "unwrapped", JSON: "json" }[format]),
     );
   };
   show(choice.format ?? bestFormat(bytes));
+  const copier = copyButton(() => toText(bytes) ?? hexText(bytes), `the ${label.toLowerCase()}`);
   const switcher = h(
     "div",
     { class: "switcher", role: "group", "aria-label": `Format of the ${label.toLowerCase()}` },
@@ -75,7 +94,7 @@ export function valueView(bytes, label, choice = {}) {
   return h(
     "div",
     "stack",
-    h("div", "bar", switcher, isCrlf(bytes) && h("span", "hint", "Lines end with CRLF")),
+    h("div", "bar", switcher, isCrlf(bytes) && h("span", "hint", "Lines end with CRLF"), copier),
     content,
   );
 }
@@ -90,16 +109,17 @@ export function diffView(before, after) {
   for (let at = 0, wasNear = true; at < lines.length; at++) {
     const [sign, text] = lines[at];
     if (rows.length >= MAX_LINES) {
-      rows.push(h("div", "hint", `… and ${counted(lines.length - at, "more line")}`));
+      const left = lines.slice(at).filter(([it]) => it !== " ").length;
+      rows.push(h("div", "hint", `… and ${counted(left, "more changed line")}`));
       break;
     }
-    const near = isNear(at);
+    const [near, most] = [isNear(at), sign === " " ? 400 : 8000];
     if (near)
       rows.push(
         h(
           "div",
           { class: { " ": null, "-": "removed", "+": "added" }[sign] },
-          `${sign} ${text.slice(0, 2000)}${text.length > 2000 ? "…" : ""}`,
+          `${sign} ${text.slice(0, most)}${text.length > most ? "…" : ""}`,
         ),
       );
     else if (wasNear) rows.push(h("div", "hint", "…"));

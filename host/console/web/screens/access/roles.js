@@ -124,7 +124,7 @@ export async function rolesTab(done) {
     [
       button("Grant keys", () => grantKeys(role), { kind, name: `Grant keys: ${role.name}` }),
       button("Grant right", () => grantRight(role.name), { kind, name: `Grant right: ${role.name}` }),
-      button("Delete", () => remove(role.name), { kind, name: `Delete ${role.name}` }),
+      button("Delete", () => remove(role.name), { kind: "quiet destructive", name: `Delete ${role.name}` }),
     ],
   ]);
   return [

@@ -72,7 +72,7 @@ function state() {
   const lacks = session.isPermanent ? "a cluster that was not founded with --secure" : forRoot();
   return [
     h("p", "", badge("good", "Authentication is on"), " Every request needs a user."),
-    button("Turn off", turnOff, { lacks }),
+    button("Turn off", turnOff, { kind: "destructive", lacks }),
   ];
 }
 

@@ -60,7 +60,7 @@ export async function tokensTab(done) {
     h("strong", "", name),
     user,
     left === null ? "never" : `in ${duration(left)}`,
-    button("Revoke", () => revoke(user, name), { kind: "quiet", name: `Revoke ${name} of ${user}` }),
+    button("Revoke", () => revoke(user, name), { kind: "quiet destructive", name: `Revoke ${name} of ${user}` }),
   ]);
   const logins = tokens.length - named.length;
   return [

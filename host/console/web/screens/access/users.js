@@ -102,7 +102,7 @@ export async function usersTab(done) {
     [
       button("Give role", () => grant(user), { kind, name: `Give role: ${user.name}` }),
       button("Set password", () => setPassword(user.name), { kind, name: `Set password: ${user.name}` }),
-      button("Delete", () => remove(user.name), { kind, name: `Delete ${user.name}` }),
+      button("Delete", () => remove(user.name), { kind: "quiet destructive", name: `Delete ${user.name}` }),
     ],
   ]);
   return [

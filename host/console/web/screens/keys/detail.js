@@ -91,7 +91,7 @@ export const keyDetail = (key) =>
         button("Edit", edit, { kind: "primary", lacks }),
         button("Download", () => download(shown(key).split("/").pop() || "value", [toArray(present.value)])),
         button("Upload", () => upload(present), { lacks }),
-        button("Delete", () => remove(present), { lacks }),
+        button("Delete", () => remove(present), { kind: "destructive", lacks }),
       ),
       valueView(present.value, "Value", choice),
       asCommand(calls.read(key, isStale())),

@@ -3,18 +3,20 @@
 import { entryOf, folderOf, fromText, shown, toText } from "../../lib/bytes.js";
 import * as calls from "../../lib/calls.js";
 import { fill, h } from "../../lib/dom.js";
-import { hexText, indented, parseHex } from "../../lib/formats.js";
+import { hexText, indented, packed, parseHex } from "../../lib/formats.js";
 import { forKey } from "../../lib/rights.js";
 import { go } from "../../lib/route.js";
 import { session } from "../../lib/session.js";
 import { ask, open } from "../../ui/dialog.js";
-import { button, problem } from "../../ui/parts.js";
+import { button, notice, problem } from "../../ui/parts.js";
 import { diffView, isCrlf, valueView } from "../../ui/value.js";
 import { noteWrite } from "./state.js";
 
 /**
  * `text` is what the editor has. After a conflict, `origin` is the value that the edit began with.
- * @typedef {{ base: Entry | null, text: string, form: "text" | "crlf" | "hex", origin?: Bytes }} Draft
+ * JSON in one line is edited with indentation, and `line` tells how it is put back into one line.
+ * @typedef {{ gap: string, end: string }} OneLine
+ * @typedef {{ base: Entry | null, text: string, form: "text" | "crlf" | "hex", line?: OneLine, origin?: Bytes }} Draft
  */
 
 /**
@@ -24,8 +26,11 @@ import { noteWrite } from "./state.js";
 export const drafts = new Map();
 
 /** @param {Draft} draft */
-const bytesOf = ({ text, form }) =>
-  form === "hex" ? parseHex(text) : fromText(form === "crlf" ? text.replaceAll("\n", "\r\n") : text);
+function bytesOf({ text, form, line }) {
+  if (form === "hex") return parseHex(text);
+  const json = line && packed(text, line.gap);
+  return fromText(json ? json + line.end : form === "crlf" ? text.replaceAll("\n", "\r\n") : text);
+}
 
 /**
  * A text area turns each CR into LF, so only text with one kind of line end can be edited as text.
@@ -33,6 +38,10 @@ const bytesOf = ({ text, form }) =>
  */
 function editable(value) {
   const text = toText(value);
+  const [lines, end] = [indented(text ?? ""), text?.endsWith("\n") ? "\n" : ""];
+  // Only if a save gives back the same bytes for all that was not edited.
+  const gap = ["", " "].find((it) => lines && packed(lines, it) + end === text);
+  if (lines && gap !== undefined) return { text: lines, form: "text", line: { gap, end } };
   if (text !== null && !/[\0\r]/.test(text)) return { text, form: "text" };
   if (text !== null && isCrlf(text) && !text.includes("\0")) return { text: text.replaceAll("\r", ""), form: "crlf" };
   return { text: hexText(value), form: "hex" };
@@ -110,21 +119,38 @@ function afterSave(answer, key, value, base) {
 }
 
 /**
+ * Why a value that was an object or array of JSON is none any more.
+ * @param {Bytes} before @param {Bytes} after
+ */
+function jsonFault(before, after) {
+  if (!/^\s*[[{]/.test(before) || packed(toText(before) ?? "") === null) return null;
+  try {
+    JSON.parse(toText(after) ?? "");
+    return null;
+  } catch (error) {
+    return String(Object(error).message);
+  }
+}
+
+/**
  * Shows what a save changes, and saves.
  * @param {Bytes} key @param {Bytes} value @param {Entry | null} base
  */
 export function reviewSave(key, value, base, { title = "Save this change" } = {}) {
   const condition = base ? `Only if it still has revision ${base.revision}.` : "Only if there is still no such key.";
+  const fault = base && jsonFault(base.value, value);
   ask({
     title,
     kind: "wide",
     content: [
       h("p", "data", shown(key)),
+      fault && notice("warn", h("strong", "", "The value was valid JSON, and the new one is not. "), fault),
       diffView(base?.value ?? "", value),
       h("p", "hint", condition, base?.lease && " It keeps its lease."),
     ],
     calls: () => [calls.save(key, value, base)],
-    submit: "Save",
+    submit: fault ? "Save anyway" : "Save",
+    isDangerous: Boolean(fault),
     done: (answer) => afterSave(answer, key, value, base),
   });
 }
@@ -164,12 +190,13 @@ export function editor(key, draft, onEnd) {
     onEnd();
   };
   const note = {
-    text: "",
+    text: draft.line ? "It is saved in one line, as it was. " : "",
     crlf: "Lines keep their CRLF. ",
     hex: "The value is not plain text, so it is edited as hex. ",
   }[draft.form];
   const indent =
     draft.form !== "hex" &&
+    !draft.line &&
     indented(draft.text) &&
     button("Indent JSON", () => set(indented(area.value) ?? area.value), { kind: "quiet" });
   return [
@@ -213,6 +240,7 @@ export function createKey(prefix) {
       return [calls.save(keyIn(values), fromText(values.value), null, values.ttl)];
     },
     submit: "Create key",
+    keepsText: true,
     done(answer, values) {
       if (!answer.succeeded) throw new Error("Nothing was written: this key exists already.");
       go("keys", { prefix: folderOf(keyIn(values)) || undefined, key: keyIn(values) });

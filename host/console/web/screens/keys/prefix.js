@@ -1,24 +1,28 @@
 // What can be done with all keys of a prefix. Each action shows a count first.
 
-import { ApiError, send } from "../../lib/api.js";
+import { ApiError, lacksMajority, send } from "../../lib/api.js";
 import { entryOf, fromBlob, fromText, shown, toText } from "../../lib/bytes.js";
 import * as calls from "../../lib/calls.js";
 import { chooseFile, download, h } from "../../lib/dom.js";
 import { counted, digits, size } from "../../lib/formats.js";
+import { missingMajority } from "../../lib/health.js";
 import { forKey, forPrefix } from "../../lib/rights.js";
 import { ask, tell } from "../../ui/dialog.js";
 import { commands, notice, problem } from "../../ui/parts.js";
 import { MAX_DOWNLOAD } from "../backup.js";
 import { lineOf, parseLines } from "./lines.js";
-import { noteWrite } from "./state.js";
+import { isStale, noteWrite } from "./state.js";
 
 /** Keys in one transaction, and the bytes after which it takes no more. */
 const [BATCH_KEYS, BATCH_BYTES] = [100, 1 << 20];
 
+const STALE_EXPORT =
+  "This is the state of one node, which may miss the latest writes. Without a majority, the end of a lease is unknown, so an import skips its keys.";
+
 /** @param {Bytes} prefix @param {(count: number) => Child} sentence @param {(content: Child) => void} next */
 async function withCount(prefix, sentence, next) {
   try {
-    const { count } = await send(calls.count(prefix));
+    const { count } = await send(calls.count(prefix, isStale()));
     next([h("p", "", sentence(count)), prefix && h("p", "data", `${shown(prefix)}*`)]);
   } catch (error) {
     tell("The keys cannot be counted", problem(error));
@@ -27,12 +31,12 @@ async function withCount(prefix, sentence, next) {
 
 /**
  * The keys of a prefix in pages.
- * @param {Bytes} prefix @param {Query} paging @param {boolean} isOneRevision @param {AbortSignal} signal
+ * @param {Bytes} prefix @param {Query} paging @param {boolean} isOneRevision For an export, which alone may read stale data. @param {AbortSignal} signal
  */
 async function* pages(prefix, paging, isOneRevision, signal) {
   for (let next = paging; ; ) {
     /** @type {Page} */
-    const page = await send(calls.page(prefix, next), { signal });
+    const page = await send(calls.page(prefix, next, isOneRevision && isStale()), { signal });
     const entries = page.items.map(entryOf);
     if (entries.length) yield entries;
     if (!page.more) return;
@@ -59,14 +63,14 @@ async function inBatches(extent, signal, work) {
 }
 
 /**
- * The seconds that a lease has left. Unknown if it has ended, or has keys that the user may not read.
+ * The seconds that a lease has left. Unknown if it has ended, has keys that the user may not read, or needs a majority that is missing.
  * @param {string} id @param {AbortSignal} signal
  */
 const secondsOf = (id, signal) =>
   send(calls.lease(id), { signal }).then(
     ({ ttl }) => Math.max(1, ttl),
     (error) => {
-      if (![403, 404].includes(error.status)) throw error;
+      if (![403, 404].includes(error.status) && !(isStale() && lacksMajority(error))) throw error;
       return undefined;
     },
   );
@@ -82,7 +86,8 @@ export function exportKeys(prefix) {
     let [keys, bytes] = [0, 0];
     for await (const entries of pages(prefix, {}, true, signal)) {
       for (const { lease } of entries)
-        if (lease && !leases.has(lease)) leases.set(lease, await secondsOf(lease, signal));
+        if (lease && !leases.has(lease))
+          leases.set(lease, missingMajority() ? undefined : await secondsOf(lease, signal));
       parts.push(new Blob(entries.map((it) => lineOf(it, leases.get(it.lease ?? "")))));
       [keys, bytes] = [keys + entries.length, bytes + parts[parts.length - 1].size];
       if (bytes > MAX_DOWNLOAD)
@@ -100,8 +105,8 @@ export function exportKeys(prefix) {
     (content) =>
       ask({
         title: "Export keys",
-        content,
-        calls: () => [calls.exportPrefix(prefix)],
+        content: [content, isStale() && notice("warn", STALE_EXPORT)],
+        calls: () => [calls.exportPrefix(prefix, isStale())],
         submit: "Export",
         run,
         done: (text) => text,

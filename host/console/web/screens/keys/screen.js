@@ -39,7 +39,7 @@ function actions(prefix) {
       }),
     prefix &&
       button("Delete folder", () => deleteKeys(prefix), {
-        kind,
+        kind: "quiet destructive",
         lacks: forPrefix(prefix, "read", "write"),
       }),
     button("New key", () => createKey(prefix), { kind: "primary", lacks: forAnyWrite() }),

@@ -8,6 +8,7 @@ import { clock } from "../../lib/formats.js";
 import { monitor, onLook } from "../../lib/monitor.js";
 import { forRight } from "../../lib/rights.js";
 import { follow, link } from "../../lib/route.js";
+import { session } from "../../lib/session.js";
 import { listen, PAUSE_MS } from "../../lib/streams.js";
 import { every, visible, wait } from "../../lib/time.js";
 import { asCommand, badge, empty, forbidden, loading, notice, problem, table, tabs } from "../../ui/parts.js";
@@ -19,74 +20,83 @@ const [KEPT, MAX_TEXT] = [200, 1000];
 /** @param {string} text */
 const brief = (text) => h("code", "", text.slice(0, MAX_TEXT), text.length > MAX_TEXT && "…");
 
+/**
+ * The events of a machine that this page has heard, newest first, and where its stream goes on.
+ * @typedef {{ rows: (() => Child[])[], after?: string, hasGap: boolean, error: unknown }} Feed
+ */
+
+/**
+ * They outlast a visit to another screen, so that the stream resumes where it has ended.
+ * @type {Map<string, Feed>}
+ */
+const feeds = new Map();
+session.addEventListener("change", () => feeds.clear());
+
 /** @param {string} machine */
-const events = (machine) =>
-  view("stack", (signal) => {
-    const [trouble, gaps, content] = [h("div"), h("div"), h("div")];
-    /**
-     * Newest first.
-     * @type {(() => Child[])[]}
-     */
-    let rows = [];
-    /** @type {string | undefined} */
-    let after;
-    let [fresh, isDrawn] = [0, false];
-    const noteGap = () =>
-      patch(
-        gaps,
-        notice("plain", "Some events are left out: there are more than a page can show. The command has them all."),
-      );
-    /** @param {import("../../lib/streams.js").Sent} sent */
-    const hear = ({ event, id, data }) => {
-      after = id ?? after;
-      patch(trouble);
-      if (event === "missed") noteGap();
-      if (event || !data) return event !== "failed";
-      const it = JSON.parse(data);
-      rows = [
-        () => [clock(it.time_ms), id, brief(shown(keyOf(it))), brief(readable(either(it.text, it.base64)))],
-        ...rows.slice(0, KEPT - 1),
-      ];
-      isDrawn = false;
-      return ++fresh < KEPT;
-    };
-    const keepListening = async () => {
-      while (await visible(signal)) {
-        await listen(calls.events(machine, after), signal, hear).catch((error) => {
-          if (error instanceof ApiError && error.code === "events_gone") fresh = KEPT;
-          else patch(trouble, problem(error));
-          return wait(signal, PAUSE_MS);
-        });
-        const isFlood = fresh >= KEPT;
-        if (isFlood) {
-          after = undefined;
-          noteGap();
-        }
-        await wait(signal, isFlood ? PAUSE_MS : 200);
-      }
-    };
-    every(signal, 250, () => {
-      if (fresh < KEPT || after === undefined) fresh = 0;
-      if (isDrawn) return;
-      isDrawn = true;
-      const none = empty("Listening", h("p", "", "Events appear here as commands emit them, the newest first."));
-      patch(
-        content,
-        rows.length
-          ? table(
-              "Events",
-              ["Time", "Id", "Key", "Data"],
-              rows.map((row) => row()),
-            )
-          : none,
-      );
+export const forgetEvents = (machine) => feeds.delete(machine);
+
+/** @param {string} machine */
+function feedOf(machine) {
+  const feed = feeds.get(machine) ?? { rows: [], hasGap: false, error: null };
+  feeds.set(machine, feed);
+  return feed;
+}
+
+/**
+ * Collects the events of a machine until the signal ends.
+ * @param {string} machine @param {AbortSignal} signal
+ */
+export async function collectEvents(machine, signal) {
+  const feed = feedOf(machine);
+  let [fresh, countedSince] = [0, 0];
+  /** @param {import("../../lib/streams.js").Sent} sent */
+  const hear = ({ event, id, data }) => {
+    feed.after = id ?? feed.after;
+    feed.error = null;
+    feed.hasGap ||= event === "missed";
+    if (event || !data) return event !== "failed";
+    const it = JSON.parse(data);
+    feed.rows = [
+      () => [clock(it.time_ms), id, brief(shown(keyOf(it))), brief(readable(either(it.text, it.base64)))],
+      ...feed.rows.slice(0, KEPT - 1),
+    ];
+    if (performance.now() - countedSince > 250) [fresh, countedSince] = [0, performance.now()];
+    return ++fresh < KEPT;
+  };
+  while (await visible(signal)) {
+    await listen(calls.events(machine, feed.after), signal, hear).catch((error) => {
+      if (error instanceof ApiError && error.code === "events_gone") fresh = KEPT;
+      else feed.error = error;
+      return wait(signal, PAUSE_MS);
     });
-    keepListening();
-    return [trouble, gaps, content, asCommand(calls.events(machine))];
+    const isFlood = fresh >= KEPT;
+    if (isFlood) Object.assign(feed, { after: undefined, hasGap: true });
+    fresh = 0;
+    await wait(signal, isFlood ? PAUSE_MS : 200);
+  }
+}
+
+/** @param {string} machine @param {boolean} isCollected Whether the screen already collects them, for all its tabs. */
+const events = (machine, isCollected) =>
+  view("stack", (signal) => {
+    const [feed, trouble, content] = [feedOf(machine), h("div", "stack"), h("div")];
+    /** @type {Feed["rows"] | undefined} */
+    let drawn;
+    if (!isCollected) collectEvents(machine, signal);
+    every(signal, 250, () => {
+      const gap = "Some events are left out: there are more than a page can show. The command has them all.";
+      patch(trouble, Boolean(feed.error) && problem(feed.error), feed.hasGap && notice("plain", gap));
+      if (drawn === feed.rows) return;
+      drawn = feed.rows;
+      const rows = drawn.map((row) => row());
+      const none = empty("Listening", h("p", "", "Events appear here as commands emit them, the newest first."));
+      patch(content, rows.length ? table("Events", ["Time", "Id", "Key", "Data"], rows) : none);
+    });
+    return [trouble, content, asCommand(calls.events(machine))];
   });
 
 /** @param {string} machine */
-export const eventsTab = (machine) => forCallers(machine, () => events(machine));
+export const eventsTab = (machine) => forCallers(machine, (hasKeys) => events(machine, !hasKeys));
 
 /** @type {Record<string, Tone>} */
 const LEVELS = { error: "bad", warn: "warn" };

@@ -2,10 +2,12 @@
 
 import { send } from "../../lib/api.js";
 import * as calls from "../../lib/calls.js";
-import { fill, h } from "../../lib/dom.js";
-import { forFunction } from "../../lib/rights.js";
-import { choicesOf, fieldsOf, resolved } from "../../lib/schema.js";
-import { empty, forbidden, input } from "../../ui/parts.js";
+import { fill, h, patch, view } from "../../lib/dom.js";
+import { digits, packed } from "../../lib/formats.js";
+import { forFunction, forRoot } from "../../lib/rights.js";
+import { choicesOf, fieldsOf, resolved, sampleOf } from "../../lib/schema.js";
+import { every } from "../../lib/time.js";
+import { empty, forbidden, input, table } from "../../ui/parts.js";
 import { sender } from "./sender.js";
 
 /**
@@ -16,10 +18,17 @@ function fieldOf(schema, [label, declared, isRequired], at) {
   const type = resolved(schema, declared);
   const choices = choicesOf(type);
   const isText = type.type === "string" && !choices;
-  const example = { array: type.items?.type === "string" ? '["a", "b"]' : "[1, 2]", object: '{"name": "value"}' }[
-    type.type ?? ""
-  ];
-  const kind = isText ? "Text" : example ? `JSON, as in ${example}` : (type.format ?? type.type ?? "JSON");
+  const example = type.type === "array" && (type.items?.type === "string" ? '["a", "b"]' : "[1, 2]");
+  const isNested = (/** @type {Type} */ it) => it.type === "object" || Boolean(it.oneOf && !choicesOf(it));
+  const sample =
+    isNested(type) || (type.items && isNested(resolved(schema, type.items))) ? sampleOf(schema, declared) : "";
+  const kind = isText
+    ? (type.format ?? "Text")
+    : sample
+      ? "JSON"
+      : example
+        ? `JSON, as in ${example}`
+        : (type.format ?? type.type ?? "JSON");
   const optional = declared.default === undefined ? "Optional" : `Default: ${JSON.stringify(declared.default)}`;
   const hint = [declared.description?.replace(/\.$/, ""), !choices && kind, !isRequired && optional];
   /** @type {[string, string][] | undefined} */
@@ -30,17 +39,22 @@ function fieldOf(schema, [label, declared, isRequired], at) {
   /** @param {string} text */
   const member = (text) => {
     if (!text && !isRequired) return [];
-    try {
-      if (!isText) JSON.parse(text);
-    } catch {
-      throw new Error(`${label} is not JSON.`);
-    }
-    return [`${JSON.stringify(label)}:${isText ? JSON.stringify(text) : text.trim()}`];
+    const json = isText ? JSON.stringify(text) : packed(text);
+    if (json === null) throw new Error(`The argument ${label} is not JSON.`);
+    return [`${JSON.stringify(label)}:${json}`];
   };
-  return {
-    element: input({ name: `argument-${at}`, label, options, required, hint: hint.filter(Boolean).join(". ") }),
-    member,
-  };
+  const element = input({
+    name: `argument-${at}`,
+    label,
+    type: sample ? "textarea" : "text",
+    value: isRequired ? sample : "",
+    options,
+    required,
+    hint: hint.filter(Boolean).join(". "),
+  });
+  const area = element.querySelector("textarea");
+  if (area) Object.assign(area, { placeholder: sample, rows: Math.min(16, sample.split("\n").length + 1) });
+  return { element, member };
 }
 
 /** @param {string} machine @param {Schema} schema @param {string} name */
@@ -56,6 +70,29 @@ function formOf(machine, schema, name) {
   });
 }
 
+/** @param {string} machine */
+const totals = (machine) =>
+  view("stack", (signal, element) => {
+    every(signal, 2000, async () => {
+      /** @type {Record<string, CallTotals>} */
+      const all = await send(calls.callTotals(machine), { signal, retries: 0 }).catch(() => ({}));
+      const rows = Object.entries(all).map(([name, it]) => [
+        h("code", "", name),
+        ...[it.calls, it.refusals, it.traps, it.time_us / it.calls, it.fuel / it.calls].map((number) =>
+          digits(number || 0),
+        ),
+      ]);
+      patch(
+        element,
+        rows.length > 0 && [
+          h("h3", "", "Calls on this node", h("span", "hint", " since it has loaded the machine")),
+          table("Calls", ["Function", "#Calls", "#Refusals", "#Traps", "#Mean µs", "#Mean fuel"], rows),
+        ],
+      );
+    });
+    return null;
+  });
+
 /** @param {string} machine @param {AbortSignal} signal */
 export async function functions(machine, signal) {
   /** @type {Schema} */
@@ -68,5 +105,9 @@ export async function functions(machine, signal) {
   const chosen = h("div", "stack", formOf(machine, schema, options[0][0]));
   /** @param {{ target: HTMLSelectElement }} event */
   const change = ({ target }) => fill(chosen, formOf(machine, schema, target.value));
-  return [h("div", { change }, input({ name: "function", label: "Command or query", options })), chosen];
+  return [
+    h("div", { change }, input({ name: "function", label: "Command or query", options })),
+    chosen,
+    !forRoot() && totals(machine),
+  ];
 }

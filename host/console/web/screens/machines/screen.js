@@ -6,23 +6,24 @@ import * as calls from "../../lib/calls.js";
 import { chooseFile, fill, h, patch, view } from "../../lib/dom.js";
 import { size } from "../../lib/formats.js";
 import { look, machines, monitor, onLook } from "../../lib/monitor.js";
-import { forRight } from "../../lib/rights.js";
+import { forCalls, forFunction, forRight } from "../../lib/rights.js";
 import { follow, go, link } from "../../lib/route.js";
+import { hasTables } from "../../lib/schema.js";
 import { ask } from "../../ui/dialog.js";
 import { badge, button, empty, facts, loading, notice, tabs } from "../../ui/parts.js";
 import { callTab } from "./call.js";
-import { eventsTab, logTab } from "./feeds.js";
+import { collectEvents, eventsTab, forgetEvents, logTab } from "./feeds.js";
 import { shipTab } from "./ship.js";
 import { stateTab } from "./state.js";
 import { tablesTab } from "./tables.js";
-import { moduleName, versionsTab } from "./versions.js";
+import { isStore, moduleName, versionsTab } from "./versions.js";
 
 /** @type {[id: string, title: string, build: (machine: string) => HTMLElement][]} */
 const TABS = [
+  ["tables", "Tables", tablesTab],
+  ["call", "Commands and queries", callTab],
   ["versions", "Versions", versionsTab],
   ["ship", "Ship", shipTab],
-  ["call", "Commands and queries", callTab],
-  ["tables", "Tables", tablesTab],
   ["state", "State", stateTab],
   ["events", "Events", eventsTab],
   ["log", "Log", logTab],
@@ -99,6 +100,7 @@ function remove(name) {
     isDangerous: true,
     typed: name,
     async done() {
+      forgetEvents(name);
       await look();
       go("machines");
       return `${name} is removed.`;
@@ -113,7 +115,12 @@ const detail = (name) =>
     const removal = h(
       "div",
       "",
-      name !== "main" && button("Remove", () => remove(name), { lacks: forRight("modules"), name: `Remove ${name}` }),
+      name !== "main" &&
+        button("Remove", () => remove(name), {
+          kind: "destructive",
+          lacks: forRight("modules"),
+          name: `Remove ${name}`,
+        }),
     );
     onLook(signal, () => {
       const nodes = machines().find(([known]) => known === name)?.[1];
@@ -132,17 +139,29 @@ const detail = (name) =>
         [...warnings].map((it) => notice("warn", it)),
       );
     });
-    follow(signal, ["tab"], ({ tab }) => {
-      const [chosen, , build] = TABS.find(([id]) => id === tab) ?? TABS[0];
-      fill(
-        nav,
-        tabs(
-          "Views of the state machine",
-          TABS.map(([id, title]) => [title, link("machines", { name, tab: id }), id === chosen]),
-        ),
-      );
-      fill(content, build(name));
-    });
+    /** @param {Activation | null} active */
+    const begin = (active) => {
+      const first = hasTables(active) && !forFunction(name) ? "tables" : "versions";
+      let shown = "";
+      follow(signal, ["tab"], ({ tab }) => {
+        const [chosen, , build] = TABS.find(([id]) => id === tab) ?? TABS.find(([id]) => id === first) ?? TABS[0];
+        if (chosen === shown) return;
+        shown = chosen;
+        fill(
+          nav,
+          tabs(
+            "Views of the state machine",
+            TABS.map(([id, title]) => [title, link("machines", { name, tab: id }), id === chosen]),
+          ),
+        );
+        fill(content, build(name));
+      });
+      // A command that is sent from one tab emits events for another. The store has one for every write, which are too many.
+      if (!isStore(active) && !forCalls(name, false)) collectEvents(name, signal);
+    };
+    send(calls.overview(name), { signal })
+      .catch(() => ({ active: null }))
+      .then(({ active }) => signal.aborted || begin(active));
     return [
       h("a", { class: "back", href: link("machines") }, "‹ All state machines"),
       h("div", "bar spread", h("h2", "data", name), removal),

@@ -3,8 +3,16 @@
 import { request } from "../../lib/api.js";
 import { fromBlob } from "../../lib/bytes.js";
 import { fill, h } from "../../lib/dom.js";
-import { commands, loading, problem, valuesOf } from "../../ui/parts.js";
+import { commands, foldedCommands, loading, notice, problem, valuesOf } from "../../ui/parts.js";
 import { valueView } from "../../ui/value.js";
+
+/** @param {Call} call @param {Bytes} answer */
+function answerView(call, answer) {
+  if (answer !== "null" && answer !== "") return [h("h3", "", "Answer"), valueView(answer, "Answer")];
+  return call.isRead
+    ? notice("plain", answer ? "The query has returned null." : "The answer is empty.")
+    : notice("good", "The command has succeeded. It returns no value.");
+}
 
 /** @param {Child} fields @param {(values: Values) => Call} callOf May throw for values that make no sense. */
 export function sender(fields, callOf) {
@@ -18,6 +26,8 @@ export function sender(fields, callOf) {
   const build = () => callOf(valuesOf(element));
   const update = () => {
     open = null;
+    // An answer belongs to the arguments that were sent.
+    if (!isBusy) fill(outcome);
     try {
       fill(lines, element.matches(":valid") && commands([build()]));
     } catch {
@@ -32,8 +42,14 @@ export function sender(fields, callOf) {
     fill(outcome, loading("Sending"));
     try {
       open ??= build();
-      const answer = await request(open, async (response) => fromBlob(await response.blob()));
-      fill(outcome, h("h3", "", "Answer"), valueView(answer, "Answer"));
+      const sent = open;
+      const answer = await request(sent, async (response) => fromBlob(await response.blob()));
+      const hasChanged = open !== sent;
+      fill(
+        outcome,
+        hasChanged && h("p", "hint", "For the arguments before your last change:"),
+        answerView(sent, answer),
+      );
       open = null;
     } catch (error) {
       if (!open?.inDoubt) open = null;
@@ -52,5 +68,5 @@ export function sender(fields, callOf) {
     h("div", "", h("button", { type: "submit", class: "primary" }, "Send")),
   );
   update();
-  return [element, outcome, lines];
+  return [element, outcome, foldedCommands(lines)];
 }

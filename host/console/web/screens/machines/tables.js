@@ -1,27 +1,21 @@
-// The tables of a service: rows a page at a time, jobs, and timers that were set aside.
+// The tables of a service, its jobs, and the timers that need attention.
 
-import { request, send } from "../../lib/api.js";
+import { send } from "../../lib/api.js";
+import { fromText, toText } from "../../lib/bytes.js";
 import * as calls from "../../lib/calls.js";
 import { fill, h, patch, view } from "../../lib/dom.js";
 import { counted, digits } from "../../lib/formats.js";
 import { forFunction, forRoot } from "../../lib/rights.js";
-import { fieldsOf, hasTables, membersOf, objectOf } from "../../lib/schema.js";
-import { every } from "../../lib/time.js";
-import {
-  asCommand,
-  badge,
-  button,
-  empty,
-  forbidden,
-  input,
-  loadInto,
-  notice,
-  table,
-  valuesOf,
-} from "../../ui/parts.js";
+import { follow, link, route } from "../../lib/route.js";
+import { fetchSchema, hasTables } from "../../lib/schema.js";
+import { poll } from "../../lib/time.js";
+import { ask } from "../../ui/dialog.js";
+import { badge, button, empty, forbidden, loadInto, notice, table, tabs } from "../../ui/parts.js";
+import { rowBrowser } from "./rows/browser.js";
+import { noteRowWrite, rowChanges } from "./rows/source.js";
 
-/** Characters of a value that are shown. */
-const MAX_CELL = 200;
+/** Rows that a notice about timers names. */
+const MAX_NAMED = 5;
 
 /** @type {Record<string, [Tone, string]>} */
 const STATES = {
@@ -45,99 +39,126 @@ export const jobsTable = (jobs) =>
     ]),
   );
 
-/** @param {Schema["set_aside"]} rows */
-const setAside = (rows) =>
-  rows.length > 0 &&
-  notice(
-    "warn",
-    h("p", "title", `Timers have trapped on ${counted(rows.length, "row")}. The next activation tries them again.`),
-    rows.slice(0, 5).map((it) => h("p", "data", `${it.table}.${it.timer} `, it.key !== null && JSON.stringify(it.key))),
-    rows.map((it) => it.stopped && h("p", "", `${it.table}.${it.timer} has stopped for all its rows.`)),
-  );
-
-/** @param {string | undefined} json */
-function cell(json = "") {
-  if (json === "null") return h("span", "hint", "null");
-  const text = json.startsWith('"') ? JSON.parse(json) : json;
-  return h("code", "", text.slice(0, MAX_CELL), text.length > MAX_CELL && "…");
-}
-
-/** @param {string} machine @param {Schema} schema @param {AbortSignal} signal */
-function browser(machine, schema, signal) {
-  const content = h("div", "stack");
-  /**
-   * The `after` of each page from the second up to this one.
-   * @type {string[]}
-   */
-  let trail = [];
-  /** @param {string[]} next */
-  const turn = (next) => {
-    trail = next;
-    reload();
-  };
-  /** @param {Event} event */
-  const restart = (event) => {
-    event.preventDefault();
-    turn([]);
-  };
-  const names = input({ name: "table", label: "Table", options: Object.keys(schema.tables).map((it) => [it, it]) });
-  names.addEventListener("change", restart);
-  const hint = 'The first value of the key, or several as in [1, "A1"]. Enter shows them.';
-  const form = h("form", { submit: restart }, names, input({ name: "prefix", label: "Keys that begin with", hint }));
-  const reload = loadInto(content, signal, async () => {
-    const { table: name, prefix } = valuesOf(form);
-    const { row, key, indexes } = schema.tables[name];
-    const call = calls.rows(machine, name, prefix, trail[trail.length - 1]);
-    const page = objectOf(await request(call, (response) => response.text(), { signal }));
-    const rows = membersOf(page.get("items") ?? "").map(objectOf);
-    const next = JSON.parse(page.get("next") ?? "null");
-    const known = fieldsOf(schema, row).map(([field]) => field);
-    const columns = [...new Set([...key, ...known, ...rows.flatMap((it) => [...it.keys()])])];
-    const orders = Object.values(indexes).map(
-      (it) => ` · ${it.timer ? "timer" : it.unique ? "unique" : "index"} (${it.fields.join(", ")})`,
-    );
-    const cells = rows.map((it) => columns.map((column) => cell(it.get(column))));
-    return [
-      h("p", "hint", `key (${key.join(", ")})`, orders),
-      rows.length
-        ? h("div", { class: "wide", tabindex: 0, role: "region", "aria-label": name }, table("Rows", columns, cells))
-        : empty("There are no such rows"),
-      h(
-        "div",
-        "bar",
-        trail.length > 0 && button("Previous page", () => turn(trail.slice(0, -1))),
-        next && button("Next page", () => turn([...trail, next])),
-      ),
-      asCommand(call),
-    ];
+/** @param {string} machine @param {Record<string, string>} query */
+const tablesLink = (machine, query) =>
+  link("machines", {
+    name: machine,
+    tab: "tables",
+    ...Object.fromEntries(Object.entries(query).map(([name, text]) => [name, fromText(text)])),
   });
-  return [form, content];
+
+/** @param {string} machine */
+function retry(machine) {
+  ask({
+    title: `Resume the work of ${machine}`,
+    content: h(
+      "p",
+      "",
+      "Timers and jobs that have failed run again now. An import that has not finished is ended, with the rows that it has written so far.",
+    ),
+    calls: () => [calls.retry(machine)],
+    submit: "Resume",
+    done() {
+      noteRowWrite();
+      return "The timers and jobs run again.";
+    },
+  });
 }
+
+/** @param {string} machine @param {Schema} schema */
+function troubles(machine, { set_aside: aside, retries, jobs, import: importing }) {
+  /** @param {{ table: string, timer: string, key: string | null }} row @param {Child} more */
+  const named = ({ table, timer, key }, more = null) =>
+    h(
+      "p",
+      "",
+      h("code", "", `${table}.${timer} `),
+      key !== null && h("a", { class: "data", href: tablesLink(machine, { table, row: key }) }, key),
+      more,
+    );
+  const parts = [
+    aside.length > 0 && [
+      h(
+        "p",
+        "title",
+        `Timers have trapped on ${counted(aside.length, "row")}. Fix the rows and resume, or ship a fixed module.`,
+      ),
+      aside.slice(0, MAX_NAMED).map((it) => named(it)),
+      aside.map((it) => it.stopped && h("p", "", `${it.table}.${it.timer} has stopped for all its rows.`)),
+    ],
+    retries.count > 0 && [
+      h("p", "title", `Timers have returned an error for ${counted(retries.count, "row")}, and will run again.`),
+      retries.next
+        .slice(0, MAX_NAMED)
+        .map((it) => named(it, [` after ${counted(it.attempts, "attempt")}`, it.message && `: ${it.message}`])),
+    ],
+    jobs.some((it) => it.state === "failed") && h("p", "title", "A job has failed on a row."),
+    importing && h("p", "title", "An import has begun and not ended. No timer runs until it does."),
+  ];
+  const resume = button("Resume…", () => retry(machine), { lacks: forRoot() });
+  return parts.some(Boolean) && notice("warn", parts, h("div", "buttons", resume));
+}
+
+/** @param {string} machine @param {Schema} schema Stays current. */
+const chooser = (machine, schema) =>
+  view("stack", (signal) => {
+    const names = Object.keys(schema.tables);
+    const [nav, content] = [h("div", "pills"), h("div")];
+    if (!names.length) return empty("This service lists no table");
+    let shown = "";
+    follow(signal, ["table"], () => {
+      const name = toText(route().query.table ?? "") || names[0];
+      if (name === shown) return;
+      shown = name;
+      fill(
+        nav,
+        tabs(
+          "Tables",
+          names.map((it) => [it, tablesLink(machine, { table: it }), it === name]),
+        ),
+      );
+      fill(
+        content,
+        names.includes(name)
+          ? rowBrowser({ ...schema.tables[name], machine, name, columns: schema.columns[name], schema })
+          : empty("The active module has no such table"),
+      );
+    });
+    return [nav, content];
+  });
+
+/** @param {string} machine @param {Schema} schema */
+const service = (machine, schema) =>
+  view("stack", (signal) => {
+    const [status, content] = [h("div", "stack"), h("div")];
+    const draw = () => {
+      const lacks = forRoot();
+      fill(content, lacks ? forbidden(lacks, `read the rows of ${machine}`) : chooser(machine, schema));
+    };
+    const shape = () => JSON.stringify([schema.tables, schema.columns]);
+    poll(signal, [[rowChanges, "write"]], async () => {
+      const [before, now] = [shape(), await fetchSchema(machine, { signal, retries: 0 }).catch(() => null)];
+      if (!now) return patch(status, notice("warn", "The state of the jobs is unknown: the node does not tell it."));
+      Object.assign(schema, now);
+      patch(status, troubles(machine, schema), jobsTable(schema.jobs));
+      // Another module has been activated.
+      if (shape() !== before) draw();
+    });
+    draw();
+    return [status, content];
+  });
 
 /** @param {string} machine */
 export const tablesTab = (machine) =>
-  view("stack", (signal) => {
-    const [status, content] = [h("div", "stack"), h("div", "stack")];
+  view("", (signal) => {
+    const content = h("div", "stack");
     loadInto(content, signal, async () => {
       /** @type {Overview} */
       const { active } = await send(calls.overview(machine), { signal });
       if (!hasTables(active))
         return empty("This module has no tables", h("p", "", "State has the pairs of a stored machine."));
       const lacks = forFunction(machine);
-      if (lacks) return forbidden(lacks, `call ${machine}`);
-      /** @type {Schema} */
-      const schema = await send(calls.schema(machine), { signal });
-      every(signal, 1000, async () => {
-        /** @type {Schema | null} */
-        const now = await send(calls.schema(machine), { signal, retries: 0 }).catch(() => null);
-        if (now) patch(status, setAside(now.set_aside), jobsTable(now.jobs));
-        else fill(status, notice("warn", "The state of the jobs is unknown: the node does not tell it."));
-      });
-      const root = forRoot();
-      if (root) return forbidden(root, `read the rows of ${machine}`);
-      return Object.keys(schema.tables).length
-        ? browser(machine, schema, signal)
-        : empty("This service lists no table");
+      return lacks ? forbidden(lacks, `call ${machine}`) : service(machine, await fetchSchema(machine, { signal }));
     });
-    return [status, content];
+    return content;
   });

@@ -145,7 +145,10 @@ export const versionsTab = (machine) =>
           },
           "Try",
         ),
-        button("Delete", () => removeModule(it, reload), { kind: "quiet", name: `Delete ${moduleName(it)}` }),
+        button("Delete", () => removeModule(it, reload), {
+          kind: "quiet destructive",
+          name: `Delete ${moduleName(it)}`,
+        }),
       ],
     ];
     /** @type {() => Promise<void>} */

@@ -1,0 +1,235 @@
+// The rows of one table. The filters, the order, the page and the open row are in the URL.
+
+import { ApiError } from "../../../lib/api.js";
+import { fromText, toText } from "../../../lib/bytes.js";
+import * as calls from "../../../lib/calls.js";
+import { fill, h, patch, view } from "../../../lib/dom.js";
+import { counted, duration } from "../../../lib/formats.js";
+import { follow, go, link, route } from "../../../lib/route.js";
+import { every, poll } from "../../../lib/time.js";
+import { asCommand, badge, button, empty, loading, problem } from "../../../ui/parts.js";
+import { cell, isNumeric } from "./cells.js";
+import { editRow } from "./edit.js";
+import { exportRows } from "./export.js";
+import { filterChips, filterForm } from "./filters.js";
+import { rowPanel } from "./panel.js";
+import { countRows, keyOfRow, readPage, rowChanges } from "./source.js";
+
+/** Rows that were read longer ago than this show their age. */
+const LIVE_MS = 4000;
+
+/** @param {string} name */
+const parameter = (name) => toText(route().query[name] ?? "") ?? "";
+
+/** @returns {Required<Omit<RowSelection, "prefix">>} */
+const selected = () => ({
+  where: parameter("where").split("\n").filter(Boolean),
+  index: parameter("index"),
+  after: parameter("after"),
+});
+
+/**
+ * The present place with some parameters changed. An empty text removes one.
+ * @param {Table} table @param {Record<string, string>} changed @returns {Query}
+ */
+function place(table, changed) {
+  const present = Object.fromEntries(["where", "index", "after", "row"].map((it) => [it, parameter(it)]));
+  const all = { name: table.machine, tab: "tables", table: table.name, ...present, ...changed };
+  return Object.fromEntries(Object.entries(all).map(([name, text]) => [name, fromText(text) || undefined]));
+}
+
+/** @param {Table} table @param {Row[]} rows */
+function grid(table, rows) {
+  const names = [...new Set([...table.columns.map((it) => it.name), ...rows.flatMap((it) => [...it.keys()])])];
+  const columns = names.map((name) => table.columns.find((it) => it.name === name));
+  /** @param {number} at */
+  const kind = (at) => (isNumeric(columns[at]) ? "number" : null);
+  /** @param {string} name @param {number} at */
+  const head = (name, at) => {
+    const isTimer = Object.values(table.indexes).some((it) => it.timer && it.fields[0] === name);
+    const note = [isTimer ? "timer" : columns[at]?.type, table.key.includes(name) && "key"].filter(Boolean).join(", ");
+    return h("th", { scope: "col", class: kind(at) }, h("strong", "", name), h("span", "", note));
+  };
+  /** @param {Row} row */
+  const line = (row) => {
+    const key = keyOfRow(table, row);
+    const href = link("machines", place(table, { row: key }));
+    const cells = names.map((name, at) => {
+      const value = cell(table, columns[at], row.get(name));
+      const content = at ? value : h("a", { href, "aria-label": `Open the row ${key}` }, value);
+      return h("td", { class: kind(at) }, h("div", "", content));
+    });
+    return h("tr", { "aria-current": key === parameter("row") }, cells);
+  };
+  return h(
+    "table",
+    { "aria-label": "Rows" },
+    h("thead", "", h("tr", "", names.map(head))),
+    h("tbody", "", rows.map(line)),
+  );
+}
+
+/**
+ * A click anywhere in a row follows its link, unless it has selected text.
+ * @param {MouseEvent} event
+ */
+function openRow({ target }) {
+  if (target instanceof Element && !target.closest("a") && getSelection()?.isCollapsed)
+    target.closest("tr")?.querySelector("a")?.click();
+}
+
+/**
+ * One page of rows, which is read again and again.
+ * @param {Table} table @param {Map<string, string>} earlier The `after` of the page before each page that was visited.
+ * @param {HTMLElement} total
+ */
+const page = (table, earlier, total) =>
+  view("stack", (signal) => {
+    const selection = selected();
+    const [trouble, age, turns] = [h("div"), h("span"), h("div", "bar")];
+    const body = h(
+      "div",
+      { class: "grid", tabindex: 0, role: "region", "aria-label": table.name, click: openRow },
+      loading(),
+    );
+    /** @type {Awaited<ReturnType<typeof readPage>> | undefined} */
+    let known;
+    let [readAt, hasFailed] = [0, false];
+    /** @param {string} after */
+    const turn = (after) => go("machines", place(table, { after }));
+    const next = () => {
+      if (!known?.next) return;
+      earlier.set(known.next, selection.after);
+      turn(known.next);
+    };
+    const nothing = () => {
+      if (known?.next) return empty("No match so far", h("p", "", "Next page searches further."));
+      if (selection.after) return empty("There are no further rows");
+      if (selection.where.length) return empty("No row matches the filters");
+      return empty(selection.index ? "This index has no rows" : "This table has no rows");
+    };
+    const draw = () => {
+      const before = earlier.get(selection.after);
+      if (known) patch(body, grid(table, known.rows), known.rows.length === 0 && nothing());
+      patch(
+        turns,
+        h("span", "", selection.after && button("First page", () => turn(""))),
+        h("span", "", before !== undefined && button("Previous page", () => turn(before))),
+        h("span", "", known?.next && button("Next page", next)),
+      );
+    };
+    const showAge = () => {
+      const ms = Date.now() - readAt;
+      const isLive = !hasFailed && ms < LIVE_MS;
+      patch(age, readAt > 0 && (isLive ? badge("good", "Live") : badge("warn", `${duration(ms / 1000)} old`)));
+    };
+    poll(signal, [[rowChanges, "write"]], async () => {
+      try {
+        known = await readPage(table, selection, signal);
+        [readAt, hasFailed] = [Date.now(), false];
+        fill(trouble);
+      } catch (error) {
+        hasFailed = true;
+        // Each attempt has another request id, which would make a screen reader repeat the alert.
+        if (error instanceof ApiError) error.requestId = undefined;
+        patch(trouble, problem(error));
+      }
+      body.hidden = !known;
+      draw();
+      showAge();
+    });
+    every(signal, 1000, showAge);
+    follow(signal, ["row"], draw);
+    return [
+      trouble,
+      body,
+      h("div", "bar spread", h("div", "bar", age, total), turns),
+      asCommand(calls.rows(table, selection)),
+    ];
+  });
+
+/**
+ * A count visits every row, so it is repeated less often than a page.
+ * @param {Table} table
+ */
+const counter = (table) =>
+  view("hint", (signal, element) => {
+    const selection = selected();
+    const count = async () => {
+      const found = await countRows(table, selection, signal).catch(() => null);
+      const text = found && counted(found.rows, selection.where.length ? "matching row" : "row");
+      patch(element, found && !found.isExact && "at least ", text);
+    };
+    poll(signal, [[rowChanges, "write"]], count, 50);
+    return null;
+  });
+
+/** @param {Table} table */
+function orderChoice(table) {
+  const indexes = Object.entries(table.indexes).filter(([, it]) => it.fields.length);
+  const options = indexes.map(([name, { fields, timer, unique }]) =>
+    h("option", { value: name }, `By ${timer ? "timer" : unique ? "unique index" : "index"} (${fields.join(", ")})`),
+  );
+  const change = () => go("machines", place(table, { index: choice.value, after: "" }));
+  /** @type {HTMLSelectElement} */
+  const choice = h(
+    "select",
+    { "aria-label": "Order", change },
+    h("option", { value: "" }, `By key (${table.key.join(", ")})`),
+    options,
+  );
+  return choice;
+}
+
+/** @param {Table} table */
+export const rowBrowser = (table) =>
+  view("stack", (signal) => {
+    const [chips, rows, side, order] = [h("div", "chips"), h("div"), h("div"), orderChoice(table)];
+    const both = h("div", "rows", rows, side);
+    /** @type {Map<string, string>} */
+    const earlier = new Map();
+    /** @param {string[]} conditions */
+    const filter = (conditions) =>
+      go("machines", place(table, { where: [...new Set(conditions)].join("\n"), after: "" }));
+    /** @param {string} row */
+    const open = (row) => signal.aborted || go("machines", place(table, { row }));
+
+    follow(signal, ["where", "index"], () => {
+      const { where, index } = selected();
+      const first = table.columns.find((it) => it.name === table.indexes[index]?.fields[0]);
+      earlier.clear();
+      order.value = index;
+      fill(
+        chips,
+        filterChips(where, filter),
+        first?.nullable && h("span", "hint", ` This order leaves out the rows whose ${first.name} is null.`),
+      );
+    });
+    follow(signal, ["where", "index", "after"], () => fill(rows, page(table, earlier, counter(table))));
+    let last = "";
+    follow(signal, ["row"], () => {
+      const [key, hadFocus] = [parameter("row"), side.contains(document.activeElement)];
+      const panel = key && rowPanel(table, key, () => open(""));
+      both.classList.toggle("chosen", Boolean(key));
+      fill(side, panel);
+      if (panel) panel.focus({ preventScroll: true });
+      else if (hadFocus) [...rows.querySelectorAll("a")].find((it) => it.ariaLabel?.endsWith(last))?.focus();
+      last = key;
+    });
+    return [
+      h(
+        "div",
+        "bar spread toolbar",
+        table.columns.length > 0 && filterForm(table, (condition) => filter([...selected().where, condition])),
+        h(
+          "div",
+          "bar",
+          order,
+          button("Export", () => exportRows(table, selected())),
+          button("Add a row", () => editRow(table, null, open), { kind: "primary" }),
+        ),
+      ),
+      chips,
+      both,
+    ];
+  });

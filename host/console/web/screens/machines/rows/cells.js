@@ -1,0 +1,103 @@
+// How the value of a field looks, and how typed text becomes one.
+
+import { h } from "../../../lib/dom.js";
+import { dateTime, duration, indented, packed } from "../../../lib/formats.js";
+import { coloured } from "../../../ui/value.js";
+
+/** Characters of a value that the grid gets. Its column shows fewer. */
+const MAX_CELL = 120;
+
+/** @param {Column | undefined} column */
+export const isNumeric = (column) => ["integer", "number", "decimal"].includes(column?.type ?? "");
+
+/**
+ * A string without its quotes, and any other value as JSON.
+ * @param {string} json @returns {string}
+ */
+export const plain = (json) => (json.startsWith('"') ? JSON.parse(json) : json);
+
+/**
+ * The time of day that a steady time stands for. Null if it is none that a calendar can show.
+ * @param {Table} table @param {string} json
+ */
+export function timeOfSteady({ schema }, json) {
+  const ms = schema.time_ms + Number(json) - schema.steady_ms;
+  return /^\d+$/.test(json) && schema.time_ms > 0 && ms > 0 && ms < Date.UTC(10000, 0) ? ms : null;
+}
+
+/** @param {number} ms */
+export function relative(ms) {
+  const seconds = (ms - Date.now()) / 1000;
+  return seconds < 0 ? `${duration(-seconds)} ago` : `in ${duration(seconds)}`;
+}
+
+/**
+ * A value in one line.
+ * @param {Table} table @param {Column | undefined} column @param {string | undefined} json @returns {Child}
+ */
+export function cell(table, column, json) {
+  if (json === undefined) return null;
+  if (json === "null") return h("span", "null", "null");
+  const time = column?.type === "steady" ? timeOfSteady(table, json) : null;
+  if (time !== null) return [dateTime(time), h("span", "hint", ` ${relative(time)}`)];
+  if (!json.startsWith('"')) return [coloured(json.slice(0, MAX_CELL)), json.length > MAX_CELL && "…"];
+  const value = plain(json);
+  // Quotes show what would be invisible, and tell the text "null" from null.
+  const text = /^$|^null$|^["\s]|\s$|[\n\t]/.test(value) ? json : value;
+  return [text.slice(0, MAX_CELL), text.length > MAX_CELL && "…"];
+}
+
+/**
+ * The text with which a field is edited.
+ * @param {Column} column @param {string} json
+ */
+export function editable(column, json) {
+  if (json === "null") return "";
+  return column.type === "json" ? (indented(json) ?? json) : plain(json);
+}
+
+/**
+ * A steady time, from its own number or from a date and time.
+ * @param {Table} table @param {string} text
+ */
+export function steadyOf({ schema }, text) {
+  if (/^\d+$/.test(text)) return text;
+  const ms = /^\d{4}-\d\d-\d\d[ T]\d\d:\d\d/.test(text) ? Date.parse(text.replace(" ", "T")) : Number.NaN;
+  return Number.isNaN(ms) ? null : String(Math.max(0, ms - schema.time_ms + schema.steady_ms));
+}
+
+/**
+ * The JSON for what the user has typed. The module checks ranges and the formats of strings.
+ * @param {Table} table @param {Column} column @param {string} typed
+ */
+export function jsonOfText(table, { name, type }, typed) {
+  const text = typed.trim();
+  /** @param {string | null | false} json @param {string} expected */
+  const checked = (json, expected) => {
+    if (!json) throw new Error(`The field ${name} needs ${expected}.`);
+    return json;
+  };
+  switch (type) {
+    case "string":
+      return JSON.stringify(typed);
+    case "integer":
+      return checked(/^[+-]?\d+$/.test(text) && String(BigInt(text)), "a whole number");
+    case "number":
+      return checked(text !== "" && Number.isFinite(Number(text)) && String(Number(text)), "a number");
+    case "boolean":
+      return checked(["true", "false"].includes(text) && text, "true or false");
+    case "steady":
+      return checked(steadyOf(table, text), "a time such as 2030-01-31 12:00, or a number of steady milliseconds");
+    case "json":
+      return checked(packed(text), "valid JSON");
+    default:
+      return JSON.stringify(text);
+  }
+}
+
+/** @type {Record<string, string>} */
+export const EXAMPLES = {
+  decimal: "19.90",
+  "date-time": "2030-01-31T12:00:00Z",
+  steady: "2030-01-31 12:00",
+};

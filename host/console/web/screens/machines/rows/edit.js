@@ -1,0 +1,182 @@
+// Adding, changing and deleting a row.
+//
+// The node writes a row whatever it has become. So each dialog reads the row again right before it writes, and stops if
+// that is not the row which the user has seen.
+
+import { send } from "../../../lib/api.js";
+import { fromText } from "../../../lib/bytes.js";
+import * as calls from "../../../lib/calls.js";
+import { h } from "../../../lib/dom.js";
+import { dateTime, indented, packed } from "../../../lib/formats.js";
+import { choicesOf, objectOf, resolved, sampleOf } from "../../../lib/schema.js";
+import { ask } from "../../../ui/dialog.js";
+import { input } from "../../../ui/parts.js";
+import { diffView } from "../../../ui/value.js";
+import { EXAMPLES, editable, jsonOfText, timeOfSteady } from "./cells.js";
+import { jsonOfRow, keyOfRow, noteRowWrite, readRow } from "./source.js";
+
+const NO_FUNCTION = "No function of the service runs. Indexes and timers are updated.";
+
+/**
+ * Controls for some fields of a row. `show` fills those that the user has not touched. `apply` writes the touched ones into
+ * a row, so that all others keep their exact JSON.
+ * @typedef {{ element: HTMLElement, show: (row: Row) => void, apply: (row: Row) => void }} Editor
+ */
+
+/** @param {Table} table @param {Column} column @param {Row | null} base @returns {Editor} */
+function fieldEditor(table, column, base) {
+  const { name, type, nullable, required } = column;
+  const declared = resolved(table.schema, table.row).properties?.[name] ?? {};
+  const choices = type === "json" ? null : choicesOf(resolved(table.schema, declared))?.filter((it) => it !== null);
+  const [isKey, first] = [table.key.includes(name), editable(column, base?.get(name) ?? "null")];
+  const element = input({
+    name: `field-${name}`,
+    label: name,
+    type: type === "json" || first.length > 60 || /[\r\n]/.test(first) ? "textarea" : "text",
+    options: choices ? ["", ...choices.map(String)].map((it) => [it, it]) : undefined,
+    hint: [isKey ? `${type}, key` : type, declared.description?.replaceAll("\n", " ")].filter(Boolean).join(" · "),
+  });
+  const control = /** @type {HTMLInputElement} */ (element.children[1]);
+  const isNull = h("input", { type: "checkbox", "aria-label": `${name} is null` });
+  if (nullable) element.append(h("label", "null", isNull, "null"));
+  element.classList.add("column");
+  const example = type === "json" ? sampleOf(table.schema, declared) : EXAMPLES[type];
+  const fallback = required || nullable || base ? undefined : declared.default;
+  control.placeholder = fallback === undefined ? (example ?? "") : `Default: ${JSON.stringify(fallback)}`;
+  if (isKey && base) control[choices ? "disabled" : "readOnly"] = true;
+  isNull.disabled = isKey && Boolean(base);
+  control.addEventListener("input", () => {
+    isNull.checked = control.value === "" && type !== "string";
+  });
+  isNull.addEventListener("input", () => {
+    if (isNull.checked) control.value = "";
+  });
+
+  const state = () => JSON.stringify([control.value, nullable && isNull.checked]);
+  let untouched = state();
+  return {
+    element,
+    show(row) {
+      if (state() !== untouched) return;
+      const json = row.get(name) ?? "null";
+      const time = type === "steady" && !isKey ? timeOfSteady(table, json) : null;
+      control.value = time === null ? editable(column, json) : dateTime(time);
+      isNull.checked = json === "null";
+      untouched = state();
+    },
+    apply(row) {
+      if (state() === untouched && (base || !(required || isKey))) return;
+      row.set(name, nullable && isNull.checked ? "null" : jsonOfText(table, column, control.value));
+    },
+  };
+}
+
+/** @param {Table} table @returns {Editor} */
+function jsonEditor(table) {
+  const element = input({ name: "row", label: "The row as JSON", type: "textarea" });
+  const area = /** @type {HTMLTextAreaElement} */ (element.children[1]);
+  let untouched = "";
+  /** @type {Row} */
+  let shown = new Map();
+  return {
+    element,
+    show(row) {
+      if (area.value !== untouched) return;
+      area.value = (row.size ? indented(jsonOfRow(row)) : sampleOf(table.schema, table.row)) ?? "";
+      [untouched, shown] = [area.value, row];
+    },
+    apply(row) {
+      const json = packed(area.value);
+      if (!json?.startsWith("{")) throw new Error("The row must be one valid JSON object.");
+      const typed = objectOf(json);
+      for (const name of shown.keys()) if (!typed.has(name)) row.delete(name);
+      for (const [name, value] of typed) if (value !== packed(shown.get(name) ?? "")) row.set(name, value);
+    },
+  };
+}
+
+/**
+ * @param {Table} table @param {Row | null} seen Null adds a row. @param {(key: string) => void} onSaved
+ * @param {boolean} asJson A row that is damaged or of an older version does not have the fields of the form.
+ */
+export function editRow(table, seen, onSaved, asJson = Boolean(seen?.has("$v") || seen?.has("$damaged"))) {
+  let base = seen;
+  const editors = asJson ? [jsonEditor(table)] : table.columns.map((it) => fieldEditor(table, it, base));
+  for (const it of editors) it.show(base ?? new Map());
+  const edited = () => {
+    const row = new Map(base);
+    for (const it of editors) it.apply(row);
+    if (base && keyOfRow(table, row) !== keyOfRow(table, base))
+      throw new Error("The key of a row cannot change. Add a new row, and delete this one.");
+    return row;
+  };
+  /** @param {Row | null} present */
+  const expectBase = (present) => {
+    if (!base) {
+      if (present) throw new Error("Nothing was written: a row with this key exists already.");
+      return;
+    }
+    if (!present) throw new Error("Nothing was written: the row was deleted meanwhile.");
+    const before = base;
+    const moved = [...new Set([...present.keys(), ...before.keys()])].filter(
+      (it) => present.get(it) !== before.get(it),
+    );
+    if (!moved.length) return;
+    base = present;
+    for (const it of editors) it.show(present);
+    dialog.querySelector("form")?.dispatchEvent(new Event("input"));
+    throw new Error(
+      `Nothing was written: ${moved.join(", ")} changed meanwhile. The form now has your edits on top of the present row. ` +
+        "Check the difference, and save again.",
+    );
+  };
+  const dialog = ask({
+    title: base ? `Edit a row of ${table.name}` : `Add a row to ${table.name}`,
+    kind: "drawer",
+    content: [editors.map((it) => it.element), h("p", "hint", NO_FUNCTION)],
+    preview() {
+      const [before, after] = [base && jsonOfRow(base), jsonOfRow(edited())];
+      return before && before !== after && diffView(fromText(before), fromText(after));
+    },
+    calls: () => [calls.putRow(table, jsonOfRow(edited()))],
+    submit: base ? "Save row" : "Add row",
+    keepsText: true,
+    async run(_values, signal, _progress, [put]) {
+      const key = keyOfRow(table, edited());
+      // After a lost answer the row may be the user's own. The idempotency key then tells the outcome.
+      if (!put.inDoubt) expectBase(await readRow(table, key, signal));
+      await send(put);
+      return key;
+    },
+    done(key) {
+      noteRowWrite();
+      onSaved(key);
+      return seen ? "The row is saved." : "The row is added.";
+    },
+  });
+  const first = dialog.querySelector(".field :is(input, select, textarea):not([readonly], :disabled)");
+  if (first instanceof HTMLElement) first.focus();
+}
+
+/** @param {Table} table @param {Row} row @param {() => void} onDeleted */
+export function deleteRow(table, row, onDeleted) {
+  const key = keyOfRow(table, row);
+  ask({
+    title: `Delete a row of ${table.name}`,
+    content: [h("p", "data", key), h("p", "", `Only an export or a backup can bring it back. ${NO_FUNCTION}`)],
+    calls: () => [calls.deleteRow(table, key)],
+    submit: "Delete row",
+    isDangerous: true,
+    async run(_values, signal, _progress, [removal]) {
+      const present = removal.inDoubt ? null : await readRow(table, key, signal);
+      if (present && jsonOfRow(present) !== jsonOfRow(row))
+        throw new Error("Nothing was deleted: the row has changed meanwhile. Close this to see it.");
+      await send(removal);
+    },
+    done() {
+      noteRowWrite();
+      onDeleted();
+      return "The row is deleted.";
+    },
+  });
+}

@@ -1,0 +1,92 @@
+// One row with all of its values, beside the grid.
+
+import * as calls from "../../../lib/calls.js";
+import { fill, h, patch, view } from "../../../lib/dom.js";
+import { dateTime, indented } from "../../../lib/formats.js";
+import { poll } from "../../../lib/time.js";
+import { asCommand, button, copyButton, empty, loading, notice, problem } from "../../../ui/parts.js";
+import { block } from "../../../ui/value.js";
+import { cell, plain, relative, timeOfSteady } from "./cells.js";
+import { deleteRow, editRow } from "./edit.js";
+import { jsonOfRow, readRow, rowChanges } from "./source.js";
+
+/** @param {Table} table @param {string} name @param {string} json */
+function valueOfField(table, name, json) {
+  const column = table.columns.find((it) => it.name === name);
+  const [nested, text] = [json !== "null" && indented(json), plain(json)];
+  if (nested) return block(nested, name, "json");
+  if (text.length > 100 || text.includes("\n")) return block(text, name);
+  const steady = column?.type === "steady" ? timeOfSteady(table, json) : null;
+  const time = column?.type === "date-time" ? Date.parse(text) : Number.NaN;
+  return [
+    h("p", "whole", cell(table, column, json)),
+    steady !== null && h("p", "hint", `${json} ms of the steady clock`),
+    !Number.isNaN(time) && h("p", "hint", `${dateTime(time)} local time, ${relative(time)}`),
+  ];
+}
+
+/** @param {Table} table @param {string} key @param {() => void} close */
+export const rowPanel = (table, key, close) =>
+  view("row-panel stack", (signal, element) => {
+    const [trouble, actions, content] = [h("div"), h("div", "bar"), h("div", "stack", loading())];
+    /**
+     * The buttons outlast updates, so they must read the row when they are pressed.
+     * @type {Row | null}
+     */
+    let row = null;
+    /** @param {string} name */
+    const field = (name) =>
+      h(
+        "div",
+        "",
+        h(
+          "dt",
+          "",
+          h("strong", "", name),
+          h("span", "", table.columns.find((it) => it.name === name)?.type ?? "not in this version"),
+          copyButton(() => plain(row?.get(name) ?? ""), name),
+        ),
+        h("dd", "", valueOfField(table, name, row?.get(name) ?? "null")),
+      );
+    const draw = () => {
+      patch(
+        actions,
+        row && [
+          button("Edit", () => row && editRow(table, row, () => {}), { kind: "primary" }),
+          button("Edit as JSON", () => row && editRow(table, row, () => {}, true)),
+          button("Delete", () => row && deleteRow(table, row, () => signal.aborted || close()), {
+            kind: "destructive",
+          }),
+          copyButton(() => (row ? jsonOfRow(row) : ""), "the row"),
+        ],
+      );
+      const names = [...new Set([...table.columns.map((it) => it.name), ...(row?.keys() ?? [])])];
+      patch(
+        content,
+        row?.has("$v") && notice("plain", "This row still has an older version of the table, and is shown as stored."),
+        row?.has("$damaged") && notice("warn", "This row is not a JSON object. Replace it or delete it."),
+        row
+          ? h("dl", "", names.filter((it) => row?.has(it)).map(field))
+          : empty("There is no such row", h("p", "", "It may have been deleted.")),
+      );
+    };
+    poll(signal, [[rowChanges, "write"]], async () => {
+      try {
+        row = await readRow(table, key, signal);
+        fill(trouble);
+        draw();
+      } catch (error) {
+        patch(trouble, problem(error));
+        if (!row) fill(content);
+      }
+    });
+    Object.assign(element, { role: "region", ariaLabel: "Row", tabIndex: -1 });
+    element.addEventListener("keydown", (event) => event.key === "Escape" && close());
+    return [
+      h("div", "row-title", h("h3", "data", key), button("Close", close, { kind: "quiet", name: "Close the row" })),
+      actions,
+      trouble,
+      content,
+      asCommand(calls.rows(table, { prefix: key }, 1)),
+    ];
+  });
