@@ -86,9 +86,13 @@ impl<'a> Db<'a> {
         Ok(Scan::new(self, table, index, id, prefix))
     }
 
+    pub(crate) fn index_id(&self, table: &TableInfo, index: &IndexInfo) -> u32 {
+        self.place(table).indexes[index.stored]
+    }
+
     /// The id of an index. Fails while the index is being built.
     pub(crate) fn complete_index(&self, table: &TableInfo, index: &IndexInfo) -> Result<u32> {
-        let id = self.place(table).indexes[index.stored];
+        let id = self.index_id(table, index);
         if self.catalog.is_building(id) {
             let (table, index) = (table.layout.name, index.name);
             return refuse(

@@ -56,7 +56,7 @@ pub trait RowType: Any {
     ///
     /// # Errors
     ///
-    /// Those of the function.
+    /// The error that the timer's function returns.
     fn fire(&self, tx: &mut Tx<'_>, index: usize, json: &[u8]) -> Result<()>;
 }
 

@@ -70,7 +70,7 @@ pub(crate) struct Catalog {
     pub(crate) import: Option<Import>,
 }
 
-/// What an import does to the existing rows.
+/// Whether an import keeps or deletes the existing rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Import {

@@ -58,7 +58,7 @@ pub(crate) fn to_stored(layout: &Layout, row: &[u8], kept: &Object<'_>) -> Vec<u
     stored
 }
 
-pub(crate) fn with_stored_names<'a>(layout: &Layout, row: Object<'a>) -> Object<'a> {
+fn with_stored_names<'a>(layout: &Layout, row: Object<'a>) -> Object<'a> {
     let rename =
         |(name, value): (Cow<'a, str>, _)| match layout.renamed().find(|it| it.name == name) {
             Some(field) => (field.stored.into(), value),
@@ -146,6 +146,14 @@ pub(crate) fn indexed(table: &TableInfo, catalog: &Catalog, stored: &[u8]) -> Re
     let mut row = converted.row;
     row.values = converted.former_values.unwrap_or(row.values);
     Ok(row)
+}
+
+/// Fails if the row's type derives another key than the key under which the row is stored.
+pub(crate) fn with_key(row: Row, key: &[u8]) -> Result<Row, String> {
+    match row.key == key {
+        true => Ok(row),
+        false => Err(format!("its key is read as {}", shown(&row.key))),
+    }
 }
 
 /// The message for a stored row that cannot be read.

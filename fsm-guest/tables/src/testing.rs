@@ -179,7 +179,7 @@ impl<S: Service> Test<S> {
                     .flat_map(|(key, row)| verify::row(db, table, &key, &row))
                     .collect();
                 for (at, index) in table.layout.indexes.iter().enumerate() {
-                    let entries = pairs(place.indexes[index.stored]);
+                    let entries = pairs(db.index_id(table, index));
                     faults.extend(
                         entries.filter_map(|(key, _)| verify::index_entry(db, table, at, &key)),
                     );

@@ -121,7 +121,7 @@ impl<'a> Tx<'a> {
     ///
     /// # Errors
     ///
-    /// Those of `run`.
+    /// The error that `run` returns.
     pub fn attempt<T>(&mut self, run: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         let (events, outer) = (self.events.len(), self.undo.replace(Vec::new()));
         let result = run(self);

@@ -45,16 +45,13 @@ pub(crate) fn row(
     stored: &[u8],
 ) -> Vec<Fault> {
     let (layout, key) = (table.layout, skip(map_key, 1));
-    let read = row::indexed(table, db.catalog, stored).and_then(|row| match row.key == key {
-        true => Ok(row),
-        false => Err(format!("its key is read as {}", shown(&row.key))),
-    });
+    let read = row::indexed(table, db.catalog, stored).and_then(|it| row::with_key(it, key));
     let row = match read {
         Ok(row) => row,
         Err(reason) => return vec![Fault::of_row(row::unreadable(layout, key, &reason), true)],
     };
     let of_index = |(index, values): (&IndexInfo, &Option<Vec<u8>>)| {
-        let (values, id) = (values.as_ref()?, db.place(table).indexes[index.stored]);
+        let (values, id) = (values.as_ref()?, db.index_id(table, index));
         let job = db.catalog.jobs.iter().find(|job| job.id == id);
         if job.is_some_and(|job| *map_key >= *job.rest(db.catalog).start) {
             return None;
@@ -92,7 +89,7 @@ pub(crate) fn index_entry(
         .ok()?
         .values
         .swap_remove(at);
-    let own = values.map(|it| entry(db.place(table).indexes[index.stored], &it, key));
+    let own = values.map(|it| entry(db.index_id(table, index), &it, key));
     (own.as_deref() != Some(map_key))
         .then(|| Fault::of_index(table, index, "has a wrong entry for", key))
 }

@@ -96,7 +96,7 @@ impl Tx<'_> {
         for (index, _, new) in moves(layout, before, &row.values) {
             let Some(values) = new else { continue };
 
-            self.check_entry((layout, index, place.indexes[index.stored]), values, key)?;
+            self.check_entry((layout, index, self.index_id(table, index)), values, key)?;
         }
         self.move_entries(table, key, before, &row.values);
         self.note_change(layout, key, Some(&row.json));
@@ -142,7 +142,7 @@ impl Tx<'_> {
         after: Values<'_>,
     ) {
         for (index, old, new) in moves(table.layout, before, after) {
-            let id = self.place(table).indexes[index.stored];
+            let id = self.index_id(table, index);
             if let Some(old) = old.map(|values| entry(id, values, key)) {
                 if index.timer {
                     timers::cancel_retry(self, &old);

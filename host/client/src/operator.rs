@@ -100,7 +100,7 @@ pub struct Checked {
 pub struct Verified {
     /// The number of rows or index entries that were checked.
     pub checked: u64,
-    /// What is wrong with them.
+    /// The faults that were found in these rows or entries.
     pub faults: Vec<Fault>,
     /// Where the next step begins. `None` at the end.
     pub after: Option<String>,
@@ -189,7 +189,7 @@ impl Client {
         Ok(self.measure(rows).await?.0)
     }
 
-    /// What the selected rows, or with an index their entries, count towards the quota. 0 if there is a filter.
+    /// The bytes of the quota that the selected rows use, or with an index, their entries. 0 if there is a filter.
     ///
     /// # Errors
     /// See [`Error`].

@@ -48,16 +48,9 @@ impl<P: Pairs> Service<P> {
             types: Types,
             columns: Columns,
         }
-        let names = self
-            .schema
-            .table_names()
-            .filter(|it| only.is_none_or(|only| only == *it));
-        let tables = only.map_or(Ok(()), |it| self.expect_table(it));
-        let tables = tables.and_then(|()| {
-            names
-                .map(|it| self.table(it))
-                .collect::<Result<Vec<_>, _>>()
-        })?;
+        let names = only.map_or_else(|| self.schema.table_names().collect(), |it| vec![it]);
+        let tables = names.into_iter().map(|it| self.table(it));
+        let tables = tables.collect::<Result<Vec<_>, _>>()?;
         let header = Header {
             rkv_export: 1,
             tables: tables

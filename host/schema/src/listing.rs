@@ -42,7 +42,7 @@ pub struct Page {
     /// The number of matching rows up to `next`, if they are only counted.
     #[serde(skip_serializing_if = "Option::is_none")]
     count: Option<u64>,
-    /// What the pairs of those rows or index entries count towards the quota, if all of them are counted.
+    /// The bytes of the quota that the counted rows or index entries use. `None` if there is a filter.
     #[serde(skip_serializing_if = "Option::is_none")]
     bytes: Option<u64>,
 }

@@ -100,9 +100,7 @@ impl Adoption<'_> {
     /// Finishes building an index, because a partial index cannot show that there are no duplicates. Returns false if
     /// the module is refused.
     fn complete(&mut self, layout: &Layout, index: &IndexInfo) -> bool {
-        let id = |this: &mut Self| this.place(layout).indexes[index.stored];
-        let (table_id, index_id) = (self.place(layout).id, id(self));
-        if !self.catalog.is_building(index_id) {
+        if !self.catalog.is_building(self.index_id(layout, index)) {
             return true;
         }
         if self.rows(layout.stored, AT_ONCE + 1) > AT_ONCE {
@@ -113,15 +111,17 @@ impl Adoption<'_> {
             ));
             return false;
         }
+        let table_id = self.place(layout).id;
         // The conversion may give the index another id.
-        self.finish_job(table_id) && {
-            let index_id = id(self);
-            self.finish_job(index_id)
-        }
+        self.finish_job(table_id) && self.finish_job(self.index_id(layout, index))
+    }
+
+    fn index_id(&self, layout: &Layout, index: &IndexInfo) -> u32 {
+        self.catalog.tables[layout.stored].indexes[index.stored]
     }
 
     fn refuse_duplicates(&mut self, layout: &Layout, index: &IndexInfo) {
-        let (id, mut last) = (self.place(layout).indexes[index.stored], Vec::new());
+        let (id, mut last) = (self.index_id(layout, index), Vec::new());
         for (mut entry, _) in self.map.scan(span_of(&numbered(id))) {
             entry.truncate(entry.len() - skip(&entry, 1 + index.fields.len()).len());
             if entry == last && !has_null(&entry) {

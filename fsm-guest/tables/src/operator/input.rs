@@ -15,7 +15,7 @@ use crate::row::{self, Object, VERSION};
 use crate::write::check_length;
 use crate::{Db, Failure, Result, shape};
 
-/// What a pair counts towards the quota besides its key and value, and an upper bound for the id that starts its key.
+/// The quota overhead of a key-value pair: 32 bytes that the host adds, and up to 3 for the id at the start of the key.
 const PAIR_BYTES: usize = 32 + 3;
 
 /// Rows for one table.
@@ -145,7 +145,7 @@ impl Batch<'_> {
             if index.unique && !has_null(values) {
                 claims.push(format!("{} {}", index.name, rkv_tuple::to_json(values)));
                 if !self.replaces {
-                    let id = db.place(table).indexes[index.stored];
+                    let id = db.index_id(table, index);
                     db.check_entry((layout, index, id), values, &row.key)
                         .map_err(|failure| Failure {
                             message: format!(

@@ -213,7 +213,7 @@ fn entries(
         .map(|it| it.values)
         .ok();
     let of_index = |(at, index): (usize, &IndexInfo)| {
-        let id = db.place(table).indexes[index.stored];
+        let id = db.index_id(table, index);
         let values = match &read {
             Some(values) => Some(values[at].clone()),
             None => guess_values(stored, &layout.stored_names(index.fields)),
@@ -299,13 +299,11 @@ pub(crate) fn query(db: &Db<'_>, message: &[u8]) -> Result<Vec<u8>> {
             after,
         } => (table(db.definition, &name)?, index, after),
     };
-    let (place, at) = (
-        db.place(table),
-        index.map(|it| position(table, &it)).transpose()?,
-    );
-    let id = at.map_or(place.id, |at| {
-        place.indexes[table.layout.indexes[at].stored]
-    });
+    let at = index.map(|it| position(table, &it)).transpose()?;
+    let id = match at {
+        Some(at) => db.index_id(table, &table.layout.indexes[at]),
+        None => db.place(table).id,
+    };
     let span = span_of(&numbered(id)).after(&after.map(|it| it.0).unwrap_or_default());
     let mut page = db.map().page(&span, false, VERIFY_PAIRS, VERIFY_BYTES);
     let faults = page.pairs.iter().flat_map(|(key, value)| match at {

@@ -77,7 +77,7 @@ impl Timer {
                 .map(move |(position, index)| Self {
                     table,
                     position,
-                    id: db.place(table).indexes[index.stored],
+                    id: db.index_id(table, index),
                 })
         };
         db.definition.tables.iter().flat_map(of_table).collect()
@@ -92,14 +92,11 @@ impl Timer {
         (self.table.layout.name, self.index().name)
     }
 
-    /// The entries from the cursor on. `expected` is the number that the caller will probably read.
-    fn entries(self, db: &Db<'_>, expected: usize) -> impl Iterator<Item = Vec<u8>> {
+    /// The entries from the cursor on.
+    fn entries(self, db: &Db<'_>) -> impl Iterator<Item = Vec<u8>> {
         let cursor = db.map().get(&own_key(PASSED, self.id)).unwrap_or_default();
         let span = span_of(&numbered(self.id)).starting_at(cursor);
-        db.map()
-            .scan(span)
-            .expecting(expected)
-            .map(|(entry, _)| entry)
+        db.map().scan(span).expecting(1).map(|(entry, _)| entry)
     }
 }
 
@@ -115,6 +112,19 @@ pub(crate) struct Due {
 }
 
 impl Due {
+    /// `timers` are all timers of the active module.
+    fn new(entry: Vec<u8>, timers: &[Timer], retry: Option<Retry>) -> Self {
+        let id = Element::take(&mut &entry[..]).and_then(|it| it.as_u64());
+        let id = id.unwrap_or_default() as u32;
+        let timer = timers.iter().find(|it| it.id == id).copied();
+        Self {
+            entry,
+            id,
+            timer,
+            retry,
+        }
+    }
+
     /// The key of the row. It follows the index's id and the time in the entry.
     pub(super) fn key(&self) -> &[u8] {
         skip(&self.entry, 2)
@@ -134,41 +144,15 @@ impl Timers {
         }
         let mut all = Vec::new();
         for &timer in timers.iter().filter(|it| !self.is_stopped(**it)) {
-            let entries = timer.entries(db, 1).take(most);
+            let entries = timer.entries(db).take(most);
             let entries = entries.map(|entry| (DueTime::of(&entry).steady_ms(now), entry));
-            all.extend(
-                entries
-                    .take_while(|it| it.0 <= now.steady_ms)
-                    .map(|(ms, entry)| {
-                        let (id, timer, retry) = (timer.id, Some(timer), None);
-                        (
-                            ms,
-                            Due {
-                                entry,
-                                id,
-                                timer,
-                                retry,
-                            },
-                        )
-                    }),
-            );
+            for (ms, entry) in entries.take_while(|it| it.0 <= now.steady_ms) {
+                all.push((ms, Due::new(entry, &timers, None)));
+            }
         }
         let queued = retries::queued(db, self.round).take(most);
         for (ms, entry, retry) in queued.take_while(|it| it.0 <= now.steady_ms) {
-            let id = rkv_tuple::elements(&entry)
-                .next()
-                .and_then(|it| it.as_u64());
-            let (id, retry) = (id.unwrap_or_default() as u32, Some(retry));
-            let timer = timers.iter().find(|it| it.id == id).copied();
-            all.push((
-                ms,
-                Due {
-                    entry,
-                    id,
-                    timer,
-                    retry,
-                },
-            ));
+            all.push((ms, Due::new(entry, &timers, Some(retry))));
         }
         // The sort is stable, so the entries of each timer stay in the order in which its cursor passes them.
         all.sort_by_key(|it| it.0);
@@ -184,7 +168,7 @@ impl Timers {
         let timers = Timer::all(db)
             .into_iter()
             .filter(|it| !self.is_stopped(*it));
-        let firsts = timers.filter_map(|timer| timer.entries(db, 1).next());
+        let firsts = timers.filter_map(|timer| timer.entries(db).next());
         let firsts = firsts.map(|entry| convert(DueTime::of(&entry), db.now));
         let retry = retries::queued(db, self.round).next().map(|it| it.0);
         let next_ms = firsts

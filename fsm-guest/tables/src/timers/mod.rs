@@ -244,13 +244,9 @@ fn fire(tx: &mut Tx<'_>, due: &Due, timer: due::Timer) -> Result<()> {
         ));
     };
     let read = row::current(table, tx.catalog, stored).and_then(|it| table.rows.read(&it));
-    let row = read.map_err(unreadable)?;
-    if row.key != key {
-        return Err(unreadable(format!(
-            "its key is read as {}",
-            shown(&row.key)
-        )));
-    }
+    let row = read
+        .and_then(|it| row::with_key(it, key))
+        .map_err(unreadable)?;
     // A conversion may have changed the time. Storing the converted row moves its entry.
     let own = row.values[timer.position]
         .as_ref()

@@ -59,7 +59,7 @@ pub trait Table: Serialize + DeserializeOwned + JsonSchema + 'static {
     fn timer(index: usize) -> Option<Timer<Self>>;
 }
 
-/// How to read rows of the table's previous version.
+/// The schema and the decoder for rows of the table's previous version.
 #[derive(Debug)]
 pub struct Former<T> {
     /// The schema of the previous row type.

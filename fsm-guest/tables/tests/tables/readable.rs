@@ -1,4 +1,4 @@
-//! What was acknowledged can be read back, replaced and deleted.
+//! Every acknowledged row can be read back, replaced and deleted.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -368,6 +368,6 @@ fn digest(token: &str) -> String {
     hex(&Sha256::digest(token))
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

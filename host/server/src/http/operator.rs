@@ -20,7 +20,7 @@ use super::options::Forwarded;
 use super::parameters::Parameters;
 use super::rows::with_service;
 use super::tables::{JSON, expect_tables};
-use crate::access::Part;
+use crate::access::{Part, hex};
 use crate::machines::Grant;
 use crate::request::Problem;
 
@@ -140,12 +140,7 @@ pub(super) async fn delete(
     let key = with_service(&api, &machine, &parameters, move |service, _| {
         service.key(&name, &text)
     });
-    let key: String = key
-        .await
-        .map_err(Problem::not_applied)?
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let key = hex(&key.await.map_err(Problem::not_applied)?);
     send_small(
         &api,
         &machine,

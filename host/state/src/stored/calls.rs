@@ -45,13 +45,8 @@ pub(super) fn function_of<'a>(caller: Option<&str>, message: &'a [u8]) -> &'a st
     }
     let start = &message[..message.len().min(256)];
     let name = start.split(|byte| *byte == b'"').nth(1).unwrap_or_default();
-    let is_name = |it: &&str| {
-        !it.is_empty()
-            && it
-                .bytes()
-                .all(|it| it.is_ascii_alphanumeric() || b"_-".contains(&it))
-    };
-    str::from_utf8(name).ok().filter(is_name).unwrap_or(OTHER)
+    let name = str::from_utf8(name).ok();
+    name.filter(|it| rkv_schema::is_name(it)).unwrap_or(OTHER)
 }
 
 impl Calls {

@@ -41,9 +41,6 @@ const WAKE_ATTEMPTS: u32 = 3;
 /// How long the rollback state is kept, in steady time from the first command after the activation.
 pub const ROLLBACK_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// The protocol of a service, whose messages name a function.
-const TABLES_PROTOCOL: &str = "rkv:tables@1";
-
 /// The longest call that counts as short. Calls may wait for the disk, so fuel does not show whether they are short.
 const SHORT_CALL: Duration = Duration::from_millis(2);
 
@@ -120,15 +117,19 @@ impl Stored {
         self.access().map.drop_rollback_state();
     }
 
-    /// Makes a call, and counts it for `function` if the module is a service.
-    fn counted<T>(&mut self, function: &str, call: impl FnOnce(&mut Self) -> Done<T>) -> Done<T> {
-        if !self.setup.module.description().speaks(TABLES_PROTOCOL) {
+    /// Makes a call, and counts it if the module is a service. Only then is `function` asked for the name.
+    fn counted<'a, T>(
+        &mut self,
+        function: impl FnOnce() -> &'a str,
+        call: impl FnOnce(&mut Self) -> Done<T>,
+    ) -> Done<T> {
+        if !self.setup.module.description().speaks(rkv_schema::PROTOCOL) {
             return call(self);
         }
         let (started, fuel) = (Instant::now(), self.fuel_burnt);
         let done = call(self);
         self.calls
-            .record(function, &done, started.elapsed(), self.fuel_burnt - fuel);
+            .record(function(), &done, started.elapsed(), self.fuel_burnt - fuel);
         done
     }
 
@@ -185,7 +186,7 @@ impl Stored {
             let wake = |this: &mut Self| {
                 this.transaction(quota_bytes, |it, map| it.wake(map, now, traps).map(Ok))
             };
-            match self.counted(calls::TIMERS, wake)? {
+            match self.counted(|| calls::TIMERS, wake)? {
                 Ok(events) => return Ok(events),
                 Err(failed) => {
                     let (machine, index) = (self.setup.machine.as_deref(), now.index);
@@ -243,9 +244,10 @@ impl Stored {
                     let used = self.map().stats().live.used_bytes();
                     quota_bytes = quota_bytes.min(used.saturating_add(room));
                 }
-                self.counted(calls::function_of(now.1, bytes), |this| {
-                    this.transaction(quota_bytes, |it, map| it.apply(map, now, bytes))
-                })?
+                self.counted(
+                    || calls::function_of(now.1, bytes),
+                    |this| this.transaction(quota_bytes, |it, map| it.apply(map, now, bytes)),
+                )?
             }
         };
         let response = done.map(|(response, mut own)| {
@@ -321,13 +323,17 @@ impl State for Stored {
         self.check()?;
         let started = Instant::now();
         let answers = queries.iter().map(|query| {
-            self.counted(calls::function_of(caller, query), |this| {
-                let (answer, fuel) = in_instance(&this.setup, &mut this.for_queries, |instance| {
-                    instance.query(&mut this.access, (now, caller), query)
-                });
-                this.fuel_burnt = this.fuel_burnt.saturating_add(fuel);
-                answer
-            })
+            self.counted(
+                || calls::function_of(caller, query),
+                |this| {
+                    let (answer, fuel) =
+                        in_instance(&this.setup, &mut this.for_queries, |instance| {
+                            instance.query(&mut this.access, (now, caller), query)
+                        });
+                    this.fuel_burnt = this.fuel_burnt.saturating_add(fuel);
+                    answer
+                },
+            )
         });
         let answers = answers.collect();
         self.streak.record(started.elapsed() <= SHORT_CALL);

@@ -16,7 +16,7 @@ type Record = [[u8; 8]; 4];
 pub(super) struct Claims {
     hashers: [RandomState; 2],
     files: HashMap<usize, BufWriter<File>>,
-    /// What is claimed, such as `key of bookings`.
+    /// The names of the keys and unique indexes for messages, such as `key of bookings`.
     labels: Vec<String>,
 }
 

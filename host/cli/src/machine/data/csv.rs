@@ -36,7 +36,8 @@ fn needs_apostrophe(text: &str, column: &Column, is_first: bool) -> bool {
 
 /// One line of CSV, without its line break.
 pub(super) fn record(cells: impl Iterator<Item = String>) -> String {
-    let quoted = |cell: String| match cell.contains([',', ';', '\t', '|', '"', '\r', '\n'])
+    let quoted = |cell: String| match cell.contains(SEPARATORS)
+        || cell.contains(['"', '\r', '\n'])
         || cell.trim() != cell
     {
         true => format!("\"{}\"", cell.replace('"', "\"\"")),

@@ -89,7 +89,7 @@ impl Checked {
     }
 }
 
-/// What these tables and their finished indexes count towards the quota.
+/// The bytes of the quota that these tables and their finished indexes use.
 async fn bytes_of(client: &Client, tables: &[String]) -> anyhow::Result<u64> {
     let (schema, mut bytes): (Schema, _) = (client.schema().await?, 0);
     for (name, table) in schema.tables.iter().filter(|it| tables.contains(it.0)) {
