@@ -45,7 +45,9 @@ fn package(name: &str) -> PathBuf {
     fs::create_dir_all(folder.join("src")).expect("a folder");
     let manifest = format!(
         "[workspace]\n[package]\nname = \"service\"\nversion = \"1.0.0\"\nedition = \"2024\"\n[dependencies]\n\
-         rkv-tables = {{ path = {:?}, features = [\"decimal\"] }}\n",
+         rkv-tables = {{ path = {:?}, features = [\"decimal\"] }}\n\
+         serde = {{ version = \"1\", features = [\"derive\"] }}\n\
+         serde_json = {{ version = \"1\", features = [\"raw_value\"] }}\n",
         root().join("fsm-guest/tables")
     );
     fs::write(folder.join("Cargo.toml"), manifest).expect("writes");
