@@ -29,9 +29,9 @@ def free_ports(count: int) -> list[int]:
 
 
 class Cluster:
-    """Three nodes on this machine."""
+    """Up to three nodes on this machine."""
 
-    def __init__(self, programs: str, folder: str, is_secure: bool) -> None:
+    def __init__(self, programs: str, folder: str, is_secure: bool, nodes: int = 3) -> None:
         self.programs, self.folder = programs, folder
         self.nodes: list[subprocess.Popen[bytes]] = []
         self.clients, self.peers = free_ports(3), free_ports(3)
@@ -46,7 +46,7 @@ class Cluster:
                 "RKV_CERT": f"{files}/root.crt",
                 "RKV_KEY": f"{files}/root.key",
             }
-        for number in range(3):
+        for number in range(nodes):
             flags = ["--secure"] if is_secure else []
             if number > 0:
                 first = f"127.0.0.1:{self.clients[0]}"

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster};
+use rkv_tests::{Client, Cluster, guest};
 
 use crate::page::Page;
 
@@ -31,13 +31,19 @@ fn names(text: &str) -> BTreeSet<String> {
     .collect()
 }
 
-/// The names of all metrics of a cluster that has taken snapshots and purged its log.
+/// The names of all metrics of a cluster that runs a service, and has taken snapshots and purged its log.
 async fn exported() -> BTreeSet<String> {
     let folder = tempfile::tempdir().expect("a folder");
     let audit = folder.path().join("audit.log").display().to_string();
     let flags = ["--snapshot-entries", "20", "--keep-entries", "5"];
     let flags = [&flags[..], &["--audit-log", &audit]].concat();
     let mut cluster = Cluster::start_with(3, &flags).await;
+    let (client, seats) = (cluster.client(1), guest("rkv-example-seats"));
+    client.add_machine("seats", seats, "").await;
+    client
+        .post_until_final("/machines/seats/queries/mine", "")
+        .await
+        .expect(200);
     // With a certificate for clients, too.
     cluster.secure().await;
     until("the node has a certificate", TIMEOUT, async || {

@@ -94,6 +94,32 @@ async fn rows_are_put_filtered_and_deleted_with_their_indexes_and_timers() {
 }
 
 #[tokio::test]
+async fn a_write_with_the_tag_of_an_earlier_row_changes_nothing() {
+    let (cluster, client) = start(1, &[]).await;
+    hold(&client, 1, ["A1"]).await;
+    let read = async || -> Value {
+        let line = machine(&cluster, &["rows", "bookings", "--tags"], 0).await;
+        serde_json::from_str(&line).expect("a row")
+    };
+    let mut row = read().await;
+    for (customer, code) in [("ann", 0), ("bob", 4)] {
+        row["customer"] = customer.into();
+        machine(&cluster, &["put", "bookings", &row.to_string()], code).await;
+    }
+    let present = read().await;
+    assert_eq!(present["customer"], "ann");
+    for (row, code) in [(row, 4), (present, 0)] {
+        let tag = row["$tag"].as_str().expect("a tag");
+        machine(
+            &cluster,
+            &["delete", "bookings", r#"[1,"A1"]"#, "--tag", tag],
+            code,
+        )
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn one_service_is_restored_from_a_backup() {
     let (cluster, client) = start(1, &[]).await;
     hold(&client, 1, 0..700).await;
@@ -131,6 +157,28 @@ async fn one_service_is_restored_from_a_backup() {
     );
     assert_eq!(machine(&cluster, &["export"], 0).await, before);
     assert_eq!(client.value("other").await.expect("a value"), "stays");
+}
+
+#[tokio::test]
+async fn an_import_finds_a_table_that_was_renamed_or_hidden_in_the_export() {
+    let (cluster, client) = start(1, &[]).await;
+    for (header, table) in [
+        (
+            r#""tables":{"tickets":{"version":1,"stored":"bookings"}}"#,
+            "tickets",
+        ),
+        (r#""tables":{},"hidden":["bookings"]"#, "bookings"),
+    ] {
+        hold(&client, 1, ["replaced"]).await;
+        let row =
+            json!({"table": table, "row": {"$v": 1, "show": 2, "seat": table, "customer": ""}});
+        let export =
+            format!("{{\"rkv_export\":1,{header},\"columns\":{{}}}}\n{row}\n{{\"end\":true}}\n");
+        let path = file(&cluster, "export.ndjson", export);
+        machine(&cluster, &["import", &path, "--replace", "--yes"], 0).await;
+        let rows = rows(&client).await;
+        assert!(rows.len() == 1 && rows[0]["seat"] == table, "{rows:?}");
+    }
 }
 
 #[tokio::test]
@@ -225,6 +273,12 @@ async fn an_import_that_is_killed_is_reported_and_can_be_repeated() {
             .await
             .text()
             .contains("machine seats: import: ")
+    );
+
+    let merged = machine(&cluster, &words[..4], 1).await;
+    assert!(
+        merged.contains("nothing was imported") && merged.contains("another import has emptied"),
+        "{merged}"
     );
 
     machine(&cluster, &words, 0).await;

@@ -177,7 +177,7 @@ pub struct Definition {
     pub protocols: &'static [&'static str],
     /// The tables that it uses.
     pub tables: &'static [TableInfo],
-    /// The stored names of the tables that an activation deletes.
+    /// The tables that an activation deletes, by their latest or their stored names.
     pub dropped: &'static [&'static str],
     /// Its commands.
     pub commands: &'static [Command],

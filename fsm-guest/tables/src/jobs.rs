@@ -116,6 +116,11 @@ impl Job {
         }
     }
 
+    /// Whether the job has failed in a step of one row, which is where a trap ends.
+    pub(crate) fn may_have_trapped(&self) -> bool {
+        self.state == State::Failed && self.pace.rows() == 1
+    }
+
     /// Runs one step.
     fn step(&mut self, tx: &mut Tx<'_>) -> Result<Progress, Stop> {
         let rest = self.rest(tx.catalog);

@@ -68,10 +68,13 @@ pub(crate) struct Catalog {
     /// The import that has begun and not ended. Timers do not run during an import.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) import: Option<Import>,
+    /// The declared names of the tables that this import has emptied.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) emptied: Vec<String>,
 }
 
 /// Whether an import keeps or deletes the existing rows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Import {
     /// Rows are added or replaced, and the service continues.

@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 
 use crate::Result;
 use crate::definition::{Layout, Row, TableInfo};
+use crate::jobs::Job;
 use crate::key::shown;
 use crate::layout::{Catalog, json};
 
@@ -126,6 +127,16 @@ fn pending_conversion(
     (!is_current(table.layout, stored)).then(|| convert(table, stored, &job.carried))
 }
 
+/// The table's conversion, if it has trapped and has not converted this row. Converting the row may trap again.
+pub(crate) fn trapped_conversion<'a>(
+    layout: &Layout,
+    catalog: &'a Catalog,
+    stored: &[u8],
+) -> Option<&'a Job> {
+    let job = catalog.conversion(layout.stored);
+    job.filter(|job| job.may_have_trapped() && !is_current(layout, stored))
+}
+
 /// A stored row as JSON that the table's type can read. Converts the row if it has the previous version.
 pub(crate) fn current(
     table: &TableInfo,
@@ -146,6 +157,14 @@ pub(crate) fn indexed(table: &TableInfo, catalog: &Catalog, stored: &[u8]) -> Re
     let mut row = converted.row;
     row.values = converted.former_values.unwrap_or(row.values);
     Ok(row)
+}
+
+/// Like [`indexed`], for an operator. `None` if the row cannot be read, or if converting it may trap.
+pub(crate) fn inspected(table: &TableInfo, catalog: &Catalog, stored: &[u8]) -> Option<Row> {
+    match trapped_conversion(table.layout, catalog, stored) {
+        Some(_) => None,
+        None => indexed(table, catalog, stored).ok(),
+    }
 }
 
 /// Fails if the row's type derives another key than the key under which the row is stored.

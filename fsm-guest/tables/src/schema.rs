@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use schemars::generate::SchemaSettings;
+use schemars::transform::RecursiveTransform;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use crate::definition::{Call, Definition, Describe, TableInfo};
-use crate::shape::{Fields, fields, stored_fields};
+use crate::shape::{FIELD_TYPES, Fields, fields, stored_fields};
 
 /// A service's types.
 #[derive(Debug)]
@@ -82,7 +83,12 @@ pub(crate) fn describe(definition: &Definition) -> Described {
 }
 
 fn schema(definition: &Definition) -> Value {
-    let mut generator = Generator(SchemaSettings::openapi3().into_generator());
+    let mut settings = SchemaSettings::openapi3();
+    let hide_field_types = |schema: &mut Schema| drop(schema.remove(FIELD_TYPES));
+    settings
+        .transforms
+        .insert(0, Box::new(RecursiveTransform(hide_field_types)));
+    let mut generator = Generator(settings.into_generator());
     let mut tables = Map::new();
     for table in definition.tables {
         let layout = table.layout;

@@ -45,6 +45,17 @@ pub(crate) fn row(
     stored: &[u8],
 ) -> Vec<Fault> {
     let (layout, key) = (table.layout, skip(map_key, 1));
+    if let Some(job) = row::trapped_conversion(layout, db.catalog, stored) {
+        let next = db.map().page(&job.rest(db.catalog), false, 1, 1).pairs;
+        let is_cause = next.first().is_some_and(|it| it.0 == map_key);
+        let fault = || {
+            Fault::of_row(
+                row::unreadable(layout, key, "its conversion has failed"),
+                true,
+            )
+        };
+        return is_cause.then(fault).into_iter().collect();
+    }
     let read = row::indexed(table, db.catalog, stored).and_then(|it| row::with_key(it, key));
     let row = match read {
         Ok(row) => row,
@@ -85,8 +96,7 @@ pub(crate) fn index_entry(
     let Some(stored) = db.stored(table, key) else {
         return Some(Fault::of_index(table, index, "has an entry without", key));
     };
-    let values = row::indexed(table, db.catalog, &stored)
-        .ok()?
+    let values = row::inspected(table, db.catalog, &stored)?
         .values
         .swap_remove(at);
     let own = values.map(|it| entry(db.index_id(table, index), &it, key));

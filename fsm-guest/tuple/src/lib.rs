@@ -211,3 +211,14 @@ pub fn numbered(id: u32) -> Vec<u8> {
 pub fn end_of(tuple: &[u8]) -> Vec<u8> {
     [tuple, &[ESCAPE]].concat()
 }
+
+/// The member of a listed row that has its [`tag`].
+pub const TAG: &str = "$tag";
+
+/// A fingerprint of a stored row, with which an operator makes a write conditional. It is the 64-bit FNV-1a hash in hex,
+/// which detects changes but does not resist a deliberate collision.
+#[must_use]
+pub fn tag(stored: &[u8]) -> String {
+    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+    format!("{:016x}", stored.iter().fold(0xcbf2_9ce4_8422_2325, step))
+}

@@ -2,7 +2,7 @@
 //!
 //! An import is a sequence of calls: [`check_rows`](Client::check_rows) for all batches,
 //! [`begin_import`](Client::begin_import), [`put_rows`](Client::put_rows) for all batches,
-//! [`set_counter`](Client::set_counter), and [`retry`](Client::retry). It can be repeated after an interruption.
+//! [`set_counter`](Client::set_counter), and [`end_import`](Client::end_import). It can be repeated after an interruption.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -50,6 +50,13 @@ impl Selection {
     #[must_use]
     pub fn filter(self, condition: &str) -> Self {
         self.with("where", condition)
+    }
+
+    /// Gives each row the member `$tag`. [`put_rows`](Client::put_rows) writes such a row only if the stored row still has
+    /// that tag.
+    #[must_use]
+    pub fn with_tags(self) -> Self {
+        self.with("tags", "true")
     }
 
     fn with(self, name: &str, value: &str) -> Self {
@@ -216,10 +223,10 @@ impl Client {
         Ok(total)
     }
 
-    /// Adds or replaces rows in one transaction.
+    /// Adds or replaces rows in one transaction. A row with `"$tag": null` is only added.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// See [`Error`]. The module refuses with code 10 if a [tag](Selection::with_tags) does not match.
     pub async fn put_rows(&self, batch: &Batch) -> Result<(), Error> {
         self.operate(Method::PUT, &batch.target(""), batch.json.clone())
             .await
@@ -238,9 +245,13 @@ impl Client {
     /// Deletes a row, even one that the module cannot read. `key` is a JSON array, or the only value of the key.
     ///
     /// # Errors
-    /// See [`Error`]. The module refuses with code 7 if there is no such row.
-    pub async fn delete_row(&self, table: &str, key: &str) -> Result<(), Error> {
-        let target = format!("tables/{}?key={}", encoded(table), encoded(key));
+    /// See [`Error`]. The module refuses with code 7 if there is no such row, and with code 10 if the row has another
+    /// [`tag`](Selection::with_tags).
+    pub async fn delete_row(&self, table: &str, key: &str, tag: Option<&str>) -> Result<(), Error> {
+        let tag = tag
+            .map(|it| format!("&tag={}", encoded(it)))
+            .unwrap_or_default();
+        let target = format!("tables/{}?key={}{tag}", encoded(table), encoded(key));
         self.operate(Method::DELETE, &target, Bytes::new()).await
     }
 
@@ -265,25 +276,37 @@ impl Client {
         .await
     }
 
-    /// Pauses the timers until [`retry`](Self::retry), and deletes all rows of the tables `empty`. If there are any such
+    /// Pauses the timers until [`end_import`](Self::end_import), and deletes all rows of the tables `empty`. If there are any such
     /// tables, the service also refuses all calls until then.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// See [`Error`]. The module refuses with code 8 while an import that has emptied other tables has not ended.
     pub async fn begin_import(&self, empty: &[String]) -> Result<(), Error> {
+        self.of_import(Method::POST, empty).await
+    }
+
+    /// Ends the import that began with these tables, and runs the timers and jobs that have failed again.
+    ///
+    /// # Errors
+    /// As for [`begin_import`](Self::begin_import).
+    pub async fn end_import(&self, empty: &[String]) -> Result<(), Error> {
+        self.of_import(Method::DELETE, empty).await
+    }
+
+    async fn of_import(&self, method: Method, empty: &[String]) -> Result<(), Error> {
         let tables: Vec<String> = empty
             .iter()
             .map(|it| format!("empty={}", encoded(it)))
             .collect();
         self.operate(
-            Method::POST,
+            method,
             &format!("import?{}", tables.join("&")),
             Bytes::new(),
         )
         .await
     }
 
-    /// Ends an import, and runs the timers and jobs that have failed again.
+    /// Ends any import, and runs the timers and jobs that have failed again.
     ///
     /// # Errors
     /// See [`Error`].

@@ -98,6 +98,8 @@ pub struct Table {
     pub version: u32,
     /// The indexes and timers, by name.
     pub indexes: BTreeMap<String, Index>,
+    /// The table's first name, if it was renamed.
+    pub stored: Option<String>,
 }
 
 /// An index.

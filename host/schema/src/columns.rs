@@ -68,6 +68,18 @@ pub(crate) struct Column<'a> {
     required: bool,
     #[serde(skip)]
     pub(crate) default: &'a Value,
+    /// The present names of variants without fields, by their former names as JSON.
+    #[serde(skip)]
+    pub(crate) renamed_variants: BTreeMap<String, &'a Value>,
+}
+
+fn renamed_variants(schema: &Value) -> BTreeMap<String, &Value> {
+    let mut names = BTreeMap::new();
+    for variant in schema["oneOf"].as_array().into_iter().flatten() {
+        let aliases = variant["x-aliases"].as_array().into_iter().flatten();
+        names.extend(aliases.filter_map(|it| Some((it.to_string(), variant["enum"].get(0)?))));
+    }
+    names
 }
 
 impl Schema {
@@ -86,6 +98,7 @@ impl Schema {
                     || resolved["nullable"] == true,
                 required: required.contains_key(name.as_str()),
                 default: &field["default"],
+                renamed_variants: renamed_variants(resolved),
             }
         };
         let mut columns: Vec<_> = row["properties"]

@@ -6,6 +6,8 @@
 //! {"counter":"bookings","last":7}                           null is the counter of the whole service
 //! {"end":true}                                              shows that the file is complete
 //! ```
+//!
+//! The header also has `hidden` if tables that the active module does not use have rows. Each such row has its version.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -35,28 +37,39 @@ impl<P: Pairs> Service<P> {
         self.table(name).map(drop)
     }
 
-    /// Writes one table with its counter. Without `only`, writes all tables and counters, including the tables that the
-    /// active module does not use.
+    /// Writes one table with its counter, and the counter of the service. Without `only`, writes all tables, including the
+    /// tables that the active module does not use.
     ///
     /// # Errors
     /// If the pairs cannot be read, or `out` fails.
     pub fn export(&self, only: Option<&str>, out: &mut impl Write) -> Result<(), Error> {
         #[derive(Serialize)]
-        struct Header<Tables, Types, Columns> {
+        struct Header<'a, Tables, Types, Columns> {
             rkv_export: u32,
             tables: Tables,
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            hidden: Vec<&'a str>,
             types: Types,
             columns: Columns,
         }
         let names = only.map_or_else(|| self.schema.table_names().collect(), |it| vec![it]);
         let tables = names.into_iter().map(|it| self.table(it));
         let tables = tables.collect::<Result<Vec<_>, _>>()?;
+        let unused = || self.catalog.unused(&self.schema).filter(|_| only.is_none());
+        let mut hidden = Vec::new();
+        for name in unused() {
+            self.scan_all(self.catalog.tables[name].id, &mut |_, _| {
+                hidden.push(name);
+                false
+            })?;
+        }
         let header = Header {
             rkv_export: 1,
             tables: tables
                 .iter()
                 .map(|it| (it.name, it.table))
                 .collect::<BTreeMap<_, _>>(),
+            hidden,
             types: &self.schema.types,
             columns: tables
                 .iter()
@@ -69,14 +82,12 @@ impl<P: Pairs> Service<P> {
                 rows.present(key, stored)
             })?;
         }
-        if only.is_none() {
-            for name in self.catalog.unused(&self.schema) {
-                self.write_table(name, self.catalog.tables[name].id, out, |_, stored| {
-                    rows::parse(stored)
-                })?;
-            }
-            self.write_counter(None, COUNTER_KEY, out)?;
+        for name in unused() {
+            self.write_table(name, self.catalog.tables[name].id, out, |_, stored| {
+                rows::with_version(stored)
+            })?;
         }
+        self.write_counter(None, COUNTER_KEY, out)?;
         write_line(out, &json!({ "end": true }))?;
         Ok(out.flush()?)
     }

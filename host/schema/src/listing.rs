@@ -1,10 +1,10 @@
 //! Lists and counts the rows of a table, page by page.
 
-use rkv_tuple::{end_of, numbered, skip};
+use rkv_tuple::{TAG, end_of, numbered, skip};
 use serde::Serialize;
 
 use crate::filter::Filter;
-use crate::rows::{Row, Rows};
+use crate::rows::{Row, Rows, raw};
 use crate::service::get;
 use crate::{Error, Pairs, Service, listed};
 
@@ -30,6 +30,8 @@ pub struct Selection {
     pub filters: Vec<String>,
     /// The maximum number of rows. `None` only counts them.
     pub limit: Option<usize>,
+    /// Whether each row gets its [tag](rkv_tuple::tag).
+    pub tags: bool,
 }
 
 /// Some rows of a table.
@@ -128,7 +130,7 @@ impl<P: Pairs> Service<P> {
                     return false;
                 };
                 examined.1 += stored.len();
-                let row = rows.present(key, &stored);
+                let mut row = rows.present(key, &stored);
                 if filters
                     .iter()
                     .all(|it| it.matches(rows.field(&row, &it.field)))
@@ -137,6 +139,9 @@ impl<P: Pairs> Service<P> {
                         Some(count) => *count += 1,
                         None => {
                             page_bytes += stored.len();
+                            if selection.tags {
+                                row.insert(TAG.to_owned(), raw(rkv_tuple::tag(&stored)));
+                            }
                             page.items.push(row);
                         }
                     }

@@ -297,11 +297,13 @@ impl<P: Pairs> TablePlan<'_, P> {
             new.is_some_and(|it| self.after.catalog.is_converting(it.table.stored(it.name)));
         for (name, stored) in &new_timers {
             let is_new = lacks(&old_timers, stored);
-            if is_converting && is_new {
+            if is_converting && (is_new || is_converted) {
+                // The module builds the index of a timer again if the conversion changes its field in the first rows.
+                let index = |rows: Option<&Rows<'_>>| rows?.place.indexes.get(*stored).copied();
                 let text = format!(
                     "the timer {{}}.{name} runs at once for each row that its conversion makes overdue"
                 );
-                self.note(&text, None, true)?;
+                self.note(&text, None, is_new || index(old) != index(new))?;
                 continue;
             }
             if !is_new && !is_converted {

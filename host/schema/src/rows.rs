@@ -28,7 +28,7 @@ pub(crate) struct Rows<'a> {
     pub(crate) columns: Vec<Column<'a>>,
 }
 
-fn raw(value: impl serde::Serialize) -> Box<RawValue> {
+pub(crate) fn raw(value: impl serde::Serialize) -> Box<RawValue> {
     to_raw_value(&value).unwrap_or_default()
 }
 
@@ -36,6 +36,13 @@ fn raw(value: impl serde::Serialize) -> Box<RawValue> {
 pub(crate) fn parse(stored: &[u8]) -> Row {
     let damaged = |_| [(DAMAGED.to_owned(), raw(String::from_utf8_lossy(stored)))].into();
     serde_json::from_slice(stored).unwrap_or_else(damaged)
+}
+
+/// A row as it is stored, always with its version.
+pub(crate) fn with_version(stored: &[u8]) -> Row {
+    let mut row = parse(stored);
+    row.entry(VERSION.to_owned()).or_insert_with(|| raw(1));
+    row
 }
 
 impl Rows<'_> {
@@ -85,8 +92,8 @@ impl Rows<'_> {
         Ok(tuple)
     }
 
-    /// A stored row with the declared names of its fields, and the defaults of the fields that it lacks. A row of an
-    /// older version of the table is returned as it is stored, with that version in `$v`.
+    /// A stored row with the declared names of its fields and their variants, and the defaults of the fields that it lacks.
+    /// A row of an older version of the table is returned as it is stored, with that version in `$v`.
     pub(crate) fn present(&self, key: &[u8], stored: &[u8]) -> Row {
         let mut row = parse(stored);
         if row.contains_key(DAMAGED) {
@@ -106,8 +113,13 @@ impl Rows<'_> {
             }
         }
         for column in &self.columns {
-            if !row.contains_key(column.name) {
-                row.insert(column.name.to_owned(), raw(column.default));
+            match row.get_mut(column.name) {
+                Some(value) => {
+                    if let Some(name) = column.renamed_variants.get(value.get()) {
+                        *value = raw(name);
+                    }
+                }
+                None => drop(row.insert(column.name.to_owned(), raw(column.default))),
             }
         }
         row

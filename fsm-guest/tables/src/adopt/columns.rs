@@ -19,10 +19,13 @@ pub(crate) struct Shapes {
 /// The stored definition of a table.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub(crate) struct Stored {
+    /// The name that the latest module with this table has given it. Empty after a module of an earlier release.
+    #[serde(default)]
+    pub(crate) name: String,
     pub(crate) version: u32,
     pub(crate) key: Vec<String>,
     pub(crate) columns: Columns,
-    /// The columns of the table's previous version.
+    /// The columns of the table's previous version. The conversion reads the used ones.
     pub(crate) former: Columns,
     pub(crate) indexes: BTreeMap<String, StoredIndex>,
     /// Whether the latest module declares the table.
@@ -48,10 +51,17 @@ impl Stored {
         self.type_names.extend(names);
     }
 
-    pub(crate) fn is_retyped(&self, field: &FieldInfo) -> bool {
-        self.type_names
-            .get(field.stored)
-            .is_some_and(|old| old != field.type_name)
+    /// If the field or one of its nested fields gets another type, that change as text to follow the name of the field.
+    pub(crate) fn retyping(&self, field: &FieldInfo, fields: &Fields) -> Option<String> {
+        if self.type_names.get(field.stored)? != field.type_name {
+            return Some(format!("becomes `{}`", field.type_name));
+        }
+        let old = &self.columns.get(field.stored)?.inner_types;
+        let mut inner = fields.get(field.stored)?.inner_types.iter();
+        let (name, new) = inner.find(|(name, new)| {
+            !is_builtin(new) && old.get(*name).is_some_and(|old| old != *new)
+        })?;
+        Some(format!("contains `{name}`, which becomes `{new}`"))
     }
 
     /// Whether, by the schemas, the new type of a field reads every stored value and sorts it at the same place.
@@ -67,7 +77,7 @@ impl Stored {
         let is_unknown = |field: &FieldInfo| {
             let is_known =
                 field.is_builtin() && self.type_names.get(name).is_some_and(|it| is_builtin(it));
-            field.stored == name && self.is_retyped(field) && !is_known
+            field.stored == name && self.retyping(field, fields).is_some() && !is_known
         };
         self.keeps_order(name, fields) && !layout.fields.iter().any(is_unknown)
     }
@@ -150,6 +160,13 @@ impl Columns {
         let used = self.0.iter().filter(|(_, column)| column.is_used);
         let names = used.filter(|(name, _)| !fields.contains_key(*name));
         names.map(|(name, _)| name.as_str()).collect()
+    }
+
+    /// Records that a conversion reads only these fields.
+    pub(crate) fn use_only(&mut self, fields: &Fields) {
+        for (name, column) in &mut self.0 {
+            column.is_used = fields.contains_key(name);
+        }
     }
 
     /// Records that new rows have these fields. Returns the names of the other fields, which old rows may still have.

@@ -116,11 +116,24 @@ impl Adoption<'_> {
                 self.reasons.push(reason);
             }
         }
-        for &name in definition.dropped {
-            shapes.tables.remove(name);
-            if let Some(place) = self.catalog.discard_table(name) {
+        let is_dropped = |name: &String, it: &mut Stored| {
+            let is_named = [name, &it.name]
+                .iter()
+                .any(|it| definition.dropped.contains(&it.as_str()));
+            is_named && definition.table(name).is_none()
+        };
+        for (name, _) in shapes.tables.extract_if(.., is_dropped) {
+            if let Some(place) = self.catalog.discard_table(&name) {
                 self.changes.push(format!("the table {name} is deleted"));
                 self.map.delete(&own_key(LAST_ID, place.id));
+            }
+        }
+        for Layout { name, stored, .. } in layouts() {
+            if name != stored && shapes.tables.contains_key(*name) {
+                self.reasons.push(format!(
+                    "{name} cannot be the new name of {stored}, because another table is stored under that name: choose \
+                     another name, or first ship a version with `#[service(drop({name}))]`"
+                ));
             }
         }
         let new = layouts().zip(&described.tables);
@@ -179,7 +192,18 @@ impl Adoption<'_> {
         self.remove_indexes(layout, fields, stored);
         if layout.version > stored.version {
             self.begin_conversion(layout, new, stored);
+        } else if let Some(former) = new.former.as_ref().filter(|_| is_converting) {
+            let lost: Vec<_> = stored
+                .former
+                .removed(former)
+                .into_iter()
+                .map(str::to_owned)
+                .collect();
+            if !lost.is_empty() {
+                self.lost_fields.insert(layout.stored, lost);
+            }
         }
+        new.former.iter().for_each(|it| stored.former.use_only(it));
         let added = stored.columns.added(fields).into_iter();
         let removed = stored.columns.removed(fields).into_iter();
         let added = added.map(|it| format!("new field {name}.{it}"));
@@ -187,7 +211,7 @@ impl Adoption<'_> {
             removed.map(|it| format!("the field {name}.{it} is removed, and its values stay"));
         self.changes.extend(added.chain(removed));
         self.place(layout).kept = stored.columns.take_on(fields);
-        stored.is_used = true;
+        (stored.name, stored.is_used) = (name.to_owned(), true);
         stored.take_type_names(layout);
         for job in self
             .catalog

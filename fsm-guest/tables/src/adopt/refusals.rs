@@ -90,19 +90,21 @@ pub(super) fn of_table(
     reasons
 }
 
-/// Refuses to replace the table `name`, which has rows, by a `new` table that has all of its fields and the same key.
+/// Refuses to replace the table `name`, which has rows, by a `new` table that has its latest name, or all of its fields
+/// and the same key.
 pub(super) fn renamed_table(
     name: &str,
     stored: &Stored,
     new: &[(&Layout, &TableFields)],
 ) -> Option<String> {
     let is_alike = |(layout, new): &&(&Layout, &TableFields)| {
-        layout.stored_names(layout.key) == stored.key
-            && stored.columns.removed(&new.fields).is_empty()
+        layout.name == stored.name
+            || layout.stored_names(layout.key) == stored.key
+                && stored.columns.removed(&new.fields).is_empty()
     };
     let new = new.iter().find(is_alike)?.0.name;
     Some(format!(
-        "the table {name} is removed and {new} is added with the same fields, which looks like a rename: declare one with \
+        "the table {name} is removed and {new} is added, which looks like a rename: declare one with \
          `#[table({new}, alias = {name})]`, or delete the old rows with `#[service(drop({name}))]`"
     ))
 }

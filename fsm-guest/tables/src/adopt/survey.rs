@@ -35,7 +35,12 @@ impl Adoption<'_> {
     /// `before` is the table as the previous module has left it.
     pub(super) fn survey(&mut self, table: &'static TableInfo, fields: &Fields, before: &Stored) {
         let (layout, name) = (table.layout, table.layout.name);
-        let retyped = || layout.fields.iter().filter(|it| before.is_retyped(it));
+        let retyped = || {
+            layout
+                .fields
+                .iter()
+                .filter_map(|it| Some((it, before.retyping(it, fields)?)))
+        };
         let is_changed = before.type_names.is_empty()
             || layout.version != before.version
             || retyped().count() > 0;
@@ -71,15 +76,15 @@ impl Adoption<'_> {
                  after the activation"
             ));
         }
-        for field in retyped().filter(|_| !found.is_complete) {
-            let (field_name, type_name) = (field.name, field.type_name);
+        for (field, change) in retyped().filter(|_| !found.is_complete) {
             let has_number_keys = fields
                 .get(field.stored)
                 .is_some_and(|it| it.shape.has_number_keys());
             let unproven = format!(
-                "{name}.{field_name} becomes `{type_name}`, and the table is too large to try all rows"
+                "{name}.{} {change}, and the table is too large to try all rows",
+                field.name
             );
-            if layout.key.contains(&field_name) && !before.packs_alike(layout, field.stored, fields)
+            if layout.key.contains(&field.name) && !before.packs_alike(layout, field.stored, fields)
             {
                 self.reasons.push(format!(
                     "{unproven}: keep the type of the key, or copy the rows to a new table"

@@ -2,21 +2,25 @@
 
 use std::cell::OnceCell;
 
+use rkv_tuple::TAG;
 use schemars::SchemaGenerator;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::call::brief;
-use crate::definition::{Row, TableInfo};
-use crate::failure::MALFORMED;
+use crate::definition::{Layout, Row, TableInfo};
+use crate::failure::{FIRST_OWN, MALFORMED};
 use crate::key::{has_null, shown};
 use crate::layout::json;
 use crate::row::{self, Object, VERSION};
 use crate::write::check_length;
-use crate::{Db, Failure, Result, shape};
+use crate::{Db, Failure, Result, refuse, shape};
 
 /// The quota overhead of a key-value pair: 32 bytes that the host adds, and up to 3 for the id at the start of the key.
 const PAIR_BYTES: usize = 32 + 3;
+
+/// The code for a row with another tag. No function of the author runs in an operator's command, so it is unambiguous.
+const CHANGED: u32 = FIRST_OWN;
 
 /// Rows for one table.
 #[derive(Deserialize)]
@@ -27,12 +31,44 @@ pub(super) struct Batch<'a> {
     version: Option<u32>,
     /// Whether the table will be emptied first, so that its present rows cannot conflict.
     #[serde(default)]
-    replaces: bool,
+    pub(super) replaces: bool,
     #[serde(borrow)]
     pub(super) rows: Vec<&'a RawValue>,
     /// Caches the names of the fields that the table's conversion reads.
     #[serde(skip)]
     former_fields: OnceCell<Vec<String>>,
+}
+
+/// A row of a batch.
+pub(super) struct Input<'a> {
+    pub(super) row: Row,
+    /// The fields of the row that only other versions of the service know.
+    pub(super) kept: Object<'a>,
+    /// The stored row with the same key.
+    pub(super) old: Option<Vec<u8>>,
+}
+
+/// Fails unless the stored row has the `expected` tag. `None` expects that there is no row.
+pub(super) fn expect_tag(
+    layout: &Layout,
+    key: &[u8],
+    stored: Option<&[u8]>,
+    expected: Option<&str>,
+) -> Result<()> {
+    let event = match (stored.map(rkv_tuple::tag), expected) {
+        (found, _) if found.as_deref() == expected => return Ok(()),
+        (None, _) => "has been deleted",
+        (_, None) => "exists already",
+        _ => "has changed",
+    };
+    refuse(
+        CHANGED,
+        format!(
+            "the row {} of {} {event}: read it again",
+            shown(key),
+            layout.name
+        ),
+    )
 }
 
 /// The result of checking a batch.
@@ -61,17 +97,24 @@ fn former_fields(table: &TableInfo) -> Vec<String> {
 }
 
 impl Batch<'_> {
-    /// Parses a row. Also returns its fields that only other versions of the service know.
+    /// Parses a row, and checks its tag if it has one.
     pub(super) fn read<'a>(
         &self,
         db: &Db<'_>,
         table: &TableInfo,
         input: &'a RawValue,
-    ) -> Result<(Row, Object<'a>)> {
+    ) -> Result<Input<'a>> {
         let (layout, names) = (table.layout, &db.place(table).kept);
-        let read = || {
+        let mut tag = None;
+        let mut read = || {
             let mut fields =
                 row::object(input.get().as_bytes()).map_err(|_| "a row is a JSON object")?;
+            let parsed = fields
+                .remove(TAG)
+                .map(|it| serde_json::from_str::<Option<String>>(it.get()));
+            tag = parsed
+                .transpose()
+                .map_err(|_| "`$tag` is neither text nor null")?;
             let version = match fields.remove(VERSION) {
                 Some(version) => version.get().parse().map_err(|_| "`$v` is not a version")?,
                 None => self.version.unwrap_or(layout.version),
@@ -106,10 +149,17 @@ impl Batch<'_> {
                 kept,
             ))
         };
-        read().map_err(|message| Failure {
+        let (row, kept) = read().map_err(|message| Failure {
             code: MALFORMED,
             message,
-        })
+        })?;
+        let old = (!self.replaces)
+            .then(|| db.stored(table, &row.key))
+            .flatten();
+        if let Some(tag) = tag {
+            expect_tag(layout, &row.key, old.as_deref(), tag.as_deref())?;
+        }
+        Ok(Input { row, kept, old })
     }
 
     pub(super) fn check(&self, db: &Db<'_>, table: &TableInfo) -> Checked {
@@ -134,7 +184,7 @@ impl Batch<'_> {
         input: &RawValue,
         checked: &mut Checked,
     ) -> Result<()> {
-        let (layout, (row, _)) = (table.layout, self.read(db, table, input)?);
+        let (layout, Input { row, kept, old }) = (table.layout, self.read(db, table, input)?);
         check_length(layout, "the key", row.key.len())?;
         let mut claims = vec![format!("key {}", rkv_tuple::to_json(&row.key))];
         let mut entry_bytes = 0;
@@ -158,12 +208,10 @@ impl Batch<'_> {
                 }
             }
         }
-        let old = (!self.replaces)
-            .then(|| db.stored(table, &row.key))
-            .flatten();
+        let row_bytes = row::to_stored(layout, &row.json, &kept).len();
         checked.growth += match old {
-            Some(old) => row.json.len() as i64 - old.len() as i64,
-            None => (PAIR_BYTES + row.key.len() + row.json.len() + entry_bytes) as i64,
+            Some(old) => row_bytes as i64 - old.len() as i64,
+            None => (PAIR_BYTES + row.key.len() + row_bytes + entry_bytes) as i64,
         };
         checked.claims.push(claims);
         Ok(())

@@ -13,13 +13,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::{brief, list};
 use crate::definition::{Definition, IndexInfo, TableInfo};
-use crate::failure::{MALFORMED, NOT_FOUND};
+use crate::failure::{BUILDING, MALFORMED, NOT_FOUND};
 use crate::jobs::{self, State};
 use crate::key::{entry, shown, span_of};
 use crate::layout::{self, CATALOG, Catalog, Import, LAST_ID, Place, json, own_key};
+use crate::row::Object;
 use crate::timers::Timers;
 use crate::{Cursor, Db, Result, Tx, refuse, row, verify};
-use input::Batch;
+use input::{Batch, Input, expect_tag};
 
 pub(crate) const PROTOCOL: &str = "rkv:tables-operator@1";
 
@@ -34,8 +35,12 @@ const VERIFY_BYTES: u32 = 1 << 20;
 enum Command<'a> {
     /// Adds or replaces rows.
     Put(#[serde(borrow)] Batch<'a>),
-    /// Deletes the row with a packed key.
-    Delete { table: String, key: Cursor },
+    /// Deletes the row with a packed key. With a tag, only if the row has that tag.
+    Delete {
+        table: String,
+        key: Cursor,
+        tag: Option<String>,
+    },
     /// Sets the counter of a table or of the service. Only `lowers` allows a number below the present one.
     Counter {
         table: Option<String>,
@@ -46,7 +51,9 @@ enum Command<'a> {
     Rebuild { table: String, index: String },
     /// Pauses the timers for an import, and empties some tables.
     BeginImport { empty: Vec<String> },
-    /// Ends an import, and retries all timers and jobs that have failed.
+    /// Like `Resume`, but only for the import that has emptied these tables.
+    EndImport { empty: Vec<String> },
+    /// Ends any import, and retries all timers and jobs that have failed.
     Resume {},
 }
 
@@ -121,8 +128,9 @@ pub(crate) fn apply(
     }
     match &command {
         Command::BeginImport { empty } => begin_import(map, definition, &mut catalog, empty)?,
-        Command::Resume {} => {
+        Command::EndImport { .. } | Command::Resume {} => {
             catalog.import = None;
+            catalog.emptied.clear();
             catalog
                 .jobs
                 .iter_mut()
@@ -137,7 +145,7 @@ pub(crate) fn apply(
     map.set(CATALOG, &json(&catalog));
     let tx = &mut Tx::new(map, now, definition, &catalog);
     match command {
-        Command::Resume {} => Timers::restart(tx),
+        Command::EndImport { .. } | Command::Resume {} => Timers::restart(tx),
         _ => Timers::read(tx).save(tx),
     }
     Ok(b"null".to_vec())
@@ -149,27 +157,30 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
     match command {
         Command::Put(batch) => {
             let table = table(definition, &batch.table)?;
+            if batch.replaces {
+                return refuse(MALFORMED, "`replaces` is only for a check");
+            }
             for input in &batch.rows {
-                let (row, mut kept) = batch.read(tx, table, input)?;
-                let old = tx.stored(table, &row.key);
+                let Input { row, kept, old } = batch.read(tx, table, input)?;
                 let before = old
                     .as_ref()
                     .map(|old| entries(tx, table, &row.key, old, stale));
-                for (name, value) in row::kept(table.layout, &tx.place(table).kept, old.as_deref())
-                {
-                    kept.entry(name).or_insert(value);
-                }
+                let kept = merge_kept(tx, table, old.as_deref(), kept)?;
                 tx.replace(table, &row, &before.unwrap_or_default(), &kept)?;
             }
         }
         Command::Delete {
             table: name,
             key: Cursor(key),
+            tag,
         } => {
             let table = table(definition, name)?;
             let Some(old) = tx.stored(table, key) else {
                 return refuse(NOT_FOUND, format!("{name} has no row {}", shown(key)));
             };
+            if tag.is_some() {
+                expect_tag(table.layout, key, Some(&old), tag.as_deref())?;
+            }
             let before = entries(tx, table, key, &old, stale);
             tx.erase(table, key, &before);
         }
@@ -194,9 +205,41 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
             let index = &table.layout.indexes[position(table, index)?];
             stale.push((table.layout.stored, index.stored));
         }
-        Command::BeginImport { .. } | Command::Resume {} => {}
+        Command::BeginImport { empty } | Command::EndImport { empty } => {
+            let mut unfinished = tx.catalog.emptied.iter();
+            if let Some(name) = unfinished.find(|it| !empty.contains(it)) {
+                let message = format!(
+                    "another import has emptied {name}, and has not ended: wait for that import or repeat it, or keep what it \
+                     wrote with `rkv machine retry`"
+                );
+                return refuse(BUILDING, message);
+            }
+        }
+        Command::Resume {} => {}
     }
     Ok(())
+}
+
+/// The fields that only other versions of the service know: those of the stored row `old`, and the `given` ones. The active
+/// module cannot check their types, so only an import may change them.
+fn merge_kept<'a>(
+    db: &Db<'_>,
+    table: &TableInfo,
+    old: Option<&'a [u8]>,
+    given: Object<'a>,
+) -> Result<Object<'a>> {
+    let mut kept = row::kept(table.layout, &db.place(table).kept, old);
+    for (name, value) in given {
+        if db.catalog.import.is_none() && kept.get(&name).map(|it| it.get()) != Some(value.get()) {
+            let message = format!(
+                "only another version of the service knows the field `{name}`: leave the field out to keep its value, or \
+                 activate that version"
+            );
+            return refuse(MALFORMED, message);
+        }
+        kept.insert(name, value);
+    }
+    Ok(kept)
 }
 
 /// The values of a stored row's index entries, also if the module cannot read the row. An index in which the entry is not
@@ -209,9 +252,7 @@ fn entries(
     stale: &mut Stale,
 ) -> Vec<Option<Vec<u8>>> {
     let layout = table.layout;
-    let read = row::indexed(table, db.catalog, stored)
-        .map(|it| it.values)
-        .ok();
+    let read = row::inspected(table, db.catalog, stored).map(|it| it.values);
     let of_index = |(at, index): (usize, &IndexInfo)| {
         let id = db.index_id(table, index);
         let values = match &read {
@@ -273,12 +314,12 @@ fn begin_import(
         }
         catalog.tables.insert(stored.to_owned(), new);
     }
-    let import = if empty.is_empty() {
+    catalog.import = Some(if empty.is_empty() {
         Import::Merge
     } else {
         Import::Replace
-    };
-    catalog.import = catalog.import.max(Some(import));
+    });
+    catalog.emptied = empty.to_vec();
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 mod messages;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -12,6 +12,9 @@ pub(crate) type Types = Map<String, Value>;
 
 /// The keyword under which `#[data]` lists the aliases of a variant or a field.
 pub(crate) const ALIASES: &str = "x-aliases";
+
+/// The keyword under which `#[data]` lists the types of the fields of a struct or an enum, as the author wrote them.
+pub(crate) const FIELD_TYPES: &str = "x-field-types";
 
 /// The schema keywords whose values must not change between versions.
 const RULES: [&str; 9] = [
@@ -45,9 +48,9 @@ struct Form {
     range: Option<(i64, u64)>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     parts: BTreeMap<String, Shape>,
-    /// Whether this is a variant under a former name. It is read, but new values have another name.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    is_alias: bool,
+    /// If this form is a variant under a former name, the same variant under its present name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    alias_of: Option<Box<Form>>,
 }
 
 /// A field of a row, or an argument.
@@ -56,6 +59,9 @@ pub(crate) struct Field {
     pub(crate) shape: Shape,
     /// The value of the field if it is missing, as JSON. `None` if the field is required.
     pub(crate) default: Option<String>,
+    /// The types of the nested fields at any depth, under names such as `Contact.email`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) inner_types: BTreeMap<String, String>,
 }
 
 pub(crate) type Fields = BTreeMap<String, Field>;
@@ -66,9 +72,32 @@ pub(crate) fn fields(schema: &Value, types: &Types) -> Fields {
     let field = |(name, property): (&String, &Value)| {
         let shape = Shape::of(property, types, &mut Vec::new());
         let default = default_of(schema, name).map(Value::to_string);
-        (name.clone(), Field { shape, default })
+        let inner_types = inner_types(property, types);
+        (
+            name.clone(),
+            Field {
+                shape,
+                default,
+                inner_types,
+            },
+        )
     };
     entries(&schema["properties"]).map(field).collect()
+}
+
+fn inner_types(schema: &Value, types: &Types) -> BTreeMap<String, String> {
+    let (mut found, mut visited, mut unread) = (BTreeMap::new(), BTreeSet::new(), vec![schema]);
+    while let Some(schema) = unread.pop() {
+        let own = entries(&schema[FIELD_TYPES]);
+        found.extend(own.filter_map(|(name, it)| Some((name.clone(), it.as_str()?.to_owned()))));
+        unread.extend(items(schema).chain(entries(schema).map(|it| it.1)));
+        unread.extend(
+            referred(schema, types)
+                .filter(|it| visited.insert(it.0))
+                .map(|it| it.1),
+        );
+    }
+    found
 }
 
 /// Like [`fields`], but a property with an alias is listed under that alias, which is its stored name.
@@ -143,13 +172,14 @@ impl Shape {
         if let Some(variants) = variants.filter(|_| schema.get("properties").is_none()) {
             let mut forms = Vec::new();
             for variant in items(variants) {
-                forms.extend(Self::of(variant, types, path).0);
+                let own = Self::of(variant, types, path).0;
+                forms.extend_from_slice(&own);
                 for alias in items(&variant[ALIASES]) {
                     let former = Self::of(&renamed(variant, alias), types, path)
                         .0
                         .into_iter();
                     forms.extend(former.map(|it| Form {
-                        is_alias: true,
+                        alias_of: own.first().cloned().map(Box::new),
                         ..it
                     }));
                 }
@@ -170,8 +200,17 @@ impl Shape {
 
     /// Whether every value of `old` is read as the same value.
     pub(crate) fn reads(&self, old: &Self) -> bool {
-        let is_read = |old| self.0.iter().any(|form| form.reads(old));
-        old.0.iter().all(is_read)
+        old.0.iter().all(|it| self.reads_form(it))
+    }
+
+    /// Whether `old` is read. A former name of a variant must still mean the same variant as the present name.
+    fn reads_form(&self, old: &Form) -> bool {
+        let meaning = |old: &Form| {
+            let new = self.0.iter().find(|it| it.reads(old))?;
+            Some(new.alias_of.as_deref().unwrap_or(new))
+        };
+        let own = meaning(old);
+        own.is_some() && old.alias_of.as_deref().is_none_or(|it| meaning(it) == own)
     }
 
     pub(crate) fn has_null(&self) -> bool {
@@ -180,10 +219,17 @@ impl Shape {
 
     /// Removes the aliases that no stored value can have, such as a second spelling for clients.
     pub(crate) fn retain_stored_aliases(&mut self, stored: Option<&Self>) {
-        self.0
-            .retain(|form| !form.is_alias || stored.is_some_and(|it| it.has_form_read_by(form)));
-        let parts = self.0.iter_mut().flat_map(|form| form.parts.values_mut());
-        parts.for_each(|part| part.retain_stored_aliases(stored));
+        self.0.retain(|form| {
+            form.alias_of.is_none() || stored.is_some_and(|it| it.has_form_read_by(form))
+        });
+        for Form {
+            parts, alias_of, ..
+        } in &mut self.0
+        {
+            let of_variant = alias_of.iter_mut().flat_map(|it| it.parts.values_mut());
+            let parts = parts.values_mut().chain(of_variant);
+            parts.for_each(|part| part.retain_stored_aliases(stored));
+        }
     }
 
     fn has_form_read_by(&self, new: &Form) -> bool {
@@ -193,7 +239,7 @@ impl Shape {
 
     /// The former names of variants without fields.
     pub(crate) fn aliases(&self) -> impl Iterator<Item = &Value> {
-        let former = self.0.iter().filter(|it| it.is_alias);
+        let former = self.0.iter().filter(|it| it.alias_of.is_some());
         former.filter_map(|it| it.rules.get("const"))
     }
 

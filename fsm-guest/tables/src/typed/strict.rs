@@ -163,7 +163,11 @@ fn schema_of_member<'a>(parts: &[&'a Value], name: &str) -> Option<&'a Value> {
         let by_pattern = entries(&part["patternProperties"]).map(|it| it.1);
         by_pattern.chain(others).find(|it| **it != false)
     };
-    let named = parts.iter().find_map(|part| part["properties"].get(name));
+    let named = parts
+        .iter()
+        .flat_map(|part| entries(&part["properties"]))
+        .find(|(own, it)| *own == name || items(&it[ALIASES]).any(|alias| alias == name))
+        .map(|it| it.1);
     named.or_else(|| parts.iter().find_map(of_any_name))
 }
 
@@ -178,9 +182,13 @@ fn fits(schema: &Value, value: &Value) -> bool {
                 .any(|it| value[name] == *it)
         })
     };
+    let has_field = |name: &str| {
+        let aliases = items(&schema["properties"][name][ALIASES]).filter_map(Value::as_str);
+        aliases.chain([name]).any(|it| value.get(it).is_some())
+    };
     (declared.is_null() || declared == kind || items(declared).any(|it| it == kind))
         && items(&schema["required"])
             .filter_map(Value::as_str)
-            .all(|name| value.get(name).is_some())
+            .all(has_field)
         && entries(&schema["properties"]).all(has_tag)
 }

@@ -5,7 +5,7 @@ use rkv_tables::failure::BUILDING;
 use rkv_tables::prelude::*;
 use serde_json::json;
 
-use crate::{operate, own_value, refusal, version};
+use crate::{inquire, operate, own_value, refusal, version};
 
 /// The number of rows that an activation tries.
 const TRIED: u32 = 10_000;
@@ -134,4 +134,65 @@ fn a_conversion_never_makes_duplicates_or_moves_a_row_unnoticed() {
             .amount,
         4_900
     );
+}
+
+#[test]
+fn a_field_that_a_second_module_no_longer_converts_is_announced() {
+    version!(second (version = 2, from = Old) { #[key] pub id: u32, #[index] pub amount: u32, #[unique] pub code: Option<u32> }
+        #[data] pub struct Old { id: u32, amount: u32, code: Option<u32> }
+        impl From<Old> for Item {
+            fn from(Old { id, amount, code }: Old) -> Self {
+                Self { id, amount, code }
+            }
+        }
+    );
+    let first = table(TRIED).activate::<cents::V>().unwrap();
+    let second = first.activate::<second::V>().unwrap();
+    assert_eq!(second.schema()["lost_fields"], json!({"items": ["note"]}));
+    assert_eq!(
+        second.activate::<second::V>().unwrap().schema()["lost_fields"],
+        json!({})
+    );
+}
+
+converted!(panicking, note, |it: Item| {
+    assert_eq!(it.amount, 0);
+    it
+});
+
+#[test]
+fn an_operator_finds_and_fixes_the_rows_whose_conversion_panics() {
+    let mut test = table(TRIED).activate::<panicking::V>().unwrap();
+    test.advance(LONG);
+    let key = |id: u32| format!("16{id:04x}");
+    let after = format!("1501{}", key(TRIED - 5));
+    let faults = inquire(
+        &mut test,
+        json!({"verify": {"table": "items", "after": after}}),
+    )["faults"]
+        .take();
+    let message = "the row [10000] of items cannot be read: its conversion has failed";
+    assert_eq!(faults, json!([{"message": message, "index": null}]));
+    let of_index = inquire(
+        &mut test,
+        json!({"verify": {"table": "items", "index": "code"}}),
+    );
+    assert_eq!(
+        (&of_index["checked"], &of_index["faults"]),
+        (&json!(3), &json!([]))
+    );
+
+    let fixed = [0, 1].map(|it| json!({"id": TRIED + it, "amount": 7}));
+    operate(&mut test, json!({"put": {"table": "items", "rows": fixed}})).unwrap();
+    operate(
+        &mut test,
+        json!({"delete": {"table": "items", "key": key(TRIED + 2)}}),
+    )
+    .unwrap();
+    operate(&mut test, json!({"resume": {}})).unwrap();
+    test.advance(LONG);
+    assert!(!test.has_jobs());
+    let count =
+        |amount| test.read(|db| db.find(panicking::Item::BY_AMOUNT, amount).unwrap().count());
+    assert_eq!((count(7), count(49)), (2, 0));
 }

@@ -6,7 +6,7 @@ use rkv_tables::prelude::*;
 use rkv_tables::rkv_fsm::testing::context;
 use serde_json::{Value, json};
 
-use crate::{inquire, operate, tamper};
+use crate::{inquire, operate, tamper, version};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -100,6 +100,54 @@ fn rows_are_checked_and_keep_indexes_and_timers_right() {
     assert_eq!(test.read(Club::names).unwrap(), ["bob", "cy"]);
     test.advance(SECOND);
     assert_eq!(test.read(Club::names).unwrap(), ["bob"]);
+}
+
+#[test]
+fn a_row_with_a_tag_is_written_only_if_the_stored_row_has_that_tag() {
+    let mut test = club();
+    let tag = rkv_tuple::tag(&test.host().map().get(b"\x15\x01\x15\x01").unwrap());
+    let edit =
+        |id, name, tag| json!([{"id": 9, "name": "new"}, {"id": id, "name": name, "$tag": tag}]);
+    for (rows, event) in [
+        (edit(1, "cy", None), "[1] of users exists already"),
+        (edit(2, "cy", Some(&tag)), "[2] of users has changed"),
+        (edit(3, "cy", Some(&tag)), "[3] of users has been deleted"),
+    ] {
+        let failure = put(&mut test, rows).unwrap_err();
+        assert!(
+            failure.code == 10 && failure.message.contains(event),
+            "{failure:?}"
+        );
+    }
+    assert_eq!(test.read(Club::names).unwrap(), ["ann", "bob"]);
+    put(&mut test, edit(1, "cy", Some(&tag))).unwrap();
+    put(&mut test, edit(3, "di", None)).unwrap();
+    let delete = json!({"delete": {"table": "users", "key": "1501", "tag": tag}});
+    assert_eq!(operate(&mut test, delete).unwrap_err().code, 10);
+    assert_eq!(test.read(Club::names).unwrap(), ["bob", "cy", "di", "new"]);
+}
+
+#[test]
+fn only_an_import_changes_a_field_of_another_version() {
+    version!(with { #[key] pub id: u8, pub cents: Option<u8> });
+    version!(without { #[key] pub id: u8 });
+    let row = |cents| json!({"put": {"table": "items", "rows": [{"id": 1, "cents": cents}]}});
+    let mut first = Test::<with::V>::new();
+    operate(&mut first, row(5)).unwrap();
+    let mut test = first.activate::<without::V>().unwrap();
+    operate(&mut test, row(5)).unwrap();
+    let failure = operate(&mut test, row(999)).unwrap_err();
+    assert!(
+        failure.message.contains("knows the field `cents`"),
+        "{failure:?}"
+    );
+    operate(&mut test, json!({"begin_import": {"empty": []}})).unwrap();
+    operate(&mut test, row(6)).unwrap();
+    let back = test.activate::<with::V>().unwrap();
+    assert_eq!(
+        back.read(|db| db.get::<with::Item>(1).unwrap().cents),
+        Some(6)
+    );
 }
 
 #[test]
@@ -205,7 +253,15 @@ fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
         json!({"counter": {"table": "users", "last": 9, "lowers": false}}),
     )
     .unwrap();
-    operate(&mut test, json!({"resume": {}})).unwrap();
+    for other in ["begin_import", "end_import"] {
+        let refused = operate(&mut test, json!({other: {"empty": []}})).unwrap_err();
+        assert!(
+            refused
+                .message
+                .starts_with("another import has emptied users")
+        );
+    }
+    operate(&mut test, json!({"end_import": {"empty": ["users"]}})).unwrap();
     test.advance(SECOND);
     assert_eq!(names(&mut test), Ok(br#"["ann"]"#.to_vec()));
     assert_eq!(test.run(|tx| Ok(tx.next_id_of::<User>())), Ok(51));

@@ -171,3 +171,44 @@ fn a_set_may_change_its_order_but_a_map_cannot_become_a_struct() {
     test.run(|tx| tx.put(&row)).unwrap();
     assert!(refusal::<fixed::V>(&test).starts_with("items.meta is stored as"));
 }
+
+macro_rules! nested {
+    ($module:ident, $email:ty) => {
+        version!($module { #[key] pub id: u32, pub contacts: Vec<Contact> }
+            #[data] #[derive(Debug, Clone, PartialEq)] pub struct Contact { pub email: $email }
+        );
+    };
+}
+nested!(loose_inside, String);
+nested!(strict_inside, Email);
+
+#[test]
+fn a_stricter_type_is_noticed_in_a_nested_struct() {
+    let with_last = |last: u32| {
+        let mut test = Test::<loose_inside::V>::new();
+        let row = |id: u32| {
+            let email = if id == last { "ann" } else { "a@x" }.to_owned();
+            loose_inside::Item {
+                id,
+                contacts: vec![loose_inside::Contact { email }],
+            }
+        };
+        test.run(|tx| (0..=last).try_for_each(|id| tx.put(&row(id))))
+            .unwrap();
+        test
+    };
+    assert!(
+        refusal::<strict_inside::V>(&with_last(2_000))
+            .starts_with("the row [2000] of items cannot be read")
+    );
+    let schema = with_last(10_000)
+        .activate::<strict_inside::V>()
+        .unwrap()
+        .schema()
+        .to_string();
+    assert!(
+        schema.contains("items.contacts contains `Contact.email`, which becomes `Email`"),
+        "{schema}"
+    );
+    assert!(!schema.contains("x-field-types"));
+}

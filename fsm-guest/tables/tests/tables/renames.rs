@@ -99,6 +99,48 @@ fn a_renamed_table_must_be_declared() {
     Test::<old::V>::new().activate::<undeclared::V>().unwrap();
 }
 
+macro_rules! with_tables {
+    ($module:ident, $($options:tt)*) => {
+        mod $module {
+            use super::*;
+
+            #[table(articles)]
+            pub struct Other { #[key] pub title: String }
+
+            pub struct V;
+
+            #[service($($options)*)]
+            impl V {}
+        }
+    };
+}
+with_tables!(unrelated, tables(Other));
+with_tables!(with_both, tables(Other, old::Item));
+
+#[test]
+fn one_name_never_stands_for_two_tables() {
+    let renamed = old().activate::<declared::V>().unwrap();
+    assert!(refusal::<unrelated::V>(&renamed).contains("`#[table(articles, alias = items)]`"));
+    let both = old().activate::<with_both::V>().unwrap();
+    assert!(refusal::<declared::V>(&both).starts_with("articles cannot be the new name of items"));
+}
+
+#[test]
+fn a_renamed_table_is_dropped_by_its_latest_name() {
+    struct Dropping;
+
+    #[service(drop(articles))]
+    impl Dropping {}
+
+    let renamed = old().activate::<declared::V>().unwrap();
+    let back = renamed
+        .activate::<Dropping>()
+        .unwrap()
+        .activate::<old::V>()
+        .unwrap();
+    assert_eq!(back.read(|db| db.range::<old::Item>(..).count()), 0);
+}
+
 macro_rules! with_variants {
     ($module:ident, $mark:meta, { $($plain:tt)* }, { $($rich:tt)* }) => {
         version!($module { #[key] pub id: u32, #[$mark] pub state: State, pub outer: Option<Outer>, pub inner: Option<Inner> }
@@ -122,6 +164,7 @@ with_variants!(
     }
 );
 with_variants!(forgotten, index, { Active }, { Card { last: u8 } });
+with_variants!(reused, index, { Active, On }, { #[serde(alias = "Card")] Credit { last: u8 } });
 with_variants!(on_in_key, key, { On }, { Card { last: u8 } });
 with_variants!(
     active_in_key,
@@ -157,8 +200,15 @@ fn a_renamed_variant_needs_its_alias_for_good() {
             .unwrap()
             .next()
     });
+    let variant = &test.schema()["types"]["State"]["oneOf"];
+    let renamed = json!({"type": "string", "enum": ["Active"], "x-aliases": ["On"]});
+    assert!(variant.as_array().unwrap().contains(&renamed), "{variant}");
     assert_eq!(row.unwrap().inner, Some(active::Inner::Credit { last: 2 }));
     assert!(refusal::<forgotten::V>(&test).contains(r#"the stored variant "On""#));
+    assert!(
+        refusal::<reused::V>(&test).starts_with(r#"items.state may have "Active" stored as "On""#)
+    );
+    test.activate::<active::V>().unwrap();
     assert!(
         refusal::<active_in_key::V>(&Test::<on_in_key::V>::new())
             .contains("variant names cannot change")

@@ -29,6 +29,9 @@ pub(crate) struct Rows {
     /// Print at most this many rows [default: all]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) limit: Option<u64>,
+    /// Give each row a `$tag`, with which `put` and `delete` notice that the row has changed
+    #[arg(long, conflicts_with = "count")]
+    pub(crate) tags: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -46,6 +49,9 @@ pub(crate) struct Delete {
     /// The key of the row: a JSON array, or a single value
     #[arg(allow_negative_numbers = true)]
     pub(crate) key: String,
+    /// Only if the row still has this tag, which `rows --tags` has printed
+    #[arg(long)]
+    pub(crate) tag: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]

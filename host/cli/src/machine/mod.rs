@@ -76,7 +76,7 @@ pub(crate) async fn run(
         }
         Machine::Describe(it) => describe::run(&client_of(&it.name), output).await?,
         Machine::Rows(Named { name, args }) => data::print_rows(&client_of(&name), &args).await?,
-        Machine::Put(Named { name, args }) => data::put(&client_of(&name), args).await?,
+        Machine::Put(Named { name, args }) => return data::put(&client_of(&name), args).await,
         Machine::Delete(Named { name, args }) => {
             return data::delete(&client_of(&name), &args).await;
         }

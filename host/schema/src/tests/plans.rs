@@ -68,6 +68,8 @@ fn every_change_of_stored_data_is_listed_with_its_rows() {
     let mut converting = converted.clone();
     converting.1["jobs"] = json!([{ "kind": "convert", "table": "t" }]);
     converting.0["lost_fields"]["t"] = json!([]);
+    let mut moving = converting.clone();
+    moving.1["tables"]["t"]["indexes"] = json!({ "until": 2 });
     let (stopped, overdue) = (
         "the timer t.until is set, and will not run any more (2 rows)",
         "!the timer t.until is overdue, and will run at once (1 row)",
@@ -105,6 +107,23 @@ fn every_change_of_stored_data_is_listed_with_its_rows() {
             &converting,
             &[
                 "converts t to version 2 (3 rows)",
+                "!the timer t.until runs at once for each row that its conversion makes overdue (3 rows)",
+            ],
+        ),
+        (
+            &all,
+            &converting,
+            &[
+                "converts t to version 2 (3 rows)",
+                "the timer t.until runs at once for each row that its conversion makes overdue (3 rows)",
+            ],
+        ),
+        (
+            &all,
+            &moving,
+            &[
+                "converts t to version 2 (3 rows)",
+                "builds the index t.until (3 rows)",
                 "!the timer t.until runs at once for each row that its conversion makes overdue (3 rows)",
             ],
         ),

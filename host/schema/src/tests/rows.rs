@@ -139,10 +139,33 @@ fn an_export_has_every_row_with_its_digits_and_defaults() {
         r#"{"table":"stock","row":{"count":1,"item":"a","note":null,"price":"10","shelf":2}}"#,
         r#"{"table":"stock","row":{"$damaged":"broken","item":"a\u0000b","shelf":2}}"#,
         r#"{"table":"stock","row":{"count":7,"item":"ann","note":null,"price":"9.50","shelf":18446744073709551615}}"#,
-        r#"{"table":"old","row":{"id":[ 1]}}"#,
+        r#"{"table":"old","row":{"$v":1,"id":[ 1]}}"#,
         r#"{"counter":null,"last":9}"#,
         r#"{"end":true}"#,
     ];
-    assert!(text.starts_with(r#"{"rkv_export":1,"#));
+    assert!(text.starts_with(r#"{"rkv_export":1,"#) && text.contains(r#""hidden":["old"]"#));
     assert_eq!(text.lines().skip(1).collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn the_export_of_one_table_has_the_counter_of_the_service() {
+    let mut out = Vec::new();
+    stock().export(Some("stock"), &mut out).unwrap();
+    let text = String::from_utf8(out).unwrap();
+    assert!(text.contains(r#"{"counter":null,"last":9}"#) && !text.contains(r#""old""#));
+}
+
+#[test]
+fn a_filter_finds_a_variant_that_is_stored_under_its_former_name() {
+    let mut schema = handwritten();
+    schema["types"]["Stock"]["properties"]["state"] =
+        json!({ "oneOf": [{ "type": "string", "enum": ["Active"], "x-aliases": ["On"] }] });
+    let selection = Selection {
+        filters: vec!["state=Active".to_owned()],
+        limit: Some(1),
+        ..Selection::default()
+    };
+    let service = service(&schema, CATALOG, &[(1, r#"[1,"a"]"#, r#"{"state":"On"}"#)]);
+    let page = json!(service.page("stock", &selection).unwrap());
+    assert_eq!(page["items"][0]["state"], "Active");
 }

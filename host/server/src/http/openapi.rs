@@ -128,7 +128,8 @@ fn schema(route: &Route, name: &str) -> Value {
         "commands" => {
             json!({ "type": "integer", "minimum": 0, "maximum": MAX_REPLAYED_COMMANDS })
         }
-        "values" | "watch" | "force" | "count" | "details" | "deletes" | "confirm" | "replace" => {
+        "values" | "watch" | "force" | "count" | "details" | "deletes" | "confirm" | "replace"
+        | "tags" => {
             json!({ "type": "boolean" })
         }
         "consistency" => json!({ "enum": ["linearizable", "stale"] }),

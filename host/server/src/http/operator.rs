@@ -144,7 +144,7 @@ pub(super) async fn delete(
     send_small(
         &api,
         &machine,
-        json!({ "delete": { "table": table, "key": key } }),
+        json!({ "delete": { "table": table, "key": key, "tag": parameters.text("tag")? } }),
         client,
     )
     .await
@@ -209,6 +209,16 @@ pub(super) async fn begin_import(
         client,
     )
     .await
+}
+
+pub(super) async fn end_import(
+    api: Api,
+    Target(machine): Target,
+    Forwarded(client): Forwarded,
+    parameters: Parameters,
+) -> Result<(), Problem> {
+    let command = json!({ "end_import": { "empty": parameters.texts("empty")? } });
+    send_small(&api, &machine, command, client).await
 }
 
 pub(super) async fn retry(

@@ -80,6 +80,7 @@ pub(super) async fn list(
         after: parameters.text("after")?.unwrap_or_default(),
         filters: parameters.texts("where")?,
         limit: (!parameters.flag("count")?).then_some(page_size(&parameters)?),
+        tags: parameters.flag("tags")?,
     };
     let page = with_service(&api, &machine, &parameters, move |service, _permit| {
         service.page(&table, &selection)

@@ -161,9 +161,9 @@ async fn write(
     client: &Client,
     file: File,
     source: &Source<'_>,
-    is_emptied: bool,
+    emptied: &[String],
 ) -> anyhow::Result<()> {
-    if is_emptied {
+    if !emptied.is_empty() {
         // The old rows count towards the quota until they are deleted.
         wait_for_jobs(client, |job| job.kind == "delete").await?;
     }
@@ -178,7 +178,7 @@ async fn write(
             .await
             .with_context(|| rows.place())?;
     }
-    Ok(client.retry().await?)
+    Ok(client.end_import(emptied).await?)
 }
 
 pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyhow::Result<()> {
@@ -202,9 +202,10 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
     {
         bail!("{UNCHANGED}: replacing all rows of {names} needs confirmation (--yes)");
     }
-    let written = async {
-        client.begin_import(&emptied).await?;
-        write(client, file, &source, !emptied.is_empty()).await
+    let written = match client.begin_import(&emptied).await {
+        Ok(()) => write(client, file, &source, &emptied).await,
+        Err(error) if error.code() == Some("refused") => return Err(error).context(UNCHANGED),
+        Err(error) => Err(error.into()),
     };
     written.await.context(
         "the import is incomplete, so no timer runs, and after --replace the service refuses all calls: repeat the import, or \

@@ -29,8 +29,9 @@ pub(super) use import::run as import;
 /// Rows per request.
 const PAGE_ROWS: u64 = 1_000;
 
-/// The code with which a service reports a missing row.
+/// The codes with which a service reports a missing row, and a row with another tag.
 const NOT_FOUND: u32 = 7;
+const CHANGED: u32 = 10;
 
 const JOB_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -39,6 +40,9 @@ pub(super) async fn print_rows(client: &Client, args: &Rows) -> anyhow::Result<(
     let mut rows = Selection::of(&args.table).prefix(&args.prefix);
     rows = args.index.iter().fold(rows, |rows, it| rows.index(it));
     rows = args.filters.iter().fold(rows, |rows, it| rows.filter(it));
+    if args.tags {
+        rows = rows.with_tags();
+    }
     if args.count {
         return Ok(writeln!(
             io::stdout(),
@@ -60,32 +64,44 @@ pub(super) async fn print_rows(client: &Client, args: &Rows) -> anyhow::Result<(
     Ok(())
 }
 
-pub(super) async fn put(client: &Client, Put { table, row }: Put) -> anyhow::Result<()> {
-    let json = if row == "-" {
-        read(Path::new("-"))?
-    } else {
-        row.into_bytes()
-    }
-    .into();
-    Ok(client
-        .put_rows(&Batch {
-            table,
-            version: None,
-            json,
-        })
-        .await?)
+pub(super) async fn put(client: &Client, Put { table, row }: Put) -> anyhow::Result<Outcome> {
+    let json = match &*row {
+        "-" => read(Path::new("-"))?.into(),
+        _ => row.into(),
+    };
+    outcome(
+        client
+            .put_rows(&Batch {
+                table,
+                version: None,
+                json,
+            })
+            .await,
+    )
 }
 
 pub(super) async fn delete(client: &Client, args: &Delete) -> anyhow::Result<Outcome> {
-    match client.delete_row(&args.table, &args.key).await {
-        Err(Error::Refused { ref problem, .. })
-            if let Some(failure) = problem.failure.as_ref().filter(|it| it.code == NOT_FOUND) =>
-        {
-            eprintln!("rkv: {}", shown(failure.message.as_bytes()));
-            Ok(Outcome::Missing)
-        }
-        deleted => Ok(deleted.map(|()| Outcome::Done)?),
+    outcome(
+        client
+            .delete_row(&args.table, &args.key, args.tag.as_deref())
+            .await,
+    )
+}
+
+/// Gives a missing row and a changed row their own exit codes.
+fn outcome(written: Result<(), Error>) -> anyhow::Result<Outcome> {
+    if let Err(Error::Refused { problem, .. }) = &written
+        && let Some(failure) = &problem.failure
+        && let NOT_FOUND | CHANGED = failure.code
+    {
+        eprintln!("rkv: {}", shown(failure.message.as_bytes()));
+        return Ok(if failure.code == CHANGED {
+            Outcome::NotMet
+        } else {
+            Outcome::Missing
+        });
     }
+    Ok(written.map(|()| Outcome::Done)?)
 }
 
 /// Prints each fault as it is found.

@@ -20,12 +20,27 @@ use crate::output::shown;
 pub(super) struct Header {
     rkv_export: u32,
     tables: BTreeMap<String, TableHeader>,
+    /// The tables that the exporting module did not use, by their stored names.
+    #[serde(default)]
+    hidden: Vec<String>,
     pub(super) columns: BTreeMap<String, Vec<Column>>,
+}
+
+impl Header {
+    /// The name that a table of the export has in the service, which differs after a rename.
+    fn name_in(&self, schema: &Schema, table: &str) -> String {
+        let stored = self.tables.get(table).and_then(|it| it.stored.as_deref());
+        let mut tables = schema.tables.iter();
+        let found =
+            tables.find(|(name, it)| it.stored.as_ref().unwrap_or(name) == stored.unwrap_or(table));
+        found.map_or(table, |it| it.0).to_owned()
+    }
 }
 
 #[derive(Deserialize)]
 struct TableHeader {
     version: u32,
+    stored: Option<String>,
 }
 
 /// Any further line of an export.
@@ -161,21 +176,22 @@ impl<'a> Source<'a> {
 
     /// The tables that the file stands for, even if it has no row of them.
     pub(super) fn tables(&self) -> anyhow::Result<Vec<String>> {
-        let names: Vec<&String> = match &self.layout {
+        let names: Vec<String> = match &self.layout {
             Layout::Export { header, .. } => header
                 .tables
                 .keys()
+                .chain(&header.hidden)
+                .map(|it| header.name_in(self.schema, it))
                 .filter(|it| self.is_wanted(it))
                 .collect(),
-            Layout::Plain(table) | Layout::Csv(table, _) => vec![table],
+            Layout::Plain(table) | Layout::Csv(table, _) => vec![table.clone()],
         };
         if let (Some(table), []) = (&self.args.table, &names[..]) {
             bail!("the export has no table {table}");
         }
         Ok(names
             .into_iter()
-            .filter(|it| self.schema.tables.contains_key(*it))
-            .cloned()
+            .filter(|it| self.schema.tables.contains_key(it))
             .collect())
     }
 
@@ -231,17 +247,15 @@ impl<'a> Source<'a> {
                     ..
                 } => {
                     let version = header.tables.get(&table).map(|it| it.version);
-                    (table, version, row.get())
+                    (header.name_in(self.schema, &table), version, row.get())
                 }
                 Line {
                     counter,
                     last: Some(last),
                     ..
                 } => {
-                    if counter
-                        .as_ref()
-                        .map_or(self.args.table.is_none(), |it| self.is_wanted(it))
-                    {
+                    let counter = counter.map(|it| header.name_in(self.schema, &it));
+                    if counter.as_ref().is_none_or(|it| self.is_wanted(it)) {
                         counter.iter().try_for_each(|it| {
                             expect_table(self.schema, it, ": leave it out with --ignore")
                         })?;
