@@ -199,6 +199,9 @@ type Table = Schema["tables"][string] & { machine: string; name: string; columns
 /** The JSON of each field, as the node has written it. */
 type Row = Map<string, string>;
 
+/** A write with the `tag` succeeds only if the row is still the same. */
+type TaggedRow = { row: Row; tag: string };
+
 /** `prefix` and `after` are JSON arrays, and `where` has conditions such as `show=1`. */
 type RowSelection = { where?: string[]; index?: string; prefix?: string; after?: string };
 

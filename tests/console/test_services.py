@@ -1,5 +1,6 @@
 """Services: the plan of a switch, rows, and functions."""
 
+import csv
 import json
 
 import pytest
@@ -136,6 +137,69 @@ def test_an_edit_keeps_every_digit_and_the_changes_of_others(node, console):
     expect(page.get_by_text("There is no such row")).to_be_visible()
 
 
+def test_a_change_right_before_a_write_is_not_overwritten(node, console):
+    def put(**fields):
+        node.api("PUT", "/machines/seats/tables/bookings", json.dumps(row | fields))
+
+    def race(button, change, message):
+        """Changes the row when the browser has sent its write, and the node does not have it yet."""
+        changes.append(change)
+        console.click(button)
+        expect(console.dialog.get_by_role("alert")).to_contain_text(message)
+
+    def delay(route):
+        if route.request.method != "GET" and changes:
+            changes.pop()()
+        route.fallback()
+
+    node.rkv("machine", "add", "seats", module("rkv-example-seats"))
+    row, changes = {"show": 1, "seat": "A1", "customer": "ann", "ticket": None, "until": None}, []
+    page = show(console, node, "seats", row='[1,"A1"]')
+    page.route("**/tables/bookings*", delay)
+    console.click("Add a row")
+    fill_row(console, show="1", seat="A1", customer="mine")
+    race("Add row", put, "exists already")
+    assert rows(node, "seats", "bookings") == [row]
+    console.click("Close")
+
+    console.click("Edit")
+    fill_row(console, ticket="T")
+    race("Save row", lambda: put(customer="bob"), "customer changed meanwhile")
+    assert rows(node, "seats", "bookings") == [row | {"customer": "bob"}]
+    console.submit()
+    assert rows(node, "seats", "bookings") == [row | {"customer": "bob", "ticket": "T"}]
+
+    expect(page.get_by_role("region", name="Row", exact=True).get_by_text("T", exact=True)).to_be_visible()
+    console.click("Delete")
+    race("Delete row", lambda: put(customer="eve"), "Nothing was deleted")
+    node.shell("! " + console.dialog.locator("[data-what='the rkv command'] pre").text_content())
+    assert rows(node, "seats", "bookings") == [row | {"customer": "eve"}]
+    console.click("Close")
+
+    expect(page.get_by_role("region", name="Row", exact=True)).to_contain_text("eve")
+    console.click("Edit")
+    fill_row(console, ticket="U")
+    race("Save row", lambda: node.rkv("machine", "delete", "seats", "bookings", '[1,"A1"]'), "deleted meanwhile")
+    assert rows(node, "seats", "bookings") == []
+
+
+def test_a_write_of_a_row_is_repeated_after_a_refusal_and_after_a_lost_answer(node, console):
+    node.rkv("machine", "add", "seats", module("rkv-example-seats"))
+    row = {"show": 1, "seat": "A1", "customer": "ann", "ticket": "T", "until": None}
+    node.api("PUT", "/machines/seats/tables/bookings", json.dumps(row))
+    page = show(console, node, "seats")
+    console.click("Add a row")
+    fill_row(console, show="1", seat="A2", customer="ann", ticket="T")
+    console.click("Add row")
+    expect(console.dialog.get_by_role("alert")).to_contain_text("ticket")
+    node.rkv("machine", "delete", "seats", "bookings", '[1,"A1"]')
+    page.route("**/tables/bookings", lambda route: (route.fetch(), route.abort()), times=1)
+    console.click("Add row")
+    expect(console.dialog.get_by_role("alert")).to_contain_text("The outcome is unknown")
+    console.submit()
+    assert rows(node, "seats", "bookings") == [row | {"seat": "A2"}]
+
+
 def test_rows_are_paged_ordered_opened_and_exported(node, console):
     node.rkv("machine", "add", "seats", module("rkv-example-seats"))
     seats, long = [f'<b>"{{{at:02}' for at in range(60)], "long " * 100 + "end"
@@ -168,6 +232,11 @@ def test_rows_are_paged_ordered_opened_and_exported(node, console):
         exported = console.download(console.submit)
         assert exported == node.shell(f"{line}; cat *.ndjson; rm *.ndjson")
         assert json.loads(exported) == row if scope == "matching" else exported.count(b'{"table":"bookings"') == 61
+    console.click("Export")
+    line = console.dialog.locator("[data-what='the command for CSV'] pre").text_content()
+    table = list(csv.DictReader(node.shell(f"{line}; cat *.csv").decode("utf-8-sig").splitlines()))
+    assert [it["seat"] for it in table[:60]] == seats and table[60]["ticket"] == long
+    console.click("Cancel")
 
     node.kill(1)
     expect(page.get_by_text(" s old")).to_be_visible()

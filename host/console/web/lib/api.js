@@ -1,6 +1,6 @@
 // The only module that sends requests. `calls.js` has what can be sent.
 
-import { queryText, toArray } from "./bytes.js";
+import { queryText, randomId, toArray } from "./bytes.js";
 import { adviceFor } from "./remedies.js";
 import { wait } from "./time.js";
 
@@ -15,7 +15,7 @@ const RETRY_MS = 700;
 export const identity = { authorization: "", onRefused: () => {} };
 
 export class ApiError extends Error {
-  /** @param {{ detail: string, status?: number, code?: string, retryable?: boolean, outcome?: string, remedy?: Remedy, request_id?: string }} problem */
+  /** @param {{ detail: string, status?: number, code?: string, retryable?: boolean, outcome?: string, remedy?: Remedy, request_id?: string, failure?: { code: number } }} problem */
   constructor(problem) {
     const advice = adviceFor(problem.remedy);
     // Keep the node's own advice if the console has none.
@@ -23,6 +23,7 @@ export class ApiError extends Error {
     this.advice = advice;
     this.status = problem.status ?? 0;
     this.code = problem.code ?? "";
+    this.moduleCode = problem.failure?.code;
     this.retryable = problem.retryable ?? false;
     this.outcome = problem.outcome;
     this.requestId = problem.request_id;
@@ -133,6 +134,8 @@ export async function request(call, read, { signal, authorization, retries = RET
       call.inDoubt ||= error.outcome === "unknown";
       // That this attempt has had no effect says nothing about an earlier one.
       if (call.inDoubt && error.outcome !== "applied") error.outcome = "unknown";
+      // The cluster remembers a refusal, and would repeat it for this key even when its cause is gone.
+      if (call.once && error.status === 422 && !call.inDoubt) call.once = randomId();
       if (left === 0 || !(error.retryable || (call.once && error.status === 504))) throw error;
       await wait(signal ?? new AbortController().signal, RETRY_MS);
     }

@@ -300,6 +300,8 @@ function listing({ machine, name }, { where = [], index = "", prefix = "", after
 }
 /** @param {Table} table @param {RowSelection} selection @param {number} [limit] */
 export const rows = (table, selection, limit) => listing(table, selection, { limit }, []);
+/** @param {Table} table @param {string} key */
+export const taggedRow = (table, key) => listing(table, { prefix: key }, { limit: 1, tags: true }, ["--tags"]);
 /** @param {Table} table @param {RowSelection} selection */
 export const countRows = (table, selection) => listing(table, selection, { count: true }, ["--count"]);
 /** @param {Table} table @param {RowSelection} selection @returns {Call} */
@@ -320,19 +322,28 @@ export const exportTables = (machine, table) => ({
   saveAs: `${machine}${table ? `-${table}` : ""}.ndjson`,
   seconds: 900,
 });
+/**
+ * Only for its `rkv` line: the node does not write CSV.
+ * @param {Table} table @returns {Call}
+ */
+export const exportCsv = ({ machine, name }) => ({
+  ...exportTables(machine, name),
+  rkv: { words: ["machine", "export", "--table", name, "--format", "csv"], args: [machine] },
+  saveAs: `${machine}-${name}.csv`,
+});
 /** @param {Table} table @param {string} json @returns {Call} */
 export const putRow = ({ machine, name }, json) => ({
   ...call("PUT", ["machines", machine, "tables", name], {}, ["machine", "put"], machine, name, json),
   body: fromText(json),
   once: randomId(),
 });
-/** @param {Table} table @param {string} key @returns {Call} */
-export const deleteRow = ({ machine, name }, key) => ({
+/** @param {Table} table @param {string} key @param {string} tag @returns {Call} */
+export const deleteRow = ({ machine, name }, key, tag) => ({
   ...call(
     "DELETE",
     ["machines", machine, "tables", name],
-    { key: fromText(key) },
-    ["machine", "delete"],
+    { key: fromText(key), tag },
+    ["machine", "delete", "--tag", tag],
     machine,
     name,
     key,

@@ -1,9 +1,6 @@
-// Adding, changing and deleting a row.
-//
-// The node writes a row whatever it has become. So each dialog reads the row again right before it writes, and stops if
-// that is not the row which the user has seen.
+// Adding, changing and deleting a row. Each write carries the tag of the row that the user has seen.
 
-import { send } from "../../../lib/api.js";
+import { ApiError, send } from "../../../lib/api.js";
 import { fromText } from "../../../lib/bytes.js";
 import * as calls from "../../../lib/calls.js";
 import { h } from "../../../lib/dom.js";
@@ -16,6 +13,12 @@ import { EXAMPLES, editable, jsonOfText, timeOfSteady } from "./cells.js";
 import { jsonOfRow, keyOfRow, noteRowWrite, readRow } from "./source.js";
 
 const NO_FUNCTION = "No function of the service runs. Indexes and timers are updated.";
+
+/**
+ * Whether a write has had no effect because its tag does not match.
+ * @param {unknown} error
+ */
+const isConflict = (error) => error instanceof ApiError && error.moduleCode === 10 && error.outcome !== "unknown";
 
 /**
  * Controls for some fields of a row. `show` fills those that the user has not touched. `apply` writes the touched ones into
@@ -96,11 +99,11 @@ function jsonEditor(table) {
 }
 
 /**
- * @param {Table} table @param {Row | null} seen Null adds a row. @param {(key: string) => void} onSaved
+ * @param {Table} table @param {TaggedRow | null} seen Null adds a row. @param {(key: string) => void} onSaved
  * @param {boolean} asJson A row that is damaged or of an older version does not have the fields of the form.
  */
-export function editRow(table, seen, onSaved, asJson = Boolean(seen?.has("$v") || seen?.has("$damaged"))) {
-  let base = seen;
+export function editRow(table, seen, onSaved, asJson = Boolean(seen?.row.has("$v") || seen?.row.has("$damaged"))) {
+  let [base, tag] = [seen?.row ?? null, seen?.tag ?? null];
   const editors = asJson ? [jsonEditor(table)] : table.columns.map((it) => fieldEditor(table, it, base));
   for (const it of editors) it.show(base ?? new Map());
   const edited = () => {
@@ -110,24 +113,23 @@ export function editRow(table, seen, onSaved, asJson = Boolean(seen?.has("$v") |
       throw new Error("The key of a row cannot change. Add a new row, and delete this one.");
     return row;
   };
-  /** @param {Row | null} present */
-  const expectBase = (present) => {
-    if (!base) {
-      if (present) throw new Error("Nothing was written: a row with this key exists already.");
-      return;
-    }
-    if (!present) throw new Error("Nothing was written: the row was deleted meanwhile.");
+  /**
+   * Puts the edits on top of the present row, and says what has happened to it.
+   * @param {string} key @param {AbortSignal} signal
+   */
+  const rebase = async (key, signal) => {
     const before = base;
-    const moved = [...new Set([...present.keys(), ...before.keys()])].filter(
-      (it) => present.get(it) !== before.get(it),
-    );
-    if (!moved.length) return;
-    base = present;
-    for (const it of editors) it.show(present);
+    if (!before) return "a row with this key exists already.";
+    const present = await readRow(table, key, signal);
+    if (!present) return "the row was deleted meanwhile.";
+    const names = new Set([...present.row.keys(), ...before.keys()]);
+    const moved = [...names].filter((it) => present.row.get(it) !== before.get(it));
+    [base, tag] = [present.row, present.tag];
+    for (const it of editors) it.show(base);
     dialog.querySelector("form")?.dispatchEvent(new Event("input"));
-    throw new Error(
-      `Nothing was written: ${moved.join(", ")} changed meanwhile. The form now has your edits on top of the present row. ` +
-        "Check the difference, and save again.",
+    return (
+      `${moved.join(", ") || "the row"} changed meanwhile. The form now has your edits on top of the present row. ` +
+      "Check the difference, and save again."
     );
   };
   const dialog = ask({
@@ -138,14 +140,14 @@ export function editRow(table, seen, onSaved, asJson = Boolean(seen?.has("$v") |
       const [before, after] = [base && jsonOfRow(base), jsonOfRow(edited())];
       return before && before !== after && diffView(fromText(before), fromText(after));
     },
-    calls: () => [calls.putRow(table, jsonOfRow(edited()))],
+    calls: () => [calls.putRow(table, jsonOfRow(edited().set("$tag", JSON.stringify(tag))))],
     submit: base ? "Save row" : "Add row",
     keepsText: true,
     async run(_values, signal, _progress, [put]) {
       const key = keyOfRow(table, edited());
-      // After a lost answer the row may be the user's own. The idempotency key then tells the outcome.
-      if (!put.inDoubt) expectBase(await readRow(table, key, signal));
-      await send(put);
+      await send(put).catch(async (error) => {
+        throw isConflict(error) ? new Error(`Nothing was written: ${await rebase(key, signal)}`) : error;
+      });
       return key;
     },
     done(key) {
@@ -158,21 +160,20 @@ export function editRow(table, seen, onSaved, asJson = Boolean(seen?.has("$v") |
   if (first instanceof HTMLElement) first.focus();
 }
 
-/** @param {Table} table @param {Row} row @param {() => void} onDeleted */
-export function deleteRow(table, row, onDeleted) {
+/** @param {Table} table @param {TaggedRow} seen @param {() => void} onDeleted */
+export function deleteRow(table, { row, tag }, onDeleted) {
   const key = keyOfRow(table, row);
   ask({
     title: `Delete a row of ${table.name}`,
     content: [h("p", "data", key), h("p", "", `Only an export or a backup can bring it back. ${NO_FUNCTION}`)],
-    calls: () => [calls.deleteRow(table, key)],
+    calls: () => [calls.deleteRow(table, key, tag)],
     submit: "Delete row",
     isDangerous: true,
-    async run(_values, signal, _progress, [removal]) {
-      const present = removal.inDoubt ? null : await readRow(table, key, signal);
-      if (present && jsonOfRow(present) !== jsonOfRow(row))
+    run: (_values, _signal, _progress, [removal]) =>
+      send(removal).catch((error) => {
+        if (!isConflict(error)) throw error;
         throw new Error("Nothing was deleted: the row has changed meanwhile. Close this to see it.");
-      await send(removal);
-    },
+      }),
     done() {
       noteRowWrite();
       onDeleted();

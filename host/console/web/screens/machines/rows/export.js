@@ -4,7 +4,9 @@ import { request } from "../../../lib/api.js";
 import * as calls from "../../../lib/calls.js";
 import { download, h } from "../../../lib/dom.js";
 import { counted, size } from "../../../lib/formats.js";
+import { commandLines } from "../../../lib/shell.js";
 import { ask } from "../../../ui/dialog.js";
+import { copyable } from "../../../ui/parts.js";
 import { MAX_DOWNLOAD } from "../../backup.js";
 import { fetchRows, jsonOfRow } from "./source.js";
 
@@ -65,7 +67,7 @@ export function exportRows(table, selection) {
   ask({
     title: "Export rows",
     fields: [{ name: "scope", label: "What to export", options }],
-    preview: ({ scope }) =>
+    preview: ({ scope }) => [
       h(
         "p",
         "",
@@ -73,6 +75,13 @@ export function exportRows(table, selection) {
           ? "One line of JSON for each row. The rows are read page by page, so they are not all from one moment."
           : "Lines of JSON with the schema, the rows and the counters at one moment. rkv machine import reads the file.",
       ),
+      h(
+        "div",
+        "commands",
+        h("p", "hint", `For a spreadsheet, this command saves all rows of ${table.name} as CSV:`),
+        copyable(commandLines(calls.exportCsv(table)).rkv ?? "", "the command for CSV"),
+      ),
+    ],
     calls: ({ scope }) => [
       scope === "matching"
         ? calls.exportMatching(table, selection)

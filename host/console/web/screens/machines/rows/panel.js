@@ -31,9 +31,9 @@ export const rowPanel = (table, key, close) =>
     const [trouble, actions, content] = [h("div"), h("div", "bar"), h("div", "stack", loading())];
     /**
      * The buttons outlast updates, so they must read the row when they are pressed.
-     * @type {Row | null}
+     * @type {TaggedRow | null}
      */
-    let row = null;
+    let seen = null;
     /** @param {string} name */
     const field = (name) =>
       h(
@@ -44,20 +44,21 @@ export const rowPanel = (table, key, close) =>
           "",
           h("strong", "", name),
           h("span", "", table.columns.find((it) => it.name === name)?.type ?? "not in this version"),
-          copyButton(() => plain(row?.get(name) ?? ""), name),
+          copyButton(() => plain(seen?.row.get(name) ?? ""), name),
         ),
-        h("dd", "", valueOfField(table, name, row?.get(name) ?? "null")),
+        h("dd", "", valueOfField(table, name, seen?.row.get(name) ?? "null")),
       );
     const draw = () => {
+      const row = seen?.row;
       patch(
         actions,
         row && [
-          button("Edit", () => row && editRow(table, row, () => {}), { kind: "primary" }),
-          button("Edit as JSON", () => row && editRow(table, row, () => {}, true)),
-          button("Delete", () => row && deleteRow(table, row, () => signal.aborted || close()), {
+          button("Edit", () => seen && editRow(table, seen, () => {}), { kind: "primary" }),
+          button("Edit as JSON", () => seen && editRow(table, seen, () => {}, true)),
+          button("Delete", () => seen && deleteRow(table, seen, () => signal.aborted || close()), {
             kind: "destructive",
           }),
-          copyButton(() => (row ? jsonOfRow(row) : ""), "the row"),
+          copyButton(() => (seen ? jsonOfRow(seen.row) : ""), "the row"),
         ],
       );
       const names = [...new Set([...table.columns.map((it) => it.name), ...(row?.keys() ?? [])])];
@@ -72,12 +73,12 @@ export const rowPanel = (table, key, close) =>
     };
     poll(signal, [[rowChanges, "write"]], async () => {
       try {
-        row = await readRow(table, key, signal);
+        seen = await readRow(table, key, signal);
         fill(trouble);
         draw();
       } catch (error) {
         patch(trouble, problem(error));
-        if (!row) fill(content);
+        if (!seen) fill(content);
       }
     });
     Object.assign(element, { role: "region", ariaLabel: "Row", tabIndex: -1 });
@@ -87,6 +88,6 @@ export const rowPanel = (table, key, close) =>
       actions,
       trouble,
       content,
-      asCommand(calls.rows(table, { prefix: key }, 1)),
+      asCommand(calls.taggedRow(table, key)),
     ];
   });

@@ -46,11 +46,15 @@ export async function readPage(table, selection, signal) {
   }
 }
 
-/** @param {Table} table @param {string} key @param {AbortSignal} [signal] @returns {Promise<Row | null>} */
+/** @param {Table} table @param {string} key @param {AbortSignal} [signal] @returns {Promise<TaggedRow | null>} */
 export async function readRow(table, key, signal) {
   // A shorter array would find the first row that begins with it.
   if (!key.startsWith("[") || membersOf(key).length !== table.key.length) return null;
-  return (await fetchRows(calls.rows(table, { prefix: key }, 1), signal)).rows[0] ?? null;
+  const [row] = (await fetchRows(calls.taggedRow(table, key), signal)).rows;
+  if (!row) return null;
+  const tag = JSON.parse(row.get("$tag") ?? "");
+  row.delete("$tag");
+  return { row, tag };
 }
 
 /** @param {Table} table @param {RowSelection} selection @param {AbortSignal} signal */
