@@ -243,7 +243,7 @@ type Field = {
   /** Pairs of value and label. */
   options?: [string, string][];
   value?: string;
-  hint?: string;
+  hint?: Child;
   required?: boolean;
 };
 

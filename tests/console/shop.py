@@ -12,6 +12,22 @@ SETTINGS = {
 }
 
 
+CUSTOMERS = ["Acme", "Birch & Sons", "Café Müller", "Delta Freight", "Evergreen Nursery", "Fjord Outfitters"]
+
+
+def add_billing(cluster):
+    def call(command, **arguments):
+        cluster.api("POST", f"/machines/billing/commands/{command}", json.dumps(arguments))
+
+    cluster.rkv("machine", "add", "billing", module("rkv-example-billing"))
+    plans = {"starter": "9.00", "team": "49.00", "business": "249.00"}
+    for name, monthly in plans.items():
+        call("set_plan", name=name, monthly=monthly, per_unit="0.02")
+    for at in range(24):
+        call("subscribe", customer=CUSTOMERS[at % 6], plan=list(plans)[at * at // 5 % 3])
+    call("cancel", subscription=4)
+
+
 def furnish(cluster):
     lease = cluster.api("POST", "/leases?ttl=1h")["id"]
     cluster.put(
@@ -31,6 +47,7 @@ def furnish(cluster):
         cluster.put({f"trial/draft-{at}": "hello"})
     cluster.rkv("machine", "add", "ledger", module("rkv-example-ledger"))
     cluster.rkv("fsm", "call", "--machine", "ledger", '{"open":{"account":"till"}}')
+    add_billing(cluster)
     quota = cluster.rkv("fsm", "upload", module("rkv-quota-memory")).strip()
     cluster.require_users()
     for line in [
@@ -59,8 +76,10 @@ def screens(lease, quota):
         ("ship", f"machines?name=main&tab=ship&module={quota}", "2 differences"),
         ("call", "machines?name=main&tab=call", "In the encoding of the module"),
         ("forms", "machines?name=ledger&tab=call", "Up to 1000 accounts"),
-        ("tables", "machines?name=ledger", "till"),
-        ("row", 'machines?name=ledger&row=["till"]', "Edit as JSON"),
+        ("tables", "machines?name=billing&table=subscriptions", "24 rows"),
+        ("filter", "machines?name=billing&table=subscriptions&where=customer^%3DCa", "4 matching rows"),
+        ("no-rows", "machines?name=billing&table=usage", "This table has no rows"),
+        ("row", 'machines?name=billing&table=subscriptions&row=[4]', "Edit as JSON"),
         ("state", "machines?name=main&tab=state", "Next page"),
         ("events", "machines?name=ledger&tab=events", "Listening"),
         ("log", "machines?name=ledger&tab=log", "Nothing logged"),

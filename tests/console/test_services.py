@@ -106,6 +106,7 @@ def test_an_edit_keeps_every_digit_and_the_changes_of_others(node, console):
     fill_row(console, units="1")
     console.submit()
     expect(column(page, 1)).to_have_text([str(2**64 - 1)])
+    expect(page.get_by_role("cell", name="2020-01-01 00:00:00 UTC")).to_be_visible()
     [stored] = rows(node, "billing", "invoices")
     assert stored | {"month": row["month"]} == row
 

@@ -1,7 +1,7 @@
 // What is around every screen: the sidebar, the top bar and the keys that work everywhere.
 
 import { BASE } from "../lib/api.js";
-import { fill, h, patch, view } from "../lib/dom.js";
+import { fill, h, patch, svg, view } from "../lib/dom.js";
 import { keepFocus } from "../lib/focus.js";
 import { verdict } from "../lib/health.js";
 import { monitor, onLook, watchCluster } from "../lib/monitor.js";
@@ -28,6 +28,22 @@ const SCREENS = [
   ["access", "Access", accessScreen],
   ["backup", "Backup", backupScreen],
 ];
+
+/**
+ * The outline of each screen's icon, on a grid of 16 by 16.
+ * @type {Record<string, string>}
+ */
+const ICONS = {
+  cluster: "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1",
+  keys: "M7.5 10.5a3 3 0 1 1-6 0a3 3 0 1 1 6 0M6.7 8.3L13 2M11.5 3.5l2 2M9.5 5.5L11 7",
+  leases: "M14 8A6 6 0 1 1 2 8a6 6 0 1 1 12 0M8 4.5V8l2.5 1.5",
+  machines: "M8 1.5l6 3v7l-6 3l-6-3v-7zM2 4.5l6 3l6-3M8 7.5v7",
+  access: "M10.5 5a2.5 2.5 0 1 1-5 0a2.5 2.5 0 1 1 5 0M2.5 14c0-5.3 11-5.3 11 0",
+  backup: "M8 2v8M5 7l3 3l3-3M2.5 10.5v3h11v-3",
+};
+
+/** @param {string} screen */
+const icon = (screen) => svg("svg", { viewBox: "0 0 16 16", "aria-hidden": true }, svg("path", { d: ICONS[screen] }));
 
 const RIGHTS_MS = 5000;
 
@@ -65,7 +81,7 @@ export const frame = (me) =>
     const links = h(
       "div",
       "links",
-      SCREENS.map(([id, title]) => h("a", { href: link(id) }, title)),
+      SCREENS.map(([id, title]) => h("a", { href: link(id) }, icon(id), title)),
     );
     const [status, main] = [h("div", "bar"), h("main")];
     const jumpAnywhere = () => jump(SCREENS.map(([id, title]) => [title, link(id)]));

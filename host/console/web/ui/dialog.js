@@ -75,7 +75,8 @@ export function ask(action) {
         fill(fault);
       } catch (error) {
         fill(lines);
-        fill(fault, error instanceof Error ? error.message : "");
+        // An empty form is not a mistake yet.
+        fill(fault, error instanceof Error && (hasText || !action.keepsText) && error.message);
       }
     };
 

@@ -33,6 +33,16 @@ export const badge = (tone, word) => h("span", `badge ${tone}`, word);
 /** @param {Tone} tone @param {Child[]} content */
 export const notice = (tone, ...content) => h("div", `notice ${tone}`, content);
 
+/**
+ * A doc comment of a module, with its `code` marked.
+ * @param {string} text @returns {Child}
+ */
+export const prose = (text) =>
+  text
+    .replaceAll("\n", " ")
+    .split(/`([^`]+)`/)
+    .map((part, at) => (at % 2 ? h("code", "", part) : part));
+
 export const loading = (what = "Loading") => h("p", "loading", `${what}…`);
 
 /**

@@ -7,7 +7,7 @@ import { digits, packed } from "../../lib/formats.js";
 import { forFunction, forRoot } from "../../lib/rights.js";
 import { choicesOf, fieldsOf, resolved, sampleOf } from "../../lib/schema.js";
 import { every } from "../../lib/time.js";
-import { empty, forbidden, input, table } from "../../ui/parts.js";
+import { empty, forbidden, input, prose, table } from "../../ui/parts.js";
 import { sender } from "./sender.js";
 
 /**
@@ -50,7 +50,7 @@ function fieldOf(schema, [label, declared, isRequired], at) {
     value: isRequired ? sample : "",
     options,
     required,
-    hint: hint.filter(Boolean).join(". "),
+    hint: prose(hint.filter(Boolean).join(". ")),
   });
   const area = element.querySelector("textarea");
   if (area) Object.assign(area, { placeholder: sample, rows: Math.min(16, sample.split("\n").length + 1) });
@@ -64,7 +64,7 @@ function formOf(machine, schema, name) {
   const isQuery = Object.keys(schema.queries).includes(name);
   const { doc, arguments: type } = (isQuery ? schema.queries : schema.commands)[name];
   const fields = fieldsOf(schema, type).map((argument, at) => fieldOf(schema, argument, at));
-  return sender([doc && h("p", "", doc.replaceAll("\n", " ")), fields.map((it) => it.element)], (values) => {
+  return sender([doc && h("p", "", prose(doc)), fields.map((it) => it.element)], (values) => {
     const members = fields.flatMap((it, at) => it.member(values[`argument-${at}`]));
     return calls.run(machine, name, isQuery, `{${members.join(",")}}`);
   });
@@ -106,7 +106,7 @@ export async function functions(machine, signal) {
   /** @param {{ target: HTMLSelectElement }} event */
   const change = ({ target }) => fill(chosen, formOf(machine, schema, target.value));
   return [
-    h("div", { change }, input({ name: "function", label: "Command or query", options })),
+    h("div", { class: "measure", change }, input({ name: "function", label: "Command or query", options })),
     chosen,
     !forRoot() && totals(machine),
   ];

@@ -10,7 +10,7 @@ import { forCalls, forFunction, forRight } from "../../lib/rights.js";
 import { follow, go, link } from "../../lib/route.js";
 import { hasTables } from "../../lib/schema.js";
 import { ask } from "../../ui/dialog.js";
-import { badge, button, empty, facts, loading, notice, tabs } from "../../ui/parts.js";
+import { badge, button, empty, loading, notice, tabs } from "../../ui/parts.js";
 import { callTab } from "./call.js";
 import { collectEvents, eventsTab, forgetEvents, logTab } from "./feeds.js";
 import { shipTab } from "./ship.js";
@@ -111,7 +111,7 @@ function remove(name) {
 /** @param {string} name */
 const detail = (name) =>
   view("stack", (signal) => {
-    const [summary, nav, content] = [h("div", "stack"), h("div"), h("div")];
+    const [status, summary, nav, content] = [h("div", "bar status"), h("div", "stack"), h("div"), h("div")];
     const removal = h(
       "div",
       "",
@@ -124,24 +124,22 @@ const detail = (name) =>
     );
     onLook(signal, () => {
       const nodes = machines().find(([known]) => known === name)?.[1];
-      for (const part of [nav, content, removal]) part.hidden = !nodes && monitor.time > 0;
+      for (const part of [status, nav, content, removal]) part.hidden = !nodes && monitor.time > 0;
       if (!nodes) return patch(summary, monitor.time ? empty("There is no such state machine") : loading());
       const memory = `${size(Math.max(...nodes.map((it) => it.memory_bytes)))} of ${size(nodes[0].memory_limit_bytes)}`;
       const { map } = nodes[0];
       const warnings = new Set(nodes.flatMap((it) => [...it.warnings, it.quarantine ?? []].flat()));
+      const room = map ? `${size(map.used_bytes)} of ${size(map.quota_bytes)} on disk` : `${memory} in memory`;
+      patch(status, stateOf(nodes), h("span", "hint", `${moduleOf(nodes)} · ${room}`));
       patch(
         summary,
-        facts([
-          ["State", stateOf(nodes)],
-          ["Module", moduleOf(nodes)],
-          map ? ["On disk", `${size(map.used_bytes)} of ${size(map.quota_bytes)}`] : ["Memory", memory],
-        ]),
         [...warnings].map((it) => notice("warn", it)),
       );
     });
     /** @param {Activation | null} active */
     const begin = (active) => {
       const first = hasTables(active) && !forFunction(name) ? "tables" : "versions";
+      const offered = TABS.filter(([id]) => id !== "tables" || !isStore(active));
       let shown = "";
       follow(signal, ["tab"], ({ tab }) => {
         const [chosen, , build] = TABS.find(([id]) => id === tab) ?? TABS.find(([id]) => id === first) ?? TABS[0];
@@ -151,7 +149,7 @@ const detail = (name) =>
           nav,
           tabs(
             "Views of the state machine",
-            TABS.map(([id, title]) => [title, link("machines", { name, tab: id }), id === chosen]),
+            offered.map(([id, title]) => [title, link("machines", { name, tab: id }), id === chosen]),
           ),
         );
         fill(content, build(name));
@@ -164,7 +162,7 @@ const detail = (name) =>
       .then(({ active }) => signal.aborted || begin(active));
     return [
       h("a", { class: "back", href: link("machines") }, "‹ All state machines"),
-      h("div", "bar spread", h("h2", "data", name), removal),
+      h("div", "machine-title", h("h2", "data", name), status, removal),
       summary,
       nav,
       content,

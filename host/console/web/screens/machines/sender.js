@@ -63,7 +63,7 @@ export function sender(fields, callOf) {
   };
   const element = h(
     "form",
-    { input: update, submit },
+    { class: "measure", input: update, submit },
     fields,
     h("div", "", h("button", { type: "submit", class: "primary" }, "Send")),
   );

@@ -2,6 +2,7 @@
 
 import { h } from "../../../lib/dom.js";
 import { dateTime, duration, indented, packed } from "../../../lib/formats.js";
+import { membersOf } from "../../../lib/schema.js";
 import { coloured } from "../../../ui/value.js";
 
 /** Characters of a value that the grid gets. Its column shows fewer. */
@@ -42,9 +43,21 @@ export function cell(table, column, json) {
   if (time !== null) return [dateTime(time), h("span", "hint", ` ${relative(time)}`)];
   if (!json.startsWith('"')) return [coloured(json.slice(0, MAX_CELL)), json.length > MAX_CELL && "…"];
   const value = plain(json);
+  const [, day, hour] = (column?.type === "date-time" && /^([\d-]{10})T([\d:.]+)Z$/.exec(value)) || [];
+  if (day) return [`${day} ${hour.replace(/\.0+$/, "")}`, h("span", "hint", " UTC")];
   // Quotes show what would be invisible, and tell the text "null" from null.
   const text = /^$|^null$|^["\s]|\s$|[\n\t]/.test(value) ? json : value;
   return [text.slice(0, MAX_CELL), text.length > MAX_CELL && "…"];
+}
+
+/**
+ * A key with the names of its fields. One that does not fit the table stays as it is.
+ * @param {Table} table @param {string} key
+ */
+export function namedKey(table, key) {
+  const values = key.startsWith("[") ? membersOf(key) : [];
+  const fits = values.length > 0 && values.length === table.key.length;
+  return fits ? table.key.map((name, at) => `${name} = ${values[at]}`).join(", ") : key;
 }
 
 /**

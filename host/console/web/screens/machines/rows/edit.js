@@ -7,9 +7,9 @@ import { h } from "../../../lib/dom.js";
 import { dateTime, indented, packed } from "../../../lib/formats.js";
 import { choicesOf, objectOf, resolved, sampleOf } from "../../../lib/schema.js";
 import { ask } from "../../../ui/dialog.js";
-import { input } from "../../../ui/parts.js";
+import { input, prose } from "../../../ui/parts.js";
 import { diffView } from "../../../ui/value.js";
-import { EXAMPLES, editable, jsonOfText, timeOfSteady } from "./cells.js";
+import { EXAMPLES, editable, jsonOfText, namedKey, timeOfSteady } from "./cells.js";
 import { jsonOfRow, keyOfRow, noteRowWrite, readRow } from "./source.js";
 
 const NO_FUNCTION = "No function of the service runs. Indexes and timers are updated.";
@@ -37,7 +37,7 @@ function fieldEditor(table, column, base) {
     label: name,
     type: type === "json" || first.length > 60 || /[\r\n]/.test(first) ? "textarea" : "text",
     options: choices ? ["", ...choices.map(String)].map((it) => [it, it]) : undefined,
-    hint: [isKey ? `${type}, key` : type, declared.description?.replaceAll("\n", " ")].filter(Boolean).join(" · "),
+    hint: [isKey ? `${type}, key` : type, declared.description && [" · ", prose(declared.description)]],
   });
   const control = /** @type {HTMLInputElement} */ (element.children[1]);
   const isNull = h("input", { type: "checkbox", "aria-label": `${name} is null` });
@@ -45,7 +45,8 @@ function fieldEditor(table, column, base) {
   element.classList.add("column");
   const example = type === "json" ? sampleOf(table.schema, declared) : EXAMPLES[type];
   const fallback = required || nullable || base ? undefined : declared.default;
-  control.placeholder = fallback === undefined ? (example ?? "") : `Default: ${JSON.stringify(fallback)}`;
+  control.placeholder =
+    fallback === undefined ? (example ? `e.g. ${example}` : "") : `Default: ${JSON.stringify(fallback)}`;
   if (isKey && base) control[choices ? "disabled" : "readOnly"] = true;
   isNull.disabled = isKey && Boolean(base);
   control.addEventListener("input", () => {
@@ -165,7 +166,10 @@ export function deleteRow(table, { row, tag }, onDeleted) {
   const key = keyOfRow(table, row);
   ask({
     title: `Delete a row of ${table.name}`,
-    content: [h("p", "data", key), h("p", "", `Only an export or a backup can bring it back. ${NO_FUNCTION}`)],
+    content: [
+      h("p", "data", namedKey(table, key)),
+      h("p", "", `Only an export or a backup can bring it back. ${NO_FUNCTION}`),
+    ],
     calls: () => [calls.deleteRow(table, key, tag)],
     submit: "Delete row",
     isDangerous: true,

@@ -6,7 +6,7 @@ import { dateTime, indented } from "../../../lib/formats.js";
 import { poll } from "../../../lib/time.js";
 import { asCommand, button, copyButton, empty, loading, notice, problem } from "../../../ui/parts.js";
 import { block } from "../../../ui/value.js";
-import { cell, plain, relative, timeOfSteady } from "./cells.js";
+import { cell, namedKey, plain, relative, timeOfSteady } from "./cells.js";
 import { deleteRow, editRow } from "./edit.js";
 import { jsonOfRow, readRow, rowChanges } from "./source.js";
 
@@ -84,7 +84,12 @@ export const rowPanel = (table, key, close) =>
     Object.assign(element, { role: "region", ariaLabel: "Row", tabIndex: -1 });
     element.addEventListener("keydown", (event) => event.key === "Escape" && close());
     return [
-      h("div", "row-title", h("h3", "data", key), button("Close", close, { kind: "quiet", name: "Close the row" })),
+      h(
+        "div",
+        "row-title",
+        h("h3", "data", namedKey(table, key)),
+        button("Close", close, { kind: "quiet", name: "Close the row" }),
+      ),
       actions,
       trouble,
       content,
