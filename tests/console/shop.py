@@ -79,7 +79,7 @@ def screens(lease, quota):
         ("tables", "machines?name=billing&table=subscriptions", "24 rows"),
         ("filter", "machines?name=billing&table=subscriptions&where=customer^%3DCa", "4 matching rows"),
         ("no-rows", "machines?name=billing&table=usage", "This table has no rows"),
-        ("row", 'machines?name=billing&table=subscriptions&row=[4]', "Edit as JSON"),
+        ("row", "machines?name=billing&table=subscriptions&row=[4]", "Edit as JSON"),
         ("state", "machines?name=main&tab=state", "Next page"),
         ("events", "machines?name=ledger&tab=events", "Listening"),
         ("log", "machines?name=ledger&tab=log", "Nothing logged"),

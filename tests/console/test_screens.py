@@ -53,7 +53,12 @@ def test_each_screen_passes_axe_and_fits_its_width(cluster, consoles, width):
         check(name)
 
     visit(page, "machines?name=billing&table=subscriptions&row=[4]", "Edit as JSON")
-    for button, name in [("Add a row", "add-row"), ("Edit", "edit-row"), ("Delete", "delete-row"), ("Export", "export")]:
+    for button, name in [
+        ("Add a row", "add-row"),
+        ("Edit", "edit-row"),
+        ("Delete", "delete-row"),
+        ("Export", "export"),
+    ]:
         console.click(button)
         check(name)
         console.click("Cancel")

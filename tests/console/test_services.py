@@ -58,6 +58,7 @@ def test_a_switch_that_deletes_rows_shows_its_plan_and_needs_confirmation(node, 
         show(console, node, "seats", **query)
         console.click(button)
         expect(console.dialog.get_by_role("region", name="Plan")).to_contain_text("deletes the table bookings (2 rows)")
+        expect(console.dialog.get_by_text("the command hold is removed")).to_be_visible()
         expect(console.dialog.locator("[type=submit]")).to_be_disabled()
     line = page.locator("dialog [data-what='the rkv command'] pre").text_content()
     console.fill(typed="seats")

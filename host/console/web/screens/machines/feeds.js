@@ -12,13 +12,17 @@ import { session } from "../../lib/session.js";
 import { listen, PAUSE_MS } from "../../lib/streams.js";
 import { every, visible, wait } from "../../lib/time.js";
 import { asCommand, badge, empty, forbidden, loading, notice, problem, table, tabs } from "../../ui/parts.js";
+import { coloured } from "../../ui/value.js";
 import { forCallers } from "./call.js";
 
 /** Rows that are kept, and the characters of each. */
 const [KEPT, MAX_TEXT] = [200, 1000];
 
-/** @param {string} text */
-const brief = (text) => h("code", "", text.slice(0, MAX_TEXT), text.length > MAX_TEXT && "…");
+/** @param {string} text @param {string} kind */
+function brief(text, kind = "") {
+  const part = text.slice(0, MAX_TEXT);
+  return h("code", kind, kind === "json" ? coloured(part) : part, text !== part && "…");
+}
 
 /**
  * The events of a machine that this page has heard, newest first, and where its stream goes on.
@@ -57,7 +61,10 @@ export async function collectEvents(machine, signal) {
     if (event || !data) return event !== "failed";
     const it = JSON.parse(data);
     feed.rows = [
-      () => [clock(it.time_ms), id, brief(shown(keyOf(it))), brief(readable(either(it.text, it.base64)))],
+      () => {
+        const text = readable(either(it.text, it.base64));
+        return [clock(it.time_ms), id, brief(shown(keyOf(it)), "key"), brief(text, /^[[{]/.test(text) ? "json" : "")];
+      },
       ...feed.rows.slice(0, KEPT - 1),
     ];
     if (performance.now() - countedSince > 250) [fresh, countedSince] = [0, performance.now()];

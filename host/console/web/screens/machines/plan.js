@@ -26,6 +26,19 @@ export function planView({ changes, effects = [] }) {
   );
 }
 
+/** @param {Outlook} tables */
+export const clientWarnings = ({ warnings }) =>
+  warnings.length > 0 &&
+  notice(
+    "warn",
+    h("p", "title", "For clients"),
+    h(
+      "ul",
+      "",
+      warnings.map((it) => h("li", "", it)),
+    ),
+  );
+
 /**
  * The plan as of now, for the dialog of a switch. An earlier dry run may have counted other rows and timers.
  * @param {string} machine @param {Activation | null} active @param {string} module
@@ -37,7 +50,7 @@ export async function planOf(machine, active, module) {
     /** @type {DryRun} */
     const { accepted, reason, tables } = await send(calls.dryRun(machine, module, 0));
     const content = accepted
-      ? tables && [planView(tables), tables.warnings.map((it) => notice("warn", `For clients: ${it}`))]
+      ? tables && [planView(tables), clientWarnings(tables)]
       : notice("warn", h("strong", "", "It does not take over the present state: "), reason);
     return { content, needsConfirmation: hasHazards(tables) };
   } catch (error) {

@@ -21,7 +21,7 @@ import {
   problem,
   table,
 } from "../../ui/parts.js";
-import { planOf, planView } from "./plan.js";
+import { clientWarnings, planOf, planView } from "./plan.js";
 import { jobsTable } from "./tables.js";
 import { afterSwitch, isStore, lastCopy, moduleName, shortId } from "./versions.js";
 
@@ -98,7 +98,6 @@ function findings(tried) {
     replay?.state_differs && "The same commands lead to another state, under the same schema.",
     replay?.refusals_change_state && "Commands that it refuses change its state, and that is not undone.",
     replay?.reason && `Not all commands were tried: ${replay.reason}`,
-    ...(tables?.warnings ?? []).map((it) => `For clients: ${it}`),
   ];
   const { commands: count = 0, differences = 0 } = replay ?? {};
   const first = replay?.first ?? [];
@@ -110,7 +109,7 @@ function findings(tried) {
       badge("good", "Accepted"),
       ` It takes over the state of ${size(bytes)} in ${digits(ms)} ms. Writes wait about that long at the switch.`,
     ),
-    tables && [planView(tables), jobsTable(tables.jobs)],
+    tables && [planView(tables), clientWarnings(tables), jobsTable(tables.jobs)],
     count === 0 && h("p", "hint", "The log has no recent commands to compare."),
     count > 0 &&
       h(
