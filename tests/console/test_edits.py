@@ -65,7 +65,14 @@ def test_the_diff_shows_two_edits_that_are_far_apart(clusters, console):
     cluster = clusters(size=1)
     for separator in "\n ":
         cluster.put({"key": separator.join(f"<{at}>" for at in range(6000))})
-        edit(console, cluster, "key", lambda text: text.replace("<5>", "first").replace("<5990>", "second"))
+        page = console.open(cluster, "keys", key="key")
+        console.click("Edit")
+        area = page.get_by_label("New value")
+        # Not `fill`, which is very slow for thousands of lines.
+        for old, new in [("<5>", "first"), ("<5990>", "second")]:
+            start = area.input_value().index(old)
+            area.evaluate("(it, range) => { it.focus(); it.setSelectionRange(...range) }", [start, start + len(old)])
+            page.keyboard.insert_text(new)
         console.click("Review and save")
         added = console.dialog.locator(".added").all_text_contents()
         assert "first" in added[0] and "second" in added[-1] and len("".join(added)) < 400
