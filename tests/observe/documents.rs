@@ -38,12 +38,8 @@ async fn exported() -> BTreeSet<String> {
     let flags = ["--snapshot-entries", "20", "--keep-entries", "5"];
     let flags = [&flags[..], &["--audit-log", &audit]].concat();
     let mut cluster = Cluster::start_with(3, &flags).await;
-    let (client, seats) = (cluster.client(1), guest("rkv-example-seats"));
-    client.add_machine("seats", seats, "").await;
-    client
-        .post_until_final("/machines/seats/queries/mine", "")
-        .await
-        .expect(200);
+    let seats = guest("rkv-example-seats");
+    cluster.client(1).add_machine("seats", seats, "").await;
     // With a certificate for clients, too.
     cluster.secure().await;
     until("the node has a certificate", TIMEOUT, async || {
@@ -52,6 +48,12 @@ async fn exported() -> BTreeSet<String> {
         check(ends.is_some(), || page.0)
     })
     .await;
+    // A node counts the calls of a service from its start.
+    cluster
+        .client(1)
+        .post_until_final("/machines/seats/queries/mine", "")
+        .await
+        .expect(200);
     let leader = cluster.leader().await;
     let mut number = 0;
     until("the log is purged", TIMEOUT, async || {

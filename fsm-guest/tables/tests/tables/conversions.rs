@@ -1,5 +1,7 @@
 //! A conversion converts all fields of all rows, or does not happen.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use rkv_tables::Test;
 use rkv_tables::failure::BUILDING;
 use rkv_tables::prelude::*;
@@ -155,14 +157,18 @@ fn a_field_that_a_second_module_no_longer_converts_is_announced() {
     );
 }
 
+/// False during the activation, after which `Test` converts all rows to check the indexes.
+static PANICS: AtomicBool = AtomicBool::new(false);
+
 converted!(panicking, note, |it: Item| {
-    assert_eq!(it.amount, 0);
+    assert!(it.amount == 0 || !PANICS.load(Ordering::Relaxed));
     it
 });
 
 #[test]
 fn an_operator_finds_and_fixes_the_rows_whose_conversion_panics() {
     let mut test = table(TRIED).activate::<panicking::V>().unwrap();
+    PANICS.store(true, Ordering::Relaxed);
     test.advance(LONG);
     let key = |id: u32| format!("16{id:04x}");
     let after = format!("1501{}", key(TRIED - 5));

@@ -46,9 +46,10 @@ fn rows_and_entries_have_the_published_bytes() {
     );
     let own = |key: &[u8]| String::from_utf8(map.get(key).unwrap()).unwrap();
     assert_eq!(own(b"\x14\x02catalog\0"), CATALOG);
-    // Modules of format 6 ignore the field that has been added since.
+    // Modules of format 6 ignore the fields that have been added since.
     let added = r#","type_names":{"count":"u64","item":"String","shelf":"i64","sold":"bool"}"#;
-    assert_eq!(own(b"\x14\x02shapes\0").replace(added, ""), SHAPES.trim());
+    let shapes = own(b"\x14\x02shapes\0").replace(added, "");
+    assert_eq!(shapes.replace(r#""name":"items","#, ""), SHAPES.trim());
 }
 
 #[test]

@@ -207,7 +207,7 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
         Err(error) if error.code() == Some("refused") => return Err(error).context(UNCHANGED),
         Err(error) => Err(error.into()),
     };
-    written.await.context(
+    written.context(
         "the import is incomplete, so no timer runs, and after --replace the service refuses all calls: repeat the import, or \
          keep what was written with `rkv machine retry`",
     )?;
