@@ -182,6 +182,23 @@ async fn an_import_finds_a_table_that_was_renamed_or_hidden_in_the_export() {
 }
 
 #[tokio::test]
+async fn an_import_warns_of_defaults_and_steady_times() {
+    let (cluster, _) = start(1, &[]).await;
+    let path = file(
+        &cluster,
+        "rows.ndjson",
+        r#"{"show":1,"seat":"A1","customer":"","until":900000}"#,
+    );
+    let words = ["machine", "import", "seats", &path, "--table", "bookings"];
+    let told = warned(&addresses(&cluster), &words, 0).await;
+    assert!(
+        told.contains("rows that lack bookings.ticket get")
+            && told.contains("bookings.until has readings"),
+        "{told}"
+    );
+}
+
+#[tokio::test]
 async fn a_bad_file_changes_nothing_and_csv_comes_back_as_it_was() {
     let (cluster, client) = start(1, &[]).await;
     let good = "\u{feff}Bookings\r\nShow;Seat;Customer;Ticket;Until\r\n1;A1;=1+1;T;\r\n;;;;\r\n1;\"A;2\";\"a\"\"b\";;\r\n";
@@ -275,6 +292,8 @@ async fn an_import_that_is_killed_is_reported_and_can_be_repeated() {
             .contains("machine seats: import: ")
     );
 
+    let told = warned(&addresses(&cluster), &["machine", "export", "seats"], 0).await;
+    assert!(told.contains("an import had not ended"), "{told}");
     let merged = machine(&cluster, &words[..4], 1).await;
     assert!(
         merged.contains("nothing was imported") && merged.contains("another import has emptied"),

@@ -1,11 +1,10 @@
 //! `#[data]`.
 
 use proc_macro2::TokenStream;
-use quote::{ToTokens, quote};
-use syn::punctuated::Punctuated;
-use syn::{Attribute, Expr, Fields, Item, Meta, Result, Token, Type, parse_quote};
+use quote::quote;
+use syn::{Attribute, Fields, Item, Result, parse_quote};
 
-use crate::misplaced;
+use crate::{misplaced, notes};
 
 /// Inserts the derives first, because the author's `#[serde(..)]` attributes must follow the derive that defines them.
 pub(crate) fn derive(attributes: &mut Vec<Attribute>) {
@@ -21,61 +20,19 @@ pub(crate) fn derive(attributes: &mut Vec<Attribute>) {
     attributes.splice(..0, derives);
 }
 
-fn serde_options(attributes: &[Attribute]) -> impl Iterator<Item = Meta> {
-    let of_serde = attributes.iter().filter(|it| it.path().is_ident("serde"));
-    let options = of_serde.filter_map(|it| {
-        it.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated)
-            .ok()
-    });
-    options.flatten()
-}
-
-/// Copies the `#[serde(alias)]` of a variant or field into its schema, where an activation looks for former names.
-fn publish_aliases(attributes: &mut Vec<Attribute>) {
-    let alias = |option| match option {
-        Meta::NameValue(it) if it.path.is_ident("alias") => Some(it.value),
-        _ => None,
-    };
-    let aliases: Vec<Expr> = serde_options(attributes).filter_map(alias).collect();
-    if !aliases.is_empty() {
-        attributes.push(parse_quote!(#[schemars(extend("x-aliases" = [#(#aliases),*]))]));
-    }
-}
-
-/// Copies the types of fields into the schema, so that an activation notices another type that has the same schema.
-/// `owners` are the struct, or the variants of the enum, each with its name.
-fn publish_types<'a>(
-    attributes: &mut Vec<Attribute>,
-    owners: impl IntoIterator<Item = (String, &'a Fields)>,
-) {
-    let mut types = Vec::new();
-    for (owner, fields) in owners {
-        for (field, member) in fields.iter().zip(fields.members()) {
-            let name = format!("{owner}.{}", member.to_token_stream());
-            let type_name = type_name(&field.ty);
-            types.push(quote!(#name: #type_name));
-        }
-    }
-    // With a further keyword, schemars would no longer give a transparent struct the schema of its field.
-    let is_transparent = serde_options(attributes).any(|it| it.path().is_ident("transparent"));
-    if !types.is_empty() && !is_transparent {
-        attributes.push(parse_quote!(#[schemars(extend("x-field-types" = { #(#types),* }))]));
-    }
-}
-
-/// A type as the author wrote it, without spaces.
-pub(crate) fn type_name(ty: &Type) -> String {
-    ty.to_token_stream().to_string().replace(' ', "")
-}
-
 pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStream> {
     let (name, generics, key) = match item {
         Item::Struct(it) => {
             derive(&mut it.attrs);
-            it.fields
-                .iter_mut()
-                .for_each(|it| publish_aliases(&mut it.attrs));
-            publish_types(&mut it.attrs, [(it.ident.to_string(), &it.fields)]);
+            for field in &mut it.fields {
+                notes::add_aliases(&mut field.attrs);
+            }
+            let is_generic = !it.generics.params.is_empty();
+            notes::add_fields(
+                &mut it.attrs,
+                [(it.ident.to_string(), &it.fields)],
+                is_generic,
+            );
             let inner = match &it.fields {
                 Fields::Unnamed(fields) if fields.unnamed.len() == 1 => Some(&fields.unnamed[0].ty),
                 _ => None,
@@ -88,13 +45,19 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
         }
         Item::Enum(it) => {
             derive(&mut it.attrs);
-            it.variants
-                .iter_mut()
-                .for_each(|it| publish_aliases(&mut it.attrs));
+            let mut has_aliases = false;
+            for variant in &mut it.variants {
+                has_aliases |= notes::add_aliases(&mut variant.attrs);
+            }
+            if has_aliases {
+                it.attrs.push(
+                    parse_quote!(#[schemars(transform = ::rkv_tables::generated::list_variants)]),
+                );
+            }
             let variants = it.variants.iter();
             let variants =
                 variants.map(|own| (format!("{}::{}", it.ident, own.ident), &own.fields));
-            publish_types(&mut it.attrs, variants);
+            notes::add_fields(&mut it.attrs, variants, !it.generics.params.is_empty());
             let is_plain = it.variants.iter().all(|it| it.fields.is_empty());
             let pack = quote!(::rkv_tables::generated::pack_variant(self, key));
             (&it.ident, &it.generics, is_plain.then(|| (quote!(), pack)))

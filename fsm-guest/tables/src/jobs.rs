@@ -85,6 +85,9 @@ pub(crate) struct Job {
     rows: u64,
     pub(crate) after: Option<Cursor>,
     pace: Pace,
+    /// The key of the row on which the job has trapped, until the job runs again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) trapped_on: Option<Cursor>,
     #[serde(default, skip_serializing_if = "Carried::is_empty")]
     pub(crate) carried: Carried,
 }
@@ -100,6 +103,7 @@ impl Job {
             rows: 0,
             after: None,
             pace: Pace::default(),
+            trapped_on: None,
             carried: Carried::new(),
         }
     }
@@ -116,13 +120,9 @@ impl Job {
         }
     }
 
-    /// Whether the job has failed in a step of one row, which is where a trap ends.
-    pub(crate) fn may_have_trapped(&self) -> bool {
-        self.state == State::Failed && self.pace.rows() == 1
-    }
-
     /// Runs one step.
     fn step(&mut self, tx: &mut Tx<'_>) -> Result<Progress, Stop> {
+        self.trapped_on = None;
         let rest = self.rest(tx.catalog);
         let page = tx.map().page(&rest, false, self.pace.0, STEP_BYTES);
         for (key, value) in page.pairs {
@@ -325,18 +325,24 @@ pub(crate) fn finish(
 }
 
 /// Halves the step size after a trap. If the step had only one row, marks the job as failed.
-pub(crate) fn slow_down(catalog: &mut Catalog) {
-    let Some(job) = running(catalog).map(|at| &mut catalog.jobs[at]) else {
+pub(crate) fn slow_down(map: &Map, catalog: &mut Catalog) {
+    let Some(at) = running(catalog) else {
         return;
     };
+    let (rest, job) = (catalog.jobs[at].rest(catalog), &mut catalog.jobs[at]);
     if job.pace.rows() == 1 {
-        job.state = State::Failed;
-        let last = job.after.as_ref().map_or(&[][..], |it| skip(&it.0, 1));
+        let key = map
+            .page(&rest, false, 1, 1)
+            .pairs
+            .pop()
+            .unwrap_or_default()
+            .0;
         log::error(&format!(
-            "a job has trapped on the row of {} that follows {}, {WAITS}",
-            job.table,
-            shown(last)
+            "a job has trapped on the row {} of {}, {WAITS}",
+            shown(skip(&key, 1)),
+            job.table
         ));
+        (job.state, job.trapped_on) = (State::Failed, Some(Cursor(key)));
     }
     job.pace.set(job.pace.rows() / 2);
 }

@@ -71,6 +71,9 @@ pub(crate) struct Catalog {
     /// The declared names of the tables that this import has emptied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) emptied: Vec<String>,
+    /// How many imports have emptied tables. An import can write only while this number is the same as at its start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replacements: Option<u64>,
 }
 
 /// Whether an import keeps or deletes the existing rows.

@@ -102,7 +102,7 @@ impl<S: Service> StoredMachine for Machine<S> {
         if is_job_due && traps < 2 {
             match traps {
                 0 => jobs::step(map, now, definition, &mut catalog),
-                _ => jobs::slow_down(&mut catalog),
+                _ => jobs::slow_down(map, &mut catalog),
             }
             jobs::plan(map, now, definition, &mut catalog);
             map.set(CATALOG, &json(&catalog));

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::Result;
 use crate::definition::{Layout, Row, TableInfo};
-use crate::jobs::Job;
+use crate::jobs::State;
 use crate::key::shown;
 use crate::layout::{Catalog, json};
+use crate::{Cursor, Result};
 
 pub(crate) const VERSION: &str = "$v";
 
@@ -127,14 +127,18 @@ fn pending_conversion(
     (!is_current(table.layout, stored)).then(|| convert(table, stored, &job.carried))
 }
 
-/// The table's conversion, if it has trapped and has not converted this row. Converting the row may trap again.
+/// If this row is not converted, and the table's conversion has failed with a trap, the key on which it has trapped.
+/// Converting this row may trap too.
 pub(crate) fn trapped_conversion<'a>(
     layout: &Layout,
     catalog: &'a Catalog,
     stored: &[u8],
-) -> Option<&'a Job> {
-    let job = catalog.conversion(layout.stored);
-    job.filter(|job| job.may_have_trapped() && !is_current(layout, stored))
+) -> Option<&'a [u8]> {
+    let job = catalog
+        .conversion(layout.stored)
+        .filter(|it| it.state == State::Failed)?;
+    let Cursor(key) = job.trapped_on.as_ref()?;
+    (!is_current(layout, stored)).then_some(key)
 }
 
 /// A stored row as JSON that the table's type can read. Converts the row if it has the previous version.

@@ -8,7 +8,7 @@ use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use crate::definition::{Call, Definition, Describe, TableInfo};
-use crate::shape::{FIELD_TYPES, Fields, fields, stored_fields};
+use crate::shape::{Fields, fields, notes, stored_fields};
 
 /// A service's types.
 #[derive(Debug)]
@@ -84,10 +84,9 @@ pub(crate) fn describe(definition: &Definition) -> Described {
 
 fn schema(definition: &Definition) -> Value {
     let mut settings = SchemaSettings::openapi3();
-    let hide_field_types = |schema: &mut Schema| drop(schema.remove(FIELD_TYPES));
     settings
         .transforms
-        .insert(0, Box::new(RecursiveTransform(hide_field_types)));
+        .insert(0, Box::new(RecursiveTransform(notes::remove)));
     let mut generator = Generator(settings.into_generator());
     let mut tables = Map::new();
     for table in definition.tables {

@@ -45,16 +45,10 @@ pub(crate) fn row(
     stored: &[u8],
 ) -> Vec<Fault> {
     let (layout, key) = (table.layout, skip(map_key, 1));
-    if let Some(job) = row::trapped_conversion(layout, db.catalog, stored) {
-        let next = db.map().page(&job.rest(db.catalog), false, 1, 1).pairs;
-        let is_cause = next.first().is_some_and(|it| it.0 == map_key);
-        let fault = || {
-            Fault::of_row(
-                row::unreadable(layout, key, "its conversion has failed"),
-                true,
-            )
-        };
-        return is_cause.then(fault).into_iter().collect();
+    if let Some(cause) = row::trapped_conversion(layout, db.catalog, stored) {
+        let reason = "its conversion has trapped. After the repair, run `rkv machine retry`";
+        let fault = || Fault::of_row(row::unreadable(layout, key, reason), true);
+        return (cause == map_key).then(fault).into_iter().collect();
     }
     let read = row::indexed(table, db.catalog, stored).and_then(|it| row::with_key(it, key));
     let row = match read {

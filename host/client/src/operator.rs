@@ -71,18 +71,23 @@ pub struct Batch {
     pub table: String,
     /// The version of the table that the rows are from. `None` is the present one.
     pub version: Option<u32>,
+    /// The number from [`begin_import`](Client::begin_import), if the rows are part of an import.
+    pub import: Option<u64>,
     /// One row as a JSON object, or a JSON array of rows.
     pub json: Bytes,
 }
 
 impl Batch {
     fn target(&self, action: &str) -> String {
-        let version = self.version.map(|it| format!("version={it}"));
-        format!(
-            "tables/{}{action}?{}",
-            encoded(&self.table),
-            version.unwrap_or_default()
-        )
+        let version = self
+            .version
+            .map(|it| format!("version={it}"))
+            .unwrap_or_default();
+        let import = self
+            .import
+            .map(|it| format!("&import={it}"))
+            .unwrap_or_default();
+        format!("tables/{}{action}?{version}{import}", encoded(&self.table))
     }
 }
 
@@ -277,30 +282,30 @@ impl Client {
     }
 
     /// Pauses the timers until [`end_import`](Self::end_import), and deletes all rows of the tables `empty`. If there are any such
-    /// tables, the service also refuses all calls until then.
+    /// tables, the service also refuses all calls until then. Returns a number for the other calls of the import.
     ///
     /// # Errors
     /// See [`Error`]. The module refuses with code 8 while an import that has emptied other tables has not ended.
-    pub async fn begin_import(&self, empty: &[String]) -> Result<(), Error> {
-        self.of_import(Method::POST, empty).await
-    }
-
-    /// Ends the import that began with these tables, and runs the timers and jobs that have failed again.
-    ///
-    /// # Errors
-    /// As for [`begin_import`](Self::begin_import).
-    pub async fn end_import(&self, empty: &[String]) -> Result<(), Error> {
-        self.of_import(Method::DELETE, empty).await
-    }
-
-    async fn of_import(&self, method: Method, empty: &[String]) -> Result<(), Error> {
+    pub async fn begin_import(&self, empty: &[String]) -> Result<u64, Error> {
         let tables: Vec<String> = empty
             .iter()
             .map(|it| format!("empty={}", encoded(it)))
             .collect();
+        let call = Call::new(
+            Method::POST,
+            self.named(&format!("import?{}", tables.join("&"))),
+        );
+        self.call(call.once(), Repeat::Safe).await?.json()
+    }
+
+    /// Ends an import, and runs the timers and jobs that have failed again.
+    ///
+    /// # Errors
+    /// See [`Error`]. The module refuses with code 8 if a later import has emptied tables.
+    pub async fn end_import(&self, import: u64) -> Result<(), Error> {
         self.operate(
-            method,
-            &format!("import?{}", tables.join("&")),
+            Method::DELETE,
+            &format!("import?import={import}"),
             Bytes::new(),
         )
         .await

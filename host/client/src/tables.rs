@@ -100,6 +100,9 @@ pub struct Table {
     pub indexes: BTreeMap<String, Index>,
     /// The table's first name, if it was renamed.
     pub stored: Option<String>,
+    /// The first names of the fields that were renamed, by their present names.
+    #[serde(default)]
+    pub stored_fields: BTreeMap<String, String>,
 }
 
 /// An index.

@@ -7,7 +7,8 @@
 //! {"end":true}                                              shows that the file is complete
 //! ```
 //!
-//! The header also has `hidden` if tables that the active module does not use have rows. Each such row has its version.
+//! The header also has `hidden` if the active module does not use a table that has rows or a counter. Each row of such a
+//! table has its version. `unfinished_import` is true if an import has begun and not ended.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -22,6 +23,10 @@ use crate::{Error, Pairs, Service, parse};
 
 /// The tuple `(0, "id")`, which is followed by the id of the table for a table's own counter.
 const COUNTER_KEY: &[u8] = b"\x14\x02id\0";
+
+fn counter_key(table: u32) -> Vec<u8> {
+    [COUNTER_KEY, &numbered(table)].concat()
+}
 
 fn write_line(out: &mut impl Write, value: &impl Serialize) -> io::Result<()> {
     serde_json::to_writer(&mut *out, value)?;
@@ -49,6 +54,8 @@ impl<P: Pairs> Service<P> {
             tables: Tables,
             #[serde(skip_serializing_if = "Vec::is_empty")]
             hidden: Vec<&'a str>,
+            #[serde(skip_serializing_if = "std::ops::Not::not")]
+            unfinished_import: bool,
             types: Types,
             columns: Columns,
         }
@@ -58,10 +65,13 @@ impl<P: Pairs> Service<P> {
         let unused = || self.catalog.unused(&self.schema).filter(|_| only.is_none());
         let mut hidden = Vec::new();
         for name in unused() {
-            self.scan_all(self.catalog.tables[name].id, &mut |_, _| {
-                hidden.push(name);
+            let id = self.catalog.tables[name].id;
+            let mut has_data = get(&self.pairs, &counter_key(id))?.is_some();
+            self.scan_all(id, &mut |_, _| {
+                has_data = true;
                 false
             })?;
+            hidden.extend(has_data.then_some(name));
         }
         let header = Header {
             rkv_export: 1,
@@ -70,6 +80,7 @@ impl<P: Pairs> Service<P> {
                 .map(|it| (it.name, it.table))
                 .collect::<BTreeMap<_, _>>(),
             hidden,
+            unfinished_import: self.catalog.import.is_some(),
             types: &self.schema.types,
             columns: tables
                 .iter()
@@ -114,7 +125,7 @@ impl<P: Pairs> Service<P> {
             written.is_ok()
         })?;
         written?;
-        self.write_counter(Some(table), &[COUNTER_KEY, &numbered(id)].concat(), out)
+        self.write_counter(Some(table), &counter_key(id), out)
     }
 
     fn write_counter(

@@ -74,6 +74,18 @@ impl Outlook {
         let Some(before) = before else {
             return Ok(outlook);
         };
+        for stored in after.catalog.tables.keys() {
+            if before
+                .schema
+                .changes
+                .contains(&format!("the table {stored} is deleted"))
+            {
+                outlook.warnings.push(format!(
+                    "the last activation has deleted the table {stored}, and it comes back empty. Only `rollback --previous` \
+                     returns its rows, and not after this switch"
+                ));
+            }
+        }
         for (stored, place) in &before.catalog.tables {
             let (old, new) = (before.stored_as(stored)?, after.stored_as(stored)?);
             let name = new

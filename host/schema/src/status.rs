@@ -15,7 +15,7 @@ pub struct Catalog {
     pub(crate) tables: BTreeMap<String, Place>,
     pub(crate) jobs: Vec<Job>,
     /// `merge` or `replace` while an import has begun and not ended.
-    import: Option<String>,
+    pub(crate) import: Option<String>,
 }
 
 /// The ids of a table and its indexes.

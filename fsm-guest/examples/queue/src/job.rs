@@ -8,7 +8,7 @@ use crate::{JobView, Queues, State, Status};
 /// A job, or what is left of one that is done.
 #[table(jobs, index(place(queue, state, rank, number)))]
 pub(crate) struct Job {
-    /// The log index of the command that added it.
+    /// The log index of the command that added it, or more after an import.
     #[key]
     pub(crate) number: u64,
     #[unique]
@@ -21,7 +21,7 @@ pub(crate) struct Job {
     #[timer(Queues::end_state)]
     pub(crate) until: Option<Steady>,
     /// The fencing token: the log index of the last `take` of this job. It increases with each
-    /// `take`, also after the cluster was restored from a backup.
+    /// `take`, also after the cluster was restored from a backup or an export.
     pub(crate) token: u64,
     pub(crate) worker: String,
     pub(crate) priority: i32,

@@ -38,7 +38,9 @@ impl Queues {
             }
         }
         check_room(tx)?;
-        let number = tx.context().index;
+        // Jobs that were imported from another cluster can have higher numbers than this log.
+        let last = tx.range::<Job>(..).backwards().next();
+        let number = last.map_or(0, |it| it.number + 1).max(tx.context().index);
         tx.put(&Payload {
             job: number,
             json: add.payload,
@@ -71,7 +73,7 @@ impl Queues {
         while !page.is_full(take.n as usize)
             && let Some(mut job) = jobs::next_ready(tx, &take.queue)?
         {
-            job.token = tx.context().index;
+            job.token = tx.context().index.max(job.token + 1);
             job.worker.clone_from(&take.worker);
             job.tried += 1;
             change(tx, &mut job, |job, now| {

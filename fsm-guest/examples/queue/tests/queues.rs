@@ -434,3 +434,14 @@ fn a_full_queue_takes_no_more_jobs_and_can_be_emptied() {
     cluster.apply(0, r##"{"done":{"id":"#1","token":6}}"##);
     cluster.apply(0, &add);
 }
+
+/// A log that starts again stands for an import into another cluster.
+#[test]
+fn a_new_job_follows_the_jobs_of_another_log() {
+    let mut cluster = Cluster::default();
+    let mut add = || {
+        cluster.index = 6;
+        cluster.apply(0, r#"{"add":{"payload":1}}"#)
+    };
+    assert!(add().contains("#7") && add().contains("#8"));
+}

@@ -129,6 +129,12 @@ impl Columns {
             if let Some(misreading) = old.and_then(|it| new.shape.misreading(&it.field.shape)) {
                 return Some(format!("{owner}.{name}{misreading}"));
             }
+            for (inner, old) in old.iter().flat_map(|it| &it.field.skipped_defaults) {
+                if let Some(new) = new.skipped_defaults.get(inner).filter(|new| *new != old) {
+                    let (old, new) = (brief(old), brief(new));
+                    return Some(format!("in {owner}.{name}, `{inner}` would read as {new} instead of {old} where it is skipped"));
+                }
+            }
             let reason = match (old.map(|it| &it.field), &new.default) {
                 _ if old.is_some_and(|it| it.is_in_all_rows) => return None,
                 (_, None) => "is required, and stored rows may lack it (an `Option` or `#[serde(default)]` reads them)".to_owned(),

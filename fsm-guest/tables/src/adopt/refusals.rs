@@ -98,7 +98,7 @@ pub(super) fn renamed_table(
     new: &[(&Layout, &TableFields)],
 ) -> Option<String> {
     let is_alike = |(layout, new): &&(&Layout, &TableFields)| {
-        layout.name == stored.name
+        [layout.name, layout.stored].contains(&stored.name.as_str())
             || layout.stored_names(layout.key) == stored.key
                 && stored.columns.removed(&new.fields).is_empty()
     };

@@ -29,6 +29,8 @@ pub(super) struct Batch<'a> {
     pub(super) table: String,
     /// The version of the rows that have no `$v`. By default, that of the table.
     version: Option<u32>,
+    /// The number that the start of the import has returned, if the rows are part of an import.
+    pub(super) import: Option<u64>,
     /// Whether the table will be emptied first, so that its present rows cannot conflict.
     #[serde(default)]
     pub(super) replaces: bool,
@@ -142,6 +144,18 @@ impl Batch<'_> {
             let kept = fields
                 .extract_if(.., |name, _| names.iter().any(|it| it == name))
                 .collect();
+            let is_known = |name: &str| {
+                layout
+                    .fields
+                    .iter()
+                    .any(|it| it.name == name || it.stored == name)
+            };
+            if let Some(name) = fields.keys().find(|name| !is_known(name)) {
+                return Err(format!(
+                    "unknown field `{}`: if another version of the service has it, activate that version once",
+                    brief(name)
+                ));
+            }
             Ok((
                 table
                     .rows
@@ -187,10 +201,8 @@ impl Batch<'_> {
         let (layout, Input { row, kept, old }) = (table.layout, self.read(db, table, input)?);
         check_length(layout, "the key", row.key.len())?;
         let mut claims = vec![format!("key {}", rkv_tuple::to_json(&row.key))];
-        let mut entry_bytes = 0;
         for (index, values) in layout.indexes.iter().zip(&row.values) {
             let Some(values) = values else { continue };
-            entry_bytes += PAIR_BYTES + values.len() + row.key.len();
             check_length(layout, index.name, values.len() + row.key.len())?;
             if index.unique && !has_null(values) {
                 claims.push(format!("{} {}", index.name, rkv_tuple::to_json(values)));
@@ -208,11 +220,17 @@ impl Batch<'_> {
                 }
             }
         }
-        let row_bytes = row::to_stored(layout, &row.json, &kept).len();
-        checked.growth += match old {
-            Some(old) => row_bytes as i64 - old.len() as i64,
-            None => (PAIR_BYTES + row.key.len() + row_bytes + entry_bytes) as i64,
+        let bytes = |stored: &[u8], values: &[Option<Vec<u8>>]| {
+            let pairs = values.iter().flatten().map(Vec::len).chain([stored.len()]);
+            pairs
+                .map(|it| (PAIR_BYTES + row.key.len() + it) as i64)
+                .sum::<i64>()
         };
+        checked.growth += bytes(&row::to_stored(layout, &row.json, &kept), &row.values);
+        if let Some(old) = old {
+            let values = row::inspected(table, db.catalog, &old).map(|it| it.values);
+            checked.growth -= bytes(&old, &values.unwrap_or_default());
+        }
         checked.claims.push(claims);
         Ok(())
     }

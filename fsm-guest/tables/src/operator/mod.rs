@@ -10,6 +10,8 @@ use rkv_fsm::stored::Map;
 use rkv_fsm::{Context, Events};
 use rkv_tuple::{Kind as KeyKind, numbered};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::call::{brief, list};
 use crate::definition::{Definition, IndexInfo, TableInfo};
@@ -49,10 +51,10 @@ enum Command<'a> {
     },
     /// Rebuilds an index.
     Rebuild { table: String, index: String },
-    /// Pauses the timers for an import, and empties some tables.
+    /// Pauses the timers for an import, and empties some tables. Returns a number for the import's other commands.
     BeginImport { empty: Vec<String> },
-    /// Like `Resume`, but only for the import that has emptied these tables.
-    EndImport { empty: Vec<String> },
+    /// Like `Resume`, but refused if a later import has emptied tables.
+    EndImport { import: u64 },
     /// Ends any import, and retries all timers and jobs that have failed.
     Resume {},
 }
@@ -148,7 +150,18 @@ pub(crate) fn apply(
         Command::EndImport { .. } | Command::Resume {} => Timers::restart(tx),
         _ => Timers::read(tx).save(tx),
     }
-    Ok(b"null".to_vec())
+    let is_begin = matches!(command, Command::BeginImport { .. });
+    Ok(json(&is_begin.then(|| catalog.replacements.unwrap_or(0))))
+}
+
+fn expect_latest(catalog: &Catalog, import: u64) -> Result<()> {
+    match catalog.replacements.unwrap_or(0) == import {
+        true => Ok(()),
+        false => refuse(
+            BUILDING,
+            "a later import has emptied tables, so this import cannot continue",
+        ),
+    }
 }
 
 /// The part of a command that leaves the catalog as it is.
@@ -160,6 +173,10 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
             if batch.replaces {
                 return refuse(MALFORMED, "`replaces` is only for a check");
             }
+            batch
+                .import
+                .iter()
+                .try_for_each(|it| expect_latest(tx.catalog, *it))?;
             for input in &batch.rows {
                 let Input { row, kept, old } = batch.read(tx, table, input)?;
                 let before = old
@@ -205,7 +222,8 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
             let index = &table.layout.indexes[position(table, index)?];
             stale.push((table.layout.stored, index.stored));
         }
-        Command::BeginImport { empty } | Command::EndImport { empty } => {
+        Command::EndImport { import } => expect_latest(tx.catalog, *import)?,
+        Command::BeginImport { empty } => {
             let mut unfinished = tx.catalog.emptied.iter();
             if let Some(name) = unfinished.find(|it| !empty.contains(it)) {
                 let message = format!(
@@ -229,15 +247,17 @@ fn merge_kept<'a>(
     given: Object<'a>,
 ) -> Result<Object<'a>> {
     let mut kept = row::kept(table.layout, &db.place(table).kept, old);
+    let parsed = |it: &RawValue| serde_json::from_str::<Value>(it.get()).ok();
     for (name, value) in given {
-        if db.catalog.import.is_none() && kept.get(&name).map(|it| it.get()) != Some(value.get()) {
+        if db.catalog.import.is_some() {
+            kept.insert(name, value);
+        } else if kept.get(&name).is_none_or(|it| parsed(it) != parsed(value)) {
             let message = format!(
                 "only another version of the service knows the field `{name}`: leave the field out to keep its value, or \
-                 activate that version"
+                 change it with that version or with `rkv machine import`"
             );
             return refuse(MALFORMED, message);
         }
-        kept.insert(name, value);
     }
     Ok(kept)
 }
@@ -320,6 +340,9 @@ fn begin_import(
         Import::Replace
     });
     catalog.emptied = empty.to_vec();
+    if !empty.is_empty() {
+        *catalog.replacements.get_or_insert(0) += 1;
+    }
     Ok(())
 }
 

@@ -11,12 +11,11 @@ impl Shape {
     /// Describes the innermost part of `old` that this shape does not read, as text to follow the name of the field.
     pub(crate) fn misreading(&self, old: &Self) -> Option<String> {
         let unread = old.0.iter().find(|old| !self.reads_form(old))?;
-        if let Some(variant) = &unread.alias_of
-            && self.0.iter().any(|it| it.reads(unread))
-        {
-            let [former, variant] = [unread, variant].map(|it| brief(&it.to_string()));
+        if self.0.iter().any(|it| it.reads(unread)) {
+            let [stored, variant] = [unread, unread.variant()].map(|it| brief(&it.to_string()));
             return Some(format!(
-                " may have {variant} stored as {former}, which the new type reads as another variant: keep the alias"
+                " may have {variant} stored as {stored}, which the new type gives to another variant: choose another name for \
+                 that variant"
             ));
         }
         let inner = self

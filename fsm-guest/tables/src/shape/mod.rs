@@ -1,8 +1,9 @@
 //! The shape of a type: which JSON values it can read. It is the type's schema without type names and documentation.
 
 mod messages;
+pub(crate) mod notes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -12,9 +13,6 @@ pub(crate) type Types = Map<String, Value>;
 
 /// The keyword under which `#[data]` lists the aliases of a variant or a field.
 pub(crate) const ALIASES: &str = "x-aliases";
-
-/// The keyword under which `#[data]` lists the types of the fields of a struct or an enum, as the author wrote them.
-pub(crate) const FIELD_TYPES: &str = "x-field-types";
 
 /// The schema keywords whose values must not change between versions.
 const RULES: [&str; 9] = [
@@ -61,7 +59,10 @@ pub(crate) struct Field {
     pub(crate) default: Option<String>,
     /// The types of the nested fields at any depth, under names such as `Contact.email`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) inner_types: BTreeMap<String, String>,
+    pub(crate) inner_types: notes::Notes,
+    /// The defaults of the nested fields that have `skip_serializing_if`, as JSON under the same names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) skipped_defaults: notes::Notes,
 }
 
 pub(crate) type Fields = BTreeMap<String, Field>;
@@ -72,32 +73,17 @@ pub(crate) fn fields(schema: &Value, types: &Types) -> Fields {
     let field = |(name, property): (&String, &Value)| {
         let shape = Shape::of(property, types, &mut Vec::new());
         let default = default_of(schema, name).map(Value::to_string);
-        let inner_types = inner_types(property, types);
         (
             name.clone(),
             Field {
                 shape,
                 default,
-                inner_types,
+                inner_types: notes::collect("type ", property, types),
+                skipped_defaults: notes::collect("default ", property, types),
             },
         )
     };
     entries(&schema["properties"]).map(field).collect()
-}
-
-fn inner_types(schema: &Value, types: &Types) -> BTreeMap<String, String> {
-    let (mut found, mut visited, mut unread) = (BTreeMap::new(), BTreeSet::new(), vec![schema]);
-    while let Some(schema) = unread.pop() {
-        let own = entries(&schema[FIELD_TYPES]);
-        found.extend(own.filter_map(|(name, it)| Some((name.clone(), it.as_str()?.to_owned()))));
-        unread.extend(items(schema).chain(entries(schema).map(|it| it.1)));
-        unread.extend(
-            referred(schema, types)
-                .filter(|it| visited.insert(it.0))
-                .map(|it| it.1),
-        );
-    }
-    found
 }
 
 /// Like [`fields`], but a property with an alias is listed under that alias, which is its stored name.
@@ -203,14 +189,17 @@ impl Shape {
         old.0.iter().all(|it| self.reads_form(it))
     }
 
-    /// Whether `old` is read. A former name of a variant must still mean the same variant as the present name.
+    /// Whether `old` is read as one variant. A former name must still mean the same variant as the present name.
     fn reads_form(&self, old: &Form) -> bool {
-        let meaning = |old: &Form| {
-            let new = self.0.iter().find(|it| it.reads(old))?;
-            Some(new.alias_of.as_deref().unwrap_or(new))
+        let readers = |old| self.0.iter().filter(move |it| it.reads(old));
+        let mut all = readers(old).chain(old.alias_of.as_deref().into_iter().flat_map(readers));
+        let is_same = |first: &Form, other: &Form| {
+            let has_no_alias = [old, first, other].iter().all(|it| it.alias_of.is_none());
+            has_no_alias || first.variant() == other.variant()
         };
-        let own = meaning(old);
-        own.is_some() && old.alias_of.as_deref().is_none_or(|it| meaning(it) == own)
+        readers(old)
+            .next()
+            .is_some_and(|first| all.all(|it| is_same(first, it)))
     }
 
     pub(crate) fn has_null(&self) -> bool {
@@ -264,6 +253,11 @@ impl Form {
             rules: [(rule.to_owned(), value)].into(),
             ..Self::default()
         }
+    }
+
+    /// The form under its present name.
+    fn variant(&self) -> &Self {
+        self.alias_of.as_deref().unwrap_or(self)
     }
 
     fn constant(value: &Value) -> Self {

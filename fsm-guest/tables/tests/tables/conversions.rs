@@ -172,13 +172,14 @@ fn an_operator_finds_and_fixes_the_rows_whose_conversion_panics() {
     test.advance(LONG);
     let key = |id: u32| format!("16{id:04x}");
     let after = format!("1501{}", key(TRIED - 5));
-    let faults = inquire(
-        &mut test,
-        json!({"verify": {"table": "items", "after": after}}),
-    )["faults"]
-        .take();
-    let message = "the row [10000] of items cannot be read: its conversion has failed";
-    assert_eq!(faults, json!([{"message": message, "index": null}]));
+    let faults = |test: &mut Test<_>| {
+        inquire(test, json!({"verify": {"table": "items", "after": after}}))["faults"].take()
+    };
+    let message = "the row [10000] of items cannot be read: its conversion has trapped. After the repair, run `rkv machine retry`";
+    assert_eq!(
+        faults(&mut test),
+        json!([{"message": message, "index": null}])
+    );
     let of_index = inquire(
         &mut test,
         json!({"verify": {"table": "items", "index": "code"}}),
@@ -188,13 +189,14 @@ fn an_operator_finds_and_fixes_the_rows_whose_conversion_panics() {
         (&json!(3), &json!([]))
     );
 
-    let fixed = [0, 1].map(|it| json!({"id": TRIED + it, "amount": 7}));
-    operate(&mut test, json!({"put": {"table": "items", "rows": fixed}})).unwrap();
     operate(
         &mut test,
-        json!({"delete": {"table": "items", "key": key(TRIED + 2)}}),
+        json!({"delete": {"table": "items", "key": key(TRIED)}}),
     )
     .unwrap();
+    assert_eq!(faults(&mut test), json!([]));
+    let fixed = [1, 2].map(|it| json!({"id": TRIED + it, "amount": 7}));
+    operate(&mut test, json!({"put": {"table": "items", "rows": fixed}})).unwrap();
     operate(&mut test, json!({"resume": {}})).unwrap();
     test.advance(LONG);
     assert!(!test.has_jobs());

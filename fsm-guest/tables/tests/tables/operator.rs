@@ -6,7 +6,7 @@ use rkv_tables::prelude::*;
 use rkv_tables::rkv_fsm::testing::context;
 use serde_json::{Value, json};
 
-use crate::{inquire, operate, tamper, version};
+use crate::{inquire, of_operator, operate, tamper, version};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -129,13 +129,14 @@ fn a_row_with_a_tag_is_written_only_if_the_stored_row_has_that_tag() {
 
 #[test]
 fn only_an_import_changes_a_field_of_another_version() {
-    version!(with { #[key] pub id: u8, pub cents: Option<u8> });
+    version!(with { #[key] pub id: u8, pub cents: Option<Vec<u8>> });
     version!(without { #[key] pub id: u8 });
-    let row = |cents| json!({"put": {"table": "items", "rows": [{"id": 1, "cents": cents}]}});
+    let row = |cents| json!({"put": {"table": "items", "rows": [{"id": 1, "cents": [cents]}]}});
     let mut first = Test::<with::V>::new();
     operate(&mut first, row(5)).unwrap();
     let mut test = first.activate::<without::V>().unwrap();
-    operate(&mut test, row(5)).unwrap();
+    let (now, spaced) = (of_operator(&test), format!("\0{:#}", row(5)));
+    test.host().apply(now, spaced).response.unwrap();
     let failure = operate(&mut test, row(999)).unwrap_err();
     assert!(
         failure.message.contains("knows the field `cents`"),
@@ -146,7 +147,7 @@ fn only_an_import_changes_a_field_of_another_version() {
     let back = test.activate::<with::V>().unwrap();
     assert_eq!(
         back.read(|db| db.get::<with::Item>(1).unwrap().cents),
-        Some(6)
+        Some(vec![6])
     );
 }
 
@@ -253,16 +254,43 @@ fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
         json!({"counter": {"table": "users", "last": 9, "lowers": false}}),
     )
     .unwrap();
-    for other in ["begin_import", "end_import"] {
-        let refused = operate(&mut test, json!({other: {"empty": []}})).unwrap_err();
+    for (command, reason) in [
+        (
+            json!({"begin_import": {"empty": []}}),
+            "another import has emptied users",
+        ),
+        (
+            json!({"put": {"table": "users", "import": 0, "rows": []}}),
+            "a later import",
+        ),
+        (json!({"end_import": {"import": 0}}), "a later import"),
+    ] {
         assert!(
-            refused
+            operate(&mut test, command)
+                .unwrap_err()
                 .message
-                .starts_with("another import has emptied users")
+                .starts_with(reason)
         );
     }
-    operate(&mut test, json!({"end_import": {"empty": ["users"]}})).unwrap();
+    operate(&mut test, json!({"end_import": {"import": 1}})).unwrap();
     test.advance(SECOND);
     assert_eq!(names(&mut test), Ok(br#"["ann"]"#.to_vec()));
     assert_eq!(test.run(|tx| Ok(tx.next_id_of::<User>())), Ok(51));
+}
+
+#[test]
+fn a_check_counts_the_entries_that_an_existing_row_gains() {
+    let mut test = club();
+    let (rows, used) = (
+        json!([{"id": 1, "name": "ann", "until": 90_000}]),
+        test.read(|db| db.usage().used_bytes),
+    );
+    let growth = inquire(
+        &mut test,
+        json!({"check": {"table": "users", "rows": rows}}),
+    )["growth"]
+        .as_u64();
+    put(&mut test, rows).unwrap();
+    assert!(test.read(|db| db.usage().used_bytes) > used + 32);
+    assert!(growth > Some(32), "{growth:?}");
 }

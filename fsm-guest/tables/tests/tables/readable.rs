@@ -210,5 +210,63 @@ fn a_stricter_type_is_noticed_in_a_nested_struct() {
         schema.contains("items.contacts contains `Contact.email`, which becomes `Email`"),
         "{schema}"
     );
-    assert!(!schema.contains("x-field-types"));
+    assert!(!schema.contains("x-note"));
 }
+
+version!(unchecked { #[key] pub id: u32, pub email: Email }
+    #[data] #[derive(Debug, Default, Clone, PartialEq)] pub struct Email(pub String);
+);
+version!(checked { #[key] pub id: u32, pub email: Email });
+
+#[test]
+fn a_newtype_that_gains_a_check_is_a_stricter_type() {
+    let mut test = Test::<unchecked::V>::new();
+    let row = |id: u32| unchecked::Item {
+        id,
+        email: unchecked::Email(if id < 2_000 { "a@x" } else { "ann" }.to_owned()),
+    };
+    test.run(|tx| (0..=2_000).try_for_each(|id| tx.put(&row(id))))
+        .unwrap();
+    assert!(refusal::<checked::V>(&test).starts_with("the row [2000] of items cannot be read"));
+}
+
+macro_rules! skipping {
+    ($module:ident, $default:literal) => {
+        version!($module { #[key] pub id: u32, pub limits: Option<Limits> }
+            #[data] #[derive(Debug, Clone, PartialEq)] #[serde(default)]
+            pub struct Limits {
+                #[serde(default = "usual", skip_serializing_if = "is_usual")] days: u8,
+                #[serde(skip_serializing_if = "is_usual")] weeks: u8,
+                #[serde(default, skip_serializing_if = "Vec::is_empty")] names: Vec<String>,
+            }
+            impl Default for Limits {
+                fn default() -> Self {
+                    Self { days: usual(), weeks: usual(), names: Vec::new() }
+                }
+            }
+            fn usual() -> u8 { $default }
+            fn is_usual<T: PartialEq<u8>>(value: &T) -> bool { *value == $default }
+        );
+    };
+}
+skipping!(five, 5);
+skipping!(seven, 7);
+
+#[test]
+fn a_default_that_is_not_stored_cannot_change() {
+    let test = Test::<five::V>::new().activate::<five::V>().unwrap();
+    assert!(
+        refusal::<seven::V>(&test)
+            .starts_with("in items.limits, `Limits.days` would read as 7 instead of 5")
+    );
+}
+
+/// Compiles only if the macro's expansion does not recurse for each field.
+#[data]
+#[allow(dead_code, reason = "it only has to compile")]
+#[rustfmt::skip]
+struct Wide(
+    u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8,
+    u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8,
+    u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8,
+);

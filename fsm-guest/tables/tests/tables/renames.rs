@@ -1,5 +1,10 @@
 //! Renamed fields, tables and variants need no conversion.
 
+#![allow(
+    unreachable_patterns,
+    reason = "one version gives a name to two variants"
+)]
+
 use rkv_tables::Test;
 use rkv_tables::prelude::*;
 use serde_json::json;
@@ -117,10 +122,26 @@ macro_rules! with_tables {
 with_tables!(unrelated, tables(Other));
 with_tables!(with_both, tables(Other, old::Item));
 
+mod second_rename {
+    use super::*;
+
+    #[table(posts, alias = articles)]
+    pub struct Post {
+        #[key]
+        pub id: u32,
+    }
+
+    pub struct V;
+
+    #[service(tables(Post))]
+    impl V {}
+}
+
 #[test]
 fn one_name_never_stands_for_two_tables() {
     let renamed = old().activate::<declared::V>().unwrap();
     assert!(refusal::<unrelated::V>(&renamed).contains("`#[table(articles, alias = items)]`"));
+    assert!(refusal::<second_rename::V>(&renamed).contains("`#[table(posts, alias = items)]`"));
     let both = old().activate::<with_both::V>().unwrap();
     assert!(refusal::<declared::V>(&both).starts_with("articles cannot be the new name of items"));
 }
@@ -165,6 +186,7 @@ with_variants!(
 );
 with_variants!(forgotten, index, { Active }, { Card { last: u8 } });
 with_variants!(reused, index, { Active, On }, { #[serde(alias = "Card")] Credit { last: u8 } });
+with_variants!(twice, index, { On, #[serde(alias = "On")] Active }, { Card { last: u8 } });
 with_variants!(on_in_key, key, { On }, { Card { last: u8 } });
 with_variants!(
     active_in_key,
@@ -194,6 +216,7 @@ fn a_renamed_variant_needs_its_alias_for_good() {
     assert!(
         refusal::<forgotten::V>(&test).contains(r#"`#[serde(alias = "On")]` declares a rename"#)
     );
+    assert!(refusal::<twice::V>(&test).contains("gives to another variant"));
     let test = test.activate::<active::V>().unwrap();
     let row = test.read(|db| {
         db.find(active::Item::BY_STATE, active::State::Active)
@@ -242,4 +265,33 @@ version!(both { #[key] pub id: u32, pub note: String, pub memo: Option<String> }
 fn a_field_cannot_take_the_name_of_a_hidden_one() {
     let hidden = Test::<both::V>::new().activate::<old::V>().unwrap();
     assert!(refusal::<new::V>(&hidden).starts_with("items.memo cannot be the new name of note"));
+}
+
+macro_rules! keyed_by {
+    ($module:ident, $($variants:tt)*) => {
+        version!($module { #[key] pub id: u32, pub counts: std::collections::BTreeMap<Kind, u8> }
+            #[data] #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)] pub enum Kind { $($variants)* }
+        );
+    };
+}
+keyed_by!(plain_keys, A, B);
+keyed_by!(
+    spelled_keys,
+    #[serde(alias = "a")]
+    A,
+    B
+);
+keyed_by!(
+    renamed_keys,
+    #[serde(alias = "A")]
+    C,
+    B
+);
+
+#[test]
+fn an_alias_does_not_change_the_keys_of_a_map() {
+    let test = Test::<plain_keys::V>::new()
+        .activate::<spelled_keys::V>()
+        .unwrap();
+    assert!(refusal::<renamed_keys::V>(&test).starts_with("items.counts.A is stored"));
 }

@@ -148,3 +148,21 @@ fn every_change_of_stored_data_is_listed_with_its_rows() {
         assert_eq!(effects(before, after), expected);
     }
 }
+
+#[test]
+fn a_table_that_the_last_activation_has_deleted_comes_back_with_a_warning() {
+    let before = service(&json!({ "changes": ["the table t is deleted"] }), "{}", &[]);
+    let (schema, catalog) = version(&["id"], false);
+    let after = service(&schema, &catalog.to_string(), &[]);
+    let now = Time {
+        wall_ms: 0,
+        steady_ms: 0,
+    };
+    let outlook = json!(Outlook::between(Some(&before), &after, now).unwrap());
+    assert!(
+        outlook["warnings"]
+            .to_string()
+            .contains("`rollback --previous`"),
+        "{outlook}"
+    );
+}

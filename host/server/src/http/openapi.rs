@@ -108,6 +108,7 @@ fn is_required(route: &Route, name: &str) -> bool {
             | ("DELETE", "/fsm/tables/{name}", "key")
             | ("POST", "/fsm/tables/{name}/rebuild", "index")
             | ("PUT", "/fsm/counter", "last")
+            | ("DELETE", "/fsm/import", "import")
             | ("PATCH", _, "add")
     )
 }
@@ -118,7 +119,9 @@ fn schema(route: &Route, name: &str) -> Value {
         "limit" | "max_changes" | "max_bytes" | "memory_mb" | "quota_mb" | "fuel" => {
             json!({ "type": "integer", "minimum": 1 })
         }
-        "preview" | "node" | "last" | "version" => json!({ "type": "integer", "minimum": 0 }),
+        "preview" | "node" | "last" | "version" | "import" => {
+            json!({ "type": "integer", "minimum": 0 })
+        }
         "after" if route.path == "/leases" => json!({ "type": "integer", "format": "int64" }),
         "delimiter" | "search" => json!({ "type": "string", "minLength": 1 }),
         "in" => json!({ "enum": WITHIN.map(|(name, _)| name) }),

@@ -47,22 +47,30 @@ async fn authorize(api: &Api, machine: &Arc<RaftMachine>) -> Result<Grant<'stati
     })
 }
 
-/// Sends a command that does not add rows, so that a full machine accepts it too.
+/// Sends a command that does not add rows, so that a full machine accepts it too. Returns the module's answer.
+async fn ask_small(
+    api: &Api,
+    machine: &Arc<RaftMachine>,
+    command: Value,
+    client: ClientCommand,
+) -> Result<Bytes, Problem> {
+    let client = ClientCommand {
+        is_small: true,
+        ..client
+    };
+    let grant = authorize(api, machine).await?;
+    Ok(grant
+        .apply_as_operator(command.to_string().into(), client)
+        .await?)
+}
+
 async fn send_small(
     api: &Api,
     machine: &Arc<RaftMachine>,
     command: Value,
     client: ClientCommand,
 ) -> Result<(), Problem> {
-    let client = ClientCommand {
-        is_small: true,
-        ..client
-    };
-    let grant = authorize(api, machine).await?;
-    grant
-        .apply_as_operator(command.to_string().into(), client)
-        .await?;
-    Ok(())
+    ask_small(api, machine, command, client).await.map(drop)
 }
 
 /// The message `verb` with the rows of a request's body: one object, or an array of them.
@@ -82,7 +90,8 @@ fn batch(verb: &str, table: &str, parameters: &Parameters, body: &[u8]) -> Resul
         json!(parameters.number("version")?),
         parameters.flag("replace")?,
     );
-    Ok(format!(r#"{{"{verb}":{{"table":{table},"version":{version},"replaces":{replaces},"rows":{rows}}}}}"#).into())
+    let import = json!(parameters.number("import")?);
+    Ok(format!(r#"{{"{verb}":{{"table":{table},"version":{version},"import":{import},"replaces":{replaces},"rows":{rows}}}}}"#).into())
 }
 
 pub(super) async fn put(
@@ -95,7 +104,7 @@ pub(super) async fn put(
 ) -> Result<(), Problem> {
     let body = api
         .bodies
-        .read(body, "the rows", api.limits.max_body_bytes)
+        .read(body, "the batch of rows", api.limits.max_body_bytes)
         .await?;
     let (grant, command) = (
         authorize(&api, &machine).await?,
@@ -114,7 +123,7 @@ pub(super) async fn check(
 ) -> Result<Response, Problem> {
     let body = api
         .bodies
-        .read(body, "the rows", api.limits.max_body_bytes)
+        .read(body, "the batch of rows", api.limits.max_body_bytes)
         .await?;
     let (grant, query) = (
         authorize(&api, &machine).await?,
@@ -201,14 +210,9 @@ pub(super) async fn begin_import(
     Target(machine): Target,
     Forwarded(client): Forwarded,
     parameters: Parameters,
-) -> Result<(), Problem> {
-    send_small(
-        &api,
-        &machine,
-        json!({ "begin_import": { "empty": parameters.texts("empty")? } }),
-        client,
-    )
-    .await
+) -> Result<Response, Problem> {
+    let command = json!({ "begin_import": { "empty": parameters.texts("empty")? } });
+    Ok((JSON, ask_small(&api, &machine, command, client).await?).into_response())
 }
 
 pub(super) async fn end_import(
@@ -217,7 +221,8 @@ pub(super) async fn end_import(
     Forwarded(client): Forwarded,
     parameters: Parameters,
 ) -> Result<(), Problem> {
-    let command = json!({ "end_import": { "empty": parameters.texts("empty")? } });
+    required(&parameters, "import")?;
+    let command = json!({ "end_import": { "import": parameters.number("import")? } });
     send_small(&api, &machine, command, client).await
 }
 

@@ -176,14 +176,14 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         GET "/machines/{machine}/schema" KEYS, &["consistency"] => tables::schema: "Describes the tables, commands and queries of a state machine, and its jobs";
         GET "/machines/{machine}/openapi.json" KEYS, &[] => tables::openapi: "Returns the OpenAPI document of a state machine with tables";
         GET "/machines/{machine}/tables/{name}" ROOT, ROWS => rows::list: "Lists the rows of a table";
-        PUT "/machines/{machine}/tables/{name}" ROOT, &["version"] => operator::put: "Adds or replaces rows of a table";
+        PUT "/machines/{machine}/tables/{name}" ROOT, &["version", "import"] => operator::put: "Adds or replaces rows of a table";
         DELETE "/machines/{machine}/tables/{name}" ROOT, &["key", "tag"] => operator::delete: "Deletes a row of a table";
         POST "/machines/{machine}/tables/{name}/check" ROOT, &["version", "replace"] => operator::check: "Checks rows without writing them";
         GET "/machines/{machine}/tables/{name}/verify" ROOT, &["index", "after"] => operator::verify: "Compares the next rows of a table with their type and indexes";
         POST "/machines/{machine}/tables/{name}/rebuild" ROOT, &["index"] => operator::rebuild: "Builds an index again";
         GET "/machines/{machine}/export" ROOT, &["table", "consistency"] => rows::export: "Returns the rows and counters of a service at one moment";
         POST "/machines/{machine}/import" ROOT, &["empty"] => operator::begin_import: "Pauses the timers of a service for an import, and empties tables";
-        DELETE "/machines/{machine}/import" ROOT, &["empty"] => operator::end_import: "Ends the import that has emptied these tables";
+        DELETE "/machines/{machine}/import" ROOT, &["import"] => operator::end_import: "Ends one import";
         POST "/machines/{machine}/retry" ROOT, &[] => operator::retry: "Ends any import, and runs failed timers and jobs again";
         PUT "/machines/{machine}/counter" ROOT, &["table", "last", "force"] => operator::set_counter: "Sets a counter of a service";
         GET "/machines/{machine}/stats" ROOT, &[] => operator::stats: "Returns the calls, refusals, time and fuel of each function of a service";

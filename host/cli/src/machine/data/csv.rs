@@ -183,17 +183,19 @@ pub(super) struct Reader {
     /// For each cell of the header, its field. `None` for a column that is ignored or has no name.
     fields: Vec<Option<Column>>,
     first_of_key: Option<String>,
+    /// The line of the header, if there is text above it.
+    header_line: Option<u64>,
 }
 
 impl Reader {
-    /// Reads up to the header: the first line that names all fields of the key. Also returns the fields that it lacks.
+    /// Reads up to the header: the first line that names all fields of the key.
     pub(super) fn new(
         lines: &mut Lines,
         columns: &[Column],
         key: &[String],
         ignored: &[String],
-    ) -> anyhow::Result<(Self, Vec<String>)> {
-        let first = lines.number;
+    ) -> anyhow::Result<Self> {
+        let (first, mut titles) = (lines.number, Vec::new());
         let (line, separator, header) = loop {
             let line = lines.next()?.filter(|_| lines.number - first <= MAX_TITLE_LINES).with_context(|| {
                 format!("none of the first {MAX_TITLE_LINES} lines is a header with the columns of the key: {}", key.join(", "))
@@ -215,6 +217,9 @@ impl Reader {
             if let Some((_, separator, header)) = candidates.rev().max_by_key(|it| it.0) {
                 break (line, separator, header);
             }
+            if !line.trim().is_empty() {
+                titles.push((lines.number, line));
+            }
         };
         let (number, mut fields) = (lines.number, Vec::<Option<Column>>::new());
         for name in &header {
@@ -233,24 +238,44 @@ impl Reader {
             }
             fields.push(field);
         }
-        let missing = columns
-            .iter()
-            .filter(|it| !fields.iter().flatten().any(|field| field == *it));
-        if let Some(column) = missing.clone().find(|it| it.required) {
+        let is_missing =
+            |it: &&Column| it.required && !fields.iter().flatten().any(|field| field == *it);
+        if let Some(column) = columns.iter().find(is_missing) {
             bail!("line {number}: the header lacks the column {}", column.name);
         }
-        let missing = missing.map(|it| it.name.clone()).collect();
-        let is_padded = line.split(separator).any(|it| it.starts_with(' '));
-        Ok((
-            Self {
-                separator,
-                is_padded,
-                header,
-                fields,
-                first_of_key: key.first().cloned(),
-            },
-            missing,
-        ))
+        if let Some(name) = ignored
+            .iter()
+            .find(|it| header.iter().all(|name| normalized(it) != normalized(name)))
+        {
+            bail!("line {number}: the header has no column `{name}` for --ignore");
+        }
+        let reader = Self {
+            separator,
+            is_padded: line.split(separator).any(|it| it.starts_with(' ')),
+            header,
+            fields,
+            first_of_key: key.first().cloned(),
+            header_line: titles.first().map(|_| number),
+        };
+        if let Some((title, _)) = titles.iter().find(|it| reader.is_row(&it.1)) {
+            bail!(
+                "line {title} looks like a row, but the header is in line {number}: move the header to the top"
+            );
+        }
+        Ok(reader)
+    }
+
+    /// Whether a line above the header is a valid row. A title fills one cell at most.
+    fn is_row(&self, line: &str) -> bool {
+        let mut splitter = Splitter::default();
+        let is_split = splitter.take(line, self.separator, self.is_padded).is_ok();
+        let filled = splitter.cells.iter().filter(|it| !it.trim().is_empty());
+        is_split && filled.count() > 1 && self.row(&splitter.cells).is_ok()
+    }
+
+    pub(super) fn warning(&self) -> Option<String> {
+        self.header_line
+            .map(|it| format!("the text above the header in line {it} is skipped as a title"))
     }
 
     /// The next row as JSON, with the number of its first line.

@@ -9,7 +9,8 @@ use rkv_client::Client;
 use rkv_client::tables::Column;
 
 use super::csv;
-use super::source::{Fields, Header, Line};
+use super::header::Header;
+use super::source::{Fields, Line};
 use crate::args::data::{Export, Format};
 use crate::daemon::daemon;
 use crate::output::shown;
@@ -19,7 +20,7 @@ struct Printer {
     out: BufWriter<io::Stdout>,
     is_terminal: bool,
     format: Format,
-    /// For CSV, once the header is printed.
+    /// The columns of the first table, once the header is printed.
     columns: Option<Vec<Column>>,
     /// Whether a row has fields that the CSV lacks.
     has_hidden_fields: bool,
@@ -28,21 +29,19 @@ struct Printer {
 impl Printer {
     fn take(&mut self, line: &[u8]) -> anyhow::Result<()> {
         let line = str::from_utf8(line)?;
-        let text = match (self.format, &self.columns) {
-            (Format::Ndjson, _) => line.to_owned(),
-            (Format::Csv, None) => {
-                let columns = serde_json::from_str::<Header>(line)?
-                    .columns
-                    .into_values()
-                    .next();
-                csv::record(
-                    self.columns
-                        .insert(columns.unwrap_or_default())
-                        .iter()
-                        .map(|it| it.name.clone()),
-                )
+        let is_first = self.columns.is_none();
+        if is_first {
+            let header = Header::parse(line, &[])?;
+            if let Some(warning) = header.warning() {
+                eprintln!("warning: {warning}");
             }
-            (Format::Csv, Some(columns)) => {
+            self.columns = Some(header.columns.into_values().next().unwrap_or_default());
+        }
+        let columns = self.columns.as_deref().unwrap_or_default();
+        let text = match self.format {
+            Format::Ndjson => line.to_owned(),
+            Format::Csv if is_first => csv::record(columns.iter().map(|it| it.name.clone())),
+            Format::Csv => {
                 let Some(row) = serde_json::from_str::<Line<'_>>(line)?.row else {
                     return Ok(());
                 };

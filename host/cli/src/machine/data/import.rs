@@ -36,19 +36,25 @@ impl Rows {
             && self.json.len() + row.json.len() <= BATCH_BYTES
     }
 
-    fn batch(&self) -> Batch {
+    fn batch(&self, import: Option<u64>) -> Batch {
         Batch {
             table: self.table.clone(),
             version: self.version,
+            import,
             json: format!("[{}]", self.json.trim_end_matches(',')).into(),
         }
     }
 
-    fn place(&self) -> String {
-        match self.lines[..] {
+    /// Adds the lines of these rows to an error.
+    fn locate(&self, error: rkv_client::Error) -> anyhow::Error {
+        let place = match self.lines[..] {
+            [first, .., last] if error.code() == Some("trapped") => {
+                format!("lines {first} to {last}: try a lower --batch")
+            }
             [first, .., last] => format!("lines {first} to {last}"),
             _ => format!("line {}", self.lines[0]),
-        }
+        };
+        anyhow::Error::from(error).context(place)
     }
 }
 
@@ -67,14 +73,8 @@ impl Checked {
         if rows.lines.is_empty() {
             return Ok(());
         }
-        let checked = client.check_rows(&rows.batch(), replace).await;
-        let checked = checked.map_err(|error| match error.code() {
-            Some("trapped") if rows.lines.len() > 1 => {
-                anyhow::Error::from(error).context("try a lower --batch")
-            }
-            _ => error.into(),
-        });
-        let checked = checked.with_context(|| rows.place())?;
+        let checked = client.check_rows(&rows.batch(None), replace).await;
+        let checked = checked.map_err(|error| rows.locate(error))?;
         if let (Some(reason), Some(line)) = (&checked.error, rows.lines.get(checked.claims.len())) {
             bail!("line {line}: {reason}");
         }
@@ -149,7 +149,7 @@ async fn check(
             checked.room.max(0) >> 20,
         );
         bail!(
-            "the rows need {needed} MiB, and the quota has room for {room}: raise it with `rkv machine activate --quota-mb`"
+            "the rows need {needed} MiB, and the quota has room for {room}: raise it with `rkv machine activate NAME ID --quota-mb N`"
         );
     }
     let mut file = checked.file.into_inner()?;
@@ -161,9 +161,10 @@ async fn write(
     client: &Client,
     file: File,
     source: &Source<'_>,
-    emptied: &[String],
+    import: u64,
+    is_emptied: bool,
 ) -> anyhow::Result<()> {
-    if !emptied.is_empty() {
+    if is_emptied {
         // The old rows count towards the quota until they are deleted.
         wait_for_jobs(client, |job| job.kind == "delete").await?;
     }
@@ -174,11 +175,11 @@ async fn write(
     for line in BufReader::new(file).lines() {
         let rows: Rows = serde_json::from_str(&line?)?;
         client
-            .put_rows(&rows.batch())
+            .put_rows(&rows.batch(Some(import)))
             .await
-            .with_context(|| rows.place())?;
+            .map_err(|error| rows.locate(error))?;
     }
-    Ok(client.end_import(emptied).await?)
+    Ok(client.end_import(import).await?)
 }
 
 pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyhow::Result<()> {
@@ -187,6 +188,9 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
     let mut source = Source::open(args, &schema).context(UNCHANGED)?;
     let tables = source.tables().context(UNCHANGED)?;
     let (file, rows) = check(client, &mut source, args).await.context(UNCHANGED)?;
+    source
+        .warnings()
+        .for_each(|it| eprintln!("warning: {}", shown(it.as_bytes())));
     if args.dry_run {
         return Ok(output.print(&json!({ "checked": rows }), |_| {
             format!("{rows} rows can be imported")
@@ -203,7 +207,7 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
         bail!("{UNCHANGED}: replacing all rows of {names} needs confirmation (--yes)");
     }
     let written = match client.begin_import(&emptied).await {
-        Ok(()) => write(client, file, &source, &emptied).await,
+        Ok(import) => write(client, file, &source, import, !emptied.is_empty()).await,
         Err(error) if error.code() == Some("refused") => return Err(error).context(UNCHANGED),
         Err(error) => Err(error.into()),
     };

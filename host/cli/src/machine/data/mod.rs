@@ -3,6 +3,7 @@
 mod claims;
 mod csv;
 mod export;
+mod header;
 mod import;
 mod lines;
 mod source;
@@ -74,6 +75,7 @@ pub(super) async fn put(client: &Client, Put { table, row }: Put) -> anyhow::Res
             .put_rows(&Batch {
                 table,
                 version: None,
+                import: None,
                 json,
             })
             .await,

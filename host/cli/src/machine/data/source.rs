@@ -1,49 +1,21 @@
 //! The contents of a file for `rkv machine import`, in any of its formats.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::path::Path;
 
 use anyhow::{Context, bail};
-use rkv_client::tables::{Column, Schema};
+use rkv_client::tables::Schema;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::csv;
+use super::header::Header;
 use super::lines::Lines;
 use crate::args::data::{Format, Import};
-use crate::output::shown;
 
-/// The first line of an export.
-#[derive(Deserialize)]
-pub(super) struct Header {
-    rkv_export: u32,
-    tables: BTreeMap<String, TableHeader>,
-    /// The tables that the exporting module did not use, by their stored names.
-    #[serde(default)]
-    hidden: Vec<String>,
-    pub(super) columns: BTreeMap<String, Vec<Column>>,
-}
-
-impl Header {
-    /// The name that a table of the export has in the service, which differs after a rename.
-    fn name_in(&self, schema: &Schema, table: &str) -> String {
-        let stored = self.tables.get(table).and_then(|it| it.stored.as_deref());
-        let mut tables = schema.tables.iter();
-        let found =
-            tables.find(|(name, it)| it.stored.as_ref().unwrap_or(name) == stored.unwrap_or(table));
-        found.map_or(table, |it| it.0).to_owned()
-    }
-}
-
-#[derive(Deserialize)]
-struct TableHeader {
-    version: u32,
-    stored: Option<String>,
-}
-
-/// Any further line of an export.
+/// A line of an export after its header.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Line<'a> {
@@ -66,10 +38,7 @@ pub(super) struct Row {
 }
 
 enum Layout {
-    Export {
-        header: Header,
-        is_complete: bool,
-    },
+    Export(Header),
     /// One row on each line, for this table.
     Plain(String),
     Csv(String, csv::Reader),
@@ -80,6 +49,11 @@ pub(super) struct Source<'a> {
     schema: &'a Schema,
     lines: Lines,
     layout: Layout,
+    /// Whether the last line of an export was read.
+    is_complete: bool,
+    /// The fields that a row lacks, and the fields that have a steady time, each after its table.
+    missing: BTreeSet<(String, &'a str)>,
+    steady: BTreeSet<(String, &'a str)>,
     /// The counters that were read so far, by their table.
     pub(super) counters: BTreeMap<Option<String>, u64>,
 }
@@ -88,7 +62,7 @@ fn expect_table(schema: &Schema, name: &str, advice: &str) -> anyhow::Result<()>
     if !schema.tables.contains_key(name) {
         let names: Vec<&str> = schema.tables.keys().map(String::as_str).collect();
         bail!(
-            "the service has no table `{name:.200}`, only {}{advice}",
+            "the service has no table `{name:.200}`{advice}. Its tables: [{}]",
             names.join(", ")
         );
     }
@@ -128,18 +102,12 @@ impl<'a> Source<'a> {
                     .columns
                     .get(&table)
                     .context("the node runs an older version of rkvd: upgrade it")?;
-                let (reader, missing) = csv::Reader::new(
+                let reader = csv::Reader::new(
                     &mut lines,
                     columns,
                     &schema.tables[&table].key,
                     &args.ignore,
                 )?;
-                if !missing.is_empty() {
-                    let missing = shown(missing.join(", ").as_bytes());
-                    eprintln!(
-                        "warning: the file lacks {missing}, so each of its rows gets the default there, also a row that exists"
-                    );
-                }
                 Layout::Csv(table, reader)
             }
             Format::Ndjson if first.starts_with('[') || first == "{" => {
@@ -148,19 +116,9 @@ impl<'a> Source<'a> {
                 )
             }
             Format::Ndjson if first.contains("\"rkv_export\"") => {
-                let header: Header = serde_json::from_str(first)
-                    .context("the first line is not the header of an export")?;
-                if header.rkv_export != 1 {
-                    bail!(
-                        "the export has format {}, which needs a newer rkv",
-                        header.rkv_export
-                    );
-                }
+                let header = Header::parse(first, &args.ignore)?;
                 lines.next()?;
-                Layout::Export {
-                    header,
-                    is_complete: false,
-                }
+                Layout::Export(header)
             }
             Format::Ndjson => Layout::Plain(table()?),
         };
@@ -170,6 +128,9 @@ impl<'a> Source<'a> {
             schema,
             lines,
             layout,
+            is_complete: false,
+            missing: BTreeSet::new(),
+            steady: BTreeSet::new(),
             counters,
         })
     }
@@ -177,32 +138,96 @@ impl<'a> Source<'a> {
     /// The tables that the file stands for, even if it has no row of them.
     pub(super) fn tables(&self) -> anyhow::Result<Vec<String>> {
         let names: Vec<String> = match &self.layout {
-            Layout::Export { header, .. } => header
-                .tables
-                .keys()
-                .chain(&header.hidden)
-                .map(|it| header.name_in(self.schema, it))
-                .filter(|it| self.is_wanted(it))
-                .collect(),
+            Layout::Export(header) => {
+                let targets = header
+                    .names()
+                    .filter_map(|it| self.target(header, it).ok().flatten());
+                targets.map(str::to_owned).collect()
+            }
             Layout::Plain(table) | Layout::Csv(table, _) => vec![table.clone()],
         };
         if let (Some(table), []) = (&self.args.table, &names[..]) {
             bail!("the export has no table {table}");
         }
-        Ok(names
-            .into_iter()
-            .filter(|it| self.schema.tables.contains_key(it))
-            .collect())
+        Ok(names)
     }
 
-    fn is_wanted(&self, table: &String) -> bool {
-        self.args
-            .table
-            .as_ref()
-            .map_or(!self.args.ignore.contains(table), |it| it == table)
+    /// The table of the service for a table of the export. `None` if the user has left the table out.
+    fn target(&self, header: &Header, table: &str) -> anyhow::Result<Option<&'a str>> {
+        const ADVICE: &str = ": leave it out with --ignore";
+        let target = header.target(self.schema, table);
+        if self.args.ignore.iter().any(|it| it == table)
+            || self
+                .args
+                .table
+                .as_deref()
+                .is_some_and(|it| Some(it) != target)
+        {
+            return Ok(None);
+        }
+        if target.is_none() {
+            expect_table(self.schema, table, ADVICE)?;
+            bail!(
+                "the service's table `{table}` is another table than `{table}` of the export{ADVICE}"
+            );
+        }
+        Ok(target)
+    }
+
+    /// What the user may not expect from the rows that were read so far.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        let listed = |fields: &BTreeSet<(String, &str)>| {
+            let names: Vec<String> = fields
+                .iter()
+                .map(|(table, field)| format!("{table}.{field}"))
+                .collect();
+            (!names.is_empty()).then(|| names.join(", "))
+        };
+        let missing = listed(&self.missing)
+            .map(|it| format!("rows that lack {it} get the default there, also a row that exists"));
+        let steady = listed(&self.steady).map(|it| {
+            format!(
+                "{it} has readings of a machine's steady clock. If they are from another machine, its timers are due at other \
+                 times: shift the values in the file by the difference of the clocks"
+            )
+        });
+        let of_file = match &self.layout {
+            Layout::Export(header) => header.warning(),
+            Layout::Csv(_, reader) => reader.warning(),
+            Layout::Plain(_) => None,
+        };
+        [of_file, missing, steady].into_iter().flatten()
     }
 
     pub(super) fn next(&mut self) -> anyhow::Result<Option<Row>> {
+        let Some(row) = self.read()? else {
+            return Ok(None);
+        };
+        let (table, Fields(fields)) = (
+            &self.schema.tables[&row.table],
+            serde_json::from_str(&row.json)?,
+        );
+        let version = fields
+            .get("$v")
+            .map_or(row.version, |it| it.get().parse().ok());
+        // The conversion decides about the fields of an older row.
+        if version.is_none_or(|it| it == table.version) {
+            for column in self.schema.columns.get(&row.table).into_iter().flatten() {
+                let stored = || fields.get(table.stored_fields.get(&column.name)?);
+                match fields.get(&column.name).or_else(stored).map(|it| it.get()) {
+                    None => self.missing.insert((row.table.clone(), &column.name)),
+                    Some(json) => {
+                        json != "null"
+                            && column.r#type == "steady"
+                            && self.steady.insert((row.table.clone(), &column.name))
+                    }
+                };
+            }
+        }
+        Ok(Some(row))
+    }
+
+    fn read(&mut self) -> anyhow::Result<Option<Row>> {
         if let Layout::Csv(table, reader) = &self.layout {
             let row = |(line, json)| Row {
                 line,
@@ -222,9 +247,9 @@ impl<'a> Source<'a> {
             }
         }
         match self.layout {
-            Layout::Export {
-                is_complete: false, ..
-            } => bail!("the export is cut short: its last line is not {{\"end\":true}}"),
+            Layout::Export(_) if !self.is_complete => {
+                bail!("the export is cut short: its last line is not {{\"end\":true}}")
+            }
             _ => Ok(None),
         }
     }
@@ -234,60 +259,77 @@ impl<'a> Source<'a> {
         let malformed = |error: serde_json::Error| {
             anyhow::anyhow!("{}", error.to_string().replace(" line 1 column", " column"))
         };
-        let (table, version, json) = match &mut self.layout {
+        let (table, version, fields) = match &self.layout {
             _ if text.is_empty() => return Ok(None),
-            Layout::Plain(table) | Layout::Csv(table, _) => (table.clone(), None, text),
-            Layout::Export {
-                header,
-                is_complete,
-            } => match serde_json::from_str(text).map_err(malformed)? {
+            Layout::Plain(table) | Layout::Csv(table, _) => {
+                let Fields(mut fields) = serde_json::from_str(text).map_err(malformed)?;
+                fields.retain(|name, _| {
+                    !self.args.ignore.contains(name) && !self.is_ignored(table, name)
+                });
+                (table.as_str(), None, fields)
+            }
+            Layout::Export(header) => match serde_json::from_str(text).map_err(malformed)? {
                 Line {
                     table: Some(table),
                     row: Some(row),
                     ..
                 } => {
-                    let version = header.tables.get(&table).map(|it| it.version);
-                    (header.name_in(self.schema, &table), version, row.get())
+                    let Some(target) = self.target(header, &table)? else {
+                        return Ok(None);
+                    };
+                    let Fields(mut fields) = serde_json::from_str(row.get()).map_err(malformed)?;
+                    fields.retain(|name, _| !self.is_ignored(&table, name));
+                    // A row with its own version has stored names already.
+                    if !fields.contains_key("$v") {
+                        for (name, stored) in header.renamed_fields(self.schema, &table, target) {
+                            let value = fields.remove(name);
+                            fields.extend(value.map(|it| (stored.clone(), it)));
+                        }
+                    }
+                    (target, header.version(&table), fields)
                 }
                 Line {
-                    counter,
+                    counter: None,
                     last: Some(last),
                     ..
                 } => {
-                    let counter = counter.map(|it| header.name_in(self.schema, &it));
-                    if counter.as_ref().is_none_or(|it| self.is_wanted(it)) {
-                        counter.iter().try_for_each(|it| {
-                            expect_table(self.schema, it, ": leave it out with --ignore")
-                        })?;
-                        self.counters.insert(counter, last);
-                    }
+                    self.counters.insert(None, last);
+                    return Ok(None);
+                }
+                Line {
+                    counter: Some(table),
+                    last: Some(last),
+                    ..
+                } => {
+                    let target = self.target(header, &table)?;
+                    self.counters
+                        .extend(target.map(|it| (Some(it.to_owned()), last)));
                     return Ok(None);
                 }
                 Line { end: true, .. } => {
-                    *is_complete = true;
+                    self.is_complete = true;
                     return Ok(None);
                 }
                 _ => bail!("expected a table and a row, a counter, or the end"),
             },
         };
-        if !self.is_wanted(&table) {
-            return Ok(None);
+        if fields.contains_key("$tag") {
+            bail!(
+                "an import with `$tag` could not be repeated: use `rkv machine put`, or leave it out with --ignore"
+            );
         }
-        expect_table(self.schema, &table, ": leave it out with --ignore")?;
-        let Fields(mut fields) = serde_json::from_str(json).map_err(malformed)?;
-        // In an export, a bare name is a table: other tables may have a field of that name.
-        let is_export = matches!(self.layout, Layout::Export { .. });
-        let is_ignored = |name: &str, it: &String| {
-            it.split_once('.') == Some((&table, name)) || !is_export && it == name
-        };
-        fields.retain(|name, _| !self.args.ignore.iter().any(|it| is_ignored(name, it)));
         let json = serde_json::to_string(&fields)?;
         Ok(Some(Row {
             line,
-            table,
+            table: table.to_owned(),
             version,
             json,
         }))
+    }
+
+    fn is_ignored(&self, table: &str, field: &str) -> bool {
+        let mut ignored = self.args.ignore.iter();
+        ignored.any(|it| it.split_once('.') == Some((table, field)))
     }
 }
 

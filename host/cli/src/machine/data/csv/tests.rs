@@ -13,14 +13,12 @@ fn columns() -> Vec<Column> {
 }
 
 fn read(file: impl Into<Vec<u8>>) -> Result<Vec<Value>, String> {
+    let file = file.into();
+    let has_extra = file.windows(5).any(|it| it == b"Extra");
+    let ignored = Vec::from_iter(has_extra.then(|| "extra".to_owned()));
     let rows = || {
-        let mut lines = Lines::new(std::io::Cursor::new(file.into()))?;
-        let (reader, _) = Reader::new(
-            &mut lines,
-            &columns(),
-            &["seat_id".to_owned()],
-            &["extra".to_owned()],
-        )?;
+        let mut lines = Lines::new(std::io::Cursor::new(file))?;
+        let reader = Reader::new(&mut lines, &columns(), &["seat_id".to_owned()], &ignored)?;
         let rows = std::iter::from_fn(|| reader.next(&mut lines).transpose());
         rows.map(|row| Ok(serde_json::from_str(&row?.1)?))
             .collect::<anyhow::Result<_>>()
@@ -72,6 +70,8 @@ fn an_error_names_the_line_and_the_cause() {
             &b"1,a,true\n"[..],
             "is a header with the columns of the key: seat_id",
         ),
+        (b"1,a\nseat_id,note\n2,b\n", "line 1 looks like a row"),
+        (b"Extra\nseat_id,note\n", "no column `extra` for --ignore"),
         (b"seat_id,nite\n", "line 1: the column `nite` is none of"),
         (
             b"seat_id,note,Note\n",

@@ -1,0 +1,157 @@
+//! The first line of an export, and which table and fields of a service each table of the export belongs to.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, bail};
+use rkv_client::tables::{Column, Schema};
+use serde::Deserialize;
+
+use crate::output::shown;
+
+#[derive(Deserialize)]
+pub(super) struct Header {
+    rkv_export: u32,
+    tables: BTreeMap<String, Table>,
+    /// The tables that the exporting module did not use, by their stored names.
+    #[serde(default)]
+    hidden: Vec<String>,
+    #[serde(default)]
+    unfinished_import: bool,
+    pub(super) columns: BTreeMap<String, Vec<Column>>,
+}
+
+#[derive(Deserialize)]
+struct Table {
+    version: u32,
+    stored: Option<String>,
+    #[serde(default)]
+    stored_fields: BTreeMap<String, String>,
+}
+
+impl Header {
+    /// Fails if one of the `ignored` names is not of a table in the export, since a typo would import that table.
+    pub(super) fn parse(line: &str, ignored: &[String]) -> anyhow::Result<Self> {
+        let header: Self =
+            serde_json::from_str(line).context("the first line is not the header of an export")?;
+        if header.rkv_export != 1 {
+            bail!(
+                "the export has format {}, which needs a newer rkv",
+                header.rkv_export
+            );
+        }
+        let names: Vec<&str> = header.names().collect();
+        for name in ignored {
+            let table = name.split_once('.').map_or(&**name, |it| it.0);
+            if !names.contains(&table) {
+                bail!(
+                    "--ignore {name}: expected TABLE or TABLE.FIELD with a table of the export: {}",
+                    shown(names.join(", ").as_bytes())
+                );
+            }
+        }
+        Ok(header)
+    }
+
+    pub(super) fn warning(&self) -> Option<String> {
+        let text =
+            "the export is of a moment at which an import had not ended, so rows may be missing";
+        self.unfinished_import.then(|| text.to_owned())
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.tables.keys().chain(&self.hidden).map(String::as_str)
+    }
+
+    pub(super) fn version(&self, table: &str) -> Option<u32> {
+        self.tables.get(table).map(|it| it.version)
+    }
+
+    /// The table of the service that has the same stored name, or else the same name. No two tables have one target.
+    pub(super) fn target<'a>(&self, schema: &'a Schema, table: &str) -> Option<&'a str> {
+        let by_stored_name = |table: &str| {
+            let stored = self.tables.get(table).and_then(|it| it.stored.as_deref());
+            let mut tables = schema.tables.iter();
+            let found = tables
+                .find(|(name, it)| it.stored.as_ref().unwrap_or(name) == stored.unwrap_or(table));
+            found.map(|it| it.0.as_str())
+        };
+        by_stored_name(table).or_else(|| {
+            let is_free = self
+                .names()
+                .all(|other| by_stored_name(other) != Some(table));
+            Some(schema.tables.get_key_value(table).filter(|_| is_free)?.0)
+        })
+    }
+
+    /// The fields of a table that the service knows only by their stored names, with these names.
+    pub(super) fn renamed_fields(
+        &self,
+        schema: &Schema,
+        table: &str,
+        target: &str,
+    ) -> Vec<(&String, &String)> {
+        let own = self
+            .tables
+            .get(table)
+            .filter(|it| it.version == schema.tables[target].version);
+        let columns = || schema.columns.get(target).into_iter().flatten();
+        let renamed = own.into_iter().flat_map(|it| &it.stored_fields);
+        renamed
+            .filter(|(name, _)| columns().all(|it| it.name != **name))
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const EXPORT: &str = r#"{"rkv_export":1,"columns":{},"hidden":["items"],
+        "tables":{"copy":{"version":1,"stored":"items2","stored_fields":{"memo":"note"}}}}"#;
+
+    fn service(name: &str, stored: &str, field: &str) -> Schema {
+        let table = json!({"row": {}, "key": [], "version": 1, "indexes": {}, "stored": stored});
+        let columns =
+            json!([{"name": field, "type": "string", "nullable": false, "required": true}]);
+        let schema = json!({
+            "tables": {name: table}, "columns": {name: columns}, "commands": {}, "queries": {}, "events": {}, "types": {},
+            "jobs": [], "unused_tables": [], "set_aside": [],
+        });
+        serde_json::from_value(schema).unwrap()
+    }
+
+    #[test]
+    fn tables_and_fields_follow_their_stored_names() {
+        let header = Header::parse(EXPORT, &[]).unwrap();
+        for (schema, targets, renamed) in [
+            (service("items", "items2", "note"), [Some("items"), None], 1),
+            (service("copy", "copy", "memo"), [Some("copy"), None], 0),
+            (service("old", "items", "memo"), [None, Some("old")], 0),
+        ] {
+            assert_eq!(
+                ["copy", "items"].map(|it| header.target(&schema, it)),
+                targets
+            );
+            let fields = targets[0].map(|it| header.renamed_fields(&schema, "copy", it));
+            assert_eq!(fields.unwrap_or_default().len(), renamed);
+        }
+    }
+
+    #[test]
+    fn only_a_table_of_the_export_can_be_ignored() {
+        for (name, is_known) in [
+            ("copy.memo", true),
+            ("items", true),
+            ("item", false),
+            ("memo", false),
+        ] {
+            assert_eq!(
+                Header::parse(EXPORT, &[name.to_owned()]).is_ok(),
+                is_known,
+                "{name}"
+            );
+        }
+    }
+}
