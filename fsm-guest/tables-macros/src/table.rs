@@ -235,6 +235,7 @@ impl Table {
             quote_spanned!(old.span()=> Some(::rkv_tables::generated::Former {
                 describe: ::rkv_tables::generated::referenced::<#old>,
                 read: |row| ::rkv_tables::generated::parse::<#old>(row).map(<#ident as From<#old>>::from),
+                check: ::rkv_tables::generated::check::<#old>,
             }))
         });
         let [mut infos, mut constants, mut packs, mut timers] = [const { Vec::new() }; 4];

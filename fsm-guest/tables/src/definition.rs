@@ -52,6 +52,13 @@ pub trait RowType: Any {
     /// If the object is not a row of the previous version.
     fn convert(&self, json: &[u8]) -> Result<Vec<u8>, String>;
 
+    /// Checks input of an operator before [`convert`](Self::convert).
+    ///
+    /// # Errors
+    ///
+    /// If the object has a field, at any depth, that the conversion would ignore.
+    fn check_former(&self, json: &str) -> Result<(), String>;
+
     /// Calls the function of the timer at position `index` with a row whose timer field is already cleared.
     ///
     /// # Errors

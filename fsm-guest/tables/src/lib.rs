@@ -122,7 +122,7 @@ pub mod generated {
     pub use crate::key::pack_variant;
     pub use crate::shape::notes::{list_variants, noted};
     pub use crate::typed::{
-        Former, Outcome, Timer, arguments, inline, parse, referenced, reply, table_of,
+        Former, Outcome, Timer, arguments, check, inline, parse, referenced, reply, table_of,
     };
     pub use crate::values::Time;
 }

@@ -1,9 +1,6 @@
 //! Checks the rows that an operator sends.
 
-use std::cell::OnceCell;
-
 use rkv_tuple::TAG;
-use schemars::SchemaGenerator;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -14,7 +11,7 @@ use crate::key::{has_null, shown};
 use crate::layout::json;
 use crate::row::{self, Object, VERSION};
 use crate::write::check_length;
-use crate::{Db, Failure, Result, refuse, shape};
+use crate::{Db, Failure, Result, refuse};
 
 /// The quota overhead of a key-value pair: 32 bytes that the host adds, and up to 3 for the id at the start of the key.
 const PAIR_BYTES: usize = 32 + 3;
@@ -36,9 +33,6 @@ pub(super) struct Batch<'a> {
     pub(super) replaces: bool,
     #[serde(borrow)]
     pub(super) rows: Vec<&'a RawValue>,
-    /// Caches the names of the fields that the table's conversion reads.
-    #[serde(skip)]
-    former_fields: OnceCell<Vec<String>>,
 }
 
 /// A row of a batch.
@@ -86,18 +80,6 @@ pub(super) struct Checked {
     room: i64,
 }
 
-/// The declared and the stored names of the fields of a table's previous version.
-fn former_fields(table: &TableInfo) -> Vec<String> {
-    let mut generator = SchemaGenerator::default();
-    let schema = table
-        .rows
-        .describe_former(&mut generator)
-        .unwrap_or_default();
-    let names = [shape::fields, shape::stored_fields]
-        .map(|of| of(schema.as_value(), generator.definitions()));
-    names.into_iter().flat_map(|it| it.into_keys()).collect()
-}
-
 impl Batch<'_> {
     /// Parses a row, and checks its tag if it has one.
     pub(super) fn read<'a>(
@@ -122,17 +104,11 @@ impl Batch<'_> {
                 None => self.version.unwrap_or(layout.version),
             };
             if version == layout.version - 1 {
-                let converted = table.rows.convert(input.get().as_bytes())?;
-                let known = self.former_fields.get_or_init(|| former_fields(table));
-                if let Some(name) = fields
-                    .keys()
-                    .find(|name| known.iter().all(|it| it != *name))
-                {
-                    return Err(format!(
-                        "the conversion does not read the field `{}`",
-                        brief(name)
-                    ));
-                }
+                let old = json(&fields);
+                let checked = table.rows.check_former(&String::from_utf8_lossy(&old));
+                checked
+                    .map_err(|reason| format!("the conversion from version {version}: {reason}"))?;
+                let converted = table.rows.convert(&old)?;
                 return Ok((table.rows.read(&converted)?, Object::new()));
             }
             if version != layout.version {

@@ -66,6 +66,17 @@ pub struct Former<T> {
     pub describe: fn(&mut SchemaGenerator) -> Schema,
     /// Decodes a row of the previous version, and converts it.
     pub read: fn(&[u8]) -> Result<T, String>,
+    /// Fails if a row has a field that `read` would ignore.
+    pub check: fn(&str) -> Result<(), String>,
+}
+
+/// Fails unless `T` reads every field of a row, at any depth.
+///
+/// # Errors
+///
+/// The message names the field.
+pub fn check<T: DeserializeOwned + JsonSchema>(json: &str) -> Result<(), String> {
+    strict::parse::<T>(json, true).map(drop)
 }
 
 /// Decodes a stored row.
@@ -162,6 +173,10 @@ impl<T: Table> RowType for Typed<T> {
     fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
         let former = T::FORMER.ok_or("the module has no `from` for the previous version")?;
         Ok(json(&(former.read)(old)?))
+    }
+
+    fn check_former(&self, json: &str) -> Result<(), String> {
+        T::FORMER.map_or(Ok(()), |it| (it.check)(json))
     }
 
     fn fire(&self, tx: &mut Tx<'_>, index: usize, json: &[u8]) -> Result<()> {

@@ -204,3 +204,27 @@ fn an_operator_finds_and_fixes_the_rows_whose_conversion_panics() {
         |amount| test.read(|db| db.find(panicking::Item::BY_AMOUNT, amount).unwrap().count());
     assert_eq!((count(7), count(49)), (2, 0));
 }
+
+#[test]
+fn an_old_row_of_an_operator_loses_no_nested_field() {
+    version!(nested (version = 2, from = Old) { #[key] pub id: u32, pub shelf: u8 }
+        #[data] pub struct Old { id: u32, place: Place }
+        #[data] pub struct Place { shelf: u8 }
+        impl From<Old> for Item {
+            fn from(Old { id, place }: Old) -> Self {
+                Self { id, shelf: place.shelf }
+            }
+        }
+    );
+    let mut test = Test::<nested::V>::new();
+    let put =
+        |place| json!({"put": {"table": "items", "rows": [{"$v": 1, "id": 1, "place": place}]}});
+    operate(&mut test, put(json!({"shelf": 1}))).unwrap();
+    let refused = operate(&mut test, put(json!({"shelf": 1, "slot": "a"})));
+    assert!(
+        refused
+            .unwrap_err()
+            .message
+            .ends_with("unknown field `place.slot`")
+    );
+}

@@ -58,6 +58,10 @@ impl RowType for Dynamic {
         Err("there is no previous version".to_owned())
     }
 
+    fn check_former(&self, _: &str) -> Result<(), String> {
+        Ok(())
+    }
+
     fn fire(&self, tx: &mut Tx<'_>, _: usize, json: &[u8]) -> Result<()> {
         tx.emit_json("dynamic", &());
         tx.remove(table(), &self.read(json).unwrap().key);

@@ -185,6 +185,10 @@ impl RowType for Rows {
     }
 
     /// A third of the timers fail for two seconds.
+    fn check_former(&self, _: &str) -> Result<(), String> {
+        Ok(())
+    }
+
     fn fire(&self, tx: &mut Tx<'_>, _: usize, json: &[u8]) -> Result<()> {
         let Steady(due_ms) = tx.due().unwrap();
         tx.emit_json(self.0, &(decode(json, [].iter()).0, due_ms));

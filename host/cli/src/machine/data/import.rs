@@ -49,7 +49,7 @@ impl Rows {
     fn locate(&self, error: rkv_client::Error) -> anyhow::Error {
         let place = match self.lines[..] {
             [first, .., last] if error.code() == Some("trapped") => {
-                format!("lines {first} to {last}: try a lower --batch")
+                format!("lines {first} to {last}: try a lower --batch, or see `rkv machine logs`")
             }
             [first, .., last] => format!("lines {first} to {last}"),
             _ => format!("line {}", self.lines[0]),

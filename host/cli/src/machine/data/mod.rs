@@ -6,6 +6,7 @@ mod export;
 mod header;
 mod import;
 mod lines;
+mod remarks;
 mod source;
 
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! The contents of a file for `rkv machine import`, in any of its formats.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -13,6 +13,7 @@ use serde_json::value::RawValue;
 use super::csv;
 use super::header::Header;
 use super::lines::Lines;
+use super::remarks::Remarks;
 use crate::args::data::{Format, Import};
 
 /// A line of an export after its header.
@@ -51,9 +52,7 @@ pub(super) struct Source<'a> {
     layout: Layout,
     /// Whether the last line of an export was read.
     is_complete: bool,
-    /// The fields that a row lacks, and the fields that have a steady time, each after its table.
-    missing: BTreeSet<(String, &'a str)>,
-    steady: BTreeSet<(String, &'a str)>,
+    remarks: Remarks,
     /// The counters that were read so far, by their table.
     pub(super) counters: BTreeMap<Option<String>, u64>,
 }
@@ -129,8 +128,7 @@ impl<'a> Source<'a> {
             lines,
             layout,
             is_complete: false,
-            missing: BTreeSet::new(),
-            steady: BTreeSet::new(),
+            remarks: Remarks::new(),
             counters,
         })
     }
@@ -154,7 +152,8 @@ impl<'a> Source<'a> {
 
     /// The table of the service for a table of the export. `None` if the user has left the table out.
     fn target(&self, header: &Header, table: &str) -> anyhow::Result<Option<&'a str>> {
-        const ADVICE: &str = ": leave it out with --ignore";
+        const ADVICE: &str =
+            ": leave it out with --ignore, and import it with --table under a version that has it";
         let target = header.target(self.schema, table);
         if self.args.ignore.iter().any(|it| it == table)
             || self
@@ -176,55 +175,19 @@ impl<'a> Source<'a> {
 
     /// What the user may not expect from the rows that were read so far.
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
-        let listed = |fields: &BTreeSet<(String, &str)>| {
-            let names: Vec<String> = fields
-                .iter()
-                .map(|(table, field)| format!("{table}.{field}"))
-                .collect();
-            (!names.is_empty()).then(|| names.join(", "))
-        };
-        let missing = listed(&self.missing)
-            .map(|it| format!("rows that lack {it} get the default there, also a row that exists"));
-        let steady = listed(&self.steady).map(|it| {
-            format!(
-                "{it} has readings of a machine's steady clock. If they are from another machine, its timers are due at other \
-                 times: shift the values in the file by the difference of the clocks"
-            )
-        });
         let of_file = match &self.layout {
             Layout::Export(header) => header.warning(),
             Layout::Csv(_, reader) => reader.warning(),
             Layout::Plain(_) => None,
         };
-        [of_file, missing, steady].into_iter().flatten()
+        of_file.into_iter().chain(self.remarks.warnings())
     }
 
     pub(super) fn next(&mut self) -> anyhow::Result<Option<Row>> {
-        let Some(row) = self.read()? else {
-            return Ok(None);
-        };
-        let (table, Fields(fields)) = (
-            &self.schema.tables[&row.table],
-            serde_json::from_str(&row.json)?,
-        );
-        let version = fields
-            .get("$v")
-            .map_or(row.version, |it| it.get().parse().ok());
-        // The conversion decides about the fields of an older row.
-        if version.is_none_or(|it| it == table.version) {
-            for column in self.schema.columns.get(&row.table).into_iter().flatten() {
-                let stored = || fields.get(table.stored_fields.get(&column.name)?);
-                match fields.get(&column.name).or_else(stored).map(|it| it.get()) {
-                    None => self.missing.insert((row.table.clone(), &column.name)),
-                    Some(json) => {
-                        json != "null"
-                            && column.r#type == "steady"
-                            && self.steady.insert((row.table.clone(), &column.name))
-                    }
-                };
-            }
-        }
-        Ok(Some(row))
+        let row = self.read()?;
+        row.iter()
+            .try_for_each(|it| self.remarks.take(self.schema, it))?;
+        Ok(row)
     }
 
     fn read(&mut self) -> anyhow::Result<Option<Row>> {

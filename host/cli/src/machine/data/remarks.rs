@@ -1,0 +1,115 @@
+//! Finds the effects of an import that the user may not expect.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
+
+use rkv_client::tables::Schema;
+use rkv_tuple::{Element, Kind};
+
+use super::source::{Fields, Row};
+
+/// Fields are named as `TABLE.FIELD`.
+pub(super) struct Remarks {
+    /// The present time, as a timestamp is packed.
+    now: String,
+    /// The fields that a row lacks.
+    missing: BTreeSet<String>,
+    /// The fields in which a row has a steady time.
+    steady: BTreeSet<String>,
+    /// The number of rows whose timestamp has passed, for each timer.
+    overdue: BTreeMap<String, u64>,
+}
+
+impl Remarks {
+    pub(super) fn new() -> Self {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        Self {
+            now: rkv_tuple::time::format(now.as_millis() as i64),
+            missing: BTreeSet::new(),
+            steady: BTreeSet::new(),
+            overdue: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn take(&mut self, schema: &Schema, row: &Row) -> anyhow::Result<()> {
+        let (table, Fields(fields)) =
+            (&schema.tables[&row.table], serde_json::from_str(&row.json)?);
+        let version = fields
+            .get("$v")
+            .map_or(row.version, |it| it.get().parse().ok());
+        // A conversion fills the fields that an older row lacks.
+        let is_current = version.is_none_or(|it| it == table.version);
+        for column in schema.columns.get(&row.table).into_iter().flatten() {
+            let name = || format!("{}.{}", row.table, column.name);
+            let stored = || fields.get(table.stored_fields.get(&column.name)?);
+            let is_timer = table.indexes.get(&column.name).is_some_and(|it| it.timer);
+            match fields.get(&column.name).or_else(stored).map(|it| it.get()) {
+                None => self.missing.extend(is_current.then(name)),
+                Some("null") => {}
+                Some(_) if column.r#type == "steady" => self.steady.extend([name()]),
+                Some(json) if is_timer && self.has_passed(json) => {
+                    *self.overdue.entry(name()).or_default() += 1
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn has_passed(&self, json: &str) -> bool {
+        matches!(Kind::Timestamp.parse_json(json), Some(Element::Text(time)) if time <= self.now)
+    }
+
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        let missing = self
+            .missing
+            .iter()
+            .map(|it| format!("rows that lack {it} get the default there, also a row that exists"));
+        let steady = self.steady.iter().map(|it| {
+            format!(
+                "{it} has readings of a machine's steady clock. If they are from another machine, shift them by the \
+                 difference of the clocks, or timers are due at other times"
+            )
+        });
+        let overdue = self.overdue.iter();
+        let overdue = overdue.map(|(it, rows)| {
+            format!(
+                "the timer {it} is overdue in {rows} of the rows, and runs when the import ends"
+            )
+        });
+        missing.chain(steady).chain(overdue)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_timestamps_that_have_passed_are_overdue() {
+        let timer = json!({"fields": ["due"], "unique": false, "timer": true});
+        let schema = serde_json::from_value(json!({
+            "tables": {"t": {"row": {}, "key": [], "version": 1, "indexes": {"due": timer}}},
+            "columns": {"t": [{"name": "due", "type": "date-time", "nullable": true, "required": false}]},
+            "commands": {}, "queries": {}, "events": {}, "types": {}, "jobs": [], "unused_tables": [], "set_aside": [],
+        }));
+        let (schema, mut remarks) = (schema.unwrap(), Remarks::new());
+        for due in [
+            Some("2001-01-01T00:00:00Z"),
+            Some("9001-01-01T00:00:00Z"),
+            None,
+        ] {
+            let row = Row {
+                line: 1,
+                table: "t".to_owned(),
+                version: None,
+                json: json!({"due": due}).to_string(),
+            };
+            remarks.take(&schema, &row).unwrap();
+        }
+        let expected = "the timer t.due is overdue in 1 of the rows, and runs when the import ends";
+        assert_eq!(remarks.warnings().collect::<Vec<_>>(), [expected]);
+    }
+}
