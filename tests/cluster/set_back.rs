@@ -41,6 +41,13 @@ async fn put_back(cluster: &mut Cluster, id: u64, copy: &Path) {
     copy_folder(copy, &cluster.data_dir(id)).await;
 }
 
+/// Stops node 1 last and cleanly. After a kill, it might not know that its last entries are committed.
+async fn stop_all(cluster: &mut Cluster) {
+    cluster.kill_together(&[2, 3]);
+    cluster.node(1).terminate();
+    cluster.node_mut(1).exit(TIMEOUT).await;
+}
+
 async fn expect_end(cluster: &mut Cluster, id: u64) {
     let exit = cluster.node_mut(id).exit(TIMEOUT).await;
     let remedy = format!("rkv node rm {id}");
@@ -158,7 +165,7 @@ async fn a_node_does_not_follow_a_majority_that_was_set_back() {
     for prefix in ["a", "b", "c"] {
         write(&mut cluster, prefix).await;
     }
-    cluster.kill_together(&[1, 2, 3]);
+    stop_all(&mut cluster).await;
     for (id, copy) in (2..).zip(&copies) {
         put_back(&mut cluster, id, copy).await;
         cluster.node_mut(id).start();
@@ -199,7 +206,7 @@ async fn snapshot_of_another_history_is_refused(interval: &str) {
     ];
     write(&mut cluster, "kept").await;
     let reached = cluster.client(1).stats().await.last_log_index;
-    cluster.kill_together(&[1, 2, 3]);
+    stop_all(&mut cluster).await;
     for (id, copy) in (2..).zip(&copies) {
         put_back(&mut cluster, id, copy).await;
         cluster.node_mut(id).start();

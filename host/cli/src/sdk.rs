@@ -83,6 +83,7 @@ const TABLES: Package = package!["tables" in "tables":
     "schema.rs",
     "shape/messages.rs",
     "shape/mod.rs",
+    "shape/notes.rs",
     "testing.rs",
     "timers/due.rs",
     "timers/mod.rs",
@@ -108,8 +109,7 @@ const TUPLE: Package = package!["tuple" in "tuple":
     "time.rs"
 ];
 
-const MACROS: Package =
-    package!["tables-macros" in "tables-macros": "data.rs", "lib.rs", "service.rs", "table.rs"];
+const MACROS: Package = package!["tables-macros" in "tables-macros": "data.rs", "lib.rs", "notes.rs", "service.rs", "table.rs"];
 
 /// Writes a copy of the SDK that does not depend on a checkout of rkv.
 pub(crate) fn write(folder: &Path) -> io::Result<()> {

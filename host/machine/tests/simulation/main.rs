@@ -31,6 +31,7 @@ mod scenes;
 mod store;
 mod world;
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::env;
 use std::ops::Range;
@@ -48,8 +49,9 @@ const GATE: Range<u64> = 0..16;
 const GATE_WITH_MAPS: Range<u64> = FIRST_WITH_MAPS..FIRST_WITH_MAPS + 8;
 const GATE_WITH_DISKS: Range<u64> = FIRST_WITH_DISKS..FIRST_WITH_DISKS + 6;
 
-/// Seeds with a flipped bit, and with a mixed copy from which a node may start.
-const WITH_RARE_FAULTS: [u64; 2] = [FIRST_WITH_DISKS + 101, FIRST_WITH_DISKS + 102];
+/// The seeds that follow, as far as needed, until the rare faults have occurred too. Which seed has such a fault depends on
+/// the bytes of the modules, and these differ between checkouts.
+const FOR_RARE_FAULTS: Range<u64> = FIRST_WITH_DISKS + 101..FIRST_WITH_DISKS + 160;
 
 fn number(variable: &str) -> Option<u64> {
     let text = env::var(variable).ok()?;
@@ -79,25 +81,32 @@ fn run(seeds: impl Iterator<Item = u64>) -> BTreeSet<&'static str> {
     kinds
 }
 
-fn reach(seeds: impl Iterator<Item = u64>, kinds: &[&str]) {
-    let seen = run(seeds);
-    let missing: Vec<_> = kinds.iter().filter(|kind| !seen.contains(*kind)).collect();
-    assert!(missing.is_empty(), "never happened: {missing:?}");
+/// Runs all `seeds`, and then `spare` seeds until every kind of event has occurred.
+fn reach(seeds: Range<u64>, mut spare: Range<u64>, kinds: &[&str]) {
+    let (seen, modules) = (run(seeds), LazyCell::new(Modules::new));
+    let mut missing: Vec<_> = kinds.iter().filter(|kind| !seen.contains(*kind)).collect();
+    while !missing.is_empty() {
+        let seed = spare
+            .next()
+            .unwrap_or_else(|| panic!("never happened: {missing:?}"));
+        let history = passing(seed, &modules);
+        missing.retain(|kind| history.kinds().all(|it| it != **kind));
+    }
 }
 
 #[test]
 fn the_first_seeds_reach_every_kind_of_step_and_reply() {
-    reach(GATE, KINDS);
+    reach(GATE, Range::default(), KINDS);
 }
 
 #[test]
 fn the_seeds_with_maps_reach_every_change_and_fate_of_a_map() {
-    reach(GATE_WITH_MAPS, KINDS_WITH_MAPS);
+    reach(GATE_WITH_MAPS, Range::default(), KINDS_WITH_MAPS);
 }
 
 #[test]
 fn the_seeds_with_faulty_disks_reach_every_fault() {
-    reach(GATE_WITH_DISKS.chain(WITH_RARE_FAULTS), KINDS_WITH_DISKS);
+    reach(GATE_WITH_DISKS, FOR_RARE_FAULTS, KINDS_WITH_DISKS);
 }
 
 /// A node installs the leader's snapshot, and `from=snapshot` follows while the node still has an older snapshot of its

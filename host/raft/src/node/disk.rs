@@ -49,7 +49,11 @@ impl RaftNode {
     /// The warnings about the disk of this node, one line each.
     pub(crate) fn disk_warnings(&self) -> impl Iterator<Item = String> {
         let of_disk = |disk: Disk| {
-            let room = disk.shortage().or_else(|| self.no_room_for_copy(disk));
+            // A leader also refuses commands if only the disks of the other voters are short.
+            let shortage = disk
+                .shortage()
+                .or_else(|| Some(self.disks.shortage()?.reason));
+            let room = shortage.or_else(|| self.no_room_for_copy(disk));
             room.into_iter().chain(self.oversized_quota(disk))
         };
         let warnings = self.disk().map(of_disk).into_iter().flatten();
