@@ -137,6 +137,17 @@ fn newer_snapshots_do_not_outdate_one_for_a_peer() {
 }
 
 #[test]
+fn a_node_starts_from_a_mixed_copy_whose_files_fit_together() {
+    let walked = simulate(
+        FIRST_WITH_MAPS,
+        &Modules::new(),
+        World::walk_with_harmless_mixed_copy,
+    );
+    let history = walked.unwrap_or_else(|report| panic!("{report}"));
+    assert!(history.kinds().any(|it| it == "mixed copy"));
+}
+
+#[test]
 fn a_seed_repeats_its_history() {
     let modules = Modules::new();
     for seed in [GATE.end, GATE_WITH_MAPS.end] {

@@ -47,6 +47,19 @@ impl World<'_> {
         self.finish()
     }
 
+    /// A directory is copied file by file while the cluster is idle, so its files fit together.
+    pub(crate) fn walk_with_harmless_mixed_copy(&mut self) -> Checked {
+        self.found_with_map()?;
+        self.send(MAIN_MACHINE, Request::plain(Op::Note));
+        self.catch_up_all()?;
+        let (replica, record) = (&mut self.replicas[1], &mut self.record);
+        replica.write_now(Purpose::Kept, record)?;
+        replica.copy_disk(&mut self.rng, record)?;
+        replica.start_from_mixed_copy(&mut self.rng, record)?;
+        self.send(MAIN_MACHINE, Request::plain(Op::Note));
+        self.finish()
+    }
+
     /// A node takes its own snapshots and purges its log while it writes a snapshot for a peer.
     pub(crate) fn walk_with_slow_transfer(&mut self) -> Checked {
         self.found_with_map()?;
