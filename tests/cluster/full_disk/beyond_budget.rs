@@ -78,6 +78,37 @@ async fn deleting_a_quarter_frees_full_disks_despite_a_rollback_state() {
     cluster.assert_equal_digests().await;
 }
 
+/// Each of these commands frees old values, which the rollback state copies.
+#[tokio::test]
+#[ignore = "needs root"]
+async fn concurrent_commands_do_not_each_take_all_room_for_copies() {
+    let mut cluster = Cluster::empty(&[]);
+    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB);
+    cluster.grow_to(1).await;
+    let (client, mut writers) = (cluster.client(1), Writer::all());
+    let nodes = command_line::addresses(&cluster);
+    raise_quota(&cluster).await;
+    let filler = leave_free(&cluster, 1, 94);
+    fill(&mut writers, &client).await;
+    // This leaves room for the copies of one command, but not for those of three.
+    std::fs::remove_file(filler).expect("the filler exists");
+    wait_until_a_put_is_accepted(&client).await;
+
+    raise_quota(&cluster).await;
+    command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
+    let probe = async |_| {
+        for _ in 0..200 {
+            assert!(Writer::send(&client, Method::DELETE, "probe", "").await);
+        }
+    };
+    tokio::join!(
+        command_line::said(&nodes, &["compact"], 0),
+        futures::future::join_all((0..8).map(probe))
+    );
+    wait_until_a_put_is_accepted(&client).await;
+    expect_no_full_disk(&cluster);
+}
+
 /// The history keeps a copy of each deleted key.
 #[tokio::test]
 #[ignore = "needs root"]

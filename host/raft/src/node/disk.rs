@@ -17,6 +17,8 @@ pub(crate) struct Disk {
     pub(super) space: Space,
     /// [`Space::room_to_grow`].
     pub(crate) room: i64,
+    /// The size of the rollback states in the member's maps, in bytes.
+    pub(super) rollback_bytes: u64,
 }
 
 impl Disk {
@@ -24,11 +26,24 @@ impl Disk {
     /// alone.
     pub(crate) fn of(status: &NodeStatus) -> Option<Self> {
         let space = status.disk()?;
+        let machines = status.machines.values().chain([&status.fsm]);
+        let rollback_states = machines.filter_map(|it| it.map.as_ref()?.previous_bytes);
         Some(Self {
             id: status.id,
             space,
             room: (status.disk_room_bytes).unwrap_or_else(|| space.room_to_grow([])),
+            rollback_bytes: rollback_states.sum(),
         })
+    }
+
+    /// This disk once its member has applied the same commands as the leader. A follower applies commands later, and a
+    /// single command can add many megabytes to a rollback state.
+    pub(super) fn caught_up_with(self, leader: Self) -> Self {
+        let pending = leader.rollback_bytes.saturating_sub(self.rollback_bytes);
+        Self {
+            room: self.room.saturating_sub_unsigned(pending),
+            ..self
+        }
     }
 
     /// Why the disk has no room for more state, if it has none.
@@ -46,6 +61,13 @@ impl Disk {
 }
 
 impl RaftNode {
+    /// The size of the rollback states in this node's maps, in bytes. `None` if no map has a rollback state.
+    pub(super) fn rollback_bytes(&self) -> Option<u64> {
+        let machines = self.machines.all().into_iter();
+        let sizes = machines.filter_map(|it| it.view().usage.map?.rollback_bytes);
+        sizes.reduce(u64::saturating_add)
+    }
+
     /// The warnings about the disk of this node, one line each.
     pub(crate) fn disk_warnings(&self) -> impl Iterator<Item = String> {
         let of_disk = |disk: Disk| {
@@ -84,5 +106,38 @@ impl RaftNode {
                 )
             })
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rkv_machine::MapStatus;
+    use rkv_metrics::Resources;
+
+    use super::*;
+
+    fn disk(room: i64, previous_bytes: Option<u64>) -> Disk {
+        let mut status = NodeStatus {
+            resources: Some(Resources {
+                disk_bytes: 1_000,
+                ..Resources::default()
+            }),
+            disk_room_bytes: Some(room),
+            ..NodeStatus::default()
+        };
+        status.fsm.map = Some(MapStatus {
+            previous_bytes,
+            ..MapStatus::default()
+        });
+        Disk::of(&status).unwrap()
+    }
+
+    #[test]
+    fn a_follower_has_no_room_that_the_leaders_rollback_state_has_taken() {
+        let room = |follower, leader| disk(50, follower).caught_up_with(disk(7, leader)).room;
+        assert_eq!(room(Some(10), Some(30)), 30);
+        assert_eq!(room(None, Some(60)), -10);
+        assert_eq!(room(Some(30), Some(30)), 50);
+        assert_eq!(room(Some(30), None), 50);
     }
 }

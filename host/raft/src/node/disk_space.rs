@@ -74,6 +74,11 @@ impl Disks {
         self.shortage.lock().clone()
     }
 
+    /// Whether the disks are nearly full.
+    pub(super) fn are_close(&self) -> bool {
+        self.close.lock().is_some()
+    }
+
     /// Sets the room for commands, and declares or ends a shortage. Both happen under one lock, so
     /// that a command never finds unlimited room without also finding the shortage.
     fn follow(&self, room: i64, shortage: Option<Shortage>) {
@@ -148,6 +153,7 @@ impl RaftNode {
             id: self.local.id,
             space,
             room: room.room_to_grow(self.machines.maps().sizes()),
+            rollback_bytes: self.rollback_bytes().unwrap_or_default(),
         }
     }
 
@@ -179,9 +185,9 @@ impl RaftNode {
 
     fn limiting_disk(&self, own: Disk, others: &[Disk]) -> Disk {
         let voters = self.view().voters();
-        let mut disks = [others, &[own]].concat();
-        disks.retain(|disk| voters.contains(&disk.id));
-        limiting_disk(disks, voters.len()).unwrap_or(own)
+        let disks = others.iter().chain([&own]).map(|it| it.caught_up_with(own));
+        let disks = disks.filter(|disk| voters.contains(&disk.id));
+        limiting_disk(disks.collect(), voters.len()).unwrap_or(own)
     }
 
     /// The total and free space of this node's disk.
@@ -205,7 +211,7 @@ impl RaftNode {
     /// On a new leader whose disk is nearly full, waits until the other members were asked for their disks. Otherwise this
     /// disk alone would make all nodes discard optional data.
     pub(crate) async fn wait_for_measured_disks(&self, timeout: Duration) {
-        if self.disks.close.lock().is_none() {
+        if !self.disks.are_close() {
             return;
         }
         let (term, mut measured) = (Some(self.term()), self.disks.measured_term.subscribe());
@@ -388,7 +394,12 @@ mod tests {
     fn growth_is_limited_by_the_majority_with_the_most_room() {
         let room = |rooms: &[i64], voters| {
             let (id, space) = (1, Space::UNLIMITED);
-            let disks = rooms.iter().map(|&room| Disk { id, space, room });
+            let disks = rooms.iter().map(|&room| Disk {
+                id,
+                space,
+                room,
+                rollback_bytes: 0,
+            });
             limiting_disk(disks.collect(), voters).unwrap().room
         };
         assert_eq!(room(&[-9, 40, 30], 3), 30);

@@ -67,6 +67,10 @@ impl RaftNode {
             return true;
         };
         let in_flight = room.in_flight.load(Ordering::Relaxed);
+        // Each command may add all of the room for copies to a rollback state, so they run one at a time.
+        if in_flight > 0 && self.disks.are_close() && self.rollback_bytes().is_some() {
+            return false;
+        }
         let machines = self.machines.all().into_iter();
         let maps: Vec<_> = machines
             .filter_map(|handle| Some((handle.view().file.clone()?, handle)))
