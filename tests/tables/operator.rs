@@ -78,7 +78,7 @@ async fn rows_are_put_filtered_and_deleted_with_their_indexes_and_timers() {
     let smuggled = client
         .post(
             &format!("{SEATS}/apply"),
-            r#"{"begin_import":{"empty":["bookings"]}}"#,
+            r#"{"begin_import":{"tables":["bookings"],"replace":true}}"#,
         )
         .await;
     assert!(

@@ -30,7 +30,7 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
             let is_generic = !it.generics.params.is_empty();
             notes::add_fields(
                 &mut it.attrs,
-                [(it.ident.to_string(), &it.fields)],
+                [(it.ident.to_string(), &mut it.fields)],
                 is_generic,
             );
             let inner = match &it.fields {
@@ -54,9 +54,9 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
                     parse_quote!(#[schemars(transform = ::rkv_tables::generated::list_variants)]),
                 );
             }
-            let variants = it.variants.iter();
+            let variants = it.variants.iter_mut();
             let variants =
-                variants.map(|own| (format!("{}::{}", it.ident, own.ident), &own.fields));
+                variants.map(|own| (format!("{}::{}", it.ident, own.ident), &mut own.fields));
             notes::add_fields(&mut it.attrs, variants, !it.generics.params.is_empty());
             let is_plain = it.variants.iter().all(|it| it.fields.is_empty());
             let pack = quote!(::rkv_tables::generated::pack_variant(self, key));

@@ -47,7 +47,7 @@ pub(crate) fn type_name(ty: &Type) -> String {
 /// `owners` are the struct, or the variants of the enum, each with its name.
 pub(crate) fn add_fields<'a>(
     attributes: &mut Vec<Attribute>,
-    owners: impl IntoIterator<Item = (String, &'a Fields)>,
+    owners: impl IntoIterator<Item = (String, &'a mut Fields)>,
     is_generic: bool,
 ) {
     // With a further keyword, schemars would no longer give a transparent struct the schema of its field.
@@ -57,7 +57,8 @@ pub(crate) fn add_fields<'a>(
     let is_converted = has_option(attributes, &["from", "try_from"]);
     let mut notes = BTreeMap::new();
     for (owner, fields) in owners {
-        for (field, member) in fields.iter().zip(fields.members()) {
+        let members: Vec<Member> = fields.members().collect();
+        for (field, member) in fields.iter_mut().zip(members) {
             let name = format!("{owner}.{}", member.to_token_stream());
             let type_name = match is_converted {
                 true => format!("TryFrom<{}>", type_name(&field.ty)),
@@ -68,10 +69,10 @@ pub(crate) fn add_fields<'a>(
             if let Some(default) =
                 skipped_default(attributes, field, &member).filter(|_| !is_generic && !is_converted)
             {
-                notes.insert(
-                    format!("x-note default {name}"),
-                    quote!(::rkv_tables::generated::noted(&#default)),
-                );
+                let value = quote!(::rkv_tables::generated::noted(&#default));
+                field
+                    .attrs
+                    .push(parse_quote!(#[schemars(extend("x-note default" = #value))]));
             }
         }
     }
@@ -84,8 +85,15 @@ pub(crate) fn add_fields<'a>(
 fn skipped_default(outer: &[Attribute], field: &Field, member: &Member) -> Option<TokenStream> {
     let is_special = has_option(
         &field.attrs,
-        &["with", "serialize_with", "skip", "skip_serializing"],
-    ) || field.attrs.iter().any(|it| it.path().is_ident("cfg"));
+        &[
+            "with",
+            "serialize_with",
+            "skip",
+            "skip_serializing",
+            "flatten",
+        ],
+    ) || field.ident.is_none()
+        || field.attrs.iter().any(|it| it.path().is_ident("cfg"));
     if is_special || !has_option(&field.attrs, &["skip_serializing_if"]) {
         return None;
     }

@@ -68,12 +68,12 @@ pub(crate) struct Catalog {
     /// The import that has begun and not ended. Timers do not run during an import.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) import: Option<Import>,
-    /// The declared names of the tables that this import has emptied.
+    /// The declared names of the tables that this import writes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) emptied: Vec<String>,
-    /// How many imports have emptied tables. An import can write only while this number is the same as at its start.
+    pub(crate) imported: Vec<String>,
+    /// The number of the latest import. Only that import may write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) replacements: Option<u64>,
+    pub(crate) last_import: Option<u64>,
 }
 
 /// Whether an import keeps or deletes the existing rows.

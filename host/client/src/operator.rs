@@ -1,8 +1,8 @@
 //! The data of a service, for root: selecting, changing, checking, exporting and importing rows.
 //!
 //! An import is a sequence of calls: [`check_rows`](Client::check_rows) for all batches,
-//! [`begin_import`](Client::begin_import), [`put_rows`](Client::put_rows) for all batches,
-//! [`set_counter`](Client::set_counter), and [`end_import`](Client::end_import). It can be repeated after an interruption.
+//! [`begin_import`](Client::begin_import), [`set_counter`](Client::set_counter), [`put_rows`](Client::put_rows) for all
+//! batches, and [`end_import`](Client::end_import). It can be repeated after an interruption.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -281,19 +281,19 @@ impl Client {
         .await
     }
 
-    /// Pauses the timers until [`end_import`](Self::end_import), and deletes all rows of the tables `empty`. If there are any such
-    /// tables, the service also refuses all calls until then. Returns a number for the other calls of the import.
+    /// Pauses the timers until [`end_import`](Self::end_import), for an import into `tables`. With `replace`, it also deletes
+    /// their rows, and the service refuses all calls until then. Returns a number for the other calls of the import.
     ///
     /// # Errors
-    /// See [`Error`]. The module refuses with code 8 while an import that has emptied other tables has not ended.
-    pub async fn begin_import(&self, empty: &[String]) -> Result<u64, Error> {
-        let tables: Vec<String> = empty
+    /// See [`Error`]. The module refuses with code 8 while an import into other tables has not ended.
+    pub async fn begin_import(&self, tables: &[String], replace: bool) -> Result<u64, Error> {
+        let tables: String = tables
             .iter()
-            .map(|it| format!("empty={}", encoded(it)))
+            .map(|it| format!("&table={}", encoded(it)))
             .collect();
         let call = Call::new(
             Method::POST,
-            self.named(&format!("import?{}", tables.join("&"))),
+            self.named(&format!("import?replace={replace}{tables}")),
         );
         self.call(call.once(), Repeat::Safe).await?.json()
     }
@@ -301,7 +301,7 @@ impl Client {
     /// Ends an import, and runs the timers and jobs that have failed again.
     ///
     /// # Errors
-    /// See [`Error`]. The module refuses with code 8 if a later import has emptied tables.
+    /// See [`Error`]. The module refuses with code 8 if a later import has begun.
     pub async fn end_import(&self, import: u64) -> Result<(), Error> {
         self.operate(
             Method::DELETE,

@@ -129,11 +129,8 @@ impl Columns {
             if let Some(misreading) = old.and_then(|it| new.shape.misreading(&it.field.shape)) {
                 return Some(format!("{owner}.{name}{misreading}"));
             }
-            for (inner, old) in old.iter().flat_map(|it| &it.field.skipped_defaults) {
-                if let Some(new) = new.skipped_defaults.get(inner).filter(|new| *new != old) {
-                    let (old, new) = (brief(old), brief(new));
-                    return Some(format!("in {owner}.{name}, `{inner}` would read as {new} instead of {old} where it is skipped"));
-                }
+            if let Some(change) = old.and_then(|it| new.changed_default(&it.field)) {
+                return Some(format!("in {owner}.{name}, {change} where it is missing"));
             }
             let reason = match (old.map(|it| &it.field), &new.default) {
                 _ if old.is_some_and(|it| it.is_in_all_rows) => return None,

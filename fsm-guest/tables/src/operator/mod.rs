@@ -4,6 +4,7 @@
 //! one member, as in
 //! `{"delete":{"table":"bookings","key":"1501"}}`.
 
+mod imports;
 mod input;
 
 use rkv_fsm::stored::Map;
@@ -15,10 +16,10 @@ use serde_json::value::RawValue;
 
 use crate::call::{brief, list};
 use crate::definition::{Definition, IndexInfo, TableInfo};
-use crate::failure::{BUILDING, MALFORMED, NOT_FOUND};
+use crate::failure::{MALFORMED, NOT_FOUND};
 use crate::jobs::{self, State};
 use crate::key::{entry, shown, span_of};
-use crate::layout::{self, CATALOG, Catalog, Import, LAST_ID, Place, json, own_key};
+use crate::layout::{self, CATALOG, Catalog, LAST_ID, json, own_key};
 use crate::row::Object;
 use crate::timers::Timers;
 use crate::{Cursor, Db, Result, Tx, refuse, row, verify};
@@ -51,9 +52,10 @@ enum Command<'a> {
     },
     /// Rebuilds an index.
     Rebuild { table: String, index: String },
-    /// Pauses the timers for an import, and empties some tables. Returns a number for the import's other commands.
-    BeginImport { empty: Vec<String> },
-    /// Like `Resume`, but refused if a later import has emptied tables.
+    /// Pauses the timers for an import into these tables, and with `replace` empties the tables. Returns a number for the
+    /// import's other commands.
+    BeginImport { tables: Vec<String>, replace: bool },
+    /// Like `Resume`, but refused if a later import has begun.
     EndImport { import: u64 },
     /// Ends any import, and retries all timers and jobs that have failed.
     Resume {},
@@ -129,10 +131,12 @@ pub(crate) fn apply(
         catalog.rebuild(table, index);
     }
     match &command {
-        Command::BeginImport { empty } => begin_import(map, definition, &mut catalog, empty)?,
+        Command::BeginImport { tables, replace } => {
+            imports::begin(map, definition, &mut catalog, tables, *replace)?;
+        }
         Command::EndImport { .. } | Command::Resume {} => {
             catalog.import = None;
-            catalog.emptied.clear();
+            catalog.imported.clear();
             catalog
                 .jobs
                 .iter_mut()
@@ -151,17 +155,7 @@ pub(crate) fn apply(
         _ => Timers::read(tx).save(tx),
     }
     let is_begin = matches!(command, Command::BeginImport { .. });
-    Ok(json(&is_begin.then(|| catalog.replacements.unwrap_or(0))))
-}
-
-fn expect_latest(catalog: &Catalog, import: u64) -> Result<()> {
-    match catalog.replacements.unwrap_or(0) == import {
-        true => Ok(()),
-        false => refuse(
-            BUILDING,
-            "a later import has emptied tables, so this import cannot continue",
-        ),
-    }
+    Ok(json(&catalog.last_import.filter(|_| is_begin)))
 }
 
 /// The part of a command that leaves the catalog as it is.
@@ -176,7 +170,7 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
             batch
                 .import
                 .iter()
-                .try_for_each(|it| expect_latest(tx.catalog, *it))?;
+                .try_for_each(|it| imports::expect_running(tx.catalog, *it))?;
             for input in &batch.rows {
                 let Input { row, kept, old } = batch.read(tx, table, input)?;
                 let before = old
@@ -222,18 +216,8 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
             let index = &table.layout.indexes[position(table, index)?];
             stale.push((table.layout.stored, index.stored));
         }
-        Command::EndImport { import } => expect_latest(tx.catalog, *import)?,
-        Command::BeginImport { empty } => {
-            let mut unfinished = tx.catalog.emptied.iter();
-            if let Some(name) = unfinished.find(|it| !empty.contains(it)) {
-                let message = format!(
-                    "another import has emptied {name}, and has not ended: wait for that import or repeat it, or keep what it \
-                     wrote with `rkv machine retry`"
-                );
-                return refuse(BUILDING, message);
-            }
-        }
-        Command::Resume {} => {}
+        Command::EndImport { import } => imports::expect_latest(tx.catalog, *import)?,
+        Command::BeginImport { .. } | Command::Resume {} => {}
     }
     Ok(())
 }
@@ -307,43 +291,6 @@ fn guess_values(stored: &[u8], fields: &[String]) -> Option<Option<Vec<u8>>> {
             .pack(&mut values);
     }
     Some(Some(values))
-}
-
-fn begin_import(
-    map: &mut Map,
-    definition: &Definition,
-    catalog: &mut Catalog,
-    empty: &[String],
-) -> Result<()> {
-    for name in empty {
-        let stored = table(definition, name)?.layout.stored;
-        let old = catalog.discard_table(stored).unwrap_or_default();
-        let new = Place {
-            id: catalog.new_id(),
-            indexes: old
-                .indexes
-                .into_keys()
-                .map(|name| (name, catalog.new_id()))
-                .collect(),
-            kept: old.kept,
-        };
-        // The counter continues, so that no number is given out twice.
-        if let Some(last) = map.get(&own_key(LAST_ID, old.id)) {
-            map.delete(&own_key(LAST_ID, old.id));
-            map.set(&own_key(LAST_ID, new.id), &last);
-        }
-        catalog.tables.insert(stored.to_owned(), new);
-    }
-    catalog.import = Some(if empty.is_empty() {
-        Import::Merge
-    } else {
-        Import::Replace
-    });
-    catalog.emptied = empty.to_vec();
-    if !empty.is_empty() {
-        *catalog.replacements.get_or_insert(0) += 1;
-    }
-    Ok(())
 }
 
 pub(crate) fn query(db: &Db<'_>, message: &[u8]) -> Result<Vec<u8>> {

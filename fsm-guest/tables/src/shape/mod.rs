@@ -2,6 +2,7 @@
 
 mod messages;
 pub(crate) mod notes;
+mod skipped;
 
 use std::collections::BTreeMap;
 
@@ -49,6 +50,8 @@ struct Form {
     /// If this form is a variant under a former name, the same variant under its present name.
     #[serde(skip_serializing_if = "Option::is_none")]
     alias_of: Option<Box<Form>>,
+    #[serde(skip_serializing_if = "skipped::Defaults::is_empty")]
+    skipped: skipped::Defaults,
 }
 
 /// A field of a row, or an argument.
@@ -60,9 +63,6 @@ pub(crate) struct Field {
     /// The types of the nested fields at any depth, under names such as `Contact.email`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) inner_types: notes::Notes,
-    /// The defaults of the nested fields that have `skip_serializing_if`, as JSON under the same names.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) skipped_defaults: notes::Notes,
 }
 
 pub(crate) type Fields = BTreeMap<String, Field>;
@@ -78,8 +78,7 @@ pub(crate) fn fields(schema: &Value, types: &Types) -> Fields {
             Field {
                 shape,
                 default,
-                inner_types: notes::collect("type ", property, types),
-                skipped_defaults: notes::collect("default ", property, types),
+                inner_types: notes::field_types(property, types),
             },
         )
     };
@@ -269,6 +268,7 @@ impl Form {
             return Self::constant(&Value::Null);
         }
         let mut form = Self::with("type", kind.clone());
+        form.skipped = skipped::Defaults::of(schema);
         for (keyword, value) in entries(schema) {
             let mut add = |name: String, part: &Value| {
                 form.parts.insert(name, Shape::of(part, types, path));

@@ -10,13 +10,16 @@ use super::{ALIASES, Types, entries, items, referred};
 
 const PREFIX: &str = "x-note ";
 
-/// The notes of one kind, by the names of their fields.
+/// The keyword for the default of a property with `skip_serializing_if`, which schemars leaves out.
+pub(super) const DEFAULT: &str = "x-note default";
+
+/// Notes by the names of their fields.
 pub(crate) type Notes = BTreeMap<String, String>;
 
-/// The notes of this kind in a schema at any depth. `kind` ends in a space.
-pub(super) fn collect(kind: &str, schema: &Value, types: &Types) -> Notes {
+/// The types of the fields in a schema at any depth.
+pub(super) fn field_types(schema: &Value, types: &Types) -> Notes {
     let note = |(keyword, value): (&String, &Value)| {
-        let name = keyword.strip_prefix(PREFIX)?.strip_prefix(kind)?;
+        let name = keyword.strip_prefix(PREFIX)?.strip_prefix("type ")?;
         Some((name.to_owned(), value.as_str()?.to_owned()))
     };
     let (mut found, mut visited, mut unread) = (Notes::new(), BTreeSet::new(), vec![schema]);

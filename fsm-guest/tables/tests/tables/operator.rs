@@ -142,7 +142,7 @@ fn only_an_import_changes_a_field_of_another_version() {
         failure.message.contains("knows the field `cents`"),
         "{failure:?}"
     );
-    operate(&mut test, json!({"begin_import": {"empty": []}})).unwrap();
+    operate(&mut test, begin_import(&["items"], false)).unwrap();
     operate(&mut test, row(6)).unwrap();
     let back = test.activate::<with::V>().unwrap();
     assert_eq!(
@@ -239,11 +239,11 @@ fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
         json!({"counter": {"table": "users", "last": 50, "lowers": false}}),
     )
     .unwrap();
-    for (empty, seen) in [
-        (json!([]), Ok(br#"["ann","bob","cy"]"#.to_vec())),
-        (json!(["users"]), Err(BUILDING)),
+    for (replace, seen) in [
+        (false, Ok(br#"["ann","bob","cy"]"#.to_vec())),
+        (true, Err(BUILDING)),
     ] {
-        operate(&mut test, json!({"begin_import": {"empty": empty}})).unwrap();
+        operate(&mut test, begin_import(&["users"], replace)).unwrap();
         put(&mut test, json!([{"id": 3, "name": "cy", "until": 0}])).unwrap();
         test.advance(SECOND);
         assert_eq!(names(&mut test), seen);
@@ -256,14 +256,14 @@ fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
     .unwrap();
     for (command, reason) in [
         (
-            json!({"begin_import": {"empty": []}}),
+            begin_import(&["users"], false),
             "another import has emptied users",
         ),
         (
-            json!({"put": {"table": "users", "import": 0, "rows": []}}),
+            json!({"put": {"table": "users", "import": 1, "rows": []}}),
             "a later import",
         ),
-        (json!({"end_import": {"import": 0}}), "a later import"),
+        (json!({"end_import": {"import": 1}}), "a later import"),
     ] {
         assert!(
             operate(&mut test, command)
@@ -272,10 +272,33 @@ fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
                 .starts_with(reason)
         );
     }
-    operate(&mut test, json!({"end_import": {"import": 1}})).unwrap();
+    operate(&mut test, json!({"end_import": {"import": 2}})).unwrap();
     test.advance(SECOND);
     assert_eq!(names(&mut test), Ok(br#"["ann"]"#.to_vec()));
     assert_eq!(test.run(|tx| Ok(tx.next_id_of::<User>())), Ok(51));
+}
+
+fn begin_import(tables: &[&str], replace: bool) -> Value {
+    json!({"begin_import": {"tables": tables, "replace": replace}})
+}
+
+#[test]
+fn an_import_is_ended_only_on_purpose_and_then_cannot_write() {
+    let mut test = club();
+    let batch = json!({"put": {"table": "users", "import": 1, "rows": []}});
+    operate(&mut test, begin_import(&["users"], false)).unwrap();
+    for replace in [false, true] {
+        let failure = operate(&mut test, begin_import(&[], replace)).unwrap_err();
+        assert!(
+            failure
+                .message
+                .starts_with("another import writes to users")
+        );
+    }
+    operate(&mut test, batch.clone()).unwrap();
+    operate(&mut test, json!({"resume": {}})).unwrap();
+    let failure = operate(&mut test, batch).unwrap_err();
+    assert!(failure.message.starts_with("this import was ended"));
 }
 
 #[test]

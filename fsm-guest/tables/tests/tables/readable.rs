@@ -257,8 +257,53 @@ fn a_default_that_is_not_stored_cannot_change() {
     let test = Test::<five::V>::new().activate::<five::V>().unwrap();
     assert!(
         refusal::<seven::V>(&test)
-            .starts_with("in items.limits, `Limits.days` would read as 7 instead of 5")
+            .starts_with("in items.limits, `days` would read as 7 instead of 5")
     );
+}
+
+version!(optional { #[key] pub id: u32, pub limits: Option<Limits> }
+    #[data] #[derive(Debug, Clone, PartialEq)]
+    pub struct Limits { days: Option<u8>, weeks: Option<u8>, names: Option<Vec<String>> }
+);
+
+macro_rules! in_variant {
+    ($module:ident, $name:ident, $($options:tt)*) => {
+        version!($module { #[key] pub id: u32, pub plans: Vec<$name> }
+            #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind")]
+            pub enum $name {
+                Free,
+                Trial { #[serde($($options)* skip_serializing_if = "is_usual")] days: Option<u8> },
+            }
+            #[allow(dead_code, clippy::unnecessary_wraps, reason = "the default of some versions")]
+            fn week() -> Option<u8> { Some(7) }
+            fn is_usual<T: PartialEq<Option<u8>>>(days: &T) -> bool { *days == None || *days == Some(7) }
+        );
+    };
+}
+in_variant!(plan, Plan,);
+in_variant!(renamed_plan, Tariff, default,);
+in_variant!(renamed_with_week, Tariff, default = "week",);
+
+#[test]
+fn a_default_that_is_not_stored_is_followed_through_other_types() {
+    let reason = refusal::<optional::V>(&Test::<five::V>::new());
+    assert!(
+        reason.contains("`days` would read as null instead of 5"),
+        "{reason}"
+    );
+    let test = Test::<plan::V>::new()
+        .activate::<renamed_plan::V>()
+        .unwrap();
+    assert!(!test.schema().to_string().contains("x-note"));
+    for reason in [
+        refusal::<renamed_with_week::V>(&Test::<plan::V>::new()),
+        refusal::<renamed_with_week::V>(&test),
+    ] {
+        assert!(
+            reason.starts_with("in items.plans, `days` would read as 7 instead of null"),
+            "{reason}"
+        );
+    }
 }
 
 /// Compiles only if the macro's expansion does not recurse for each field.

@@ -211,7 +211,8 @@ pub(super) async fn begin_import(
     Forwarded(client): Forwarded,
     parameters: Parameters,
 ) -> Result<Response, Problem> {
-    let command = json!({ "begin_import": { "empty": parameters.texts("empty")? } });
+    let (tables, replace) = (parameters.texts("table")?, parameters.flag("replace")?);
+    let command = json!({ "begin_import": { "tables": tables, "replace": replace } });
     Ok((JSON, ask_small(&api, &machine, command, client).await?).into_response())
 }
 

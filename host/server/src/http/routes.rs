@@ -182,7 +182,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         GET "/machines/{machine}/tables/{name}/verify" ROOT, &["index", "after"] => operator::verify: "Compares the next rows of a table with their type and indexes";
         POST "/machines/{machine}/tables/{name}/rebuild" ROOT, &["index"] => operator::rebuild: "Builds an index again";
         GET "/machines/{machine}/export" ROOT, &["table", "consistency"] => rows::export: "Returns the rows and counters of a service at one moment";
-        POST "/machines/{machine}/import" ROOT, &["empty"] => operator::begin_import: "Pauses the timers of a service for an import, and empties tables";
+        POST "/machines/{machine}/import" ROOT, &["table", "replace"] => operator::begin_import: "Pauses the timers of a service for an import, and can empty its tables";
         DELETE "/machines/{machine}/import" ROOT, &["import"] => operator::end_import: "Ends one import";
         POST "/machines/{machine}/retry" ROOT, &[] => operator::retry: "Ends any import, and runs failed timers and jobs again";
         PUT "/machines/{machine}/counter" ROOT, &["table", "last", "force"] => operator::set_counter: "Sets a counter of a service";

@@ -257,7 +257,8 @@ impl Reader {
             first_of_key: key.first().cloned(),
             header_line: titles.first().map(|_| number),
         };
-        if let Some((title, _)) = titles.iter().find(|it| reader.is_row(&it.1)) {
+        if let Some(at) = (0..titles.len()).find(|at| reader.begins_with_row(&titles[*at..])) {
+            let title = titles[at].0;
             bail!(
                 "line {title} looks like a row, but the header is in line {number}: move the header to the top"
             );
@@ -265,12 +266,25 @@ impl Reader {
         Ok(reader)
     }
 
-    /// Whether a line above the header is a valid row. A title fills one cell at most.
-    fn is_row(&self, line: &str) -> bool {
+    /// Whether these lines above the header begin with a valid row. A single cell of text is a title.
+    fn begins_with_row(&self, lines: &[(u64, String)]) -> bool {
         let mut splitter = Splitter::default();
-        let is_split = splitter.take(line, self.separator, self.is_padded).is_ok();
-        let filled = splitter.cells.iter().filter(|it| !it.trim().is_empty());
-        is_split && filled.count() > 1 && self.row(&splitter.cells).is_ok()
+        for (_, line) in lines {
+            if splitter.take(line, self.separator, self.is_padded).is_err() {
+                return false;
+            }
+            if !splitter.is_in_quotes {
+                break;
+            }
+        }
+        let cells = splitter.cells.iter().zip(&self.fields);
+        let filled: Vec<_> = cells.filter(|(cell, _)| !cell.trim().is_empty()).collect();
+        let is_title = match filled[..] {
+            [] => true,
+            [(_, column)] => column.as_ref().is_none_or(|it| it.r#type == "string"),
+            _ => false,
+        };
+        !is_title && self.row(&splitter.cells).is_ok()
     }
 
     pub(super) fn warning(&self) -> Option<String> {

@@ -83,23 +83,43 @@ impl Header {
         })
     }
 
-    /// The fields of a table that the service knows only by their stored names, with these names.
-    pub(super) fn renamed_fields(
-        &self,
-        schema: &Schema,
+    /// The fields of a table that have another name in the service, each with that name. Like a table, a field goes to the
+    /// field with the same stored name, or else with the same name. Otherwise it keeps its stored name.
+    pub(super) fn renamed_fields<'a>(
+        &'a self,
+        schema: &'a Schema,
         table: &str,
         target: &str,
-    ) -> Vec<(&String, &String)> {
-        let own = self
+    ) -> Vec<(&'a str, &'a str)> {
+        let theirs = &schema.tables[target];
+        let Some(own) = self
             .tables
             .get(table)
-            .filter(|it| it.version == schema.tables[target].version);
-        let columns = || schema.columns.get(target).into_iter().flatten();
-        let renamed = own.into_iter().flat_map(|it| &it.stored_fields);
-        renamed
-            .filter(|(name, _)| columns().all(|it| it.name != **name))
-            .collect()
+            .filter(|it| it.version == theirs.version)
+        else {
+            return Vec::new();
+        };
+        let fields = stored_names(self.columns.get(table), &own.stored_fields);
+        let targets = stored_names(schema.columns.get(target), &theirs.stored_fields);
+        let new_name = |(name, stored): (&'a str, &'a str)| {
+            let is_free =
+                |it: &(&str, &str)| it.0 == name && fields.clone().all(|own| own.1 != it.1);
+            let found = targets.clone().find(|it| it.1 == stored);
+            let found = found.or_else(|| targets.clone().find(is_free));
+            (name, found.map_or(stored, |it| it.0))
+        };
+        let names = fields.clone().map(new_name);
+        names.filter(|(old, new)| old != new).collect()
     }
+}
+
+/// The name and the stored name of each field of a table.
+fn stored_names<'a>(
+    columns: Option<&'a Vec<Column>>,
+    renamed: &'a BTreeMap<String, String>,
+) -> impl Iterator<Item = (&'a str, &'a str)> + Clone {
+    let names = columns.into_iter().flatten().map(|it| &it.name);
+    names.map(|name| (&**name, &**renamed.get(name).unwrap_or(name)))
 }
 
 #[cfg(test)]
@@ -108,7 +128,8 @@ mod tests {
 
     use super::*;
 
-    const EXPORT: &str = r#"{"rkv_export":1,"columns":{},"hidden":["items"],
+    const EXPORT: &str = r#"{"rkv_export":1,"hidden":["items"],
+        "columns":{"copy":[{"name":"memo","type":"string","nullable":false,"required":true}]},
         "tables":{"copy":{"version":1,"stored":"items2","stored_fields":{"memo":"note"}}}}"#;
 
     fn service(name: &str, stored: &str, field: &str) -> Schema {
@@ -137,6 +158,22 @@ mod tests {
             let fields = targets[0].map(|it| header.renamed_fields(&schema, "copy", it));
             assert_eq!(fields.unwrap_or_default().len(), renamed);
         }
+    }
+
+    #[test]
+    fn a_field_does_not_go_to_a_new_field_that_has_its_old_name() {
+        let mut schema = service("copy", "items2", "memo");
+        let columns = schema.columns.get_mut("copy").unwrap();
+        let mut title = columns[0].clone();
+        title.name = "title".to_owned();
+        columns.push(title);
+        let renamed = &mut schema.tables.get_mut("copy").unwrap().stored_fields;
+        renamed.insert("title".to_owned(), "note".to_owned());
+        let header = Header::parse(EXPORT, &[]).unwrap();
+        assert_eq!(
+            header.renamed_fields(&schema, "copy", "copy"),
+            [("memo", "title")]
+        );
     }
 
     #[test]

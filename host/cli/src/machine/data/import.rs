@@ -196,9 +196,8 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
             format!("{rows} rows can be imported")
         })?);
     }
-    let emptied = if args.replace { tables } else { Vec::new() };
-    let names = shown(emptied.join(", ").as_bytes());
-    if !emptied.is_empty()
+    let names = shown(tables.join(", ").as_bytes());
+    if args.replace
         && !args.yes
         && !confirm(&format!(
             "Replace all rows of {names} by the {rows} rows of the file?"
@@ -206,14 +205,21 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
     {
         bail!("{UNCHANGED}: replacing all rows of {names} needs confirmation (--yes)");
     }
-    let written = match client.begin_import(&emptied).await {
-        Ok(import) => write(client, file, &source, import, !emptied.is_empty()).await,
+    let written = match client.begin_import(&tables, args.replace).await {
+        Ok(import) => {
+            if schema.import.is_some() && !args.replace {
+                eprintln!(
+                    "warning: an earlier import has not ended, and ends with this one. If it had another file, repeat it"
+                );
+            }
+            write(client, file, &source, import, args.replace).await
+        }
         Err(error) if error.code() == Some("refused") => return Err(error).context(UNCHANGED),
         Err(error) => Err(error.into()),
     };
     written.context(
-        "the import is incomplete, so no timer runs, and after --replace the service refuses all calls: repeat the import, or \
-         keep what was written with `rkv machine retry`",
+        "the import is incomplete: repeat it, or keep what was written with `rkv machine retry`. Until then no timer runs, \
+         and after --replace the service refuses all calls",
     )?;
     Ok(output.print(&json!({ "imported": rows }), |_| {
         format!("{rows} rows imported")

@@ -4,6 +4,7 @@ mod claims;
 mod csv;
 mod export;
 mod header;
+mod ignored;
 mod import;
 mod lines;
 mod remarks;

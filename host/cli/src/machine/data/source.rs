@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 
 use super::csv;
 use super::header::Header;
+use super::ignored::IgnoredFields;
 use super::lines::Lines;
 use super::remarks::Remarks;
 use crate::args::data::{Format, Import};
@@ -33,7 +34,8 @@ pub(super) struct Line<'a> {
 pub(super) struct Row {
     pub(super) line: u64,
     pub(super) table: String,
-    /// The version of the table in the export.
+    /// The version of the table in the export. For other files, the version at the start of the import, so that a
+    /// conversion that is shipped meanwhile reaches all rows.
     pub(super) version: Option<u32>,
     pub(super) json: String,
 }
@@ -53,6 +55,7 @@ pub(super) struct Source<'a> {
     /// Whether the last line of an export was read.
     is_complete: bool,
     remarks: Remarks,
+    ignored: IgnoredFields,
     /// The counters that were read so far, by their table.
     pub(super) counters: BTreeMap<Option<String>, u64>,
 }
@@ -121,8 +124,23 @@ impl<'a> Source<'a> {
             }
             Format::Ndjson => Layout::Plain(table()?),
         };
+        let ignored = match &layout {
+            Layout::Export(header) => {
+                let is_read = |table: &str| {
+                    args.table
+                        .as_deref()
+                        .is_none_or(|it| header.target(schema, table) == Some(it))
+                        && args.ignore.iter().all(|it| it != table)
+                };
+                IgnoredFields::of_export(&args.ignore, &header.columns, is_read)
+            }
+            Layout::Plain(table) => IgnoredFields::of_table(&args.ignore, &schema.columns, table),
+            // The reader ignores columns by itself.
+            Layout::Csv(..) => IgnoredFields::default(),
+        };
         let counters = BTreeMap::new();
         Ok(Self {
+            ignored,
             args,
             schema,
             lines,
@@ -195,7 +213,7 @@ impl<'a> Source<'a> {
             let row = |(line, json)| Row {
                 line,
                 table: table.clone(),
-                version: None,
+                version: Some(self.schema.tables[table].version),
                 json,
             };
             return Ok(reader.next(&mut self.lines)?.map(row));
@@ -213,7 +231,7 @@ impl<'a> Source<'a> {
             Layout::Export(_) if !self.is_complete => {
                 bail!("the export is cut short: its last line is not {{\"end\":true}}")
             }
-            _ => Ok(None),
+            _ => self.ignored.expect_all_known().map(|()| None),
         }
     }
 
@@ -226,10 +244,12 @@ impl<'a> Source<'a> {
             _ if text.is_empty() => return Ok(None),
             Layout::Plain(table) | Layout::Csv(table, _) => {
                 let Fields(mut fields) = serde_json::from_str(text).map_err(malformed)?;
-                fields.retain(|name, _| {
-                    !self.args.ignore.contains(name) && !self.is_ignored(table, name)
-                });
-                (table.as_str(), None, fields)
+                fields.retain(|name, _| !self.ignored.take(table, name));
+                (
+                    table.as_str(),
+                    Some(self.schema.tables[table].version),
+                    fields,
+                )
             }
             Layout::Export(header) => match serde_json::from_str(text).map_err(malformed)? {
                 Line {
@@ -241,13 +261,13 @@ impl<'a> Source<'a> {
                         return Ok(None);
                     };
                     let Fields(mut fields) = serde_json::from_str(row.get()).map_err(malformed)?;
-                    fields.retain(|name, _| !self.is_ignored(&table, name));
+                    fields.retain(|name, _| !self.ignored.take(&table, name));
                     // A row with its own version has stored names already.
                     if !fields.contains_key("$v") {
-                        for (name, stored) in header.renamed_fields(self.schema, &table, target) {
-                            let value = fields.remove(name);
-                            fields.extend(value.map(|it| (stored.clone(), it)));
-                        }
+                        rename(
+                            &mut fields,
+                            header.renamed_fields(self.schema, &table, target),
+                        )?;
                     }
                     (target, header.version(&table), fields)
                 }
@@ -289,11 +309,23 @@ impl<'a> Source<'a> {
             json,
         }))
     }
+}
 
-    fn is_ignored(&self, table: &str, field: &str) -> bool {
-        let mut ignored = self.args.ignore.iter();
-        ignored.any(|it| it.split_once('.') == Some((table, field)))
+/// Gives fields their new names all at once, because one field may take the old name of another.
+fn rename(
+    fields: &mut BTreeMap<String, &RawValue>,
+    names: Vec<(&str, &str)>,
+) -> anyhow::Result<()> {
+    let take = |(old, new)| Some((old, new, fields.remove(old)?));
+    let taken: Vec<_> = names.into_iter().filter_map(take).collect();
+    for (old, new, value) in taken {
+        if fields.insert(new.to_owned(), value).is_some() {
+            bail!(
+                "`{old}` and another field of the export are both `{new}` in the service: leave one out with --ignore"
+            );
+        }
     }
+    Ok(())
 }
 
 /// The fields of a row. A name must not occur twice, because one of its values would be lost.
@@ -321,5 +353,31 @@ impl<'a> serde::de::Visitor<'a> for Fields<'a> {
             }
         }
         Ok(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args, FromArgMatches};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn rows_without_a_version_have_the_one_of_the_start() {
+        let schema = serde_json::from_value(json!({
+            "tables": {"t": {"row": {}, "key": ["id"], "version": 3, "indexes": {}}},
+            "columns": {"t": [{"name": "id", "type": "integer", "nullable": false, "required": true}]},
+            "commands": {}, "queries": {}, "events": {}, "types": {}, "jobs": [], "unused_tables": [], "set_aside": [],
+        }));
+        let (schema, file) = (schema.unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let words = ["import", file.path().to_str().unwrap(), "--table", "t"];
+        let matches = Import::augment_args(clap::Command::new("import")).get_matches_from(words);
+        let args = Import::from_arg_matches(&matches).unwrap();
+        for content in ["id\n1\n", "{\"id\":1}\n"] {
+            std::fs::write(&file, content).unwrap();
+            let row = Source::open(&args, &schema).unwrap().next().unwrap();
+            assert_eq!(row.unwrap().version, Some(3));
+        }
     }
 }

@@ -71,6 +71,11 @@ fn an_error_names_the_line_and_the_cause() {
             "is a header with the columns of the key: seat_id",
         ),
         (b"1,a\nseat_id,note\n2,b\n", "line 1 looks like a row"),
+        (
+            b"Seats\n1,\"a\nb\"\nseat_id,note\n",
+            "line 2 looks like a row",
+        ),
+        (b"1,\nseat_id,note\n2,b\n", "line 1 looks like a row"),
         (b"Extra\nseat_id,note\n", "no column `extra` for --ignore"),
         (b"seat_id,nite\n", "line 1: the column `nite` is none of"),
         (

@@ -1,0 +1,89 @@
+//! Lets one import write at a time, and keeps the timers paused until all of its tables are complete.
+
+use rkv_fsm::stored::Map;
+
+use super::table;
+use crate::definition::Definition;
+use crate::failure::BUILDING;
+use crate::layout::{Catalog, Import, LAST_ID, Place, own_key};
+use crate::{Result, refuse};
+
+/// Begins an import. It takes the place of an unfinished import only if it can be a repetition of that import.
+pub(super) fn begin(
+    map: &mut Map,
+    definition: &Definition,
+    catalog: &mut Catalog,
+    tables: &[String],
+    replace: bool,
+) -> Result<()> {
+    let has_emptied = matches!(catalog.import, Some(Import::Replace));
+    let is_left_out = |name: &&String| !tables.contains(name) || has_emptied && !replace;
+    if let Some(name) = catalog.imported.iter().find(is_left_out) {
+        let verb = if has_emptied {
+            "has emptied"
+        } else {
+            "writes to"
+        };
+        let message = format!(
+            "another import {verb} {name}, and has not ended: wait for that import or repeat it, or keep what it wrote \
+             with `rkv machine retry`"
+        );
+        return refuse(BUILDING, message);
+    }
+    for name in tables {
+        let stored = table(definition, name)?.layout.stored;
+        if replace {
+            empty(map, catalog, stored);
+        }
+    }
+    catalog.import = Some(if replace {
+        Import::Replace
+    } else {
+        Import::Merge
+    });
+    catalog.imported = tables.to_vec();
+    *catalog.last_import.get_or_insert(0) += 1;
+    Ok(())
+}
+
+/// Gives a table and its indexes new ids. A job deletes the keys under the old ids.
+fn empty(map: &mut Map, catalog: &mut Catalog, stored: &str) {
+    let old = catalog.discard_table(stored).unwrap_or_default();
+    let new = Place {
+        id: catalog.new_id(),
+        indexes: old
+            .indexes
+            .into_keys()
+            .map(|name| (name, catalog.new_id()))
+            .collect(),
+        kept: old.kept,
+    };
+    // The counter continues, so that no number is given out twice.
+    if let Some(last) = map.get(&own_key(LAST_ID, old.id)) {
+        map.delete(&own_key(LAST_ID, old.id));
+        map.set(&own_key(LAST_ID, new.id), &last);
+    }
+    catalog.tables.insert(stored.to_owned(), new);
+}
+
+pub(super) fn expect_latest(catalog: &Catalog, import: u64) -> Result<()> {
+    match catalog.last_import == Some(import) {
+        true => Ok(()),
+        false => refuse(
+            BUILDING,
+            "a later import has begun, so this import cannot continue",
+        ),
+    }
+}
+
+/// Fails unless this import may still write. After its end, timers run and the service gives out new numbers.
+pub(super) fn expect_running(catalog: &Catalog, import: u64) -> Result<()> {
+    expect_latest(catalog, import)?;
+    match catalog.import {
+        Some(_) => Ok(()),
+        None => refuse(
+            BUILDING,
+            "this import was ended, for example by `rkv machine retry`",
+        ),
+    }
+}
