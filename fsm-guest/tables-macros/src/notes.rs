@@ -92,8 +92,7 @@ fn skipped_default(outer: &[Attribute], field: &Field, member: &Member) -> Optio
             "skip_serializing",
             "flatten",
         ],
-    ) || field.ident.is_none()
-        || field.attrs.iter().any(|it| it.path().is_ident("cfg"));
+    ) || field.attrs.iter().any(|it| it.path().is_ident("cfg"));
     if is_special || !has_option(&field.attrs, &["skip_serializing_if"]) {
         return None;
     }

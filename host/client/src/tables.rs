@@ -31,6 +31,9 @@ pub struct Schema {
     pub types: BTreeMap<String, Value>,
     /// The tables whose rows are kept, although the active module does not use them.
     pub unused_tables: Vec<String>,
+    /// By table, the stored names of the fields whose values are kept, although the active module does not use them.
+    #[serde(default)]
+    pub hidden_fields: BTreeMap<String, Vec<String>>,
     /// The background jobs.
     pub jobs: Vec<Job>,
     /// The rows on which a timer has trapped since the last activation.

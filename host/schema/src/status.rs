@@ -60,6 +60,15 @@ impl Catalog {
         })
     }
 
+    /// For each table of the active module that has any, the stored names of the fields that only other versions know.
+    pub fn hidden_fields<'a>(&'a self, schema: &'a Schema) -> BTreeMap<&'a str, &'a [String]> {
+        let tables = schema.tables.iter();
+        let places =
+            tables.filter_map(|(name, it)| Some((name, self.tables.get(it.stored(name))?)));
+        let fields = places.map(|(name, place)| (name.as_str(), &place.kept[..]));
+        fields.filter(|(_, kept)| !kept.is_empty()).collect()
+    }
+
     pub(crate) fn is_converting(&self, table: &str) -> bool {
         self.jobs
             .iter()

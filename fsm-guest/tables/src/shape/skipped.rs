@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Field, Form, Shape, entries, notes};
+use super::{Field, Form, Shape, entries, items, notes};
 use crate::call::brief;
 
-/// The skipped defaults of an object as JSON, by property.
+/// The skipped defaults of a struct or a tuple as JSON, under the names of its parts.
 #[derive(Debug, Clone, Default, Eq, Serialize, Deserialize)]
 pub(super) struct Defaults(notes::Notes);
 
@@ -18,20 +18,18 @@ impl PartialEq for Defaults {
 }
 
 impl Defaults {
-    pub(super) fn of(object: &Value) -> Self {
-        let noted = |(name, property): (&String, &Value)| {
-            Some((name.clone(), property[notes::DEFAULT].as_str()?.to_owned()))
-        };
-        Self(entries(&object["properties"]).filter_map(noted).collect())
+    pub(super) fn of(schema: &Value) -> Self {
+        let named =
+            entries(&schema["properties"]).map(|(name, it)| (format!("properties/{name}"), it));
+        let listed = items(&schema["prefixItems"]).enumerate();
+        let parts = named.chain(listed.map(|(at, it)| (format!("prefixItems/{at}"), it)));
+        let noted =
+            |(part, it): (String, &Value)| Some((part, it[notes::DEFAULT].as_str()?.to_owned()));
+        Self(parts.filter_map(noted).collect())
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
-    }
-
-    /// An optional property without a note is an `Option`, or has its default among the rules of its form.
-    fn get(&self, property: &str) -> &str {
-        self.0.get(property).map_or("null", String::as_str)
     }
 }
 
@@ -50,15 +48,23 @@ fn in_shape(new: &Shape, old: &Shape) -> Option<String> {
 
 fn in_form(new: &Form, old: &Form) -> Option<String> {
     old.parts.iter().find_map(|(part, shape)| {
-        let property = part.strip_prefix("properties/");
-        let defaults = property.map(|name| (name, new.skipped.get(name), old.skipped.get(name)));
-        match defaults.filter(|(_, new, old)| new != old) {
-            Some((name, new, old)) => Some(format!(
-                "`{name}` would read as {} instead of {}",
-                brief(new),
-                brief(old)
-            )),
-            None => in_shape(new.parts.get(part)?, shape),
+        let defaults = [new, old].map(|form| default_of(form, part));
+        if defaults[0] == defaults[1] {
+            return in_shape(new.parts.get(part)?, shape);
         }
+        let name = part.split_once('/').map_or(&**part, |it| it.1);
+        let [new, old] = defaults.map(|it| brief(&it.to_string()));
+        Some(format!("`{name}` would read as {new} instead of {old}"))
     })
+}
+
+/// The value of a part if it is missing. Null for an `Option`, and for a required part.
+fn default_of(form: &Form, part: &str) -> Value {
+    let noted = form
+        .skipped
+        .0
+        .get(part)
+        .and_then(|it| serde_json::from_str(it).ok());
+    let in_schema = || form.rules.get(form.default_rule(part)?).cloned();
+    noted.or_else(in_schema).unwrap_or_default()
 }

@@ -306,6 +306,35 @@ fn a_default_that_is_not_stored_is_followed_through_other_types() {
     }
 }
 
+macro_rules! retrying {
+    ($module:ident, $default:literal $(, $option:meta)?) => {
+        version!($module { #[key] pub id: u32, pub pair: Option<Pair>, pub named: Option<Named> }
+            #[data] #[derive(Debug, Clone, PartialEq)]
+            pub struct Pair(u8, #[serde(default = "usual", skip_serializing_if = "is_usual")] u8);
+            #[data] #[derive(Debug, Clone, PartialEq)]
+            pub struct Named { #[serde(default = "nine" $(, $option)?)] retries: u8 }
+            fn nine() -> u8 { 9 }
+            fn usual() -> u8 { $default }
+            fn is_usual<T: PartialEq<u8>>(value: &T) -> bool { *value == $default }
+        );
+    };
+}
+retrying!(thrice, 3, skip_serializing_if = "is_usual");
+retrying!(thrice_in_full, 3);
+retrying!(twice, 2);
+
+#[test]
+fn a_field_may_stop_being_skipped_and_a_tuple_keeps_its_default() {
+    let test = Test::<thrice::V>::new()
+        .activate::<thrice_in_full::V>()
+        .unwrap();
+    let reason = refusal::<twice::V>(&test);
+    assert!(
+        reason.starts_with("in items.pair, `1` would read as 2 instead of 3"),
+        "{reason}"
+    );
+}
+
 /// Compiles only if the macro's expansion does not recurse for each field.
 #[data]
 #[allow(dead_code, reason = "it only has to compile")]

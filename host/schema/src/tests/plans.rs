@@ -27,6 +27,21 @@ fn version(fields: &[&str], has_timer: bool) -> (Value, Value) {
     )
 }
 
+#[test]
+fn the_fields_of_other_versions_are_listed_as_hidden() {
+    for (fields, expected) in [
+        (["id", "note", "until"].as_slice(), json!({})),
+        (&["id", "note"], json!({ "t": ["until"] })),
+    ] {
+        let (schema, catalog) = version(fields, false);
+        let catalog = Catalog::parse(Some(catalog.to_string().as_bytes())).unwrap();
+        assert_eq!(
+            json!(catalog.hidden_fields(&parsed(&schema).unwrap())),
+            expected
+        );
+    }
+}
+
 /// The effects, with `!` before those that need confirmation.
 fn effects(before: &(Value, Value), after: &(Value, Value)) -> Vec<String> {
     let [before, after] = [before, after].map(|it| service(&it.0, &it.1.to_string(), &ROWS));

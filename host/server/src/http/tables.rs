@@ -1,5 +1,6 @@
 //! The routes of a service: its commands, queries and schema.
 
+use std::collections::BTreeMap;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -180,6 +181,7 @@ pub(super) async fn schema(
         #[serde(flatten)]
         catalog: &'a Catalog,
         unused_tables: Vec<&'a str>,
+        hidden_fields: BTreeMap<&'a str, &'a [String]>,
         #[serde(flatten)]
         timers: Timers,
         columns: Columns,
@@ -196,6 +198,7 @@ pub(super) async fn schema(
         schema,
         catalog,
         unused_tables: catalog.unused(schema).collect(),
+        hidden_fields: catalog.hidden_fields(schema),
         timers: Timers::parse(timers.as_deref(), may_read_rows.is_ok())?,
         columns: schema.columns(),
         steady_ms: view.steady_ms,

@@ -84,7 +84,7 @@ impl Header {
     }
 
     /// The fields of a table that have another name in the service, each with that name. Like a table, a field goes to the
-    /// field with the same stored name, or else with the same name. Otherwise it keeps its stored name.
+    /// field with the same stored name, which may be hidden, or else with the same name. Otherwise it keeps its stored name.
     pub(super) fn renamed_fields<'a>(
         &'a self,
         schema: &'a Schema,
@@ -101,11 +101,13 @@ impl Header {
         };
         let fields = stored_names(self.columns.get(table), &own.stored_fields);
         let targets = stored_names(schema.columns.get(target), &theirs.stored_fields);
+        let hidden = schema.hidden_fields.get(target).into_iter().flatten();
         let new_name = |(name, stored): (&'a str, &'a str)| {
             let is_free =
                 |it: &(&str, &str)| it.0 == name && fields.clone().all(|own| own.1 != it.1);
             let found = targets.clone().find(|it| it.1 == stored);
-            let found = found.or_else(|| targets.clone().find(is_free));
+            let is_hidden = hidden.clone().any(|it| it == stored);
+            let found = found.or_else(|| targets.clone().find(is_free).filter(|_| !is_hidden));
             (name, found.map_or(stored, |it| it.0))
         };
         let names = fields.clone().map(new_name);
@@ -173,6 +175,17 @@ mod tests {
         assert_eq!(
             header.renamed_fields(&schema, "copy", "copy"),
             [("memo", "title")]
+        );
+    }
+
+    #[test]
+    fn a_field_that_is_hidden_now_keeps_its_stored_name() {
+        let mut schema = service("copy", "items2", "memo");
+        schema.hidden_fields = [("copy".to_owned(), vec!["note".to_owned()])].into();
+        let header = Header::parse(EXPORT, &[]).unwrap();
+        assert_eq!(
+            header.renamed_fields(&schema, "copy", "copy"),
+            [("memo", "note")]
         );
     }
 
