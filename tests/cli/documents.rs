@@ -131,6 +131,8 @@ async fn the_tutorial_goes_from_an_empty_folder_to_a_second_version_and_back() {
     fs::copy(lock, folder.path().join("todo/Cargo.lock")).expect("a copy");
     for (command, shown) in transcript(shipping) {
         let command = command.replace(PORTS[0], &nodes[0].to_string());
+        // A debug build on a busy machine compiles a module for longer than the default timeout.
+        let command = command.replace("rkv machine ", "rkv --timeout 2m machine ");
         let printed = run_program(shell(&nodes, &command, folder.path())).await;
         // Ids and times differ.
         let plain = |text: &str| text.trim().replace(|it: char| it.is_ascii_digit(), "");

@@ -61,8 +61,15 @@ async fn build(folder: &Path) -> Bytes {
     fs::read(path.trim()).expect("a component").into()
 }
 
+/// Repeats the upload, because on a busy machine the nodes compile for longer than a request may take.
 async fn upload_bytes(client: &Client, module: Bytes) -> String {
-    let uploaded = client.post_until_final("/fsm/modules", module).await;
+    let uploaded = until("the module is uploaded", 4 * TIMEOUT, async || {
+        let sent = client.try_follow(reqwest::Method::POST, "/fsm/modules", module.clone());
+        let answer = sent.await.map_err(|error| error.to_string())?;
+        check([200, 201].contains(&answer.status), || answer.to_string())?;
+        Ok(answer)
+    })
+    .await;
     uploaded.json::<Value>()["module"]
         .as_str()
         .expect("an id")

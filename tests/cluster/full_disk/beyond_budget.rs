@@ -129,6 +129,8 @@ async fn a_disk_that_is_full_of_long_keys_can_be_emptied() {
 
     let nodes = command_line::addresses(&cluster);
     command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
+    // The last deletes may have found room for their history.
+    command_line::said(&nodes, &["compact"], 0).await;
     wait_until_a_put_is_accepted(&client).await;
     assert_eq!(client.keys().await, [""; 0]);
     expect_no_full_disk(&cluster);

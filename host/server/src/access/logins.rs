@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use rkv_auth::{Auth, Kind, Prolongation};
 use rkv_raft::{ClientCommand, Consensus};
-use rkv_types::clock;
 use tokio::sync::Notify;
 
 /// How long a token from a login is valid after its last use, in ms.
@@ -31,6 +31,8 @@ pub(super) fn expiry(now_ms: u64) -> u64 {
 #[derive(Debug, Default)]
 pub(super) struct Logins {
     used: Mutex<BTreeSet<String>>,
+    /// The time of the latest of these uses. The extension counts from here, however late it is proposed.
+    used_ms: AtomicU64,
     news: Notify,
 }
 
@@ -46,6 +48,7 @@ impl Logins {
     pub(super) fn note_use(&self, auth: &Auth, digest: &str, now_ms: u64) {
         let token = auth.tokens.get(digest);
         if token.is_some_and(|it| it.name.is_empty() && it.expires_ms < now_ms + LOGIN_MS) {
+            self.used_ms.store(now_ms, Ordering::Relaxed);
             self.used.lock().insert(digest.to_owned());
             self.news.notify_one();
         }
@@ -64,7 +67,7 @@ impl Logins {
                 continue;
             }
             if consensus.node.has_lifetimes() {
-                let expires_ms = expiry(clock::now_ms());
+                let expires_ms = expiry(self.used_ms.load(Ordering::Relaxed));
                 let proposed = consensus.main.commands.propose(ClientCommand {
                     change: Some(
                         Kind::Prolong(Prolongation {
