@@ -1,6 +1,7 @@
 //! Snapshots: when they are taken, that they purge the log, and that they are sent to nodes which
 //! need purged entries.
 
+use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Cluster};
 
@@ -110,6 +111,55 @@ async fn a_new_node_gets_a_snapshot() {
     cluster.grow_to(2).await;
     cluster.assert_same_state().await;
     assert_eq!(cluster.client(2).stale_keys().await.len(), 350);
+}
+
+/// The entries that are written during the installation would make several snapshots due.
+#[tokio::test]
+async fn a_follower_that_installs_slowly_needs_only_one_snapshot() {
+    let flags = ["--snapshot-entries", "20", "--keep-entries", "2"];
+    let mut cluster = Cluster::start_with(3, &flags).await;
+    let slow = cluster.follower().await;
+    let last = cluster.client(slow).stats().await.last_log_index;
+    cluster.node_mut(slow).kill9();
+    let leader = cluster.leader().await;
+    let node = cluster.client(leader);
+    until("the log is purged", TIMEOUT, async || {
+        fill(&node, "missed", 30).await;
+        let purged = node.stats().await.purged_index;
+        check(purged > last.map(|last| last + 10), || {
+            format!("{purged:?}")
+        })
+    })
+    .await;
+
+    let delay = "snapshot-received=sleep(2000)".to_owned();
+    cluster.node_mut(slow).spec_mut().failpoints = Some(delay);
+    cluster.node_mut(slow).start();
+    let follower = cluster.client(slow);
+    let writes = async {
+        loop {
+            node.put("busy", "x").await;
+        }
+    };
+    // The snapshot may be enough for the first read. The second read needs later entries.
+    let caught_up = async {
+        for _ in 0..2 {
+            until("the follower answers a read", TIMEOUT, async || {
+                let answer = follower.try_send(Method::GET, "/keys/busy", "").await;
+                let status = answer.map(|answer| answer.status).ok();
+                check(status.is_some_and(|it| it == 200), || format!("{status:?}"))
+            })
+            .await;
+        }
+    };
+    tokio::select! {
+        () = writes => {}
+        () = caught_up => {}
+    }
+    let metrics = follower.get("/metrics").await;
+    let mut lines = metrics.text().lines();
+    let received = lines.find_map(|line| line.strip_prefix("rkv_snapshots_received_total "));
+    assert_eq!(received, Some("1"));
 }
 
 #[tokio::test]

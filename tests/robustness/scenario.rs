@@ -21,8 +21,7 @@ pub(crate) const NODES: u64 = 3;
 const FLAGS: [&str; 4] = ["--keep-entries", "20", "--request-timeout-ms", "2000"];
 
 /// The minimum number of entries between two snapshots. A longer run uses its duration in seconds
-/// instead: its state grows, and a node must finish restoring a snapshot before the log after it is
-/// purged.
+/// instead, because its state grows, and each snapshot costs more.
 const MIN_SNAPSHOT_ENTRIES: u64 = 200;
 
 /// Size of the small disk. The fault fills what the node leaves free.

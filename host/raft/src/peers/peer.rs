@@ -154,15 +154,14 @@ impl Peer {
         deadline: Duration,
     ) -> Result<SnapshotResponse<TypeConfig>, RPCError<TypeConfig>> {
         let failed = |error: io::Error| NetworkError::new(&error);
-        if SnapshotCopies::is_needed_for(own).await.map_err(failed)? {
-            // No copy is written for a peer that is down, or that has no room for it.
-            let status = self.call(ControlRequest::Status, deadline, RPCTypes::InstallSnapshot);
-            if let ControlResponse::Status(peer) = status.await?
-                && let (Some(disk), Some(replaced)) = (peer.disk(), peer.replaceable_bytes)
-            {
-                let fits = self.copies.expect_room_on(peer.id, disk, replaced);
-                fits.map_err(failed)?;
-            }
+        // No copy is written, and no log is kept, for a peer that is down or that has no room for a copy.
+        let status = self.call(ControlRequest::Status, deadline, RPCTypes::InstallSnapshot);
+        if let ControlResponse::Status(peer) = status.await?
+            && let (Some(disk), Some(replaced)) = (peer.disk(), peer.replaceable_bytes)
+            && SnapshotCopies::is_needed_for(own).await.map_err(failed)?
+        {
+            let fits = self.copies.expect_room_on(peer.id, disk, replaced);
+            fits.map_err(failed)?;
         }
         let mut sending = self.copies.complete(own).await.map_err(failed)?;
         let dialled = dial(&self.local, &self.control.target(), Lane::Snapshot).await;

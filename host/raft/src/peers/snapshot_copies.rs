@@ -20,13 +20,17 @@ use rkv_types::NodeId;
 /// file.
 const KEPT_AFTER_FAILURE: Duration = Duration::from_secs(60);
 
-/// How long a copy is kept after a transfer, so that the peer can begin to receive the entries
-/// after it.
+/// How long a copy and the log are kept after a transfer, so that the peer can begin to receive the
+/// entries after the snapshot. From then on, openraft keeps the entries that the peer still needs.
 const KEPT_AFTER_SUCCESS: Duration = Duration::from_secs(5);
 
-/// Only copies above this size stop log purging. A smaller copy is transferred before the log can
-/// be purged beyond it.
+/// After an interrupted transfer, the log is kept only for a copy above this size. A smaller copy is
+/// quick to write again.
 const LARGE_BYTES: u64 = 16 << 20;
+
+/// How long a transfer may keep a log that is short of room. Commands wait for that room, and a peer
+/// whose disk hangs never ends its installation.
+const KEPT_WHILE_SHORT: Duration = Duration::from_secs(30);
 
 /// How long the status shows a refused transfer. A sender retries within this time.
 const REFUSAL_SHOWN: Duration = Duration::from_secs(10);
@@ -38,6 +42,7 @@ pub struct SnapshotCopies {
     /// Locked while a copy is written.
     writing: Arc<tokio::sync::Mutex<()>>,
     last: Arc<Mutex<Option<Arc<Copy>>>>,
+    transfers: Arc<Mutex<Transfers>>,
     /// The last transfer from or to this node that a disk had no room for.
     refusal: Arc<Mutex<Option<(Instant, String)>>>,
 }
@@ -50,10 +55,37 @@ struct Copy {
     kept_until: Mutex<Instant>,
 }
 
+/// The transfers from this node, of copies and of its own snapshots.
+#[derive(Debug, Default)]
+struct Transfers {
+    running: usize,
+    last_arrival: Option<Instant>,
+    /// When the log first became short of room during the newest transfer.
+    short_since: Option<Instant>,
+}
+
+impl Transfers {
+    /// Whether the log must be kept for a peer. `is_resumable`: a large copy waits for a peer to resume its transfer.
+    fn keep_log(&mut self, now: Instant, is_resumable: bool, is_short: bool) -> bool {
+        let is_recent = |arrival: Instant| now - arrival < KEPT_AFTER_SUCCESS;
+        let is_needed = self.running > 0
+            || is_resumable
+            || !is_short && self.last_arrival.is_some_and(is_recent);
+        if is_needed && is_short {
+            self.short_since.get_or_insert(now);
+        }
+        is_needed
+            && self
+                .short_since
+                .is_none_or(|since| now - since < KEPT_WHILE_SHORT)
+    }
+}
+
 /// A file that is being sent.
 #[derive(Debug)]
 pub(crate) struct Sending {
     copy: Arc<Copy>,
+    transfers: Arc<Mutex<Transfers>>,
     pub(crate) has_arrived: bool,
 }
 
@@ -70,6 +102,11 @@ impl Drop for Sending {
             false => KEPT_AFTER_FAILURE,
         };
         *self.copy.kept_until.lock() = Instant::now() + kept;
+        let mut transfers = self.transfers.lock();
+        transfers.running -= 1;
+        if self.has_arrived {
+            transfers.last_arrival = Some(Instant::now());
+        }
     }
 }
 
@@ -79,6 +116,7 @@ impl SnapshotCopies {
             machines,
             writing: Arc::default(),
             last: Arc::default(),
+            transfers: Arc::default(),
             refusal: Arc::default(),
         }
     }
@@ -143,9 +181,15 @@ impl SnapshotCopies {
                 kept_until,
             })
         };
-        let sending = |copy| Sending {
-            copy,
-            has_arrived: false,
+        let sending = |copy| {
+            let mut transfers = self.transfers.lock();
+            transfers.running += 1;
+            transfers.short_since = None;
+            Sending {
+                copy,
+                transfers: Arc::clone(&self.transfers),
+                has_arrived: false,
+            }
         };
         if !Self::is_needed_for(own).await? {
             return Ok(sending(new(own.clone())));
@@ -179,8 +223,8 @@ impl SnapshotCopies {
     }
 
     /// Deletes the last copy if it is no longer needed. Returns whether the log must not be purged,
-    /// because a peer that gets a copy needs the entries after it. If the log `is_short` of room, a
-    /// copy is kept only while it is being sent.
+    /// because a peer that gets a snapshot needs the entries after it. If the log `is_short` of room,
+    /// the copy and the log are kept only during a transfer.
     pub fn tidy_up(&self, is_short: bool) -> bool {
         let Ok(_turn) = self.writing.try_lock() else {
             return true;
@@ -193,6 +237,40 @@ impl SnapshotCopies {
             // The system takes a while to free a large file.
             tokio::task::spawn_blocking(|| drop(over));
         }
-        last.as_ref().is_some_and(|it| it.file.size() > LARGE_BYTES)
+        let is_resumable = last.as_ref().is_some_and(|it| it.file.size() > LARGE_BYTES);
+        let mut transfers = self.transfers.lock();
+        transfers.keep_log(Instant::now(), is_resumable, is_short)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_is_kept_during_a_transfer_and_briefly_afterwards() {
+        let (start, mut transfers) = (Instant::now(), Transfers::default());
+        assert!(!transfers.keep_log(start, false, false));
+        transfers.running = 1;
+        assert!(transfers.keep_log(start, false, false));
+        let end = start + Duration::from_secs(3_600);
+        assert!(transfers.keep_log(end, false, false));
+        (transfers.running, transfers.last_arrival) = (0, Some(end));
+        assert!(transfers.keep_log(end, false, false));
+        assert!(!transfers.keep_log(end, false, true));
+        assert!(!transfers.keep_log(end + KEPT_AFTER_SUCCESS, false, false));
+    }
+
+    #[test]
+    fn a_transfer_that_never_ends_does_not_stop_commands_for_good() {
+        let mut transfers = Transfers {
+            running: 1,
+            ..Transfers::default()
+        };
+        let start = Instant::now();
+        assert!(transfers.keep_log(start, true, true));
+        assert!(transfers.keep_log(start + KEPT_WHILE_SHORT / 2, true, true));
+        assert!(!transfers.keep_log(start + KEPT_WHILE_SHORT, true, true));
+        assert!(!transfers.keep_log(start + 2 * KEPT_WHILE_SHORT, true, false));
     }
 }
