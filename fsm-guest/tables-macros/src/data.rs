@@ -27,11 +27,10 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
             for field in &mut it.fields {
                 notes::add_aliases(&mut field.attrs);
             }
-            let is_generic = !it.generics.params.is_empty();
             notes::add_fields(
                 &mut it.attrs,
                 [(it.ident.to_string(), &mut it.fields)],
-                is_generic,
+                &it.generics,
             );
             let inner = match &it.fields {
                 Fields::Unnamed(fields) if fields.unnamed.len() == 1 => Some(&fields.unnamed[0].ty),
@@ -57,7 +56,7 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
             let variants = it.variants.iter_mut();
             let variants =
                 variants.map(|own| (format!("{}::{}", it.ident, own.ident), &mut own.fields));
-            notes::add_fields(&mut it.attrs, variants, !it.generics.params.is_empty());
+            notes::add_fields(&mut it.attrs, variants, &it.generics);
             let is_plain = it.variants.iter().all(|it| it.fields.is_empty());
             let pack = quote!(::rkv_tables::generated::pack_variant(self, key));
             (&it.ident, &it.generics, is_plain.then(|| (quote!(), pack)))

@@ -2,18 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use proc_macro2::TokenStream;
+use proc_macro2::{TokenStream, TokenTree};
 use quote::{ToTokens, quote};
 use syn::punctuated::Punctuated;
-use syn::{Attribute, ExprPath, Field, Fields, LitStr, Member, Meta, Token, Type, parse_quote};
+use syn::{
+    Attribute, ExprPath, Field, Fields, Generics, LitStr, Member, Meta, Token, Type, parse_quote,
+};
+
+/// The options of a `#[serde(..)]`. `None` for any other attribute.
+fn options_of(attribute: &Attribute) -> Option<Punctuated<Meta, Token![,]>> {
+    let attribute = Some(attribute).filter(|it| it.path().is_ident("serde"))?;
+    attribute.parse_args_with(Punctuated::parse_terminated).ok()
+}
 
 /// The values of the `#[serde(..)]` options with this name. An option without a value gives `None`.
 fn serde_options(attributes: &[Attribute], name: &str) -> Vec<Option<LitStr>> {
-    let of_serde = attributes.iter().filter(|it| it.path().is_ident("serde"));
-    let options = of_serde.filter_map(|it| {
-        it.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated)
-            .ok()
-    });
+    let options = attributes.iter().filter_map(options_of);
     let value =
         |option: Meta| syn::parse2(option.require_name_value().ok()?.value.to_token_stream()).ok();
     options
@@ -27,6 +31,15 @@ fn has_option(attributes: &[Attribute], names: &[&str]) -> bool {
     names
         .iter()
         .any(|name| !serde_options(attributes, name).is_empty())
+}
+
+fn remove_option(attributes: &mut [Attribute], name: &str) {
+    for attribute in attributes {
+        if let Some(options) = options_of(attribute) {
+            let others = options.iter().filter(|it| !it.path().is_ident(name));
+            *attribute = parse_quote!(#[serde(#(#others),*)]);
+        }
+    }
 }
 
 /// Adds the `#[serde(alias)]` of a variant or field, which may be its former name. Returns whether there is any.
@@ -48,7 +61,7 @@ pub(crate) fn type_name(ty: &Type) -> String {
 pub(crate) fn add_fields<'a>(
     attributes: &mut Vec<Attribute>,
     owners: impl IntoIterator<Item = (String, &'a mut Fields)>,
-    is_generic: bool,
+    generics: &Generics,
 ) {
     // With a further keyword, schemars would no longer give a transparent struct the schema of its field.
     if has_option(attributes, &["transparent"]) {
@@ -58,6 +71,8 @@ pub(crate) fn add_fields<'a>(
     let mut notes = BTreeMap::new();
     for (owner, fields) in owners {
         let members: Vec<Member> = fields.members().collect();
+        let last = members.last().cloned();
+        let is_tuple = matches!(fields, Fields::Unnamed(_)) && members.len() > 1;
         for (field, member) in fields.iter_mut().zip(members) {
             let name = format!("{owner}.{}", member.to_token_stream());
             let type_name = match is_converted {
@@ -65,11 +80,19 @@ pub(crate) fn add_fields<'a>(
                 false => type_name(&field.ty),
             };
             notes.insert(format!("x-note type {name}"), quote!(#type_name));
-            // A type parameter need not have the bounds that the expression needs.
-            if let Some(default) =
-                skipped_default(attributes, field, &member).filter(|_| !is_generic && !is_converted)
+            // A skipped value would move the later values of a tuple into its place.
+            if is_tuple && Some(&member) != last.as_ref() {
+                remove_option(&mut field.attrs, "skip_serializing_if");
+            }
+            // schemars gives no defaults for tuples, whose last fields an earlier version may have skipped.
+            // A field's own serializer would write the same default differently from an earlier version's note.
+            let options = ["skip_serializing_if", "with", "serialize_with"];
+            let is_needed = is_tuple || has_option(&field.attrs, &options);
+            if let Some(value) = noted_default(attributes, field, &member)
+                && is_needed
+                && !is_converted
+                && !depends_on(generics, value.clone())
             {
-                let value = quote!(::rkv_tables::generated::noted(&#default));
                 field
                     .attrs
                     .push(parse_quote!(#[schemars(extend("x-note default" = #value))]));
@@ -81,19 +104,9 @@ pub(crate) fn add_fields<'a>(
     }
 }
 
-/// The expression for the default of a field with `skip_serializing_if`. `outer` are the attributes of its struct.
-fn skipped_default(outer: &[Attribute], field: &Field, member: &Member) -> Option<TokenStream> {
-    let is_special = has_option(
-        &field.attrs,
-        &[
-            "with",
-            "serialize_with",
-            "skip",
-            "skip_serializing",
-            "flatten",
-        ],
-    ) || field.attrs.iter().any(|it| it.path().is_ident("cfg"));
-    if is_special || !has_option(&field.attrs, &["skip_serializing_if"]) {
+/// The expression for the default of a field as a note. `outer` are the attributes of its struct.
+fn noted_default(outer: &[Attribute], field: &Field, member: &Member) -> Option<TokenStream> {
+    if has_option(&field.attrs, &["skip", "skip_serializing", "flatten"]) {
         return None;
     }
     let default =
@@ -103,6 +116,22 @@ fn skipped_default(outer: &[Attribute], field: &Field, member: &Member) -> Optio
             Some(path) => path.parse::<ExprPath>().ok().map(|path| quote!(#path())),
             None => Some(quote!(<#ty as ::std::default::Default>::default())),
         };
-    default(&field.attrs, &field.ty)
-        .or_else(|| default(outer, &quote!(Self)).map(|it| quote!(#it.#member)))
+    let ty = &field.ty;
+    let value = default(&field.attrs, ty).or_else(|| {
+        default(outer, &quote!(Self))
+            .map(|it| quote!(::std::convert::identity::<Self>(#it).#member))
+    })?;
+    // In parentheses, because schemars ends the value at a comma in the type.
+    Some(quote!((::rkv_tables::generated::Noted::<#ty>(#value).text())))
+}
+
+/// Whether an expression uses a type parameter, which need not have the bounds that the expression needs.
+fn depends_on(generics: &Generics, expression: TokenStream) -> bool {
+    expression.into_iter().any(|token| match token {
+        TokenTree::Group(group) => depends_on(generics, group.stream()),
+        TokenTree::Ident(name) => generics
+            .type_params()
+            .any(|it| it.ident == name || name == "Self"),
+        TokenTree::Punct(_) | TokenTree::Literal(_) => false,
+    })
 }

@@ -120,7 +120,7 @@ pub mod failure {
 #[doc(hidden)]
 pub mod generated {
     pub use crate::key::pack_variant;
-    pub use crate::shape::notes::{list_variants, noted};
+    pub use crate::shape::notes::{Noted, Unwritable, list_variants};
     pub use crate::typed::{
         Former, Outcome, Timer, arguments, check, inline, parse, referenced, reply, table_of,
     };

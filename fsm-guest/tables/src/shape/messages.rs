@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde_json::Value;
 
-use super::{Form, Shape};
+use super::{Form, Shape, skipped};
 use crate::call::brief;
 
 impl Shape {
@@ -65,7 +65,13 @@ impl Form {
             });
         let mut added = self.parts.keys().filter(|it| !old.parts.contains_key(*it));
         let required = added.find(|part| self.default_rule(part).is_none());
-        changed.or_else(|| Some(step(required?) + " is required, and stored rows lack it"))
+        let with_other_default = |part: &String| {
+            let change = skipped::change(self, old, part)?;
+            Some(format!("{} {change} where it is missing", step(part)))
+        };
+        changed
+            .or_else(|| Some(step(required?) + " is required, and stored rows lack it"))
+            .or_else(|| old.parts.keys().find_map(with_other_default))
     }
 }
 

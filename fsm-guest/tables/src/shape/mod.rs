@@ -328,11 +328,11 @@ impl Form {
         };
         let is_read =
             |(name, old): (&String, &Shape)| self.parts.get(name).is_some_and(|new| new.reads(old));
-        self.rules
-            .iter()
-            .filter(|it| !added.contains(&it.0))
-            .eq(&old.rules)
-            && old.parts.iter().all(is_read)
+        let is_kept = |(rule, value): (&String, &Value)| {
+            self.rules.get(rule) == Some(value) || skipped::is_same_default(self, old, rule)
+        };
+        let rules = self.rules.keys().filter(|it| !added.contains(it));
+        rules.eq(old.rules.keys()) && old.rules.iter().all(is_kept) && old.parts.iter().all(is_read)
     }
 
     /// The rule with the default of a part, if the part is an optional property.

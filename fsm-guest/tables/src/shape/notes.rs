@@ -1,6 +1,7 @@
 //! The facts that `#[data]` adds to a schema for the activation, under keywords such as `x-note type Contact.email`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 
 use schemars::Schema;
 use serde::Serialize;
@@ -10,7 +11,7 @@ use super::{ALIASES, Types, entries, items, referred};
 
 const PREFIX: &str = "x-note ";
 
-/// The keyword for the default of a property with `skip_serializing_if`, which schemars leaves out.
+/// The keyword for the default of a field in a tuple or with `skip_serializing_if`, which schemars leaves out.
 pub(super) const DEFAULT: &str = "x-note default";
 
 /// Notes by the names of their fields.
@@ -39,9 +40,35 @@ pub(crate) fn remove(schema: &mut Schema) {
     }
 }
 
-/// A default as the text of a note.
-pub fn noted(default: &impl Serialize) -> String {
-    serde_json::to_string(default).unwrap_or_default()
+/// A default for a note. A field with `#[serde(with)]` may have a type without `Serialize`: the call of `text` then
+/// reaches [`Unwritable`]. The field's own serializer is not used, because it may panic on a value that is always skipped.
+#[derive(Debug)]
+pub struct Noted<T>(pub T);
+
+impl<T: Serialize> Noted<T> {
+    /// The default as JSON.
+    pub fn text(&self) -> Option<String> {
+        serde_json::to_string(&self.0).ok()
+    }
+}
+
+impl<T> Deref for Noted<T> {
+    type Target = Unwritable;
+
+    fn deref(&self) -> &Unwritable {
+        &Unwritable
+    }
+}
+
+/// A default that cannot be written as JSON.
+#[derive(Debug)]
+pub struct Unwritable;
+
+impl Unwritable {
+    /// Always `None`.
+    pub fn text(&self) -> Option<String> {
+        None
+    }
 }
 
 /// Adds the list of names that an enum without fields would have without its aliases. schemars takes the keys of a map

@@ -48,23 +48,39 @@ fn in_shape(new: &Shape, old: &Shape) -> Option<String> {
 
 fn in_form(new: &Form, old: &Form) -> Option<String> {
     old.parts.iter().find_map(|(part, shape)| {
-        let defaults = [new, old].map(|form| default_of(form, part));
-        if defaults[0] == defaults[1] {
-            return in_shape(new.parts.get(part)?, shape);
-        }
         let name = part.split_once('/').map_or(&**part, |it| it.1);
-        let [new, old] = defaults.map(|it| brief(&it.to_string()));
-        Some(format!("`{name}` would read as {new} instead of {old}"))
+        match change(new, old, part) {
+            Some(change) => Some(format!("`{name}` {change}")),
+            None => in_shape(new.parts.get(part)?, shape),
+        }
     })
 }
 
-/// The value of a part if it is missing. Null for an `Option`, and for a required part.
-fn default_of(form: &Form, part: &str) -> Value {
+/// How the default of a part has changed, as text to follow the name of the part.
+pub(super) fn change(new: &Form, old: &Form, part: &str) -> Option<String> {
+    let default = default_of(new, part);
+    let former = default_of(old, part).filter(|it| Some(it) != default.as_ref())?;
+    let former = brief(&former.to_string());
+    Some(match default.map(|it| brief(&it.to_string())) {
+        Some(default) => format!("would read as {default} instead of {former}"),
+        None => format!("would no longer read as {former}"),
+    })
+}
+
+/// The value of a part if it is missing. `None` for a required part.
+fn default_of(form: &Form, part: &str) -> Option<Value> {
     let noted = form
         .skipped
         .0
         .get(part)
         .and_then(|it| serde_json::from_str(it).ok());
-    let in_schema = || form.rules.get(form.default_rule(part)?).cloned();
-    noted.or_else(in_schema).unwrap_or_default()
+    noted.or_else(|| form.rules.get(form.default_rule(part)?).cloned())
+}
+
+/// Whether `rule` is a default that both forms have in effect. A skipped default is only in the notes.
+pub(super) fn is_same_default(new: &Form, old: &Form, rule: &str) -> bool {
+    rule.strip_prefix("default/").is_some_and(|name| {
+        let part = format!("properties/{name}");
+        default_of(new, &part) == default_of(old, &part)
+    })
 }

@@ -5,6 +5,7 @@
 mod calls;
 mod changes;
 mod conversions;
+mod defaults;
 mod histories;
 mod jobs;
 mod layout;
