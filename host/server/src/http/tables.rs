@@ -1,7 +1,6 @@
 //! The routes of a service: its commands, queries and schema.
 
-use std::collections::BTreeMap;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use axum::Json;

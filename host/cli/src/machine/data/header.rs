@@ -66,25 +66,36 @@ impl Header {
         self.tables.get(table).map(|it| it.version)
     }
 
-    /// The table of the service that has the same stored name, or else the same name. No two tables have one target.
+    /// The table of the service that has the same stored name. If the service has no such table, not even a hidden one,
+    /// the table with the same name. No two tables have one target.
     pub(super) fn target<'a>(&self, schema: &'a Schema, table: &str) -> Option<&'a str> {
         let by_stored_name = |table: &str| {
-            let stored = self.tables.get(table).and_then(|it| it.stored.as_deref());
             let mut tables = schema.tables.iter();
-            let found = tables
-                .find(|(name, it)| it.stored.as_ref().unwrap_or(name) == stored.unwrap_or(table));
+            let found =
+                tables.find(|(name, it)| it.stored.as_ref().unwrap_or(name) == self.stored(table));
             found.map(|it| it.0.as_str())
         };
         by_stored_name(table).or_else(|| {
             let is_free = self
                 .names()
                 .all(|other| by_stored_name(other) != Some(table));
-            Some(schema.tables.get_key_value(table).filter(|_| is_free)?.0)
+            let is_hidden = schema
+                .unused_tables
+                .iter()
+                .any(|it| it == self.stored(table));
+            let found = schema.tables.get_key_value(table);
+            Some(found.filter(|_| is_free && !is_hidden)?.0)
         })
+    }
+
+    fn stored<'a>(&'a self, table: &'a str) -> &'a str {
+        let stored = self.tables.get(table).and_then(|it| it.stored.as_deref());
+        stored.unwrap_or(table)
     }
 
     /// The fields of a table that have another name in the service, each with that name. Like a table, a field goes to the
     /// field with the same stored name, which may be hidden, or else with the same name. Otherwise it keeps its stored name.
+    /// So do all fields of another version of the table, because a conversion reads rows as they are stored.
     pub(super) fn renamed_fields<'a>(
         &'a self,
         schema: &'a Schema,
@@ -92,11 +103,7 @@ impl Header {
         target: &str,
     ) -> Vec<(&'a str, &'a str)> {
         let theirs = &schema.tables[target];
-        let Some(own) = self
-            .tables
-            .get(table)
-            .filter(|it| it.version == theirs.version)
-        else {
+        let Some(own) = self.tables.get(table) else {
             return Vec::new();
         };
         let fields = stored_names(self.columns.get(table), &own.stored_fields);
@@ -108,6 +115,7 @@ impl Header {
             let found = targets.clone().find(|it| it.1 == stored);
             let is_hidden = hidden.clone().any(|it| it == stored);
             let found = found.or_else(|| targets.clone().find(is_free).filter(|_| !is_hidden));
+            let found = found.filter(|_| own.version == theirs.version);
             (name, found.map_or(stored, |it| it.0))
         };
         let names = fields.clone().map(new_name);
@@ -182,6 +190,25 @@ mod tests {
     fn a_field_that_is_hidden_now_keeps_its_stored_name() {
         let mut schema = service("copy", "items2", "memo");
         schema.hidden_fields = [("copy".to_owned(), vec!["note".to_owned()])].into();
+        let header = Header::parse(EXPORT, &[]).unwrap();
+        assert_eq!(
+            header.renamed_fields(&schema, "copy", "copy"),
+            [("memo", "note")]
+        );
+    }
+
+    #[test]
+    fn a_table_that_is_hidden_now_does_not_go_to_a_new_table_that_has_its_name() {
+        let mut schema = service("copy", "copy", "memo");
+        schema.unused_tables = vec!["items2".to_owned()];
+        let header = Header::parse(EXPORT, &[]).unwrap();
+        assert_eq!(header.target(&schema, "copy"), None);
+    }
+
+    #[test]
+    fn a_conversion_gets_the_stored_names() {
+        let mut schema = service("copy", "items2", "memo");
+        schema.tables.get_mut("copy").unwrap().version = 2;
         let header = Header::parse(EXPORT, &[]).unwrap();
         assert_eq!(
             header.renamed_fields(&schema, "copy", "copy"),

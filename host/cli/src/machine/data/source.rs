@@ -56,6 +56,8 @@ pub(super) struct Source<'a> {
     is_complete: bool,
     remarks: Remarks,
     ignored: IgnoredFields,
+    /// For each table of an export that has had a row, the fields that get another name.
+    renamed: BTreeMap<String, Vec<(String, String)>>,
     /// The counters that were read so far, by their table.
     pub(super) counters: BTreeMap<Option<String>, u64>,
 }
@@ -69,6 +71,12 @@ fn expect_table(schema: &Schema, name: &str, advice: &str) -> anyhow::Result<()>
         );
     }
     Ok(())
+}
+
+/// Whether `--table` and `--ignore` select a table of an export, which belongs to the service's table `target`.
+fn is_chosen(args: &Import, table: &str, target: Option<&str>) -> bool {
+    args.table.as_deref().is_none_or(|it| Some(it) == target)
+        && args.ignore.iter().all(|it| it != table)
 }
 
 impl<'a> Source<'a> {
@@ -126,12 +134,7 @@ impl<'a> Source<'a> {
         };
         let ignored = match &layout {
             Layout::Export(header) => {
-                let is_read = |table: &str| {
-                    args.table
-                        .as_deref()
-                        .is_none_or(|it| header.target(schema, table) == Some(it))
-                        && args.ignore.iter().all(|it| it != table)
-                };
+                let is_read = |table: &str| is_chosen(args, table, header.target(schema, table));
                 IgnoredFields::of_export(&args.ignore, &header.columns, is_read)
             }
             Layout::Plain(table) => IgnoredFields::of_table(&args.ignore, &schema.columns, table),
@@ -141,6 +144,7 @@ impl<'a> Source<'a> {
         let counters = BTreeMap::new();
         Ok(Self {
             ignored,
+            renamed: BTreeMap::new(),
             args,
             schema,
             lines,
@@ -173,13 +177,7 @@ impl<'a> Source<'a> {
         const ADVICE: &str =
             ": leave it out with --ignore, and import it with --table under a version that has it";
         let target = header.target(self.schema, table);
-        if self.args.ignore.iter().any(|it| it == table)
-            || self
-                .args
-                .table
-                .as_deref()
-                .is_some_and(|it| Some(it) != target)
-        {
+        if !is_chosen(self.args, table, target) {
             return Ok(None);
         }
         if target.is_none() {
@@ -264,10 +262,12 @@ impl<'a> Source<'a> {
                     fields.retain(|name, _| !self.ignored.take(&table, name));
                     // A row with its own version has stored names already.
                     if !fields.contains_key("$v") {
-                        rename(
-                            &mut fields,
-                            header.renamed_fields(self.schema, &table, target),
-                        )?;
+                        let names = self.renamed.entry(table.clone()).or_insert_with(|| {
+                            let names = header.renamed_fields(self.schema, &table, target);
+                            let owned = |(old, new): (&str, &str)| (old.to_owned(), new.to_owned());
+                            names.into_iter().map(owned).collect()
+                        });
+                        rename(&mut fields, names)?;
                     }
                     (target, header.version(&table), fields)
                 }
@@ -314,12 +314,14 @@ impl<'a> Source<'a> {
 /// Gives fields their new names all at once, because one field may take the old name of another.
 fn rename(
     fields: &mut BTreeMap<String, &RawValue>,
-    names: Vec<(&str, &str)>,
+    names: &[(String, String)],
 ) -> anyhow::Result<()> {
-    let take = |(old, new)| Some((old, new, fields.remove(old)?));
-    let taken: Vec<_> = names.into_iter().filter_map(take).collect();
+    let taken = names
+        .iter()
+        .filter_map(|(old, new)| Some((old, new, fields.remove(old)?)));
+    let taken: Vec<_> = taken.collect();
     for (old, new, value) in taken {
-        if fields.insert(new.to_owned(), value).is_some() {
+        if fields.insert(new.clone(), value).is_some() {
             bail!(
                 "`{old}` and another field of the export are both `{new}` in the service: leave one out with --ignore"
             );
