@@ -7,10 +7,10 @@
 # --etcd installs etcd, its command line, and what its published clients need, for tests.
 # --patroni installs PostgreSQL and Patroni for hack/patroni.py, without starting them.
 # --nginx installs nginx for tests, without starting it.
-# --lint installs what .ci/run needs: the checkers of scripts, and a C++ compiler for hack/fuzz.
+# --lint installs what .ci/run needs: the checkers of scripts and of Go, and a C++ compiler for hack/fuzz.
 # --console installs what hack/console.sh needs: a browser with Playwright, TypeScript and biome.
 # --kubernetes installs what hack/kubernetes.sh needs: Go and tools for source packages.
-# --bench installs what hack/bench.sh needs: the load generator, etcd and PostgreSQL.
+# --bench installs what hack/bench.sh needs: the load generators, etcd 3.5 and PostgreSQL.
 set -euo pipefail
 
 readonly MIN_RUST=1.95
@@ -172,15 +172,19 @@ install_nginx() {
   has nginx || install_stopped "nginx" nginx nginx-light
 }
 
+install_go_with_etcd() {
+  local -a packages=()
+  has go || packages+=(golang-go)
+  [[ -d /usr/share/gocode/src/go.etcd.io/etcd/tests ]] || packages+=(golang-etcd-server-dev)
+  [[ ${#packages[@]} -eq 0 ]] || apt_install "Go and etcd's sources" "${packages[@]}"
+}
+
 install_for_all_tests() {
   install_etcd
   install_metrics
   install_patroni
   install_nginx
-  local -a packages=()
-  has go || packages+=(golang-go)
-  [[ -d /usr/share/gocode/src/go.etcd.io/etcd/tests ]] || packages+=(golang-etcd-server-dev)
-  [[ ${#packages[@]} -eq 0 ]] || apt_install "etcd's own tests" "${packages[@]}"
+  install_go_with_etcd
   has openssl || apt_install "openssl" openssl
   compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || apt_install "other clocks" libfaketime
   has objdump || apt_install "objdump" binutils
@@ -206,6 +210,7 @@ install_all() {
 
 install_lint() {
   has shellcheck || apt_install "shellcheck" shellcheck
+  install_go_with_etcd
   has c++ || apt_install "C++ compiler for libFuzzer" g++
   # In a folder of their own: Debian's Python does not let pip install programs.
   local place=${XDG_DATA_HOME:-$HOME/.local/share}/rkv/lint
@@ -244,11 +249,34 @@ install_kubernetes() {
   [[ ${#packages[@]} -eq 0 ]] || apt_install "Go and source packages" "${packages[@]}"
 }
 
+# unpack_newer_etcd FILE: takes the program from the package of Debian 13, which also runs on Debian 12. The package
+# comes from this machine's mirror, and apt checks its signature. The system's package lists are not changed.
+unpack_newer_etcd() {
+  local mirror work
+  # shellcheck disable=SC2016 # a placeholder of apt
+  mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
+  [[ -n $mirror ]] || fail "etcd 3.5: apt knows no mirror of Debian; run apt-get update, or copy the program to $1"
+  say "etcd 3.5: unpacking the package of Debian 13"
+  work=$(mktemp --directory)
+  mkdir -p "$work/lists/partial" "$work/sources"
+  echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror trixie main" >"$work/sources.list"
+  local -a get=(apt-get -qq -o APT::Sandbox::User=root -o "Dir::Cache=$work" -o "Dir::State::Lists=$work/lists"
+    -o Dir::State::status=/dev/null -o "Dir::Etc::SourceList=$work/sources.list" -o "Dir::Etc::SourceParts=$work/sources")
+  if ! (cd "$work" && "${get[@]}" update && "${get[@]}" download etcd-server); then
+    rm -rf "$work"
+    fail "etcd 3.5: cannot download etcd-server of Debian 13; copy the program to $1"
+  fi
+  dpkg --extract "$work"/etcd-server_*.deb "$work/files"
+  install -D "$work/files/usr/bin/etcd" "$1"
+  rm -rf "$work"
+}
+
 install_bench() {
-  local -a packages=()
-  has wrk || packages+=(wrk)
-  has etcd || packages+=(etcd-server)
-  [[ ${#packages[@]} -eq 0 ]] || apt_install "load generator and etcd" "${packages[@]}"
+  local place=${XDG_DATA_HOME:-$HOME/.local/share}/rkv/bench
+  has wrk || apt_install "load generator" wrk
+  install_go_with_etcd
+  [[ -x $place/etcd ]] || unpack_newer_etcd "$place/etcd"
+  GO111MODULE=off GOPATH=/usr/share/gocode go build -o "$place/etcd-load" "$(dirname "${BASH_SOURCE[0]}")/bench/etcd-load/main.go"
   [[ -x /usr/lib/postgresql/15/bin/pgbench ]] || install_stopped "PostgreSQL" postgresql postgresql-15
 }
 

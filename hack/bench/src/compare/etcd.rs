@@ -11,6 +11,7 @@ use rkv_tests::{Loopback, Process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::tool;
 use crate::client::Connection;
 use crate::cluster::Launch;
 use crate::store::key;
@@ -67,7 +68,7 @@ impl Etcd {
         let name = format!("m{number}");
         let log = self.dir.path().join(format!("{name}.log"));
         let [peer, url] = [peer, client].map(|address| format!("http://{address}"));
-        let mut command = Command::new("etcd");
+        let mut command = Command::new(tool("etcd")?);
         command
             .args(["--name", &name, "--data-dir"])
             .arg(self.dir.path().join(&name))
@@ -85,8 +86,12 @@ impl Etcd {
         })
     }
 
-    pub(crate) fn pids(&self) -> Vec<u32> {
-        self.nodes.iter().map(|node| node.process.id()).collect()
+    /// The client address and the process of each member.
+    pub(crate) fn members(&self) -> Vec<(SocketAddr, u32)> {
+        let members = self.nodes.iter();
+        members
+            .map(|it| (it.client_addr, it.process.id()))
+            .collect()
     }
 
     /// The client address of the current leader.

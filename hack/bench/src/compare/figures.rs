@@ -25,8 +25,9 @@ pub(crate) struct Medians {
     pub(crate) per_second: f64,
     pub(crate) p50: Duration,
     pub(crate) p99: Duration,
-    /// CPU seconds for a thousand requests.
-    pub(crate) cpu: f64,
+    /// CPU time for a request, in microseconds.
+    pub(crate) leader_cpu: f64,
+    pub(crate) follower_cpu: f64,
     /// Bytes.
     pub(crate) resident: f64,
 }
@@ -44,7 +45,8 @@ impl Figures {
             per_second: of(|run| run.outcome.per_second),
             p50: time(|run| run.outcome.p50.as_secs_f64()),
             p99: time(|run| run.outcome.p99.as_secs_f64()),
-            cpu: of(|run| run.cpu),
+            leader_cpu: of(|run| run.leader_cpu),
+            follower_cpu: of(|run| run.follower_cpu),
             resident: of(|run| run.resident as f64),
         })
     }
@@ -59,7 +61,8 @@ impl Figures {
             "requests/s",
             "p50",
             "p99",
-            "CPU s/1000",
+            "CPU: leader",
+            "follower",
             "RSS",
             "rkv/it: req/s",
             "p50",
@@ -77,7 +80,8 @@ impl Figures {
                 format!("{:.0}", own.per_second),
                 millis(own.p50),
                 millis(own.p99),
-                format!("{:.3}", own.cpu),
+                format!("{:.0} us", own.leader_cpu),
+                format!("{:.0} us", own.follower_cpu),
                 format!("{:.0} MiB", own.resident / f64::from(1 << 20)),
             ];
             let rkv = Point {
@@ -101,7 +105,7 @@ fn ratio(ours: Duration, theirs: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::wrk::Outcome;
+    use super::super::generator::Outcome;
     use super::*;
 
     fn measured(per_second: f64) -> Measured {
@@ -112,7 +116,8 @@ mod tests {
                 p50: Duration::from_millis(2),
                 p99: Duration::from_millis(8),
             },
-            cpu: 0.1,
+            leader_cpu: 140.0,
+            follower_cpu: 55.0,
             resident: 1 << 20,
         }
     }
@@ -136,6 +141,7 @@ mod tests {
             .map(|line| line.split_whitespace().collect())
             .collect();
         assert_eq!(rows[0][..4], ["put", "16", "rkv", "200"]);
+        assert_eq!(rows[0][8..12], ["140", "us", "55", "us"]);
         assert_eq!(rows[1][2..4], ["etcd", "50"]);
         assert_eq!(rows[1][rows[1].len() - 3..], ["4.00", "1.00", "1.00"]);
     }

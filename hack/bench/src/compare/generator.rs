@@ -1,4 +1,4 @@
-//! Runs the load generator `wrk` with one thread.
+//! Runs a load generator: `wrk` with one thread for HTTP, and `etcd-load` for gRPC.
 
 use std::io::Read;
 use std::net::SocketAddr;
@@ -8,19 +8,21 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-use super::Protocol;
+use super::{Protocol, tool};
 use crate::process::Running;
 use crate::wait;
 
 /// The operation to measure.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Operation {
+    /// A write
     Put,
-    /// A linearizable read.
+    /// A linearizable read
     Get,
-    /// A read of the node's local state.
+    /// A read of the node's local state
     Stale,
     /// Renews a lease of rkv. The leases have the numbers from 1 on in place of keys.
+    #[value(skip)]
     Renew,
 }
 
@@ -57,7 +59,7 @@ pub(crate) struct Outcome {
     pub(crate) p99: Duration,
 }
 
-/// The last line of the output of `load.lua`. Times are in microseconds.
+/// The last line of the output of `load.lua` and `etcd-load`. Times are in microseconds.
 #[derive(Debug, Deserialize)]
 struct Line {
     requests: u64,
@@ -70,6 +72,28 @@ struct Line {
 impl Load {
     /// Sends requests to `target`. Returns an error if one of them failed.
     pub(crate) async fn run(&self, target: SocketAddr) -> Result<Outcome> {
+        let mut command = match self.protocol {
+            Protocol::Rest | Protocol::Gateway => self.wrk(target),
+            Protocol::Grpc => self.etcd_load(target)?,
+        };
+        let name = command.get_program().display().to_string();
+        let spawned = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
+        let spawned =
+            spawned.with_context(|| format!("cannot start {name}: run hack/setup.sh --bench"));
+        let mut running = Running(spawned?);
+        let (what, limit) = (
+            format!("{name} ends"),
+            self.duration + Duration::from_secs(30),
+        );
+        let status = wait::until(&what, limit, async || Ok(running.0.try_wait()?)).await?;
+        let mut output = String::new();
+        let mut stdout = running.0.stdout.take().context("there is no output")?;
+        stdout.read_to_string(&mut output)?;
+        ensure!(status.success(), "{name}: {status}: {output}");
+        parse(&output)
+    }
+
+    fn wrk(&self, target: SocketAddr) -> Command {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/load.lua");
         let mut command = Command::new("wrk");
         command
@@ -78,25 +102,27 @@ impl Load {
             .args(["--duration", &format!("{}s", self.duration.as_secs())])
             .arg(format!("http://{target}"))
             .args(["--", self.system, self.operation.name()])
-            .args([self.keys.to_string(), self.seed.to_string()])
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped());
-        let spawned = command.spawn();
-        let mut wrk = Running(spawned.context("cannot start wrk: run hack/setup.sh --bench")?);
-        let limit = self.duration + Duration::from_secs(30);
-        let status = wait::until("wrk ends", limit, async || Ok(wrk.0.try_wait()?)).await?;
-        let mut output = String::new();
-        let mut stdout = wrk.0.stdout.take().context("wrk has no output")?;
-        stdout.read_to_string(&mut output)?;
-        ensure!(status.success(), "wrk: {status}: {output}");
-        parse(&output)
+            .args([self.keys.to_string(), self.seed.to_string()]);
+        command
+    }
+
+    fn etcd_load(&self, target: SocketAddr) -> Result<Command> {
+        let mut command = Command::new(tool("etcd-load")?);
+        command
+            .arg(format!("--target={target}"))
+            .arg(format!("--operation={}", self.operation.name()))
+            .arg(format!("--connections={}", self.connections))
+            .arg(format!("--duration={}s", self.duration.as_secs()))
+            .arg(format!("--keys={}", self.keys))
+            .arg(format!("--seed={}", self.seed));
+        Ok(command)
     }
 }
 
 fn parse(output: &str) -> Result<Outcome> {
     let last = output.lines().last().unwrap_or_default();
     let line: Line = serde_json::from_str(last)
-        .with_context(|| format!("unexpected output of wrk: {output}"))?;
+        .with_context(|| format!("unexpected output of the load generator: {output}"))?;
     ensure!(
         line.failed == 0,
         "{} requests failed: {output}",

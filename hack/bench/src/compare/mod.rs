@@ -3,10 +3,11 @@
 mod constant;
 mod etcd;
 mod figures;
-mod grpc;
+mod generator;
 mod system;
-mod wrk;
 
+use std::env;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -14,8 +15,8 @@ use rustix::thread::sched_setaffinity;
 
 pub(crate) use self::constant::serve as serve_constant;
 use self::figures::{Figures, Point};
+pub(crate) use self::generator::{Load, Operation, Outcome};
 use self::system::SystemUnderTest;
-pub(crate) use self::wrk::{Load, Operation, Outcome};
 use crate::cluster::Launch;
 use crate::processors::Processors;
 use crate::table::Table;
@@ -27,7 +28,7 @@ pub(crate) enum Protocol {
     Rest,
     /// etcd's JSON gateway, for both
     Gateway,
-    /// etcd's gRPC, for both
+    /// etcd's gRPC with etcd's Go client, for both
     Grpc,
 }
 
@@ -56,6 +57,9 @@ pub(crate) struct CompareArgs {
     /// Numbers of connections, each with one request at a time
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 64, 256], value_parser = clap::value_parser!(u32).range(1..=4096))]
     pub(crate) connections: Vec<u32>,
+    /// What the clients do
+    #[arg(long, value_enum, value_delimiter = ',', default_values = ["put", "get", "stale"])]
+    pub(crate) operations: Vec<Operation>,
     /// How clients talk to the systems
     #[arg(long, value_enum, default_value_t = Protocol::Rest)]
     pub(crate) protocol: Protocol,
@@ -64,9 +68,20 @@ pub(crate) struct CompareArgs {
 impl CompareArgs {
     /// The number of runs of the load generator.
     pub(crate) fn runs(&self) -> u64 {
-        // rkv and etcd have three operations each, and the constant server has one.
-        7 * self.rounds * self.connections.len() as u64
+        // rkv and etcd have each operation, and the constant server has one.
+        (2 * self.operations.len() as u64 + 1) * self.rounds * self.connections.len() as u64
     }
+}
+
+/// A program that `hack/setup.sh --bench` has installed.
+fn tool(name: &str) -> Result<PathBuf> {
+    let data = env::var_os("XDG_DATA_HOME").filter(|it| !it.is_empty());
+    let data = data.map(PathBuf::from);
+    let data = data.or_else(|| Some(env::home_dir()?.join(".local/share")));
+    Ok(data
+        .context("HOME is not set")?
+        .join("rkv/bench")
+        .join(name))
 }
 
 /// Measures each operation for each number of connections. The systems take turns within a round.
@@ -84,7 +99,7 @@ pub(crate) async fn compare(
     for round in 0..args.rounds {
         // Change the order: etcd can still be busy with the previous run.
         systems.reverse();
-        for operation in [Operation::Put, Operation::Get, Operation::Stale] {
+        for &operation in &args.operations {
             for &connections in &args.connections {
                 // The first system of a group can be affected by the group before.
                 systems.rotate_left(1);

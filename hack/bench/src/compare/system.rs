@@ -2,13 +2,14 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 
 use super::constant::Constant;
 use super::etcd::Etcd;
-use super::wrk::{Load, Operation, Outcome};
-use super::{CompareArgs, Protocol, grpc};
+use super::generator::{Load, Operation, Outcome};
+use super::{CompareArgs, Protocol};
 use crate::cluster::{Cluster, Launch};
 use crate::load::VALUE;
 use crate::store;
@@ -45,8 +46,10 @@ pub(crate) enum SystemUnderTest {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Measured {
     pub(crate) outcome: Outcome,
-    /// CPU seconds of all nodes for a thousand requests.
-    pub(crate) cpu: f64,
+    /// The leader's CPU time for a request, in microseconds.
+    pub(crate) leader_cpu: f64,
+    /// The same for the average follower. 0 without followers.
+    pub(crate) follower_cpu: f64,
     /// Resident memory of all nodes after the run, in bytes.
     pub(crate) resident: u64,
 }
@@ -84,18 +87,25 @@ impl SystemUnderTest {
     /// Runs the load generator against the leader. Returns an error if the leader has changed,
     /// because some answers were redirects then.
     pub(crate) async fn measure(&self, mut load: Load) -> Result<Measured> {
-        let pids = self.pids()?;
+        let members = self.members()?;
         load.system = match self {
             Self::Rkv(_) | Self::Constant(_) if load.protocol == Protocol::Rest => "rkv",
             _ => "etcd",
         };
         let target = self.target().await?;
-        let before = usage::cpu(&pids)?;
-        let outcome = match load.protocol {
-            Protocol::Grpc => grpc::run(&load, target).await?,
-            Protocol::Rest | Protocol::Gateway => load.run(target).await?,
+        let pids_of = |is_leader: bool| -> Vec<u32> {
+            let of_role = members.iter().filter(|it| (it.0 == target) == is_leader);
+            of_role.map(|it| it.1).collect()
         };
-        let cpu = usage::cpu(&pids)? - before;
+        let (leader, followers) = (pids_of(true), pids_of(false));
+        let before = [usage::cpu(&leader)?, usage::cpu(&followers)?];
+        let outcome = load.run(target).await?;
+        let micros_since = |pids: &[u32], before: Duration| -> Result<f64> {
+            let seconds = usage::cpu(pids)?.saturating_sub(before).as_secs_f64();
+            Ok(seconds * 1e6 / outcome.requests as f64 / pids.len().max(1) as f64)
+        };
+        let leader_cpu = micros_since(&leader, before[0])?;
+        let follower_cpu = micros_since(&followers, before[1])?;
         anyhow::ensure!(
             self.target().await? == target,
             "{} changed its leader under load",
@@ -103,8 +113,9 @@ impl SystemUnderTest {
         );
         Ok(Measured {
             outcome,
-            cpu: cpu.as_secs_f64() * 1e3 / outcome.requests as f64,
-            resident: usage::resident(&pids)?,
+            leader_cpu,
+            follower_cpu,
+            resident: usage::resident(&[leader, followers].concat())?,
         })
     }
 
@@ -116,14 +127,16 @@ impl SystemUnderTest {
         }
     }
 
-    fn pids(&self) -> Result<Vec<u32>> {
+    /// The client address and the process of each node.
+    fn members(&self) -> Result<Vec<(SocketAddr, u32)>> {
         match self {
             Self::Rkv(cluster) => {
-                let pids = cluster.nodes().iter().map(|node| node.pid());
-                pids.collect::<Option<_>>().context("a node has ended")
+                let nodes = cluster.nodes().iter();
+                let members = nodes.map(|node| Some((node.http_addr(), node.pid()?)));
+                members.collect::<Option<_>>().context("a node has ended")
             }
-            Self::Etcd(etcd) => Ok(etcd.pids()),
-            Self::Constant(constant) => Ok(vec![constant.pid()]),
+            Self::Etcd(etcd) => Ok(etcd.members()),
+            Self::Constant(constant) => Ok(vec![(constant.address(), constant.pid())]),
         }
     }
 }
