@@ -115,7 +115,7 @@ async fn a_new_node_gets_a_snapshot() {
 
 /// The entries that are written during the installation would make several snapshots due.
 #[tokio::test]
-async fn a_follower_that_installs_slowly_needs_only_one_snapshot() {
+async fn a_follower_that_installs_slowly_catches_up_by_the_log() {
     let flags = ["--snapshot-entries", "20", "--keep-entries", "2"];
     let mut cluster = Cluster::start_with(3, &flags).await;
     let slow = cluster.follower().await;
@@ -141,9 +141,9 @@ async fn a_follower_that_installs_slowly_needs_only_one_snapshot() {
             node.put("busy", "x").await;
         }
     };
-    // The snapshot may be enough for the first read. The second read needs later entries.
+    // Each read needs later entries. Without the log, each would take another snapshot.
     let caught_up = async {
-        for _ in 0..2 {
+        for _ in 0..5 {
             until("the follower answers a read", TIMEOUT, async || {
                 let answer = follower.try_send(Method::GET, "/keys/busy", "").await;
                 let status = answer.map(|answer| answer.status).ok();
@@ -159,7 +159,8 @@ async fn a_follower_that_installs_slowly_needs_only_one_snapshot() {
     let metrics = follower.get("/metrics").await;
     let mut lines = metrics.text().lines();
     let received = lines.find_map(|line| line.strip_prefix("rkv_snapshots_received_total "));
-    assert_eq!(received, Some("1"));
+    // A snapshot that the leader had already begun can outdate the first transfer.
+    assert!(matches!(received, Some("1" | "2")), "{received:?}");
 }
 
 #[tokio::test]
