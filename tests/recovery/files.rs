@@ -9,7 +9,7 @@ use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Cluster, Exit, assert_exit};
 
 use crate::maps::{FLAGS, damage, map_of, write_until_purged};
-use crate::tools::{copy, download, files, fill, recover, restore, run, verify};
+use crate::tools::{copy, download, files, fill, recover, recover_with, restore, run, verify};
 
 /// A single node with a snapshot that names its map. It takes no further snapshots, so the map gets ahead.
 async fn with_named_map() -> Cluster {
@@ -76,6 +76,42 @@ async fn a_log_that_was_copied_before_its_map_is_refused_and_can_be_recovered() 
     cluster.client(1).put("new", "y").await;
     cluster.restart_with(1, None).await;
     assert_eq!(cluster.client(1).value("new").await.expect("written"), "y");
+}
+
+#[tokio::test]
+async fn a_single_node_is_recovered_without_its_damaged_last_write() {
+    let mut cluster = Cluster::start_with(1, &[]).await;
+    cluster.client(1).put("earlier", "stays").await;
+    let (dir, log) = (cluster.data_dir(1), cluster.data_dir(1).join("log.wal"));
+    cluster.client(1).put("last", "may be lost").await;
+    cluster.node_mut(1).kill9();
+    let mut bytes = fs::read(&log).expect("the log");
+    // Only zeros follow the last frame, which may have the last command or only the committed index.
+    let at = bytes.iter().rposition(|byte| *byte != 0).expect("a frame");
+    bytes[at] ^= 0x80;
+    fs::write(&log, &bytes).expect("write");
+    assert_refused(&mut cluster, 1, &["its last write", "rkvd recover"]).await;
+
+    let loss = "the last write to the log, which is damaged";
+    assert_exit(&recover(&dir, false, None).await, 2, &[loss]);
+    assert!(fs::read(&log).expect("the log") == bytes);
+    let exit = recover_with(&dir, &["--yes", "--keep-log"], None).await;
+    assert_exit(&exit, 2, &["--keep-log needs a complete log"]);
+    let killed = recover(&dir, true, Some("recover-before-vote=return")).await;
+    assert_eq!(killed.status.code(), None, "{}", killed.log);
+    assert_refused(&mut cluster, 1, &["rkvd recover"]).await;
+    assert_exit(
+        &recover(&dir, true, None).await,
+        0,
+        &[loss, "continues after entry"],
+    );
+    assert_exit(&verify(&dir).await, 0, &[]);
+    cluster.restart(1).await;
+    cluster.client(1).put("new", "y").await;
+    assert_eq!(
+        cluster.client(1).value("earlier").await.expect("kept"),
+        "stays"
+    );
 }
 
 #[tokio::test]
@@ -239,7 +275,7 @@ async fn verify_agrees_with_a_start_and_a_restore_about_flipped_bits() {
     let flips = std::env::var("RKV_FLIPS").map_or(12, |it| it.parse().expect("a number"));
     let mut cluster = with_named_map().await;
     fill(&cluster.client(1), "key", 1_000).await;
-    // The last commit of the log then has none of those keys. Damage there looks like a crash during the write.
+    // The last commit of the log then has none of those keys. If the kill costs its receipt, damage there looks like a crash.
     wait_for_flush(&cluster).await;
     let backup = cluster.folder().join("backup.rkv");
     download(&cluster.client(1), &backup).await;

@@ -159,6 +159,13 @@ impl From<rkv_wal::Error> for StorageError {
     fn from(error: rkv_wal::Error) -> Self {
         match error {
             rkv_wal::Error::Damaged { what, reason } => Self::Damaged { what, reason },
+            rkv_wal::Error::LostCommit { path, frame } => {
+                let reason = format!(
+                    "its last write, frame {frame}, does not read back. Replace this node; if no other member is left, \
+                     `rkvd recover` continues without that write"
+                );
+                Self::damaged(path.display(), reason)
+            }
             rkv_wal::Error::NewerFormat { what, found, known } => {
                 Self::NewerFormat { what, found, known }
             }

@@ -8,13 +8,13 @@ use super::data_dir::LOST_VOTES;
 use super::log::{decode_entry, from_wal_id, from_wal_vote};
 use super::own_files::Place;
 use super::{DataDir, Database, Identity, LogFile, LogLimits, LogStore, StorageError, TrapLedger};
-use rkv_wal::Wal;
 use rkv_wire::{Entry, LogId, Vote};
 
 /// A locked data directory.
 #[derive(Debug)]
 pub struct Inspection {
     dir: DataDir,
+    is_salvaging: bool,
 }
 
 /// The content of a log.
@@ -32,13 +32,27 @@ pub struct LogSummary {
     pub last: Option<LogId>,
     /// Whether an incomplete commit follows the last entry, as after a crash.
     pub is_torn: bool,
+    /// Whether the last commit was complete and is damaged. Only after [`Inspection::salvaging`].
+    pub has_lost_commit: bool,
 }
 
 impl Inspection {
     /// Locks the directory at `path`.
     pub fn open(path: &Path) -> Result<Self, StorageError> {
         let dir = DataDir::inspect(path)?;
-        Ok(Self { dir })
+        Ok(Self {
+            dir,
+            is_salvaging: false,
+        })
+    }
+
+    /// Reads the log as [`LogFile::salvaging`] does.
+    #[must_use]
+    pub fn salvaging(self) -> Self {
+        Self {
+            is_salvaging: true,
+            ..self
+        }
     }
 
     /// The directory.
@@ -69,26 +83,34 @@ impl Inspection {
         self.dir.log().metadata().map_or(0, |file| file.len())
     }
 
-    fn log_file(&self) -> Result<File, StorageError> {
+    fn log_file(&self) -> Result<LogFile, StorageError> {
         let path = self.dir.log();
-        File::open(&path).map_err(|error| match error.kind() {
+        let file = File::open(&path).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => {
                 StorageError::damaged(path.display(), format!("it is gone, and {LOST_VOTES}"))
             }
             _ => StorageError::io("open", &path)(error),
+        })?;
+        let file = LogFile::new(file, path);
+        Ok(if self.is_salvaging {
+            file.salvaging()
+        } else {
+            file
         })
     }
 
     /// A copy of the database in memory, and the log for reading only.
     pub fn stores(&self) -> Result<(Database, LogStore), StorageError> {
         let database = Database::open_copy(&self.dir.database())?;
-        let file = LogFile::read_only(self.log_file()?, self.dir.log());
-        Ok((database, LogStore::open(file, LogLimits::DEFAULT)?))
+        Ok((
+            database,
+            LogStore::open(self.log_file()?, LogLimits::DEFAULT)?,
+        ))
     }
 
     /// Reads and checks the whole log. Calls `on_entry` for each entry.
     pub fn log(&self, mut on_entry: impl FnMut(&Entry)) -> Result<LogSummary, StorageError> {
-        let wal = Wal::open(Box::new(self.log_file()?), self.dir.log())?;
+        let wal = self.log_file()?.into_wal()?;
         let state = wal.state();
         let purged = state.purged.map(from_wal_id);
         let (mut first, mut last) = (None, purged);
@@ -106,6 +128,7 @@ impl Inspection {
             first,
             last,
             is_torn: wal.has_torn_frame()?,
+            has_lost_commit: wal.expect_whole().is_err(),
         })
     }
 

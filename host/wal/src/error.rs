@@ -13,6 +13,14 @@ pub enum Error {
         /// What is wrong with it.
         reason: String,
     },
+    /// The last commit differs from what was written, and the rest of the log is intact.
+    #[error("{} is damaged: frame {frame} does not read back, although it was stored completely", path.display())]
+    LostCommit {
+        /// The file.
+        path: PathBuf,
+        /// The number of the commit's frame.
+        frame: u64,
+    },
     /// A newer release wrote the file.
     #[error("{what} has format {found}, and the newest known format is {known}")]
     NewerFormat {

@@ -26,6 +26,7 @@ pub(super) fn recover(file: LogFile, slots: u64) -> Result<Wal, Error> {
         slots,
         end: 0,
         receipt_slot,
+        has_lost_commit: false,
         next_frame: first.map_or(0, |first| first.first_frame),
         state: first.map_or_else(HardState::default, |first| first.state()),
     };
@@ -46,9 +47,10 @@ pub(super) fn recover(file: LogFile, slots: u64) -> Result<Wal, Error> {
         }
         check_end(&wal, &bytes[(wal.end - start) as usize..])?;
     }
-    if last_receipt >= Some(wal.next_frame) {
+    if last_receipt > Some(wal.next_frame) {
         return Err(lost_frame(&wal));
     }
+    wal.has_lost_commit = last_receipt == Some(wal.next_frame);
     for &slot in &wal.free {
         if !with_header.contains(&slot) || begins_with_new_frame(&wal, slot)? {
             check_free_slot(&wal, slot)?;

@@ -63,6 +63,7 @@ pub struct Wal {
     pub(super) next_frame: u64,
     /// The slot that gets the receipts of new frames.
     pub(super) receipt_slot: u64,
+    pub(super) has_lost_commit: bool,
     pub(super) state: HardState,
 }
 
@@ -84,6 +85,14 @@ impl Wal {
     ///
     /// `path` is used in errors only. A file must not be open twice.
     pub fn open(storage: Box<dyn Storage>, path: PathBuf) -> Result<Self, Error> {
+        let wal = Self::salvage(storage, path)?;
+        wal.expect_whole()?;
+        Ok(wal)
+    }
+
+    /// Like [`Self::open`], but accepts a log that has [lost its last commit](Self::expect_whole). The next commit takes the
+    /// place of the lost one, and the log is then valid again.
+    pub fn salvage(storage: Box<dyn Storage>, path: PathBuf) -> Result<Self, Error> {
         let length = storage.size().map_err(Error::io("measure", &path))?;
         let mut block = vec![0; SLOTS_OFFSET.min(length) as usize];
         let read = storage.read(0, &mut block);
@@ -100,6 +109,17 @@ impl Wal {
             return Err(file.damaged(format!("it is cut off after {length} bytes")));
         }
         recovery::recover(file, slots / superblock.slot_bytes)
+    }
+
+    /// Fails if the last commit does not read back, although that commit was synced.
+    pub fn expect_whole(&self) -> Result<(), Error> {
+        match self.has_lost_commit {
+            true => Err(Error::LostCommit {
+                path: self.file.path.clone(),
+                frame: self.next_frame,
+            }),
+            false => Ok(()),
+        }
     }
 
     /// The newest vote, committed id and purged id on disk.
@@ -151,6 +171,7 @@ impl Wal {
         let at = self.file.superblock.offset_of(self.receipt_slot) + RECEIPT_OFFSET;
         self.file.write(at, &receipt(&id, sealed.number))?;
         self.apply(sealed)?;
+        self.has_lost_commit = false;
         self.free_extents();
         Ok(duration)
     }

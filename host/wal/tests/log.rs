@@ -193,3 +193,26 @@ fn an_empty_frame_does_not_end_the_log() {
     wal.commit(&mut frame).unwrap();
     assert_eq!(entries(&open(&file).unwrap()).len(), 2);
 }
+
+#[test]
+fn only_a_log_that_has_lost_its_last_commit_can_be_salvaged() {
+    // An entry's frame has 29 further bytes, and is aligned to 8.
+    let within = |frame: u64| SUPERBLOCK + EXTENT_HEADER + frame * 1_032 + 500;
+    let salvage = |file: &File| Wal::salvage(Box::new(file.try_clone().unwrap()), "log.wal".into());
+    let file = log_of(3);
+    file.write_all_at(b"b", within(1)).unwrap();
+    assert!(matches!(salvage(&file), Err(Error::Damaged { .. })));
+
+    let file = log_of(3);
+    file.write_all_at(b"b", within(2)).unwrap();
+    let mut wal = salvage(&file).unwrap();
+    assert!(wal.expect_whole().is_err() && entries(&wal).len() == 2);
+    assert!(matches!(
+        open(&file),
+        Err(Error::LostCommit { frame: 2, .. })
+    ));
+    let mut frame = Frame::default();
+    frame.append(2, |it| it.push(b'c')).unwrap();
+    wal.commit(&mut frame).unwrap();
+    assert_eq!(entries(&open(&file).unwrap())[2], (2, b"c".to_vec()));
+}

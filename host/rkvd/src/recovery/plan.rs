@@ -99,13 +99,19 @@ impl Plan {
 
     /// Whether the node is the only member already, and its log is complete.
     pub(super) fn is_alone(&self) -> bool {
-        let is_complete = self.log.last >= self.covered && self.ahead.is_none();
+        let is_complete =
+            self.log.last >= self.covered && self.ahead.is_none() && !self.log.has_lost_commit;
         self.is_voter && self.members == [self.id] && is_complete
     }
 
     /// Whether a map has entries that neither the log nor a snapshot has.
     pub(super) fn has_gap(&self) -> bool {
         self.ahead > self.covered
+    }
+
+    /// Whether the last write to the log is damaged.
+    pub(super) fn has_lost_commit(&self) -> bool {
+        self.log.has_lost_commit
     }
 
     /// A vote in a new term, and the entry at `index` that makes the node the only member.
@@ -170,10 +176,14 @@ impl Plan {
         );
         line(out, "log", entries)?;
         let open = last.next_index().saturating_sub(committed.next_index());
+        let all = match self.has_lost_commit() {
+            true => "every entry that can be read",
+            false => "every entry",
+        };
         let kept = match open {
-            0 => "every entry".to_owned(),
+            0 => all.to_owned(),
             open => format!(
-                "every entry, including the last {open}, which may or may not have been acknowledged"
+                "{all}, including the last {open}, which may or may not have been acknowledged"
             ),
         };
         line(out, "keeps", kept)?;
@@ -184,6 +194,14 @@ impl Plan {
                 index(self.ahead)
             );
             line(out, "gap", gap)?;
+        }
+        if self.log.has_lost_commit {
+            let lost = "at least the last write to the log, which is damaged and may have had acknowledged commands. If other \
+                        members still work, replace this node instead";
+            line(out, "loses", lost)?;
+        }
+        if self.is_voter && self.members == [self.id] {
+            return Ok(());
         }
         let lost = if self.is_voter {
             "writes that other members acknowledged and this one never received; this node cannot know \

@@ -34,7 +34,7 @@ pub struct RecoverOptions {
 /// # Errors
 /// If the node cannot be recovered.
 pub fn recover(options: &RecoverOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
-    let inspection = Inspection::open(&options.data_dir)?;
+    let inspection = Inspection::open(&options.data_dir)?.salvaging();
     let plan = Plan::of(&inspection)?;
     plan.print(out)?;
     if plan.is_alone() {
@@ -45,7 +45,7 @@ pub fn recover(options: &RecoverOptions, out: &mut impl Write) -> Result<Outcome
         )?;
         return Ok(Outcome::Good);
     }
-    if options.keep_log && plan.has_gap() {
+    if options.keep_log && (plan.has_gap() || plan.has_lost_commit()) {
         let refusal = "--keep-log needs a complete log; nothing was changed: repeat the command without that flag";
         return Err(StorageError::Refused(refusal.to_owned()).into());
     }

@@ -36,7 +36,10 @@ impl Replica {
     pub(super) async fn open(dir: &DataDir) -> Result<Self, RecoveryError> {
         dir.create_folders()?;
         let database = Database::open(dir.database())?;
-        let log = LogStore::open(LogFile::open(dir, &database)?, LogLimits::DEFAULT)?;
+        let log = LogStore::open(
+            LogFile::open(dir, &database)?.salvaging(),
+            LogLimits::DEFAULT,
+        )?;
         let snapshots = SnapshotStore::open(dir)?;
         let engine = Engine::new(Some(dir.cache()))?;
         let modules = ModuleStore::open(dir)?;
@@ -143,10 +146,11 @@ impl Replica {
             return Err(StorageError::Refused("the first entry has no members".to_owned()).into());
         };
         let fingerprint = self.machines.main().registry().fingerprint();
-        // Save the vote first, because a node refuses to start with a snapshot from a later term
-        // than its vote.
-        self.log.save_vote(vote).await?;
+        // The snapshot comes first, because the vote may overwrite a damaged last commit. Until the snapshot exists, only
+        // that damage keeps the node from starting and using the lost indexes again.
         copy.recover(&self.snapshots, (founding.log_id, alone), fingerprint)?;
+        failpoint::crash_at("recover-before-vote");
+        self.log.save_vote(vote).await?;
         failpoint::crash_at("recover-before-purge");
         self.log.purge(founding.log_id).await?;
         Ok(self.log.close()?)

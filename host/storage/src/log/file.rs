@@ -12,8 +12,9 @@ const EXTENT_BYTES: u64 = 4 << 20;
 /// The file of a log that is not open yet.
 #[derive(Debug)]
 pub struct LogFile {
-    pub(super) storage: Box<dyn Storage>,
-    pub(super) path: PathBuf,
+    storage: Box<dyn Storage>,
+    path: PathBuf,
+    may_lose_commit: bool,
 }
 
 impl LogFile {
@@ -39,24 +40,37 @@ impl LogFile {
         }
         // An earlier process may have been killed between the rename and this sync.
         sync_parent(files, path)?;
-        Ok(Self {
-            storage: Box::new(open_file(path)?),
-            path: path.to_owned(),
-        })
+        Ok(Self::new(open_file(path)?, path.to_owned()))
     }
 
-    /// A file that was opened without write access.
-    pub(crate) fn read_only(file: File, path: PathBuf) -> Self {
-        let storage = Box::new(file);
-        Self { storage, path }
+    pub(crate) fn new(storage: impl Storage + 'static, path: PathBuf) -> Self {
+        Self {
+            storage: Box::new(storage),
+            path,
+            may_lose_commit: false,
+        }
+    }
+
+    /// Accepts the log without its last commit if that commit is damaged. Only a recovery may do so, because the commit may
+    /// have been acknowledged.
+    #[must_use]
+    pub fn salvaging(self) -> Self {
+        Self {
+            may_lose_commit: true,
+            ..self
+        }
+    }
+
+    pub(crate) fn into_wal(self) -> Result<Wal, StorageError> {
+        Ok(match self.may_lose_commit {
+            true => Wal::salvage(self.storage, self.path)?,
+            false => Wal::open(self.storage, self.path)?,
+        })
     }
 
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn with_storage(storage: impl Storage + 'static) -> Self {
-        Self {
-            storage: Box::new(storage),
-            path: PathBuf::from("log.wal"),
-        }
+        Self::new(storage, PathBuf::from("log.wal"))
     }
 }
 

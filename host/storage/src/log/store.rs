@@ -16,7 +16,7 @@ use crate::StorageError;
 use rkv_metrics::LogMetrics;
 use rkv_types::LogIndex;
 use rkv_types::failpoint;
-use rkv_wal::{FileId, Wal, WalReader};
+use rkv_wal::{FileId, WalReader};
 use rkv_wire::{Entry, LogId, TypeConfig, Vote};
 
 /// Bounds the memory that the log uses.
@@ -76,7 +76,7 @@ struct Saved {
 impl LogStore {
     /// Opens the log in `file`, which must not be open already, and starts the writer thread.
     pub fn open(file: LogFile, limits: LogLimits) -> Result<Self, StorageError> {
-        let wal = Wal::open(file.storage, file.path)?;
+        let wal = file.into_wal()?;
         let (state, reader, file_id) = (wal.state(), wal.reader(), wal.file_id());
         let purged = state.purged.map(from_wal_id);
         let (last, position) = match last_entry(&reader.lock())? {
