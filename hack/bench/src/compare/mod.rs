@@ -57,7 +57,7 @@ pub(crate) struct CompareArgs {
     /// Numbers of connections, each with one request at a time
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 64, 256], value_parser = clap::value_parser!(u32).range(1..=4096))]
     pub(crate) connections: Vec<u32>,
-    /// What the clients do
+    /// Operations to measure
     #[arg(long, value_enum, value_delimiter = ',', default_values = ["put", "get", "stale"])]
     pub(crate) operations: Vec<Operation>,
     /// How clients talk to the systems
