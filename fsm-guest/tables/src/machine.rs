@@ -3,12 +3,12 @@
 use std::marker::PhantomData;
 
 use rkv_fsm::stored::{Map, StoredMachine, check_adoptable};
-use rkv_fsm::{Context, Description, Events};
+use rkv_fsm::{Context, Description, Events, log};
 
 use crate::db::Access;
 use crate::failure::BUILDING;
 use crate::layout::{self, CATALOG, Catalog, Import, json};
-use crate::timers::Timers;
+use crate::timers::{self, Timers};
 use crate::{Db, Result, Service, Tx, adopt, call, jobs, operator, refuse};
 
 const PROTOCOL: &str = "rkv:tables@1";
@@ -85,19 +85,22 @@ impl<S: Service> StoredMachine for Machine<S> {
         let definition = S::definition();
         let mut catalog: Catalog = layout::read(map, CATALOG);
         let mut tx = Tx::new(map, now, definition, &catalog).of_timers();
-        let mut timers = Timers::read(&tx);
-        let due = timers.due(&tx);
         let is_job_due = catalog.jobs_ms.is_some_and(|ms| ms <= now.steady_ms);
-        let part = match is_job_due {
-            true => &due[..],
-            false => &due[..due.len() / 2],
-        };
-        match traps {
-            0 => timers.run(&mut tx, &due),
-            1 if is_job_due || !part.is_empty() => timers.run_part(&mut tx, part, due.len()),
-            _ if part.is_empty() => timers.slow_down(&mut tx, &due),
-            _ => timers.slow_down(&mut tx, part),
-        }
+        let has_room = timers::within_quota(&mut tx, |tx| {
+            let mut timers = Timers::read(tx);
+            let due = timers.due(tx);
+            let part = match is_job_due {
+                true => &due[..],
+                false => &due[..due.len() / 2],
+            };
+            match traps {
+                0 => timers.run(tx, &due),
+                1 if is_job_due || !part.is_empty() => timers.run_part(tx, part, due.len()),
+                _ if part.is_empty() => timers.slow_down(tx, &due),
+                _ => timers.slow_down(tx, part),
+            }
+            timers.save(tx);
+        });
         tx.finish(events);
         if is_job_due && traps < 2 {
             match traps {
@@ -106,8 +109,18 @@ impl<S: Service> StoredMachine for Machine<S> {
             }
             jobs::plan(map, now, definition, &mut catalog);
             map.set(CATALOG, &json(&catalog));
+            if has_room {
+                // The job has another time now, and may have added entries of a timer.
+                let tx = &mut Tx::new(map, now, definition, &catalog);
+                Timers::read(tx).save(tx);
+            }
         }
-        timers.save(&mut Tx::new(map, now, definition, &catalog));
+        if !has_room {
+            log::warn(
+                "the quota is full, so this run of the timers is undone: delete data, or raise the quota",
+            );
+            catalog.wake(map, Some(now.steady_ms + timers::FULL_PAUSE_MS));
+        }
     }
 
     fn query(map: &Map, now: &Context, request: Vec<u8>) -> Result<Vec<u8>> {

@@ -24,11 +24,12 @@ pub(crate) use retries::cancel as cancel_retry;
 /// the list of these rows.
 const MAX_ASIDE: usize = 100;
 
-/// The pause of all timers if the quota has no room for a retry.
-const FULL_PAUSE_MS: u64 = 5_000;
+/// The pause of all timers if the quota has no room for their records.
+pub(crate) const FULL_PAUSE_MS: u64 = 5_000;
 
-/// The host allows a wake a tenth more than the quota. Functions may use this fraction of the quota in addition, and
-/// retries the next one. The rest is for the rows that are set aside.
+/// The host allows a wake a tenth more than the quota. Functions may use a twentieth of the quota in addition, and retries a
+/// twelfth. The rest is for the rows that are set aside.
+const WAKE_SHARE: u64 = 10;
 const FUNCTION_SHARE: u64 = 20;
 const RETRY_SHARE: u64 = 12;
 
@@ -71,6 +72,28 @@ pub(crate) fn arm(tx: &mut Tx<'_>, id: u32, entry: &[u8]) {
         tx.write(NEXT_TIMER.to_vec(), Some(&json(&due_ms)));
         tx.catalog.wake(tx.map_mut(), Some(due_ms));
     }
+}
+
+/// Runs a step of the timers. Returns false, and undoes the step, if the host would refuse it for its size. The host would
+/// otherwise pause the clock of the whole service.
+pub(crate) fn within_quota(tx: &mut Tx<'_>, step: impl FnOnce(&mut Tx<'_>)) -> bool {
+    let before = tx.usage();
+    if before.used_bytes <= before.quota_bytes {
+        // The shares suffice, so no undo log is needed.
+        step(tx);
+        return true;
+    }
+    let allowed = before
+        .quota_bytes
+        .saturating_add(before.quota_bytes / WAKE_SHARE);
+    let done = tx.attempt(|tx| {
+        step(tx);
+        match tx.usage().used_bytes > allowed.max(before.used_bytes) {
+            true => refuse(0, "the quota is full"),
+            false => Ok(()),
+        }
+    });
+    done.is_ok()
 }
 
 /// Moves the cursor of a timer back to `entry`, if it has passed that entry.

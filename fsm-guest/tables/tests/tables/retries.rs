@@ -139,6 +139,22 @@ fn timers_wait_for_room_in_the_quota() {
     assert_eq!(test.host().wake_ms(), None);
 }
 
+/// The host refuses a wake that grows such a map, and then pauses the clock.
+#[test]
+fn timers_do_not_grow_a_map_that_is_far_above_its_quota() {
+    let mut test = armed(20).activate::<hungry::V>().unwrap();
+    let used = test.read(|db| db.usage().used_bytes);
+    test.host().set_quota(used / 2);
+    test.advance(60 * SECOND);
+    assert_eq!(test.read(|db| db.usage().used_bytes), used);
+    test.host().set_quota(100 * used);
+    test.advance(6 * SECOND);
+    assert!(test.read(|db| {
+        db.range::<hungry::Item>(..)
+            .all(|it| it.runs.len() == 1_000)
+    }));
+}
+
 version!(monthly { #[key] pub id: u32, #[timer(bill)] pub at: Option<Timestamp> }
     fn bill(tx: &mut Tx, row: Item) -> Result<()> {
         let due = tx.due_timestamp().unwrap();
