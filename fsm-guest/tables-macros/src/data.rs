@@ -2,15 +2,19 @@
 
 use proc_macro2::TokenStream;
 use quote::quote;
-use syn::{Attribute, Fields, Item, Result, parse_quote};
+use syn::{Attribute, Error, Fields, Item, Result, parse_quote};
 
-use crate::{misplaced, notes};
+use crate::{misplaced, notes, untagged};
 
 /// Inserts the derives first, because the author's `#[serde(..)]` attributes must follow the derive that defines them.
 pub(crate) fn derive(attributes: &mut Vec<Attribute>) {
+    derive_with(attributes, quote!(::rkv_tables::serde::Serialize,));
+}
+
+fn derive_with(attributes: &mut Vec<Attribute>, serialize: TokenStream) {
     let derives: [Attribute; 3] = [
         parse_quote!(#[derive(
-            ::rkv_tables::serde::Serialize,
+            #serialize
             ::rkv_tables::serde::Deserialize,
             ::rkv_tables::schemars::JsonSchema,
         )]),
@@ -21,6 +25,7 @@ pub(crate) fn derive(attributes: &mut Vec<Attribute>) {
 }
 
 pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStream> {
+    let mut implementations = quote!();
     let (name, generics, key) = match item {
         Item::Struct(it) => {
             derive(&mut it.attrs);
@@ -43,7 +48,11 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
             (&it.ident, &it.generics, inner.map(|_| (bound, pack)))
         }
         Item::Enum(it) => {
-            derive(&mut it.attrs);
+            let is_reporting = untagged::can_report(it);
+            match is_reporting {
+                true => derive_with(&mut it.attrs, quote!()),
+                false => derive(&mut it.attrs),
+            }
             let mut has_aliases = false;
             for variant in &mut it.variants {
                 has_aliases |= notes::add_aliases(&mut variant.attrs);
@@ -57,6 +66,7 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
             let variants =
                 variants.map(|own| (format!("{}::{}", it.ident, own.ident), &mut own.fields));
             notes::add_fields(&mut it.attrs, variants, &it.generics);
+            implementations.extend(is_reporting.then(|| untagged::serialize(it)));
             let is_plain = it.variants.iter().all(|it| it.fields.is_empty());
             let pack = quote!(::rkv_tables::generated::pack_variant(self, key));
             (&it.ident, &it.generics, is_plain.then(|| (quote!(), pack)))
@@ -64,15 +74,16 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
         other => return misplaced(other, "`#[data]` belongs above a struct or an enum"),
     };
     if !options.is_empty() {
-        return misplaced(
-            options,
-            "`#[data]` has no options; write `#[serde(..)]` below it",
-        );
+        let message = "`#[data]` has no options; write `#[serde(..)]` below it";
+        implementations.extend(Error::new_spanned(options, message).into_compile_error());
+        return Ok(implementations);
     }
     let Some((bound, pack)) = key.filter(|_| generics.params.is_empty()) else {
-        return Ok(quote!());
+        return Ok(implementations);
     };
     Ok(quote! {
+        #implementations
+
         impl ::rkv_tables::KeyPart for #name #bound {
             fn pack(&self, key: &mut ::std::vec::Vec<u8>) {
                 #pack;

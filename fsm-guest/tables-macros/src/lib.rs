@@ -4,6 +4,7 @@ mod data;
 mod notes;
 mod service;
 mod table;
+mod untagged;
 
 use proc_macro::TokenStream;
 use proc_macro2::TokenStream as Tokens;

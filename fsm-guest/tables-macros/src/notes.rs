@@ -6,7 +6,8 @@ use proc_macro2::{TokenStream, TokenTree};
 use quote::{ToTokens, quote};
 use syn::punctuated::Punctuated;
 use syn::{
-    Attribute, ExprPath, Field, Fields, Generics, LitStr, Member, Meta, Token, Type, parse_quote,
+    Attribute, ExprPath, Field, Fields, GenericArgument, Generics, Ident, LitStr, Member, Meta,
+    PathArguments, Token, Type, parse_quote,
 };
 
 /// The options of a `#[serde(..)]`. `None` for any other attribute.
@@ -27,7 +28,7 @@ fn serde_options(attributes: &[Attribute], name: &str) -> Vec<Option<LitStr>> {
         .collect()
 }
 
-fn has_option(attributes: &[Attribute], names: &[&str]) -> bool {
+pub(crate) fn has_option(attributes: &[Attribute], names: &[&str]) -> bool {
     names
         .iter()
         .any(|name| !serde_options(attributes, name).is_empty())
@@ -88,14 +89,18 @@ pub(crate) fn add_fields<'a>(
             // A field's own serializer would write the same default differently from an earlier version's note.
             let options = ["skip_serializing_if", "with", "serialize_with"];
             let is_needed = is_tuple || has_option(&field.attrs, &options);
-            if let Some(value) = noted_default(attributes, field, &member)
-                && is_needed
-                && !is_converted
-                && !depends_on(generics, value.clone())
-            {
+            if is_converted {
+                continue;
+            }
+            // Not on the field, because schemars ignores the keywords of a flattened field.
+            notes.extend(map_keys(field).map(|it| (format!("x-note keys {name}"), it)));
+            let note = default_of(attributes, field, &member)
+                .and_then(|value| default_note(field, &value, generics, is_needed));
+            if let Some(note) = note {
+                // In parentheses, because schemars ends the value at a comma in a type.
                 field
                     .attrs
-                    .push(parse_quote!(#[schemars(extend("x-note default" = #value))]));
+                    .push(parse_quote!(#[schemars(extend("x-note default" = (#note)))]));
             }
         }
     }
@@ -104,8 +109,8 @@ pub(crate) fn add_fields<'a>(
     }
 }
 
-/// The expression for the default of a field as a note. `outer` are the attributes of its struct.
-fn noted_default(outer: &[Attribute], field: &Field, member: &Member) -> Option<TokenStream> {
+/// The expression for the default of a field. `outer` are the attributes of its struct.
+fn default_of(outer: &[Attribute], field: &Field, member: &Member) -> Option<TokenStream> {
     if has_option(&field.attrs, &["skip", "skip_serializing", "flatten"]) {
         return None;
     }
@@ -117,21 +122,120 @@ fn noted_default(outer: &[Attribute], field: &Field, member: &Member) -> Option<
             None => Some(quote!(<#ty as ::std::default::Default>::default())),
         };
     let ty = &field.ty;
-    let value = default(&field.attrs, ty).or_else(|| {
+    default(&field.attrs, ty).or_else(|| {
         default(outer, &quote!(Self))
             .map(|it| quote!(::std::convert::identity::<Self>(#it).#member))
-    })?;
-    // In parentheses, because schemars ends the value at a comma in the type.
-    Some(quote!((::rkv_tables::generated::Noted::<#ty>(#value).text())))
+    })
 }
 
-/// Whether an expression uses a type parameter, which need not have the bounds that the expression needs.
-fn depends_on(generics: &Generics, expression: TokenStream) -> bool {
-    expression.into_iter().any(|token| match token {
-        TokenTree::Group(group) => depends_on(generics, group.stream()),
-        TokenTree::Ident(name) => generics
+/// The expression for the note of a field whose default is `value`.
+///
+/// A default that uses a type parameter cannot be computed, because the parameter need not have the necessary bounds. Unless
+/// it is an empty collection, the field is then never skipped, and the note only names the default.
+fn default_note(
+    field: &mut Field,
+    value: &TokenStream,
+    generics: &Generics,
+    is_needed: bool,
+) -> Option<TokenStream> {
+    let ty = &field.ty;
+    let function = serde_options(&field.attrs, "default").pop();
+    let source = match &function {
+        Some(Some(function)) => format!("\"{}()\"", function.value().escape_default()),
+        _ => "\"Default::default()\"".to_owned(),
+    };
+    let noted = quote!(::rkv_tables::generated::Noted::<#ty>::new(#value, #source).text());
+    let is_parameter = |word: &Ident| {
+        generics
             .type_params()
-            .any(|it| it.ident == name || name == "Self"),
+            .any(|it| it.ident == *word || word == "Self")
+    };
+    if !contains_word(noted.clone(), &is_parameter) {
+        return is_needed.then_some(noted);
+    }
+    let outermost = last_segment(ty).filter(|_| matches!(function, Some(None)));
+    let empty = outermost.and_then(|it| match it.ident.to_string().as_str() {
+        "Option" => Some("null"),
+        "Vec" | "VecDeque" | "BTreeSet" | "HashSet" => Some("[]"),
+        "BTreeMap" | "HashMap" => Some("{}"),
+        _ => None,
+    });
+    if empty.is_none()
+        && let Some(Some(condition)) = serde_options(&field.attrs, "skip_serializing_if").pop()
+    {
+        remove_option(&mut field.attrs, "skip_serializing_if");
+        // The schema stays as it is in the modules of earlier releases.
+        field
+            .attrs
+            .push(parse_quote!(#[schemars(skip_serializing_if = #condition)]));
+    }
+    Some(empty.unwrap_or(&source).to_token_stream())
+}
+
+/// Adds the note with the keys of the maps in a field of a table.
+pub(crate) fn add_map_keys(field: &mut Field) {
+    let note = map_keys(field).map(|it| parse_quote!(#[schemars(extend("x-note keys" = #it))]));
+    field.attrs.extend(note);
+}
+
+/// The expression for the enums that are keys of the maps in a field. schemars leaves out an enum that has doc comments.
+fn map_keys(field: &Field) -> Option<TokenStream> {
+    // The types of such a field need not have schemas.
+    let has_other_schema = |it: &Attribute| {
+        let is_replacement =
+            |word: &Ident| word == "with" || word == "schema_with" || word == "skip";
+        (it.path().is_ident("serde") || it.path().is_ident("schemars"))
+            && contains_word(it.meta.to_token_stream(), &is_replacement)
+    };
+    if field.attrs.iter().any(has_other_schema) {
+        return None;
+    }
+    let (mut unread, mut keys) = (vec![&field.ty], Vec::new());
+    while let Some(ty) = unread.pop() {
+        match (ty, last_segment(ty)) {
+            (Type::Tuple(tuple), _) => unread.extend(&tuple.elems),
+            (Type::Array(array), _) => unread.push(&array.elem),
+            (Type::Group(group), _) => unread.push(&group.elem),
+            (_, Some(segment)) => {
+                let mut arguments = type_arguments(&segment.arguments).peekable();
+                if segment.ident == "BTreeMap" || segment.ident == "HashMap" {
+                    keys.extend(
+                        arguments
+                            .peek()
+                            .map(|it| quote!(::rkv_tables::generated::key_names::<#it>())),
+                    );
+                }
+                unread.extend(arguments);
+            }
+            _ => {}
+        }
+    }
+    (!keys.is_empty()).then(|| quote!((::std::vec![#(#keys),*])))
+}
+
+fn last_segment(ty: &Type) -> Option<&syn::PathSegment> {
+    match ty {
+        Type::Path(path) => path.path.segments.last(),
+        Type::Group(group) => last_segment(&group.elem),
+        _ => None,
+    }
+}
+
+fn type_arguments(arguments: &PathArguments) -> impl Iterator<Item = &Type> {
+    let list = match arguments {
+        PathArguments::AngleBracketed(list) => Some(&list.args),
+        _ => None,
+    };
+    list.into_iter().flatten().filter_map(|it| match it {
+        GenericArgument::Type(ty) => Some(ty),
+        _ => None,
+    })
+}
+
+pub(crate) fn contains_word(tokens: TokenStream, is_wanted: &dyn Fn(&Ident) -> bool) -> bool {
+    tokens.into_iter().any(|token| match token {
+        TokenTree::Group(group) => contains_word(group.stream(), is_wanted),
+        TokenTree::Ident(word) => is_wanted(&word),
         TokenTree::Punct(_) | TokenTree::Literal(_) => false,
     })
 }

@@ -66,6 +66,7 @@ pub(crate) fn expand(options: TokenStream, row: &mut ItemStruct) -> Result<Token
     for (field, marks) in row.fields.iter().zip(marks) {
         table.add_field(field, &marks)?;
     }
+    row.fields.iter_mut().for_each(crate::notes::add_map_keys);
     syn::meta::parser(|option| table.add_option(&option)).parse2(options)?;
     table.check(&row.ident)?;
     table.implement(row)

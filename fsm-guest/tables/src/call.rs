@@ -81,3 +81,8 @@ pub(crate) fn list<'a>(names: impl Iterator<Item = &'a str>) -> String {
         names => names.join(", "),
     }
 }
+
+/// An error of serde without its line and column, which count from the start of a part, not of the client's message.
+pub(crate) fn without_position(error: &str) -> &str {
+    error.rsplit_once(" at line ").map_or(error, |it| it.0)
+}

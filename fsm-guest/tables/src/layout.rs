@@ -71,6 +71,9 @@ pub(crate) struct Catalog {
     /// The declared names of the tables that this import writes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) imported: Vec<String>,
+    /// A checksum of the `source` that the client of this import has named.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) import_source: Option<String>,
     /// The number of the latest import. Only that import may write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last_import: Option<u64>,

@@ -120,9 +120,9 @@ pub mod failure {
 #[doc(hidden)]
 pub mod generated {
     pub use crate::key::pack_variant;
-    pub use crate::shape::notes::{Noted, Unwritable, list_variants};
+    pub use crate::shape::notes::{Noted, Printed, Unwritable, key_names, list_variants};
     pub use crate::typed::{
-        Former, Outcome, Timer, arguments, check, inline, parse, referenced, reply, table_of,
+        Former, Outcome, Timer, arguments, check, inline, mark, parse, referenced, reply, table_of,
     };
     pub use crate::values::Time;
 }

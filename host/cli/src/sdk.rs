@@ -86,11 +86,13 @@ const TABLES: Package = package!["tables" in "tables":
     "shape/mod.rs",
     "shape/notes.rs",
     "shape/skipped.rs",
+    "shape/values.rs",
     "testing.rs",
     "timers/due.rs",
     "timers/mod.rs",
     "timers/retries.rs",
     "tx.rs",
+    "typed/ambiguous.rs",
     "typed/arguments.rs",
     "typed/mod.rs",
     "typed/rows.rs",
@@ -111,7 +113,7 @@ const TUPLE: Package = package!["tuple" in "tuple":
     "time.rs"
 ];
 
-const MACROS: Package = package!["tables-macros" in "tables-macros": "data.rs", "lib.rs", "notes.rs", "service.rs", "table.rs"];
+const MACROS: Package = package!["tables-macros" in "tables-macros": "data.rs", "lib.rs", "notes.rs", "service.rs", "table.rs", "untagged.rs"];
 
 /// Writes a copy of the SDK that does not depend on a checkout of rkv.
 pub(crate) fn write(folder: &Path) -> io::Result<()> {

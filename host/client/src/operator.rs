@@ -1,8 +1,8 @@
 //! The data of a service, for root: selecting, changing, checking, exporting and importing rows.
 //!
 //! An import is a sequence of calls: [`check_rows`](Client::check_rows) for all batches,
-//! [`begin_import`](Client::begin_import), [`set_counter`](Client::set_counter), [`put_rows`](Client::put_rows) for all
-//! batches, and [`end_import`](Client::end_import). It can be repeated after an interruption.
+//! [`begin_import`](Client::begin_import), [`import_counter`](Client::import_counter), [`put_rows`](Client::put_rows) for
+//! all batches, and [`end_import`](Client::end_import). It can be repeated after an interruption.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -260,40 +260,65 @@ impl Client {
         self.operate(Method::DELETE, &target, Bytes::new()).await
     }
 
-    /// Makes the counter of a table, or of the service, continue after `last`. Lowers a counter only with `force`.
+    /// Makes the counter of a table, or of the service, continue after `last`.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// See [`Error`]. Without `force`, the module refuses to lower a counter.
     pub async fn set_counter(
         &self,
         table: Option<&str>,
         last: u64,
         force: bool,
     ) -> Result<(), Error> {
+        self.put_counter(table, &format!("last={last}&force={force}"))
+            .await
+    }
+
+    /// Like [`set_counter`](Self::set_counter), as part of an import. A higher counter stays as it is.
+    ///
+    /// # Errors
+    /// See [`Error`]. The module refuses with code 8 if the import has ended.
+    pub async fn import_counter(
+        &self,
+        import: u64,
+        table: Option<&str>,
+        last: u64,
+    ) -> Result<(), Error> {
+        self.put_counter(table, &format!("last={last}&import={import}"))
+            .await
+    }
+
+    async fn put_counter(&self, table: Option<&str>, parameters: &str) -> Result<(), Error> {
         let table = table
             .map(|it| format!("&table={}", encoded(it)))
             .unwrap_or_default();
-        self.operate(
-            Method::PUT,
-            &format!("counter?last={last}&force={force}{table}"),
-            Bytes::new(),
-        )
-        .await
+        let target = format!("counter?{parameters}{table}");
+        self.operate(Method::PUT, &target, Bytes::new()).await
     }
 
     /// Pauses the timers until [`end_import`](Self::end_import), for an import into `tables`. With `replace`, it also deletes
     /// their rows, and the service refuses all calls until then. Returns a number for the other calls of the import.
     ///
+    /// `source` identifies the rows, for example by their checksum. A repetition must have the same `source`.
+    ///
     /// # Errors
-    /// See [`Error`]. The module refuses with code 8 while an import into other tables has not ended.
-    pub async fn begin_import(&self, tables: &[String], replace: bool) -> Result<u64, Error> {
+    /// See [`Error`]. The module refuses with code 8 while another import has not ended.
+    pub async fn begin_import(
+        &self,
+        tables: &[String],
+        replace: bool,
+        source: &str,
+    ) -> Result<u64, Error> {
         let tables: String = tables
             .iter()
             .map(|it| format!("&table={}", encoded(it)))
             .collect();
         let call = Call::new(
             Method::POST,
-            self.named(&format!("import?replace={replace}{tables}")),
+            self.named(&format!(
+                "import?replace={replace}&source={}{tables}",
+                encoded(source)
+            )),
         );
         self.call(call.once(), Repeat::Safe).await?.json()
     }

@@ -56,12 +56,28 @@ impl Stored {
         if self.type_names.get(field.stored)? != field.type_name {
             return Some(format!("becomes `{}`", field.type_name));
         }
+        if let Some(key) = self.lost_map_key(field.stored, fields) {
+            return Some(format!("no longer has the map key `{key}`"));
+        }
         let old = &self.columns.get(field.stored)?.inner_types;
         let mut inner = fields.get(field.stored)?.inner_types.iter();
         let (name, new) = inner.find(|(name, new)| {
             !is_builtin(new) && old.get(*name).is_some_and(|old| old != *new)
         })?;
         Some(format!("contains `{name}`, which becomes `{new}`"))
+    }
+
+    /// A variant that stored maps in a field can have as a key, and that the field's new enums lack.
+    pub(crate) fn lost_map_key(&self, name: &str, fields: &Fields) -> Option<&String> {
+        let new = Some(&fields.get(name)?.map_keys).filter(|it| !it.is_empty())?;
+        let mut old = self.columns.get(name)?.map_keys.iter();
+        old.find_map(|(owner, variants)| {
+            variants.iter().find(|variant| match new.get(owner) {
+                Some(same) => !same.contains(*variant),
+                // The enum may have been renamed.
+                None => new.values().all(|it| !it.contains(*variant)),
+            })
+        })
     }
 
     /// Whether, by the schemas, the new type of a field reads every stored value and sorts it at the same place.

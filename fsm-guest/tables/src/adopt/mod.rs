@@ -21,7 +21,8 @@ use crate::layout::{self, CATALOG, Catalog, LAST_ID, Place, SCHEMA, SHAPES, json
 use crate::schema::{self, Described, TableFields};
 use crate::timers::Timers;
 use crate::{Result, Tx, refuse};
-use columns::{Columns, Shapes, Stored, broken_calls};
+pub(crate) use columns::Shapes;
+use columns::{Columns, Stored, broken_calls};
 
 /// The number of rows that the activation itself migrates, while commands wait. Larger jobs run in the background.
 const AT_ONCE: u64 = 10_000;

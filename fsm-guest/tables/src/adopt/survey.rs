@@ -91,7 +91,7 @@ impl Adoption<'_> {
                 ));
             } else if layout.version != before.version {
                 // The conversion reads every row.
-            } else if has_number_keys {
+            } else if has_number_keys || before.lost_map_key(field.stored, fields).is_some() {
                 self.reasons.push(format!("{unproven}: convert the rows"));
             } else if !field.is_builtin() {
                 self.warnings.push(format!(

@@ -8,16 +8,19 @@ use crate::failure::BUILDING;
 use crate::layout::{Catalog, Import, LAST_ID, Place, own_key};
 use crate::{Result, refuse};
 
-/// Begins an import. It takes the place of an unfinished import only if it can be a repetition of that import.
+/// Begins an import. It takes the place of an unfinished import only if it repeats that import, or replaces its rows.
 pub(super) fn begin(
     map: &mut Map,
     definition: &Definition,
     catalog: &mut Catalog,
     tables: &[String],
     replace: bool,
+    source: Option<&str>,
 ) -> Result<()> {
     let has_emptied = matches!(catalog.import, Some(Import::Replace));
-    let is_left_out = |name: &&String| !tables.contains(name) || has_emptied && !replace;
+    let source = source.map(|it| rkv_tuple::tag(it.as_bytes()));
+    let is_repetition = !has_emptied && source == catalog.import_source;
+    let is_left_out = |name: &&String| !tables.contains(name) || !(replace || is_repetition);
     if let Some(name) = catalog.imported.iter().find(is_left_out) {
         let verb = if has_emptied {
             "has emptied"
@@ -41,7 +44,7 @@ pub(super) fn begin(
     } else {
         Import::Merge
     });
-    catalog.imported = tables.to_vec();
+    (catalog.imported, catalog.import_source) = (tables.to_vec(), source);
     *catalog.last_import.get_or_insert(0) += 1;
     Ok(())
 }

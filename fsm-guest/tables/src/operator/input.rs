@@ -1,14 +1,19 @@
 //! Checks the rows that an operator sends.
 
+use std::cell::OnceCell;
+use std::fmt;
+
 use rkv_tuple::TAG;
-use serde::{Deserialize, Serialize};
+use serde::de::{self, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-use crate::call::brief;
+use crate::adopt::Shapes;
+use crate::call::{brief, without_position};
 use crate::definition::{Layout, Row, TableInfo};
 use crate::failure::{FIRST_OWN, MALFORMED};
 use crate::key::{has_null, shown};
-use crate::layout::json;
+use crate::layout::{self, SHAPES, json};
 use crate::row::{self, Object, VERSION};
 use crate::write::check_length;
 use crate::{Db, Failure, Result, refuse};
@@ -33,6 +38,42 @@ pub(super) struct Batch<'a> {
     pub(super) replaces: bool,
     #[serde(borrow)]
     pub(super) rows: Vec<&'a RawValue>,
+    /// Read when the first row has a field of another version.
+    #[serde(skip)]
+    shapes: OnceCell<Shapes>,
+}
+
+/// Reads the fields of a row. Refuses a name that occurs twice, because one of its values would be lost.
+struct UniqueFields;
+
+impl<'a> Visitor<'a> for UniqueFields {
+    type Value = Object<'a>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON object")
+    }
+
+    fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<Object<'a>, M::Error> {
+        let mut fields = Object::new();
+        while let Some(name) = map.next_key::<String>()? {
+            if fields.contains_key(&*name) {
+                return Err(de::Error::custom(format!(
+                    "the field `{}` occurs twice",
+                    brief(&name)
+                )));
+            }
+            fields.insert(name.into(), map.next_value()?);
+        }
+        Ok(fields)
+    }
+}
+
+fn fields_of(row: &RawValue) -> Result<Object<'_>, String> {
+    if !row.get().starts_with('{') {
+        return Err("a row is a JSON object".to_owned());
+    }
+    let fields = serde_json::Deserializer::from_str(row.get()).deserialize_map(UniqueFields);
+    fields.map_err(|error| without_position(&error.to_string()).to_owned())
 }
 
 /// A row of a batch.
@@ -91,8 +132,7 @@ impl Batch<'_> {
         let (layout, names) = (table.layout, &db.place(table).kept);
         let mut tag = None;
         let mut read = || {
-            let mut fields =
-                row::object(input.get().as_bytes()).map_err(|_| "a row is a JSON object")?;
+            let mut fields = fields_of(input)?;
             let parsed = fields
                 .remove(TAG)
                 .map(|it| serde_json::from_str::<Option<String>>(it.get()));
@@ -152,6 +192,26 @@ impl Batch<'_> {
         Ok(Input { row, kept, old })
     }
 
+    /// Checks the fields that only other versions of the service know against the types that these versions have recorded.
+    pub(super) fn check_kept(&self, db: &Db<'_>, layout: &Layout, kept: &Object<'_>) -> Result<()> {
+        for (name, json) in kept {
+            let shapes = self.shapes.get_or_init(|| layout::read(db.map(), SHAPES));
+            let field = shapes
+                .tables
+                .get(layout.stored)
+                .and_then(|it| it.columns.get(name));
+            let Some(field) = field else { continue };
+            if !serde_json::from_str(json.get()).is_ok_and(|it| field.shape.admits(&it)) {
+                let shape = brief(&field.shape.to_string());
+                let message = format!(
+                    "{name}: another version of the service has this field, and expects `{shape}`"
+                );
+                return refuse(MALFORMED, message);
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn check(&self, db: &Db<'_>, table: &TableInfo) -> Checked {
         let space = db.usage();
         let mut checked = Checked {
@@ -175,6 +235,7 @@ impl Batch<'_> {
         checked: &mut Checked,
     ) -> Result<()> {
         let (layout, Input { row, kept, old }) = (table.layout, self.read(db, table, input)?);
+        self.check_kept(db, layout, &kept)?;
         check_length(layout, "the key", row.key.len())?;
         let mut claims = vec![format!("key {}", rkv_tuple::to_json(&row.key))];
         for (index, values) in layout.indexes.iter().zip(&row.values) {

@@ -44,17 +44,23 @@ enum Command<'a> {
         key: Cursor,
         tag: Option<String>,
     },
-    /// Sets the counter of a table or of the service. Only `lowers` allows a number below the present one.
+    /// Sets the counter of a table or of the service. A number below the present one is refused without `lowers`, or ignored
+    /// if it is part of an import.
     Counter {
         table: Option<String>,
         last: u64,
         lowers: bool,
+        import: Option<u64>,
     },
     /// Rebuilds an index.
     Rebuild { table: String, index: String },
     /// Pauses the timers for an import into these tables, and with `replace` empties the tables. Returns a number for the
-    /// import's other commands.
-    BeginImport { tables: Vec<String>, replace: bool },
+    /// import's other commands. `source` identifies the rows, so that a repetition can be told from another import.
+    BeginImport {
+        tables: Vec<String>,
+        replace: bool,
+        source: Option<String>,
+    },
     /// Like `Resume`, but refused if a later import has begun.
     EndImport { import: u64 },
     /// Ends any import, and retries all timers and jobs that have failed.
@@ -131,12 +137,24 @@ pub(crate) fn apply(
         catalog.rebuild(table, index);
     }
     match &command {
-        Command::BeginImport { tables, replace } => {
-            imports::begin(map, definition, &mut catalog, tables, *replace)?;
+        Command::BeginImport {
+            tables,
+            replace,
+            source,
+        } => {
+            imports::begin(
+                map,
+                definition,
+                &mut catalog,
+                tables,
+                *replace,
+                source.as_deref(),
+            )?;
         }
         Command::EndImport { .. } | Command::Resume {} => {
             catalog.import = None;
             catalog.imported.clear();
+            catalog.import_source = None;
             catalog
                 .jobs
                 .iter_mut()
@@ -173,6 +191,9 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
                 .try_for_each(|it| imports::expect_running(tx.catalog, *it))?;
             for input in &batch.rows {
                 let Input { row, kept, old } = batch.read(tx, table, input)?;
+                if tx.catalog.import.is_some() {
+                    batch.check_kept(tx, table.layout, &kept)?;
+                }
                 let before = old
                     .as_ref()
                     .map(|old| entries(tx, table, &row.key, old, stale));
@@ -199,17 +220,25 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
             table: name,
             last,
             lowers,
+            import,
         } => {
             let key = match name {
                 Some(name) => own_key(LAST_ID, tx.place(table(definition, name)?).id),
                 None => LAST_ID.to_vec(),
             };
-            let least = if *lowers {
-                0
-            } else {
-                layout::read(tx.map(), &key)
-            };
-            tx.write(key, Some(&json(&least.max(*last))));
+            import
+                .iter()
+                .try_for_each(|it| imports::expect_running(tx.catalog, *it))?;
+            let present: u64 = layout::read(tx.map(), &key);
+            if *last >= present || *lowers {
+                tx.write(key, Some(&json(last)));
+            } else if import.is_none() {
+                let message = format!(
+                    "the counter is at {present} already: lower it with `--force` or `force=true`, if numbers may be given \
+                     out again"
+                );
+                return refuse(MALFORMED, message);
+            }
         }
         Command::Rebuild { table: name, index } => {
             let table = table(definition, name)?;
@@ -223,7 +252,7 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
 }
 
 /// The fields that only other versions of the service know: those of the stored row `old`, and the `given` ones. The active
-/// module cannot check their types, so only an import may change them.
+/// module cannot check all that their types demand, so only an import may change them.
 fn merge_kept<'a>(
     db: &Db<'_>,
     table: &TableInfo,

@@ -3,6 +3,7 @@
 mod messages;
 pub(crate) mod notes;
 mod skipped;
+mod values;
 
 use std::collections::BTreeMap;
 
@@ -63,6 +64,9 @@ pub(crate) struct Field {
     /// The types of the nested fields at any depth, under names such as `Contact.email`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) inner_types: notes::Notes,
+    /// The enums that are keys of maps, at any depth.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) map_keys: notes::MapKeys,
 }
 
 pub(crate) type Fields = BTreeMap<String, Field>;
@@ -79,6 +83,7 @@ pub(crate) fn fields(schema: &Value, types: &Types) -> Fields {
                 shape,
                 default,
                 inner_types: notes::field_types(property, types),
+                map_keys: notes::map_keys(property, types),
             },
         )
     };

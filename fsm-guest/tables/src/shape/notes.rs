@@ -1,11 +1,12 @@
 //! The facts that `#[data]` adds to a schema for the activation, under keywords such as `x-note type Contact.email`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::ops::Deref;
 
-use schemars::Schema;
-use serde::Serialize;
-use serde_json::Value;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::{ALIASES, Types, entries, items, referred};
 
@@ -17,13 +18,37 @@ pub(super) const DEFAULT: &str = "x-note default";
 /// Notes by the names of their fields.
 pub(crate) type Notes = BTreeMap<String, String>;
 
+/// The variants of enums, by the names of the enums.
+pub(crate) type MapKeys = BTreeMap<String, BTreeSet<String>>;
+
 /// The types of the fields in a schema at any depth.
 pub(super) fn field_types(schema: &Value, types: &Types) -> Notes {
-    let note = |(keyword, value): (&String, &Value)| {
-        let name = keyword.strip_prefix(PREFIX)?.strip_prefix("type ")?;
-        Some((name.to_owned(), value.as_str()?.to_owned()))
+    let note = |(name, value): (&str, &Value)| {
+        Some((
+            name.strip_prefix("type ")?.to_owned(),
+            value.as_str()?.to_owned(),
+        ))
     };
-    let (mut found, mut visited, mut unread) = (Notes::new(), BTreeSet::new(), vec![schema]);
+    all(schema, types).into_iter().filter_map(note).collect()
+}
+
+/// The enums that are keys of the maps in a schema at any depth.
+pub(super) fn map_keys(schema: &Value, types: &Types) -> MapKeys {
+    let lists = all(schema, types)
+        .into_iter()
+        .filter(|it| it.0.starts_with("keys"));
+    let enums = lists
+        .flat_map(|it| items(it.1))
+        .filter_map(|it| Deserialize::deserialize(it).ok());
+    enums
+        .filter(|it: &(String, BTreeSet<String>)| !it.1.is_empty())
+        .collect()
+}
+
+/// The notes in a schema at any depth, without their prefix.
+fn all<'a>(schema: &'a Value, types: &'a Types) -> Vec<(&'a str, &'a Value)> {
+    let note = |(keyword, value): (&'a String, _)| Some((keyword.strip_prefix(PREFIX)?, value));
+    let (mut found, mut visited, mut unread) = (Vec::new(), BTreeSet::new(), vec![schema]);
     while let Some(schema) = unread.pop() {
         found.extend(entries(schema).filter_map(note));
         unread.extend(items(schema).chain(entries(schema).map(|it| it.1)));
@@ -33,6 +58,20 @@ pub(super) fn field_types(schema: &Value, types: &Types) -> Notes {
     found
 }
 
+/// The name of `K`, and if it is an enum, the names and aliases of its variants.
+#[must_use]
+pub fn key_names<K: JsonSchema>() -> Value {
+    let mut generator = SchemaGenerator::default();
+    let schema = K::json_schema(&mut generator).to_value();
+    let schema = referred(&schema, generator.definitions()).map_or(&schema, |it| it.1);
+    let names = items(&schema["oneOf"]).flat_map(|it| {
+        let own = items(&it["enum"]).chain(it.get("const"));
+        own.chain(items(&it[ALIASES]))
+    });
+    let names: Vec<_> = names.chain(items(&schema["enum"])).collect();
+    json!([K::schema_name(), names])
+}
+
 /// Removes the notes from a schema that clients will see.
 pub(crate) fn remove(schema: &mut Schema) {
     if let Some(keywords) = schema.as_object_mut() {
@@ -40,34 +79,62 @@ pub(crate) fn remove(schema: &mut Schema) {
     }
 }
 
-/// A default for a note. A field with `#[serde(with)]` may have a type without `Serialize`: the call of `text` then
-/// reaches [`Unwritable`]. The field's own serializer is not used, because it may panic on a value that is always skipped.
+/// A default for a note, which is JSON. A field with `#[serde(with)]` may have a type without `Serialize`: the call of `text`
+/// then reaches [`Printed`], and without `Debug` [`Unwritable`]. The field's own serializer is not used, because it may panic
+/// on a value that is always skipped.
 #[derive(Debug)]
-pub struct Noted<T>(pub T);
+pub struct Noted<T>(Printed<T>);
+
+impl<T> Noted<T> {
+    /// `source` names the function that has returned `value`, as JSON.
+    pub fn new(value: T, source: &'static str) -> Self {
+        Self(Printed(value, Unwritable(source)))
+    }
+}
 
 impl<T: Serialize> Noted<T> {
-    /// The default as JSON.
+    /// The default.
     pub fn text(&self) -> Option<String> {
-        serde_json::to_string(&self.0).ok()
+        serde_json::to_string(&self.0.0).ok()
     }
 }
 
 impl<T> Deref for Noted<T> {
-    type Target = Unwritable;
+    type Target = Printed<T>;
 
-    fn deref(&self) -> &Unwritable {
-        &Unwritable
+    fn deref(&self) -> &Printed<T> {
+        &self.0
     }
 }
 
 /// A default that cannot be written as JSON.
 #[derive(Debug)]
-pub struct Unwritable;
+pub struct Printed<T>(T, Unwritable);
+
+impl<T: Debug> Printed<T> {
+    /// The default as `Debug` prints it.
+    pub fn text(&self) -> String {
+        Value::from(format!("{:?}", self.0)).to_string()
+    }
+}
+
+impl<T> Deref for Printed<T> {
+    type Target = Unwritable;
+
+    fn deref(&self) -> &Unwritable {
+        &self.1
+    }
+}
+
+/// A default that cannot be printed either.
+#[derive(Debug)]
+pub struct Unwritable(&'static str);
 
 impl Unwritable {
-    /// Always `None`.
-    pub fn text(&self) -> Option<String> {
-        None
+    /// The name of the function that returns the default.
+    #[must_use]
+    pub fn text(&self) -> &'static str {
+        self.0
     }
 }
 

@@ -1,5 +1,6 @@
 //! The front end for Rust: tables whose rows are structs. The macros generate the implementations of these traits.
 
+mod ambiguous;
 mod arguments;
 mod rows;
 mod strict;
@@ -21,6 +22,8 @@ use crate::key::shown;
 use crate::layout::json;
 use crate::scan::Scan;
 use crate::{Db, Parts, Prefix, Result, Tx, refuse, row};
+use ambiguous::Marks;
+pub use ambiguous::mark;
 pub use arguments::{Outcome, arguments, reply};
 pub use rows::{Page, Rows};
 
@@ -122,7 +125,13 @@ fn untyped<T: Table>(row: &T) -> Row {
 /// keys in a tagged enum, deep nesting, or a `try_from` that changes the value.
 fn read_back<T: Table>(row: &T) -> Result<Row, String> {
     let written = json(row);
-    let read = untyped(&parse::<T>(&written)?);
+    let read = parse::<T>(&written)?;
+    if let Some(lost) = Marks::of(row).lost_in(&read) {
+        return Err(format!(
+            "{lost} has the JSON of another value: use an enum with tags"
+        ));
+    }
+    let read = untyped(&read);
     // The members of a `HashMap` or a `HashSet` may come in another order.
     let value = |json: &[u8]| {
         serde_json::from_slice::<Value>(json)
@@ -172,7 +181,11 @@ impl<T: Table> RowType for Typed<T> {
 
     fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
         let former = T::FORMER.ok_or("the module has no `from` for the previous version")?;
-        Ok(json(&(former.read)(old)?))
+        let row = (former.read)(old)?;
+        match Marks::of(&row).is_empty() {
+            true => Ok(json(&row)),
+            false => read_back(&row).map(|it| it.json),
+        }
     }
 
     fn check_former(&self, json: &str) -> Result<(), String> {

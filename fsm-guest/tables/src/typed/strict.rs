@@ -9,7 +9,7 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::call::brief;
+use crate::call::{brief, without_position};
 use crate::shape::{ALIASES, Types, entries, items, referred};
 
 /// Bounds the expansion of a schema that refers to itself.
@@ -39,8 +39,7 @@ pub(super) fn locate<T: DeserializeOwned>(json: &[u8], error: &serde_json::Error
     let reader = &mut serde_json::Deserializer::from_slice(json);
     let located = serde_path_to_error::deserialize::<_, T>(reader).err();
     let reason = located.map_or_else(|| error.to_string(), |it| it.to_string());
-    // Drop serde's line and column: they count from the start of this part, not of the client's message.
-    let reason = reason.rsplit_once(" at line ").map_or(&*reason, |it| it.0);
+    let reason = without_position(&reason);
     // The path of a deeply nested value would leave no room for the cause.
     match reason.split_once(": ") {
         Some((path, cause)) => brief(&format!("{path:.80}: {cause}")),

@@ -88,7 +88,6 @@ macro_rules! retrying {
             #[data] #[derive(Debug, Clone, PartialEq)]
             pub struct Named {
                 #[serde(default = "nine" $(, $option)?)] retries: u8,
-                #[serde(default = "usual" $(, $option)?)] pauses: u8,
             }
             fn nine() -> u8 { 9 }
             fn usual() -> u8 { $default }
@@ -107,16 +106,28 @@ fn a_field_may_stop_being_skipped_and_a_tuple_keeps_its_default() {
         .unwrap();
     let reason = refusal::<twice::V>(&test);
     assert!(
-        reason.contains("in items.pair, `1` would read as 2 instead of 3"),
+        reason.starts_with("in items.pair, `1` would read as 2 instead of 3"),
         "{reason}"
     );
 }
 
+macro_rules! pausing {
+    ($module:ident, $default:literal) => {
+        version!($module { #[key] pub id: u32, pub named: Option<Named> }
+            #[data] #[derive(Debug, Clone, PartialEq)]
+            pub struct Named { #[serde(default = "usual")] pauses: u8 }
+            fn usual() -> u8 { $default }
+        );
+    };
+}
+pausing!(three_pauses, 3);
+pausing!(two_pauses, 2);
+
 #[test]
 fn the_refusal_names_a_changed_default_of_a_field_that_is_not_skipped() {
-    let reason = refusal::<twice::V>(&Test::<thrice_in_full::V>::new());
+    let reason = refusal::<two_pauses::V>(&Test::<three_pauses::V>::new());
     let expected = "items.named.pauses would read as 2 instead of 3 where it is missing";
-    assert!(reason.contains(expected), "{reason}");
+    assert!(reason.starts_with(expected), "{reason}");
 }
 
 macro_rules! pair {
@@ -207,7 +218,7 @@ fn as_is<S: serde::Serializer>(value: &impl serde::Serialize, to: S) -> Result<S
 
 /// Has no `Serialize`.
 #[derive(Debug, Default, Clone, PartialEq)]
-pub struct Mark;
+pub struct Mark(u8);
 
 mod as_unit {
     use serde::{Deserialize, Deserializer, Serializer};
@@ -219,7 +230,7 @@ mod as_unit {
     }
 
     pub fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Mark, D::Error> {
-        <()>::deserialize(from).map(|()| Mark)
+        <()>::deserialize(from).map(|()| Mark(0))
     }
 }
 
@@ -232,5 +243,50 @@ fn defaults_are_checked_in_generic_types_and_with_other_serializers() {
     ] {
         let expected = format!("`{name}` would read as 7 instead of 5");
         assert!(reason.contains(&expected), "{reason}");
+    }
+}
+
+macro_rules! uncomputable {
+    ($module:ident, $mark:literal, $($default:tt)*) => {
+        version!($module { #[key] pub id: u32, pub limits: Option<Limits<u8>> }
+            #[data] #[derive(Debug, Clone, PartialEq)]
+            pub struct Limits<T: Default> {
+                #[serde(default, skip_serializing_if = "always")] pub least: T,
+                #[serde($($default)*, skip_serializing_if = "Vec::is_empty")] pub values: Vec<T>,
+                #[serde(default = "mark", skip_serializing_if = "always", with = "as_unit")]
+                #[schemars(with = "()")] pub mark: Mark,
+            }
+            pub fn mark() -> Mark { Mark($mark) }
+            #[allow(dead_code, reason = "the default of some versions")]
+            fn one<T: Default>() -> Vec<T> { vec![T::default()] }
+        );
+    };
+}
+uncomputable!(opaque, 1, default);
+uncomputable!(opaque_with_mark, 2, default);
+uncomputable!(opaque_with_value, 1, default = "one::<T>");
+
+#[test]
+fn a_default_without_json_is_checked_or_not_skipped() {
+    let mut test = Test::<opaque::V>::new().activate::<opaque::V>().unwrap();
+    let limits = Some(opaque::Limits {
+        least: 7,
+        values: Vec::new(),
+        mark: opaque::mark(),
+    });
+    let row = opaque::Item { id: 1, limits };
+    test.run(|tx| tx.put(&row)).unwrap();
+    assert_eq!(test.read(|db| db.get(1)), Some(row));
+    for (reason, expected) in [
+        (
+            refusal::<opaque_with_mark::V>(&test),
+            r#"in items.limits, `mark` would read as "Mark(2)" instead of "Mark(1)""#,
+        ),
+        (
+            refusal::<opaque_with_value::V>(&test),
+            r#"in items.limits, `values` would read as "one::<T>()" instead of []"#,
+        ),
+    ] {
+        assert!(reason.starts_with(expected), "{reason}");
     }
 }

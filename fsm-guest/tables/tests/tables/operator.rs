@@ -251,7 +251,7 @@ fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
     put(&mut test, json!([{"id": 4, "name": "ann"}])).unwrap();
     operate(
         &mut test,
-        json!({"counter": {"table": "users", "last": 9, "lowers": false}}),
+        json!({"counter": {"table": "users", "last": 9, "lowers": false, "import": 2}}),
     )
     .unwrap();
     for (command, reason) in [
@@ -316,4 +316,103 @@ fn a_check_counts_the_entries_that_an_existing_row_gains() {
     put(&mut test, rows).unwrap();
     assert!(test.read(|db| db.usage().used_bytes) > used + 32);
     assert!(growth > Some(32), "{growth:?}");
+}
+
+#[test]
+fn a_field_that_occurs_twice_is_refused() {
+    let mut test = club();
+    let command = r#"{"put":{"table":"users","rows":[{"id":3,"name":"cy","name":"di"}]}}"#;
+    let now = of_operator(&test);
+    let refused = test.host().apply(now, format!("\0{command}")).response;
+    assert_eq!(
+        refused.unwrap_err().message,
+        "the field `name` occurs twice"
+    );
+}
+
+#[test]
+fn a_counter_is_lowered_only_on_purpose() {
+    let mut test = club();
+    let counter = |last, lowers| json!({"counter": {"last": last, "lowers": lowers}});
+    operate(&mut test, counter(50, false)).unwrap();
+    operate(&mut test, counter(50, false)).unwrap();
+    let message = operate(&mut test, counter(9, false)).unwrap_err().message;
+    assert!(
+        message.starts_with("the counter is at 50 already"),
+        "{message}"
+    );
+    operate(&mut test, counter(9, true)).unwrap();
+    assert_eq!(test.run(|tx| Ok(tx.next_id())), Ok(10));
+}
+
+#[test]
+fn only_the_same_rows_repeat_an_import() {
+    let mut test = club();
+    let begin = |source, replace| json!({"begin_import": {"tables": ["users"], "replace": replace, "source": source}});
+    operate(&mut test, begin("first", false)).unwrap();
+    let message = operate(&mut test, begin("second", false))
+        .unwrap_err()
+        .message;
+    assert!(
+        message.starts_with("another import writes to users"),
+        "{message}"
+    );
+    operate(&mut test, begin("first", false)).unwrap();
+    operate(&mut test, begin("second", true)).unwrap();
+}
+
+#[test]
+fn an_import_checks_the_type_of_a_field_of_another_version() {
+    version!(with { #[key] pub id: u8, pub extra: Vec<Extra> }
+        #[data] #[derive(Debug, Clone, PartialEq)]
+        pub enum Extra {
+            Nothing,
+            Small(i8),
+            Large(u128),
+            Pair(bool, Option<Steady>),
+            Dated { at: Timestamp, note: Option<String> },
+            Counts(std::collections::BTreeMap<u8, Finite>),
+            Tagged(Tagged),
+            Nested(Box<Extra>),
+        }
+        #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind")]
+        pub enum Tagged { Plain, Sized { size: u8 } }
+    );
+    version!(without { #[key] pub id: u8 });
+    let mut test = Test::<with::V>::new().activate::<without::V>().unwrap();
+    operate(&mut test, begin_import(&["items"], false)).unwrap();
+    for extra in [
+        r#""Nothing""#,
+        r#""nothing""#,
+        "null",
+        "5",
+        "{}",
+        r#"{"Small":-128}"#,
+        r#"{"Small":128}"#,
+        r#"{"Small":1.0}"#,
+        r#"{"Small":"1"}"#,
+        r#"{"Large":99999999999999999999999}"#,
+        r#"{"Large":-1}"#,
+        r#"{"Large":0.5}"#,
+        r#"{"Pair":[true,null]}"#,
+        r#"{"Pair":[true,-5]}"#,
+        r#"{"Pair":[1,5]}"#,
+        r#"{"Pair":[true]}"#,
+        r#"{"Dated":{"at":"2027-01-31"}}"#,
+        r#"{"Dated":{"at":"soon"}}"#,
+        r#"{"Dated":{"note":""}}"#,
+        r#"{"Counts":{"1":0.5}}"#,
+        r#"{"Counts":{"1":"x"}}"#,
+        r#"{"Tagged":{"kind":"Sized","size":1}}"#,
+        r#"{"Tagged":{"kind":"Sized"}}"#,
+        r#"{"Tagged":{"kind":"Odd"}}"#,
+        r#"{"Nested":"Nothing"}"#,
+    ] {
+        let command =
+            format!(r#"{{"put":{{"table":"items","rows":[{{"id":1,"extra":[{extra}]}}]}}}}"#);
+        let now = of_operator(&test);
+        let written = test.host().apply(now, format!("\0{command}")).response;
+        let is_readable = serde_json::from_str::<with::Extra>(extra).is_ok();
+        assert_eq!(written.is_ok(), is_readable, "{extra}: {written:?}");
+    }
 }

@@ -239,3 +239,133 @@ struct Wide(
     u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8,
     u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8,
 );
+
+version!(ambiguous {
+        #[key] pub id: u32, pub maybe: Option<Option<u8>>, pub any: Option<Value>,
+        pub names: Vec<Name>, pub place: Option<Place>, pub either: Option<Either<u8, u64>>,
+    }
+    #[data] #[derive(Debug, Clone, PartialEq)] #[serde(untagged)]
+    pub enum Name { Login(String), Mail(String), Number(u32), Several(Vec<Self>) }
+    impl Name {
+        #[allow(dead_code, reason = "the macro must leave this name to the author")]
+        fn serialize() {}
+    }
+    #[data] #[derive(Debug, Clone, PartialEq)]
+    pub struct Place { #[serde(flatten)] pub kind: Kind }
+    #[data] #[derive(Debug, Clone, PartialEq)] #[serde(untagged)]
+    pub enum Kind { Home { street: String }, Work { street: String } }
+    #[data] #[derive(Debug, Clone, PartialEq)]
+    pub enum Either<A, B> {
+        Neither { #[serde(default)] reasons: Vec<A> },
+        #[serde(untagged)] Left(A),
+        #[serde(untagged)] Right(B),
+    }
+);
+
+#[test]
+fn a_value_with_the_json_of_another_value_is_refused() {
+    use ambiguous::{Either, Item, Kind, Name, Place};
+    fn home(is_home: bool) -> Option<Place> {
+        let street = String::new();
+        let kind = if is_home {
+            Kind::Home { street }
+        } else {
+            Kind::Work { street }
+        };
+        Some(Place { kind })
+    }
+    let mut test = Test::<ambiguous::V>::new();
+    let good = Item {
+        id: 1,
+        maybe: Some(Some(1)),
+        any: Some(json!([null])),
+        names: vec![Name::Number(1), Name::Login("ann".into())],
+        place: home(true),
+        either: Some(Either::Right(256)),
+    };
+    test.run(|tx| tx.put(&good)).unwrap();
+    let mut refuses = |change: fn(&mut Item), lost: &str| {
+        let mut row = good.clone();
+        change(&mut row);
+        let Failure { code, message } = test.run(|tx| tx.put(&row)).unwrap_err();
+        let expected = format!("{lost} has the JSON of another value");
+        assert!(
+            code == MALFORMED && message.contains(&expected),
+            "{message}"
+        );
+    };
+    refuses(|it| it.maybe = Some(None), "a `Some` whose value is null");
+    refuses(
+        |it| it.any = Some(Value::Null),
+        "a `Some` whose value is null",
+    );
+    refuses(
+        |it| {
+            it.names
+                .push(Name::Several(vec![Name::Mail(String::new())]))
+        },
+        "`Name::Mail`",
+    );
+    refuses(|it| it.place = home(false), "`Kind::Work`");
+    refuses(|it| it.either = Some(Either::Right(255)), "`Either::Right`");
+    assert_eq!(test.read(|db| db.get(1)), Some(good));
+}
+
+version!(single { #[key] pub id: u32, pub limit: Option<u8> });
+version!(double(version = 2, from = single::Item) { #[key] pub id: u32, pub limit: Option<Option<u8>> }
+    impl From<single::Item> for Item {
+        fn from(old: single::Item) -> Self {
+            Self { id: old.id, limit: Some(old.limit) }
+        }
+    }
+);
+
+#[test]
+fn a_conversion_cannot_give_a_value_with_the_json_of_another_value() {
+    let mut test = Test::<single::V>::new();
+    test.run(|tx| tx.put(&single::Item::default())).unwrap();
+    let reason = refusal::<double::V>(&test);
+    assert!(reason.contains("has the JSON of another value"), "{reason}");
+}
+
+macro_rules! colors {
+    ($module:ident: $($variants:tt)*) => {
+        version!($module { #[key] pub id: u32, pub stock: Option<BTreeMap<Color, u8>>, pub shelf: Option<Shelf> }
+            #[data] #[derive(Debug, Clone, PartialEq)]
+            pub struct Shelf { teas: BTreeMap<Tea, u8>, #[serde(flatten)] cups: BTreeMap<Color, u8> }
+            #[data] #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+            pub enum Tea { Green }
+            #[data] #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+            pub enum Color { #[doc = "Like blood."] Red, $($variants)* }
+        );
+    };
+}
+colors!(two_colors: Green);
+colors!(three_colors: Green, Blue);
+colors!(one_color:);
+
+#[test]
+fn a_documented_enum_keeps_the_variants_that_may_be_map_keys() {
+    let mut test = Test::<two_colors::V>::new();
+    let row = |id| two_colors::Item {
+        id,
+        stock: (id == 10_000).then(|| [(two_colors::Color::Green, 1)].into()),
+        shelf: None,
+    };
+    test.run(|tx| (0..=10_000).try_for_each(|id| tx.put(&row(id))))
+        .unwrap();
+    let reason = refusal::<one_color::V>(&test);
+    assert!(
+        reason.starts_with("items.stock no longer has the map key `Green`"),
+        "{reason}"
+    );
+    assert!(
+        reason.contains("items.shelf no longer has the map key `Green`"),
+        "{reason}"
+    );
+    let schema = test.activate::<three_colors::V>().unwrap().schema();
+    assert!(
+        schema["warnings"] == json!([]) && !schema.to_string().contains("x-note"),
+        "{schema}"
+    );
+}

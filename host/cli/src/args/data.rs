@@ -108,7 +108,7 @@ pub(crate) struct Counter {
     /// The table's own counter, instead of that of the whole service
     #[arg(long, value_name = "NAME")]
     pub(crate) table: Option<String>,
-    /// Also lower the counter, so that numbers are given out again. Otherwise a higher counter stays as it is
+    /// Also lower the counter, so that numbers are given out again. Otherwise a lower number is refused
     #[arg(long)]
     pub(crate) force: bool,
 }

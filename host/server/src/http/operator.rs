@@ -196,10 +196,11 @@ pub(super) async fn set_counter(
     let last = required(&parameters, "last")?.parse::<u64>();
     let last = last.map_err(|_| Problem::bad_request("last is a whole number from 0 on"))?;
     let (table, lowers) = (parameters.text("table")?, parameters.force()?);
+    let import = parameters.number("import")?;
     send_small(
         &api,
         &machine,
-        json!({ "counter": { "table": table, "last": last, "lowers": lowers } }),
+        json!({ "counter": { "table": table, "last": last, "lowers": lowers, "import": import } }),
         client,
     )
     .await
@@ -212,7 +213,9 @@ pub(super) async fn begin_import(
     parameters: Parameters,
 ) -> Result<Response, Problem> {
     let (tables, replace) = (parameters.texts("table")?, parameters.flag("replace")?);
-    let command = json!({ "begin_import": { "tables": tables, "replace": replace } });
+    let source = parameters.text("source")?;
+    let command =
+        json!({ "begin_import": { "tables": tables, "replace": replace, "source": source } });
     Ok((JSON, ask_small(&api, &machine, command, client).await?).into_response())
 }
 

@@ -182,10 +182,10 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         GET "/machines/{machine}/tables/{name}/verify" ROOT, &["index", "after"] => operator::verify: "Compares the next rows of a table with their type and indexes";
         POST "/machines/{machine}/tables/{name}/rebuild" ROOT, &["index"] => operator::rebuild: "Builds an index again";
         GET "/machines/{machine}/export" ROOT, &["table", "consistency"] => rows::export: "Returns the rows and counters of a service at one moment";
-        POST "/machines/{machine}/import" ROOT, &["table", "replace"] => operator::begin_import: "Pauses the timers of a service for an import, and can empty its tables";
+        POST "/machines/{machine}/import" ROOT, &["table", "replace", "source"] => operator::begin_import: "Pauses the timers of a service for an import, and can empty its tables";
         DELETE "/machines/{machine}/import" ROOT, &["import"] => operator::end_import: "Ends one import";
         POST "/machines/{machine}/retry" ROOT, &[] => operator::retry: "Ends any import, and runs failed timers and jobs again";
-        PUT "/machines/{machine}/counter" ROOT, &["table", "last", "force"] => operator::set_counter: "Sets a counter of a service";
+        PUT "/machines/{machine}/counter" ROOT, &["table", "last", "force", "import"] => operator::set_counter: "Sets a counter of a service";
         GET "/machines/{machine}/stats" ROOT, &[] => operator::stats: "Returns the calls, refusals, time and fuel of each function of a service";
         GET "/machines/{machine}/log" MODULES, &["after", "node"] => modules::log: "Returns what the module of a state machine has logged on a node";
         POST "/machines/{machine}/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over a state machine";

@@ -105,12 +105,12 @@ async fn bytes_of(client: &Client, tables: &[String]) -> anyhow::Result<u64> {
     Ok(bytes)
 }
 
-/// Returns the file with the checked rows, and their number.
+/// Returns the file with the checked rows, their number, and a checksum that does not depend on the size of the batches.
 async fn check(
     client: &Client,
     source: &mut Source<'_>,
     args: &Import,
-) -> anyhow::Result<(File, u64)> {
+) -> anyhow::Result<(File, u64, String)> {
     let mut checked = Checked {
         file: BufWriter::new(
             tempfile::tempfile().context("cannot create a temporary file: set TMPDIR")?,
@@ -120,8 +120,9 @@ async fn check(
         growth: 0,
         room: 0,
     };
-    let mut rows = Rows::default();
+    let (mut rows, mut checksum) = (Rows::default(), String::new());
     while let Some(row) = source.next()? {
+        checksum = rkv_tuple::tag([&*checksum, &row.table, &row.json].concat().as_bytes());
         if !rows.takes(&row, args.batch) {
             checked
                 .add(client, std::mem::take(&mut rows), args.replace)
@@ -154,7 +155,7 @@ async fn check(
     }
     let mut file = checked.file.into_inner()?;
     file.rewind()?;
-    Ok((file, checked.rows))
+    Ok((file, checked.rows, checksum))
 }
 
 async fn write(
@@ -170,7 +171,9 @@ async fn write(
     }
     // Counters first, so that the service does not give out the number of a row that is about to be written.
     for (table, last) in &source.counters {
-        client.set_counter(table.as_deref(), *last, false).await?;
+        client
+            .import_counter(import, table.as_deref(), *last)
+            .await?;
     }
     for line in BufReader::new(file).lines() {
         let rows: Rows = serde_json::from_str(&line?)?;
@@ -187,7 +190,7 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
     let schema: Schema = client.schema().await?;
     let mut source = Source::open(args, &schema).context(UNCHANGED)?;
     let tables = source.tables().context(UNCHANGED)?;
-    let (file, rows) = check(client, &mut source, args).await.context(UNCHANGED)?;
+    let (file, rows, checksum) = check(client, &mut source, args).await.context(UNCHANGED)?;
     source
         .warnings()
         .for_each(|it| eprintln!("warning: {}", shown(it.as_bytes())));
@@ -205,15 +208,8 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
     {
         bail!("{UNCHANGED}: replacing all rows of {names} needs confirmation (--yes)");
     }
-    let written = match client.begin_import(&tables, args.replace).await {
-        Ok(import) => {
-            if schema.import.is_some() && !args.replace {
-                eprintln!(
-                    "warning: an earlier import has not ended, and ends with this one. If it had another file, repeat it"
-                );
-            }
-            write(client, file, &source, import, args.replace).await
-        }
+    let written = match client.begin_import(&tables, args.replace, &checksum).await {
+        Ok(import) => write(client, file, &source, import, args.replace).await,
         Err(error) if error.code() == Some("refused") => return Err(error).context(UNCHANGED),
         Err(error) => Err(error.into()),
     };

@@ -1,0 +1,108 @@
+//! Makes an untagged enum report its variant when it is serialized, because its JSON does not. `rkv-tables` can then refuse
+//! a row that would be read back with another variant.
+
+use proc_macro2::{Group, Ident, Literal, TokenStream, TokenTree};
+use quote::{ToTokens, quote};
+use syn::{Attribute, ItemEnum, parse_quote};
+
+use crate::notes::{contains_word, has_option};
+
+/// Whether the enum is untagged, and [`serialize`] can infer the same bounds and options for it as serde would.
+pub(crate) fn can_report(item: &ItemEnum) -> bool {
+    let is_untagged = |attributes: &[Attribute]| has_option(attributes, &["untagged"]);
+    let has_word = |words: &[&str]| {
+        contains_word(item.to_token_stream(), &|word| {
+            words.iter().any(|it| word == it)
+        })
+    };
+    let mut parameters = item.generics.type_params().peekable();
+    let has_other_bounds = parameters.peek().is_some()
+        && (item.generics.where_clause.is_some()
+            || parameters.any(|it| !it.bounds.is_empty())
+            || has_word(&[
+                "bound",
+                "skip",
+                "skip_serializing",
+                "with",
+                "serialize_with",
+                "PhantomData",
+            ]));
+    (is_untagged(&item.attrs) || item.variants.iter().any(|it| is_untagged(&it.attrs)))
+        && !has_other_bounds
+        && !has_word(&["cfg_attr"])
+        && !has_option(&item.attrs, &["remote", "into"])
+}
+
+/// An implementation of `Serialize` that reports the variant, and then calls the code that serde derives for a copy of the enum.
+pub(crate) fn serialize(item: &ItemEnum) -> TokenStream {
+    let (name, remote) = (&item.ident, item.ident.to_string());
+    let mut generics = item.generics.clone();
+    for parameter in generics.type_params_mut() {
+        parameter
+            .bounds
+            .push(parse_quote!(::rkv_tables::serde::Serialize));
+    }
+    let (parameters, arguments, conditions) = generics.split_for_impl();
+    let arms = item.variants.iter().map(|variant| {
+        let conditions = variant.attrs.iter().filter(|it| it.path().is_ident("cfg"));
+        let variant = &variant.ident;
+        let description = format!("`{name}::{variant}`");
+        quote!(#(#conditions)* Self::#variant { .. } => #description)
+    });
+    let copy = without_self(
+        copy_of(item).to_token_stream(),
+        name,
+        &quote!(#name #arguments),
+    );
+    quote! {
+        const _: () = {
+            #[allow(dead_code, nonstandard_style, clippy::all, reason = "the author's own enum is checked")]
+            #[derive(::rkv_tables::serde::Serialize)]
+            #[serde(remote = #remote)]
+            #copy
+
+            #[automatically_derived]
+            impl #parameters ::rkv_tables::serde::Serialize for #name #arguments #conditions {
+                fn serialize<__S: ::rkv_tables::serde::Serializer>(&self, to: __S) -> ::std::result::Result<__S::Ok, __S::Error> {
+                    ::rkv_tables::generated::mark(match *self { #(#arms,)* });
+                    __Copy::serialize(self, to)
+                }
+            }
+        };
+    }
+}
+
+/// The enum with only the attributes that concern serde.
+fn copy_of(item: &ItemEnum) -> ItemEnum {
+    let is_kept = |it: &Attribute| it.path().is_ident("serde") || it.path().is_ident("cfg");
+    let mut copy = item.clone();
+    (copy.vis, copy.ident) = (parse_quote!(), parse_quote!(__Copy));
+    copy.attrs.retain(is_kept);
+    for variant in &mut copy.variants {
+        variant.discriminant = None;
+        variant.attrs.retain(is_kept);
+        variant
+            .fields
+            .iter_mut()
+            .for_each(|it| it.attrs.retain(is_kept));
+    }
+    copy
+}
+
+/// Replaces `Self` by the type `own`, and by its `name` in options such as `skip_serializing_if = "Self::is_usual"`.
+fn without_self(tokens: TokenStream, name: &Ident, own: &TokenStream) -> TokenStream {
+    let replace = |token: TokenTree| match &token {
+        TokenTree::Group(group) => {
+            let inner = without_self(group.stream(), name, own);
+            Group::new(group.delimiter(), inner).into_token_stream()
+        }
+        TokenTree::Ident(word) if word == "Self" => own.clone(),
+        TokenTree::Literal(text) => match text.to_string().strip_prefix("\"Self::") {
+            Some(rest) => Literal::string(&format!("{name}::{}", rest.trim_end_matches('"')))
+                .into_token_stream(),
+            None => token.into(),
+        },
+        _ => token.into(),
+    };
+    tokens.into_iter().map(replace).collect()
+}

@@ -1,0 +1,104 @@
+//! Checks a value against a shape, for a field whose type the active module does not have.
+
+use rkv_tuple::Kind;
+use serde_json::Value;
+
+use super::{Form, Shape, entries, items, range_of};
+
+const FORMATS: [&str; 8] = [
+    "int8", "int16", "int32", "int64", "uint8", "uint16", "uint32", "uint64",
+];
+
+impl Shape {
+    /// False if a type with this shape cannot read the value. A shape does not know about `try_from`, and ends where its type
+    /// refers to itself.
+    pub(crate) fn admits(&self, value: &Value) -> bool {
+        self.0.iter().any(|it| it.admits(value))
+    }
+}
+
+impl Form {
+    fn admits(&self, value: &Value) -> bool {
+        let is_admitted = |shape: &Shape| shape.admits(value);
+        let has_variant = |keyword| {
+            let mut variants = self.listed(keyword).peekable();
+            variants.peek().is_none() || variants.any(is_admitted)
+        };
+        self.rules.get("const").is_none_or(|it| it == value)
+            && self.has_type_of(value)
+            && self.admits_parts(value)
+            && ["anyOf/", "oneOf/"].into_iter().all(has_variant)
+            && (self.listed("allOf/").chain(self.listed("$ref"))).all(is_admitted)
+    }
+
+    fn listed(&self, prefix: &'static str) -> impl Iterator<Item = &Shape> {
+        let parts = self.parts.iter();
+        parts.filter_map(move |(name, it)| name.starts_with(prefix).then_some(it))
+    }
+
+    fn has_type_of(&self, value: &Value) -> bool {
+        let text = |rule| self.rules.get(rule).and_then(Value::as_str);
+        let integer = value.as_number().and_then(|it| it.as_i128());
+        match (text("type"), self.range) {
+            // serde does not enforce a range that the author has declared for the schema.
+            (_, Some(range)) if !FORMATS.iter().any(|it| range_of(it) == Some(range)) => {
+                integer.is_some()
+            }
+            (_, Some((min, max))) => {
+                integer.is_some_and(|it| (min.into()..=max.into()).contains(&it))
+            }
+            (Some("integer"), _) => match (text("format"), value.as_f64()) {
+                (Some("steady-ms"), _) => value.is_u64(),
+                // `Value` makes a float of an integer beyond 64 bits.
+                (format, Some(it)) => {
+                    (integer.is_some() || it.abs() >= i64::MAX as f64)
+                        && (it >= 0.0 || format != Some("uint128"))
+                }
+                (_, None) => false,
+            },
+            (kind @ Some("string" | "boolean"), _) => {
+                let kind = Kind::of(kind, text("format"));
+                !value.is_null() && kind.parse_json(&value.to_string()).is_some()
+            }
+            (Some("number"), _) => value.is_number(),
+            (Some("array"), _) => value.is_array(),
+            (Some("object"), _) => value.is_object(),
+            _ => true,
+        }
+    }
+
+    fn admits_parts(&self, value: &Value) -> bool {
+        let admits_item = |(at, item)| {
+            let own = self.parts.get(&format!("prefixItems/{at}"));
+            (own.or(self.parts.get("items"))).is_none_or(|it| it.admits(item))
+        };
+        let admits_member = |(name, member): (&String, &Value)| {
+            let own = self.parts.get(&format!("properties/{name}"));
+            let of_any_name = || {
+                (self
+                    .listed("patternProperties/")
+                    .chain(self.listed("additionalProperties")))
+                .next()
+            };
+            own.or_else(of_any_name).is_none_or(|it| it.admits(member))
+        };
+        let is_missing = |part: &String| {
+            let name = part.strip_prefix("properties/");
+            name.is_some_and(|it| value.get(it).is_none()) && self.default_rule(part).is_none()
+        };
+        items(value).enumerate().all(admits_item)
+            && entries(value).all(admits_member)
+            && !self.parts.keys().any(is_missing)
+            && self.admits_length(items(value).count() as u64)
+    }
+
+    /// serde enforces only the length of a tuple or an array. A tuple may lack its last fields if they have defaults.
+    fn admits_length(&self, length: u64) -> bool {
+        match ["minItems", "maxItems"].map(|it| self.rules.get(it).and_then(Value::as_u64)) {
+            [Some(least), Some(most)] if least == most => {
+                length == most || length < most && !self.skipped.is_empty()
+            }
+            _ => true,
+        }
+    }
+}

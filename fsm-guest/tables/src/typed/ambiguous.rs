@@ -1,0 +1,143 @@
+//! Finds the values that their JSON does not identify. `Some(None)` is `null` like `None`, and two variants of an untagged
+//! enum can have the same JSON. Comparing JSON cannot show that such a value is read back as another.
+
+use std::cell::RefCell;
+use std::fmt::Display;
+
+use serde::ser::{self, Serialize, Serializer};
+
+const SOME_NULL: &str = "a `Some` whose value is null";
+
+thread_local! {
+    /// The marks so far, while [`Marks::of`] runs. A serializer cannot carry them: serde hides it from a flattened enum.
+    static FOUND: RefCell<Option<Vec<&'static str>>> = const { RefCell::new(None) };
+}
+
+/// Records an ambiguous value. The `Serialize` that `#[data]` generates calls this for the variant of an untagged enum.
+pub fn mark(description: &'static str) {
+    FOUND.with_borrow_mut(|found| found.iter_mut().for_each(|it| it.push(description)));
+}
+
+/// The descriptions of the ambiguous parts of a value. They are sorted, because a set may change its order.
+pub(super) struct Marks(Vec<&'static str>);
+
+impl Marks {
+    pub(super) fn of(value: &impl Serialize) -> Self {
+        FOUND.set(Some(Vec::new()));
+        // Writing the value as JSON reports the same error.
+        let _ = value.serialize(Walk);
+        let mut marks = FOUND.take().unwrap_or_default();
+        marks.sort_unstable();
+        Self(marks)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// A mark that `other` has less often.
+    pub(super) fn lost_in(&self, other: &impl Serialize) -> Option<&'static str> {
+        if self.is_empty() {
+            return None;
+        }
+        let Self(others) = Self::of(other);
+        let mut others = others.iter();
+        let mut own = self.0.iter();
+        own.find(|mark| !others.any(|it| it == *mark)).copied()
+    }
+}
+
+/// Visits all parts of a value, and returns whether its JSON is null.
+struct Walk;
+
+type IsNull = Result<bool, std::fmt::Error>;
+
+/// Implements methods of `Serializer` that ignore their arguments.
+macro_rules! constant {
+    ($result:expr => $output:ty: $($method:ident($($argument:ty),*))*) => {
+        $(fn $method(self, $(_: $argument),*) -> Result<$output, Self::Error> {
+            Ok($result)
+        })*
+    };
+}
+
+impl Serializer for Walk {
+    type Ok = bool;
+    type Error = std::fmt::Error;
+    type SerializeSeq = Self;
+    type SerializeTuple = Self;
+    type SerializeTupleStruct = Self;
+    type SerializeTupleVariant = Self;
+    type SerializeMap = Self;
+    type SerializeStruct = Self;
+    type SerializeStructVariant = Self;
+
+    constant!(true => bool: serialize_none() serialize_unit() serialize_unit_struct(&'static str));
+    constant!(false => bool:
+        serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64) serialize_i128(i128)
+        serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64) serialize_u128(u128)
+        serialize_f32(f32) serialize_f64(f64) serialize_bool(bool)
+        serialize_char(char) serialize_str(&str) serialize_bytes(&[u8])
+        serialize_unit_variant(&'static str, u32, &'static str)
+    );
+    constant!(Walk => Self:
+        serialize_seq(Option<usize>) serialize_map(Option<usize>) serialize_tuple(usize)
+        serialize_struct(&'static str, usize) serialize_tuple_struct(&'static str, usize)
+        serialize_struct_variant(&'static str, u32, &'static str, usize)
+        serialize_tuple_variant(&'static str, u32, &'static str, usize)
+    );
+
+    fn serialize_some<T: ?Sized + Serialize>(self, value: &T) -> IsNull {
+        let is_null = value.serialize(self)?;
+        if is_null {
+            mark(SOME_NULL);
+        }
+        Ok(is_null)
+    }
+
+    fn serialize_newtype_struct<T: ?Sized + Serialize>(self, _: &'static str, value: &T) -> IsNull {
+        value.serialize(self)
+    }
+
+    fn serialize_newtype_variant<T: ?Sized + Serialize>(
+        self,
+        _: &'static str,
+        _: u32,
+        _: &'static str,
+        value: &T,
+    ) -> IsNull {
+        value.serialize(self).map(|_| false)
+    }
+
+    fn collect_str<T: ?Sized + Display>(self, _: &T) -> IsNull {
+        Ok(false)
+    }
+}
+
+/// Implements serde's traits for the parts of a list, a map or a struct.
+macro_rules! compound {
+    ($($name:ident { $($method:ident($($key:ty)?))* })*) => {
+        $(impl ser::$name for Walk {
+            type Ok = bool;
+            type Error = std::fmt::Error;
+
+            $(fn $method<T: ?Sized + Serialize>(&mut self, $(_: $key,)? value: &T) -> Result<(), Self::Error> {
+                value.serialize(Self).map(drop)
+            })*
+
+            fn end(self) -> IsNull {
+                Ok(false)
+            }
+        })*
+    };
+}
+
+compound! {
+    SerializeSeq { serialize_element() }
+    SerializeTuple { serialize_element() }
+    SerializeTupleStruct { serialize_field() }
+    SerializeTupleVariant { serialize_field() }
+    SerializeMap { serialize_key() serialize_value() }
+    SerializeStruct { serialize_field(&'static str) }
+    SerializeStructVariant { serialize_field(&'static str) }
+}
