@@ -222,8 +222,12 @@ impl View {
                  `rkv upgrade store`"
             )
         });
-        let (used, limit) = (self.room().0 >> 20, self.room().1 >> 20);
+        let [used, limit] = <[u64; 2]>::from(self.room()).map(|bytes| bytes.div_ceil(1 << 20));
         let full = self.is_full().then(|| match self.is_stored() {
+            true if self.has_tables() => format!(
+                "quota: the state has {used} of {limit} MiB, so commands that exceed the quota are refused, and timers and \
+                 jobs may wait: delete rows, or activate the module again with a higher quota_mb"
+            ),
             true => format!(
                 "quota: the state has {used} of {limit} MiB, so puts of keys and all that exceeds the quota are \
                  refused: delete data (for keys, then run `rkv compact`), or activate the module again with a higher \

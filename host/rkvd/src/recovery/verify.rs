@@ -23,6 +23,8 @@ const READ_BYTES: usize = 256 << 10;
 
 const REPLACE_NODE: &str = "remove this node from its cluster and replace it by a new one, with a new \
                             --id and an empty --data-dir; if it is the last node, restore a backup";
+const LOST_COMMIT: &str =
+    "replace this node; if it is the last node, `rkvd recover` continues without that write";
 const SNAPSHOT: &str = "delete it if another snapshot is valid and reaches the first entry of the log; \
                         otherwise replace the node";
 const MAP: &str = "start the node: it takes the state from a healthy member by itself; if there is none, \
@@ -68,7 +70,7 @@ fn verify_backup(path: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryE
 }
 
 fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
-    let inspection = Inspection::open(dir)?;
+    let inspection = Inspection::open(dir)?.salvaging();
     let (snapshots, modules) = (inspection.snapshots()?, inspection.modules()?);
     let size = |path: &Path| path.metadata().map_or(0, |file| file.len());
     let total = inspection.log_bytes()
@@ -89,7 +91,14 @@ fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError
     if identity != Some(None) || inspection.log_bytes() > 0 {
         let entries = inspection.log(|_| ()).map_err(Fault::from);
         let entries = entries.and_then(|summary| describe_log(log.insert(summary)));
-        findings.add("log.wal", entries, REPLACE_NODE)?;
+        if entries.is_ok() && log.as_ref().is_some_and(|it| it.has_lost_commit) {
+            let fault = Fault::Damaged("its last write does not read back".to_owned());
+            findings.add("log.wal", Err(fault), LOST_COMMIT)?;
+            // The other files may be ahead of the remaining log, which has the same remedy.
+            log = None;
+        } else {
+            findings.add("log.wal", entries, REPLACE_NODE)?;
+        }
     }
     findings.advance(inspection.log_bytes());
     if log.as_ref().is_some_and(|log| log.is_torn) {
