@@ -3,6 +3,7 @@
 mod data;
 mod notes;
 mod service;
+mod syntax;
 mod table;
 mod untagged;
 

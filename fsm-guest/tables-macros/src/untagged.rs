@@ -5,7 +5,7 @@ use proc_macro2::{Group, Ident, Literal, TokenStream, TokenTree};
 use quote::{ToTokens, quote};
 use syn::{Attribute, ItemEnum, parse_quote};
 
-use crate::notes::{contains_word, has_option};
+use crate::syntax::{contains_word, has_option};
 
 /// Whether the enum is untagged, and [`serialize`] can infer the same bounds and options for it as serde would.
 pub(crate) fn can_report(item: &ItemEnum) -> bool {

@@ -98,6 +98,9 @@ pub(crate) struct Place {
     /// Fields that stored rows may have but the active module does not know. A write preserves them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) kept: Vec<String>,
+    /// The fields of [`Self::kept`] that an import may have written, so that no type has read their values yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) imported: Vec<String>,
 }
 
 impl Catalog {

@@ -79,6 +79,7 @@ const TABLES: Package = package!["tables" in "tables":
     "operator/imports.rs",
     "operator/input.rs",
     "operator/mod.rs",
+    "operator/repeats.rs",
     "row.rs",
     "scan.rs",
     "schema.rs",
@@ -113,7 +114,7 @@ const TUPLE: Package = package!["tuple" in "tuple":
     "time.rs"
 ];
 
-const MACROS: Package = package!["tables-macros" in "tables-macros": "data.rs", "lib.rs", "notes.rs", "service.rs", "table.rs", "untagged.rs"];
+const MACROS: Package = package!["tables-macros" in "tables-macros": "data.rs", "lib.rs", "notes.rs", "service.rs", "syntax.rs", "table.rs", "untagged.rs"];
 
 /// Writes a copy of the SDK that does not depend on a checkout of rkv.
 pub(crate) fn write(folder: &Path) -> io::Result<()> {

@@ -41,7 +41,12 @@ impl Adoption<'_> {
                 .iter()
                 .filter_map(|it| Some((it, before.retyping(it, fields)?)))
         };
+        let imported = &mut self.place(layout).imported;
+        let imported: Vec<_> = imported
+            .extract_if(.., |it| fields.contains_key(it))
+            .collect();
         let is_changed = before.type_names.is_empty()
+            || !imported.is_empty()
             || layout.version != before.version
             || retyped().count() > 0;
         let found = self.read_rows(table, if is_changed { AT_ONCE } else { SAMPLE_ROWS });
@@ -76,6 +81,13 @@ impl Adoption<'_> {
                  after the activation"
             ));
         }
+        let unproven = imported.iter().filter(|_| !found.is_complete).map(|field| {
+            format!(
+                "{name}.{field} may have values from an import under another version, and the table is too large to try all \
+                 rows: run `rkv machine verify` after the activation"
+            )
+        });
+        self.warnings.extend(unproven);
         for (field, change) in retyped().filter(|_| !found.is_complete) {
             let has_number_keys = fields
                 .get(field.stored)

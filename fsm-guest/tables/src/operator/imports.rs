@@ -22,13 +22,12 @@ pub(super) fn begin(
     let is_repetition = !has_emptied && source == catalog.import_source;
     let is_left_out = |name: &&String| !tables.contains(name) || !(replace || is_repetition);
     if let Some(name) = catalog.imported.iter().find(is_left_out) {
-        let verb = if has_emptied {
-            "has emptied"
-        } else {
-            "writes to"
+        let (verb, how) = match has_emptied {
+            true => ("has emptied", "with --replace"),
+            false => ("writes to", "with the same rows"),
         };
         let message = format!(
-            "another import {verb} {name}, and has not ended: wait for that import or repeat it, or keep what it wrote \
+            "another import {verb} {name}, and has not ended: wait for that import, repeat it {how}, or keep what it wrote \
              with `rkv machine retry`"
         );
         return refuse(BUILDING, message);
@@ -38,6 +37,8 @@ pub(super) fn begin(
         if replace {
             empty(map, catalog, stored);
         }
+        let place = catalog.tables.entry(stored.to_owned()).or_default();
+        place.imported.clone_from(&place.kept);
     }
     catalog.import = Some(if replace {
         Import::Replace
@@ -60,6 +61,7 @@ fn empty(map: &mut Map, catalog: &mut Catalog, stored: &str) {
             .map(|name| (name, catalog.new_id()))
             .collect(),
         kept: old.kept,
+        imported: Vec::new(),
     };
     // The counter continues, so that no number is given out twice.
     if let Some(last) = map.get(&own_key(LAST_ID, old.id)) {

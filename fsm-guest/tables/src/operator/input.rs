@@ -1,15 +1,14 @@
 //! Checks the rows that an operator sends.
 
 use std::cell::OnceCell;
-use std::fmt;
 
 use rkv_tuple::TAG;
-use serde::de::{self, MapAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::repeats;
 use crate::adopt::Shapes;
-use crate::call::{brief, without_position};
+use crate::call::brief;
 use crate::definition::{Layout, Row, TableInfo};
 use crate::failure::{FIRST_OWN, MALFORMED};
 use crate::key::{has_null, shown};
@@ -41,39 +40,6 @@ pub(super) struct Batch<'a> {
     /// Read when the first row has a field of another version.
     #[serde(skip)]
     shapes: OnceCell<Shapes>,
-}
-
-/// Reads the fields of a row. Refuses a name that occurs twice, because one of its values would be lost.
-struct UniqueFields;
-
-impl<'a> Visitor<'a> for UniqueFields {
-    type Value = Object<'a>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a JSON object")
-    }
-
-    fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<Object<'a>, M::Error> {
-        let mut fields = Object::new();
-        while let Some(name) = map.next_key::<String>()? {
-            if fields.contains_key(&*name) {
-                return Err(de::Error::custom(format!(
-                    "the field `{}` occurs twice",
-                    brief(&name)
-                )));
-            }
-            fields.insert(name.into(), map.next_value()?);
-        }
-        Ok(fields)
-    }
-}
-
-fn fields_of(row: &RawValue) -> Result<Object<'_>, String> {
-    if !row.get().starts_with('{') {
-        return Err("a row is a JSON object".to_owned());
-    }
-    let fields = serde_json::Deserializer::from_str(row.get()).deserialize_map(UniqueFields);
-    fields.map_err(|error| without_position(&error.to_string()).to_owned())
 }
 
 /// A row of a batch.
@@ -132,7 +98,9 @@ impl Batch<'_> {
         let (layout, names) = (table.layout, &db.place(table).kept);
         let mut tag = None;
         let mut read = || {
-            let mut fields = fields_of(input)?;
+            let mut fields =
+                row::object(input.get().as_bytes()).map_err(|_| "a row is a JSON object")?;
+            repeats::expect_none(input.get())?;
             let parsed = fields
                 .remove(TAG)
                 .map(|it| serde_json::from_str::<Option<String>>(it.get()));

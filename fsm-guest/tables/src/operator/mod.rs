@@ -6,6 +6,7 @@
 
 mod imports;
 mod input;
+mod repeats;
 
 use rkv_fsm::stored::Map;
 use rkv_fsm::{Context, Events};

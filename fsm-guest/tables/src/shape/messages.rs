@@ -102,7 +102,17 @@ impl fmt::Display for Form {
                     None => shape.to_string(),
                 };
                 let parts: Vec<String> = self.parts.iter().map(part).collect();
+                let length = self
+                    .limit("maxItems")
+                    .filter(|it| Some(*it) == self.limit("minItems"));
                 match text("type") {
+                    None if self.parts.contains_key("anyOf/0") => f.write_str(&parts.join(" | ")),
+                    Some("array")
+                        if let Some(length) =
+                            length.filter(|_| self.parts.contains_key("items")) =>
+                    {
+                        write!(f, "[{}; {length}]", parts.join(", "))
+                    }
                     Some("array") => write!(f, "[{}]", parts.join(", ")),
                     _ => write!(f, "{{{}}}", parts.join(", ")),
                 }

@@ -10,8 +10,8 @@ const FORMATS: [&str; 8] = [
 ];
 
 impl Shape {
-    /// False if a type with this shape cannot read the value. A shape does not know about `try_from`, and ends where its type
-    /// refers to itself.
+    /// False if a type with this shape cannot read the value. A shape does not know about `try_from` or all keys of a map,
+    /// and ends where its type refers to itself.
     pub(crate) fn admits(&self, value: &Value) -> bool {
         self.0.iter().any(|it| it.admits(value))
     }
@@ -58,7 +58,11 @@ impl Form {
             },
             (kind @ Some("string" | "boolean"), _) => {
                 let kind = Kind::of(kind, text("format"));
-                !value.is_null() && kind.parse_json(&value.to_string()).is_some()
+                let is_char = ["minLength", "maxLength"].map(|it| self.limit(it)) == [Some(1); 2];
+                let fits = |text: &str| !is_char || text.chars().count() == 1;
+                !value.is_null()
+                    && value.as_str().is_none_or(fits)
+                    && kind.parse_json(&value.to_string()).is_some()
             }
             (Some("number"), _) => value.is_number(),
             (Some("array"), _) => value.is_array(),
@@ -74,13 +78,13 @@ impl Form {
         };
         let admits_member = |(name, member): (&String, &Value)| {
             let own = self.parts.get(&format!("properties/{name}"));
-            let of_any_name = || {
-                (self
-                    .listed("patternProperties/")
-                    .chain(self.listed("additionalProperties")))
-                .next()
-            };
-            own.or_else(of_any_name).is_none_or(|it| it.admits(member))
+            let of_numbers = self.parts.get(r"patternProperties/^\d+$");
+            let of_numbers = of_numbers.or(self.parts.get(r"patternProperties/^-?\d+$"));
+            match own.or(self.parts.get("additionalProperties")) {
+                Some(shape) => shape.admits(member),
+                None => of_numbers
+                    .is_none_or(|it| Kind::Integer.parse(name).is_some() && it.admits(member)),
+            }
         };
         let is_missing = |part: &String| {
             let name = part.strip_prefix("properties/");
@@ -92,9 +96,13 @@ impl Form {
             && self.admits_length(items(value).count() as u64)
     }
 
+    pub(super) fn limit(&self, rule: &str) -> Option<u64> {
+        self.rules.get(rule)?.as_u64()
+    }
+
     /// serde enforces only the length of a tuple or an array. A tuple may lack its last fields if they have defaults.
     fn admits_length(&self, length: u64) -> bool {
-        match ["minItems", "maxItems"].map(|it| self.rules.get(it).and_then(Value::as_u64)) {
+        match ["minItems", "maxItems"].map(|it| self.limit(it)) {
             [Some(least), Some(most)] if least == most => {
                 length == most || length < most && !self.skipped.is_empty()
             }

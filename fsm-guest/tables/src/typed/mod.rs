@@ -138,7 +138,9 @@ fn read_back<T: Table>(row: &T) -> Result<Row, String> {
             .ok()
             .map(without_order)
     };
-    match read.json == written || value(&read.json) == value(&written) {
+    // `Value` takes an object with the private key of `RawValue` for its content, so the lengths must be compared too.
+    let is_reordered = || read.json.len() == written.len() && value(&read.json) == value(&written);
+    match read.json == written || is_reordered() {
         true => Ok(read),
         false => Err(format!(
             "it would be read as {}",

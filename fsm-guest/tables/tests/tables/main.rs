@@ -10,6 +10,7 @@ mod histories;
 mod jobs;
 mod layout;
 mod operator;
+mod other_versions;
 mod readable;
 mod renames;
 mod retries;

@@ -6,7 +6,7 @@ use rkv_tables::prelude::*;
 use rkv_tables::rkv_fsm::testing::context;
 use serde_json::{Value, json};
 
-use crate::{inquire, of_operator, operate, tamper, version};
+use crate::{inquire, of_operator, operate, tamper};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -125,30 +125,6 @@ fn a_row_with_a_tag_is_written_only_if_the_stored_row_has_that_tag() {
     let delete = json!({"delete": {"table": "users", "key": "1501", "tag": tag}});
     assert_eq!(operate(&mut test, delete).unwrap_err().code, 10);
     assert_eq!(test.read(Club::names).unwrap(), ["bob", "cy", "di", "new"]);
-}
-
-#[test]
-fn only_an_import_changes_a_field_of_another_version() {
-    version!(with { #[key] pub id: u8, pub cents: Option<Vec<u8>> });
-    version!(without { #[key] pub id: u8 });
-    let row = |cents| json!({"put": {"table": "items", "rows": [{"id": 1, "cents": [cents]}]}});
-    let mut first = Test::<with::V>::new();
-    operate(&mut first, row(5)).unwrap();
-    let mut test = first.activate::<without::V>().unwrap();
-    let (now, spaced) = (of_operator(&test), format!("\0{:#}", row(5)));
-    test.host().apply(now, spaced).response.unwrap();
-    let failure = operate(&mut test, row(999)).unwrap_err();
-    assert!(
-        failure.message.contains("knows the field `cents`"),
-        "{failure:?}"
-    );
-    operate(&mut test, begin_import(&["items"], false)).unwrap();
-    operate(&mut test, row(6)).unwrap();
-    let back = test.activate::<with::V>().unwrap();
-    assert_eq!(
-        back.read(|db| db.get::<with::Item>(1).unwrap().cents),
-        Some(vec![6])
-    );
 }
 
 #[test]
@@ -278,7 +254,7 @@ fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
     assert_eq!(test.run(|tx| Ok(tx.next_id_of::<User>())), Ok(51));
 }
 
-fn begin_import(tables: &[&str], replace: bool) -> Value {
+pub(crate) fn begin_import(tables: &[&str], replace: bool) -> Value {
     json!({"begin_import": {"tables": tables, "replace": replace}})
 }
 
@@ -321,13 +297,18 @@ fn a_check_counts_the_entries_that_an_existing_row_gains() {
 #[test]
 fn a_field_that_occurs_twice_is_refused() {
     let mut test = club();
-    let command = r#"{"put":{"table":"users","rows":[{"id":3,"name":"cy","name":"di"}]}}"#;
-    let now = of_operator(&test);
-    let refused = test.host().apply(now, format!("\0{command}")).response;
-    assert_eq!(
-        refused.unwrap_err().message,
-        "the field `name` occurs twice"
-    );
+    for row in [
+        r#"{"id":3,"name":"cy","name":"di"}"#,
+        r#"{"id":[{"name":1,"name":2}]}"#,
+    ] {
+        let command = format!(r#"{{"put":{{"table":"users","rows":[{row}]}}}}"#);
+        let now = of_operator(&test);
+        let refused = test.host().apply(now, format!("\0{command}")).response;
+        assert_eq!(
+            refused.unwrap_err().message,
+            "the field `name` occurs twice"
+        );
+    }
 }
 
 #[test]
@@ -359,60 +340,4 @@ fn only_the_same_rows_repeat_an_import() {
     );
     operate(&mut test, begin("first", false)).unwrap();
     operate(&mut test, begin("second", true)).unwrap();
-}
-
-#[test]
-fn an_import_checks_the_type_of_a_field_of_another_version() {
-    version!(with { #[key] pub id: u8, pub extra: Vec<Extra> }
-        #[data] #[derive(Debug, Clone, PartialEq)]
-        pub enum Extra {
-            Nothing,
-            Small(i8),
-            Large(u128),
-            Pair(bool, Option<Steady>),
-            Dated { at: Timestamp, note: Option<String> },
-            Counts(std::collections::BTreeMap<u8, Finite>),
-            Tagged(Tagged),
-            Nested(Box<Extra>),
-        }
-        #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind")]
-        pub enum Tagged { Plain, Sized { size: u8 } }
-    );
-    version!(without { #[key] pub id: u8 });
-    let mut test = Test::<with::V>::new().activate::<without::V>().unwrap();
-    operate(&mut test, begin_import(&["items"], false)).unwrap();
-    for extra in [
-        r#""Nothing""#,
-        r#""nothing""#,
-        "null",
-        "5",
-        "{}",
-        r#"{"Small":-128}"#,
-        r#"{"Small":128}"#,
-        r#"{"Small":1.0}"#,
-        r#"{"Small":"1"}"#,
-        r#"{"Large":99999999999999999999999}"#,
-        r#"{"Large":-1}"#,
-        r#"{"Large":0.5}"#,
-        r#"{"Pair":[true,null]}"#,
-        r#"{"Pair":[true,-5]}"#,
-        r#"{"Pair":[1,5]}"#,
-        r#"{"Pair":[true]}"#,
-        r#"{"Dated":{"at":"2027-01-31"}}"#,
-        r#"{"Dated":{"at":"soon"}}"#,
-        r#"{"Dated":{"note":""}}"#,
-        r#"{"Counts":{"1":0.5}}"#,
-        r#"{"Counts":{"1":"x"}}"#,
-        r#"{"Tagged":{"kind":"Sized","size":1}}"#,
-        r#"{"Tagged":{"kind":"Sized"}}"#,
-        r#"{"Tagged":{"kind":"Odd"}}"#,
-        r#"{"Nested":"Nothing"}"#,
-    ] {
-        let command =
-            format!(r#"{{"put":{{"table":"items","rows":[{{"id":1,"extra":[{extra}]}}]}}}}"#);
-        let now = of_operator(&test);
-        let written = test.host().apply(now, format!("\0{command}")).response;
-        let is_readable = serde_json::from_str::<with::Extra>(extra).is_ok();
-        assert_eq!(written.is_ok(), is_readable, "{extra}: {written:?}");
-    }
 }

@@ -51,6 +51,13 @@ fn a_row_that_could_not_be_read_back_is_refused() {
         ),
         (
             odd::Item {
+                any: json!({"$serde_json::private::RawValue": "1"}),
+                ..plain()
+            },
+            r#""any":1"#,
+        ),
+        (
+            odd::Item {
                 email: Some(Email("ann".into())),
                 ..plain()
             },

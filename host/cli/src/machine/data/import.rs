@@ -195,6 +195,11 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
         .warnings()
         .for_each(|it| eprintln!("warning: {}", shown(it.as_bytes())));
     if args.dry_run {
+        if schema.import.is_some() {
+            eprintln!(
+                "warning: an earlier import has not ended, so this import is refused unless it repeats or replaces that one"
+            );
+        }
         return Ok(output.print(&json!({ "checked": rows }), |_| {
             format!("{rows} rows can be imported")
         })?);

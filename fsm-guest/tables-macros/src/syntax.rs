@@ -1,0 +1,69 @@
+//! Reads and edits the attributes and types that an author has written.
+
+use proc_macro2::{TokenStream, TokenTree};
+use quote::ToTokens;
+use syn::punctuated::Punctuated;
+use syn::{
+    Attribute, GenericArgument, Ident, LitStr, Meta, PathArguments, PathSegment, Token, Type,
+    parse_quote,
+};
+
+/// The options of a `#[serde(..)]`. `None` for any other attribute.
+fn options_of(attribute: &Attribute) -> Option<Punctuated<Meta, Token![,]>> {
+    let attribute = Some(attribute).filter(|it| it.path().is_ident("serde"))?;
+    attribute.parse_args_with(Punctuated::parse_terminated).ok()
+}
+
+/// The values of the `#[serde(..)]` options with this name. An option without a value gives `None`.
+pub(crate) fn serde_options(attributes: &[Attribute], name: &str) -> Vec<Option<LitStr>> {
+    let options = attributes.iter().filter_map(options_of);
+    let value =
+        |option: Meta| syn::parse2(option.require_name_value().ok()?.value.to_token_stream()).ok();
+    options
+        .flatten()
+        .filter(|it| it.path().is_ident(name))
+        .map(value)
+        .collect()
+}
+
+pub(crate) fn has_option(attributes: &[Attribute], names: &[&str]) -> bool {
+    names
+        .iter()
+        .any(|name| !serde_options(attributes, name).is_empty())
+}
+
+pub(crate) fn remove_option(attributes: &mut [Attribute], name: &str) {
+    for attribute in attributes {
+        if let Some(options) = options_of(attribute) {
+            let others = options.iter().filter(|it| !it.path().is_ident(name));
+            *attribute = parse_quote!(#[serde(#(#others),*)]);
+        }
+    }
+}
+
+pub(crate) fn last_segment(ty: &Type) -> Option<&PathSegment> {
+    match ty {
+        Type::Path(path) => path.path.segments.last(),
+        Type::Group(group) => last_segment(&group.elem),
+        _ => None,
+    }
+}
+
+pub(crate) fn type_arguments(arguments: &PathArguments) -> impl Iterator<Item = &Type> {
+    let list = match arguments {
+        PathArguments::AngleBracketed(list) => Some(&list.args),
+        _ => None,
+    };
+    list.into_iter().flatten().filter_map(|it| match it {
+        GenericArgument::Type(ty) => Some(ty),
+        _ => None,
+    })
+}
+
+pub(crate) fn contains_word(tokens: TokenStream, is_wanted: &dyn Fn(&Ident) -> bool) -> bool {
+    tokens.into_iter().any(|token| match token {
+        TokenTree::Group(group) => contains_word(group.stream(), is_wanted),
+        TokenTree::Ident(word) => is_wanted(&word),
+        TokenTree::Punct(_) | TokenTree::Literal(_) => false,
+    })
+}

@@ -1,0 +1,118 @@
+//! An operator writes fields that only another version of the service has.
+
+use rkv_tables::Test;
+use serde_json::json;
+
+use crate::operator::begin_import;
+use crate::{of_operator, operate, refusal, version};
+
+#[test]
+fn only_an_import_changes_a_field_of_another_version() {
+    version!(with { #[key] pub id: u8, pub cents: Option<Vec<u8>> });
+    version!(without { #[key] pub id: u8 });
+    let row = |cents| json!({"put": {"table": "items", "rows": [{"id": 1, "cents": [cents]}]}});
+    let mut first = Test::<with::V>::new();
+    operate(&mut first, row(5)).unwrap();
+    let mut test = first.activate::<without::V>().unwrap();
+    let (now, spaced) = (of_operator(&test), format!("\0{:#}", row(5)));
+    test.host().apply(now, spaced).response.unwrap();
+    let failure = operate(&mut test, row(999)).unwrap_err();
+    assert!(
+        failure.message.contains("knows the field `cents`"),
+        "{failure:?}"
+    );
+    operate(&mut test, begin_import(&["items"], false)).unwrap();
+    operate(&mut test, row(6)).unwrap();
+    let back = test.activate::<with::V>().unwrap();
+    assert_eq!(
+        back.read(|db| db.get::<with::Item>(1).unwrap().cents),
+        Some(vec![6])
+    );
+}
+
+#[test]
+fn an_import_checks_the_type_of_a_field_of_another_version() {
+    version!(with { #[key] pub id: u8, pub extra: Vec<Extra> }
+        #[data] #[derive(Debug, Clone, PartialEq)]
+        pub enum Extra {
+            Nothing,
+            Small(i8),
+            Letter(char),
+            Large(u128),
+            Pair(bool, Option<Steady>),
+            Dated { at: Timestamp, note: Option<String> },
+            Counts(std::collections::BTreeMap<u8, Finite>),
+            Tagged(Tagged),
+            Nested(Box<Extra>),
+        }
+        #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind")]
+        pub enum Tagged { Plain, Sized { size: u8 } }
+    );
+    version!(without { #[key] pub id: u8 });
+    let mut test = Test::<with::V>::new().activate::<without::V>().unwrap();
+    operate(&mut test, begin_import(&["items"], false)).unwrap();
+    for extra in [
+        r#""Nothing""#,
+        r#""nothing""#,
+        "null",
+        "5",
+        "{}",
+        r#"{"Small":-128}"#,
+        r#"{"Small":128}"#,
+        r#"{"Small":1.0}"#,
+        r#"{"Small":"1"}"#,
+        r#"{"Large":99999999999999999999999}"#,
+        r#"{"Large":-1}"#,
+        r#"{"Large":0.5}"#,
+        r#"{"Pair":[true,null]}"#,
+        r#"{"Pair":[true,-5]}"#,
+        r#"{"Pair":[1,5]}"#,
+        r#"{"Pair":[true]}"#,
+        r#"{"Dated":{"at":"2027-01-31"}}"#,
+        r#"{"Dated":{"at":"soon"}}"#,
+        r#"{"Dated":{"note":""}}"#,
+        r#"{"Counts":{"1":0.5}}"#,
+        r#"{"Counts":{"1":"x"}}"#,
+        r#"{"Counts":{"x":0.5}}"#,
+        r#"{"Letter":"ä"}"#,
+        r#"{"Letter":"ab"}"#,
+        r#"{"Tagged":{"kind":"Sized","size":1}}"#,
+        r#"{"Tagged":{"kind":"Sized"}}"#,
+        r#"{"Tagged":{"kind":"Odd"}}"#,
+        r#"{"Nested":"Nothing"}"#,
+    ] {
+        let command =
+            format!(r#"{{"put":{{"table":"items","rows":[{{"id":1,"extra":[{extra}]}}]}}}}"#);
+        let now = of_operator(&test);
+        let written = test.host().apply(now, format!("\0{command}")).response;
+        let is_readable = serde_json::from_str::<with::Extra>(extra).is_ok();
+        assert_eq!(written.is_ok(), is_readable, "{extra}: {written:?}");
+    }
+}
+
+#[test]
+fn an_activation_reads_the_values_that_were_imported_without_their_type() {
+    version!(with { #[key] pub id: u32, pub counts: Option<std::collections::BTreeMap<u8, u8>> });
+    version!(without { #[key] pub id: u32 });
+    let with_last = |id: u32| {
+        let mut test = Test::<with::V>::new().activate::<without::V>().unwrap();
+        test.run(|tx| (0..id).try_for_each(|id| tx.put(&without::Item { id })))
+            .unwrap();
+        let rows = json!({"put": {"table": "items", "rows": [{"id": id, "counts": {"256": 1}}]}});
+        for command in [begin_import(&["items"], false), rows, json!({"resume": {}})] {
+            operate(&mut test, command).unwrap();
+        }
+        test
+    };
+    let reason = refusal::<with::V>(&with_last(2_000));
+    assert!(
+        reason.starts_with("the row [2000] of items cannot be read"),
+        "{reason}"
+    );
+    let test = with_last(10_000).activate::<with::V>().unwrap();
+    let warnings = test.schema()["warnings"].to_string();
+    assert!(
+        warnings.contains("items.counts may have values from an import"),
+        "{warnings}"
+    );
+}
