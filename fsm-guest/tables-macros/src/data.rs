@@ -34,7 +34,7 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
             }
             notes::add_fields(
                 &mut it.attrs,
-                [(it.ident.to_string(), &mut it.fields)],
+                [(it.ident.to_string(), &[][..], &mut it.fields)],
                 &it.generics,
             );
             let inner = match &it.fields {
@@ -63,8 +63,13 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
                 );
             }
             let variants = it.variants.iter_mut();
-            let variants =
-                variants.map(|own| (format!("{}::{}", it.ident, own.ident), &mut own.fields));
+            let variants = variants.map(|own| {
+                (
+                    format!("{}::{}", it.ident, own.ident),
+                    &own.attrs[..],
+                    &mut own.fields,
+                )
+            });
             notes::add_fields(&mut it.attrs, variants, &it.generics);
             implementations.extend(is_reporting.then(|| untagged::serialize(it)));
             let is_plain = it.variants.iter().all(|it| it.fields.is_empty());

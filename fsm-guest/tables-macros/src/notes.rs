@@ -25,10 +25,10 @@ pub(crate) fn type_name(ty: &Type) -> String {
 }
 
 /// Adds the type of each field, because another type can have the same schema, and each default that is not stored.
-/// `owners` are the struct, or the variants of the enum, each with its name.
+/// `owners` are the struct, or the variants of the enum, each with its name and the attributes of a variant.
 pub(crate) fn add_fields<'a>(
     attributes: &mut Vec<Attribute>,
-    owners: impl IntoIterator<Item = (String, &'a mut Fields)>,
+    owners: impl IntoIterator<Item = (String, &'a [Attribute], &'a mut Fields)>,
     generics: &Generics,
 ) {
     // With a further keyword, schemars would no longer give a transparent struct the schema of its field.
@@ -37,7 +37,8 @@ pub(crate) fn add_fields<'a>(
     }
     let is_converted = has_option(attributes, &["from", "try_from"]);
     let mut notes = BTreeMap::new();
-    for (owner, fields) in owners {
+    for (owner, of_variant, fields) in owners {
+        let has_schemas = !replaces_schema(attributes) && !replaces_schema(of_variant);
         let members: Vec<Member> = fields.members().collect();
         let last = members.last().cloned();
         let is_tuple = matches!(fields, Fields::Unnamed(_)) && members.len() > 1;
@@ -60,7 +61,11 @@ pub(crate) fn add_fields<'a>(
                 continue;
             }
             // Not on the field, because schemars ignores the keywords of a flattened field.
-            notes.extend(map_keys(field).map(|it| (format!("x-note keys {name}"), it)));
+            notes.extend(
+                map_keys(field)
+                    .filter(|_| has_schemas)
+                    .map(|it| (format!("x-note keys {name}"), it)),
+            );
             let note = default_of(attributes, field, &member)
                 .and_then(|value| default_note(field, &value, generics, is_needed));
             if let Some(note) = note {
@@ -147,14 +152,7 @@ pub(crate) fn add_map_keys(field: &mut Field) {
 
 /// The expression for the enums that are keys of the maps in a field. schemars leaves out an enum that has doc comments.
 fn map_keys(field: &Field) -> Option<TokenStream> {
-    // The types of such a field need not have schemas.
-    let has_other_schema = |it: &Attribute| {
-        let is_replacement =
-            |word: &Ident| word == "with" || word == "schema_with" || word == "skip";
-        (it.path().is_ident("serde") || it.path().is_ident("schemars"))
-            && contains_word(it.meta.to_token_stream(), &is_replacement)
-    };
-    if field.attrs.iter().any(has_other_schema) {
+    if replaces_schema(&field.attrs) {
         return None;
     }
     let (mut unread, mut keys) = (vec![&field.ty], Vec::new());
@@ -178,4 +176,15 @@ fn map_keys(field: &Field) -> Option<TokenStream> {
         }
     }
     (!keys.is_empty()).then(|| quote!((::std::vec![#(#keys),*])))
+}
+
+/// Whether the types below these attributes need not have schemas.
+fn replaces_schema(attributes: &[Attribute]) -> bool {
+    let options = ["with", "schema_with", "skip", "skip_deserializing"];
+    attributes.iter().any(|it| {
+        (it.path().is_ident("serde") || it.path().is_ident("schemars"))
+            && contains_word(it.meta.to_token_stream(), &|word| {
+                options.iter().any(|it| word == it)
+            })
+    })
 }

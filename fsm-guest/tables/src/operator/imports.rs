@@ -19,7 +19,7 @@ pub(super) fn begin(
 ) -> Result<()> {
     let has_emptied = matches!(catalog.import, Some(Import::Replace));
     let source = source.map(|it| rkv_tuple::tag(it.as_bytes()));
-    let is_repetition = !has_emptied && source == catalog.import_source;
+    let is_repetition = !has_emptied && source.is_some() && source == catalog.import_source;
     let is_left_out = |name: &&String| !tables.contains(name) || !(replace || is_repetition);
     if let Some(name) = catalog.imported.iter().find(is_left_out) {
         let (verb, how) = match has_emptied {
@@ -37,8 +37,6 @@ pub(super) fn begin(
         if replace {
             empty(map, catalog, stored);
         }
-        let place = catalog.tables.entry(stored.to_owned()).or_default();
-        place.imported.clone_from(&place.kept);
     }
     catalog.import = Some(if replace {
         Import::Replace

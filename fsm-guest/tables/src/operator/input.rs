@@ -100,7 +100,6 @@ impl Batch<'_> {
         let mut read = || {
             let mut fields =
                 row::object(input.get().as_bytes()).map_err(|_| "a row is a JSON object")?;
-            repeats::expect_none(input.get())?;
             let parsed = fields
                 .remove(TAG)
                 .map(|it| serde_json::from_str::<Option<String>>(it.get()));
@@ -147,7 +146,16 @@ impl Batch<'_> {
                 kept,
             ))
         };
-        let (row, kept) = read().map_err(|message| Failure {
+        let read = read().and_then(|(row, kept)| {
+            // A `RawValue` keeps its text, so the stored row may have the repetition too.
+            let is_lost =
+                |_: &String| repeats::find(&row::to_stored(layout, &row.json, &kept)).is_none();
+            match repeats::find(input.get().as_bytes()).filter(is_lost) {
+                Some(reason) => Err(reason),
+                None => Ok((row, kept)),
+            }
+        });
+        let (row, kept) = read.map_err(|message| Failure {
             code: MALFORMED,
             message,
         })?;
@@ -172,7 +180,8 @@ impl Batch<'_> {
             if !serde_json::from_str(json.get()).is_ok_and(|it| field.shape.admits(&it)) {
                 let shape = brief(&field.shape.to_string());
                 let message = format!(
-                    "{name}: another version of the service has this field, and expects `{shape}`"
+                    "{name}: another version of the service has this field, and expects `{shape}`: correct the value, or \
+                     import the file while that version is active"
                 );
                 return refuse(MALFORMED, message);
             }

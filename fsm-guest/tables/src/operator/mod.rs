@@ -138,6 +138,11 @@ pub(crate) fn apply(
         catalog.rebuild(table, index);
     }
     match &command {
+        Command::Put(batch) if batch.import.is_some() => {
+            let stored = table(definition, &batch.table)?.layout.stored;
+            let place = catalog.tables.entry(stored.to_owned()).or_default();
+            place.imported.clone_from(&place.kept);
+        }
         Command::BeginImport {
             tables,
             replace,
@@ -192,13 +197,14 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
                 .try_for_each(|it| imports::expect_running(tx.catalog, *it))?;
             for input in &batch.rows {
                 let Input { row, kept, old } = batch.read(tx, table, input)?;
-                if tx.catalog.import.is_some() {
+                let is_import = batch.import.is_some();
+                if is_import {
                     batch.check_kept(tx, table.layout, &kept)?;
                 }
                 let before = old
                     .as_ref()
                     .map(|old| entries(tx, table, &row.key, old, stale));
-                let kept = merge_kept(tx, table, old.as_deref(), kept)?;
+                let kept = merge_kept(tx, table, old.as_deref(), kept, is_import)?;
                 tx.replace(table, &row, &before.unwrap_or_default(), &kept)?;
             }
         }
@@ -259,11 +265,12 @@ fn merge_kept<'a>(
     table: &TableInfo,
     old: Option<&'a [u8]>,
     given: Object<'a>,
+    is_import: bool,
 ) -> Result<Object<'a>> {
     let mut kept = row::kept(table.layout, &db.place(table).kept, old);
     let parsed = |it: &RawValue| serde_json::from_str::<Value>(it.get()).ok();
     for (name, value) in given {
-        if db.catalog.import.is_some() {
+        if is_import {
             kept.insert(name, value);
         } else if kept.get(&name).is_none_or(|it| parsed(it) != parsed(value)) {
             let message = format!(

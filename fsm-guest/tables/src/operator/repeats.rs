@@ -1,4 +1,4 @@
-//! Refuses JSON in which an object has a name twice, because one of the values would be lost.
+//! Finds a name that occurs twice in an object of a JSON value. Reading that object would lose one of the values.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,9 +7,10 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor}
 
 use crate::call::{brief, without_position};
 
-pub(super) fn expect_none(json: &str) -> Result<(), String> {
-    let checked = serde_json::from_str::<Checked>(json).map(drop);
-    checked.map_err(|error| without_position(&error.to_string()).to_owned())
+/// A message that names the first repetition.
+pub(super) fn find(json: &[u8]) -> Option<String> {
+    let error = serde_json::from_slice::<Checked>(json).err()?;
+    Some(without_position(&error.to_string()).to_owned())
 }
 
 /// Any value without a repeated name.

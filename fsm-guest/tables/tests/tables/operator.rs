@@ -263,8 +263,8 @@ fn an_import_is_ended_only_on_purpose_and_then_cannot_write() {
     let mut test = club();
     let batch = json!({"put": {"table": "users", "import": 1, "rows": []}});
     operate(&mut test, begin_import(&["users"], false)).unwrap();
-    for replace in [false, true] {
-        let failure = operate(&mut test, begin_import(&[], replace)).unwrap_err();
+    for (tables, replace) in [(&[][..], false), (&[], true), (&["users"], false)] {
+        let failure = operate(&mut test, begin_import(tables, replace)).unwrap_err();
         assert!(
             failure
                 .message
@@ -295,19 +295,29 @@ fn a_check_counts_the_entries_that_an_existing_row_gains() {
 }
 
 #[test]
-fn a_field_that_occurs_twice_is_refused() {
-    let mut test = club();
-    for row in [
-        r#"{"id":3,"name":"cy","name":"di"}"#,
-        r#"{"id":[{"name":1,"name":2}]}"#,
+fn a_field_that_occurs_twice_is_refused_unless_both_are_stored() {
+    #[table(notes)]
+    struct Note {
+        #[key]
+        id: u8,
+        any: Option<Value>,
+        text: Option<Box<serde_json::value::RawValue>>,
+    }
+    struct Notes;
+    #[service(tables(Note))]
+    impl Notes {}
+
+    let mut test = Test::<Notes>::new();
+    for (fields, repeated) in [
+        (r#""any":1,"any":2"#, Some("any")),
+        (r#""any":[{"a":1,"a":2}]"#, Some("a")),
+        (r#""text":{"a":1,"a":2}"#, None),
     ] {
-        let command = format!(r#"{{"put":{{"table":"users","rows":[{row}]}}}}"#);
+        let command = format!(r#"{{"put":{{"table":"notes","rows":[{{"id":1,{fields}}}]}}}}"#);
         let now = of_operator(&test);
-        let refused = test.host().apply(now, format!("\0{command}")).response;
-        assert_eq!(
-            refused.unwrap_err().message,
-            "the field `name` occurs twice"
-        );
+        let written = test.host().apply(now, format!("\0{command}")).response;
+        let expected = repeated.map(|it| format!("the field `{it}` occurs twice"));
+        assert_eq!(written.err().map(|it| it.message), expected);
     }
 }
 

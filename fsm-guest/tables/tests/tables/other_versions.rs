@@ -22,7 +22,10 @@ fn only_an_import_changes_a_field_of_another_version() {
         "{failure:?}"
     );
     operate(&mut test, begin_import(&["items"], false)).unwrap();
-    operate(&mut test, row(6)).unwrap();
+    let mut imported = row(6);
+    operate(&mut test, imported.clone()).unwrap_err();
+    imported["put"]["import"] = 1.into();
+    operate(&mut test, imported).unwrap();
     let back = test.activate::<with::V>().unwrap();
     assert_eq!(
         back.read(|db| db.get::<with::Item>(1).unwrap().cents),
@@ -81,8 +84,9 @@ fn an_import_checks_the_type_of_a_field_of_another_version() {
         r#"{"Tagged":{"kind":"Odd"}}"#,
         r#"{"Nested":"Nothing"}"#,
     ] {
-        let command =
-            format!(r#"{{"put":{{"table":"items","rows":[{{"id":1,"extra":[{extra}]}}]}}}}"#);
+        let command = format!(
+            r#"{{"put":{{"table":"items","import":1,"rows":[{{"id":1,"extra":[{extra}]}}]}}}}"#
+        );
         let now = of_operator(&test);
         let written = test.host().apply(now, format!("\0{command}")).response;
         let is_readable = serde_json::from_str::<with::Extra>(extra).is_ok();
@@ -98,7 +102,7 @@ fn an_activation_reads_the_values_that_were_imported_without_their_type() {
         let mut test = Test::<with::V>::new().activate::<without::V>().unwrap();
         test.run(|tx| (0..id).try_for_each(|id| tx.put(&without::Item { id })))
             .unwrap();
-        let rows = json!({"put": {"table": "items", "rows": [{"id": id, "counts": {"256": 1}}]}});
+        let rows = json!({"put": {"table": "items", "import": 1, "rows": [{"id": id, "counts": {"256": 1}}]}});
         for command in [begin_import(&["items"], false), rows, json!({"resume": {}})] {
             operate(&mut test, command).unwrap();
         }

@@ -376,3 +376,12 @@ fn a_documented_enum_keeps_the_variants_that_may_be_map_keys() {
         "{schema}"
     );
 }
+
+/// Compiles only if the macro asks for no schema of a skipped variant's keys.
+#[data]
+#[allow(dead_code, reason = "it only has to compile")]
+enum Cached {
+    Empty,
+    #[serde(skip)]
+    Full(BTreeMap<std::time::Instant, u8>),
+}
