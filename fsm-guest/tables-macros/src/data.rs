@@ -53,6 +53,9 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
                 true => derive_with(&mut it.attrs, quote!()),
                 false => derive(&mut it.attrs),
             }
+            it.attrs.extend(is_reporting.then(
+                || parse_quote!(#[schemars(transform = ::rkv_tables::generated::note_checked)]),
+            ));
             let mut has_aliases = false;
             for variant in &mut it.variants {
                 has_aliases |= notes::add_aliases(&mut variant.attrs);

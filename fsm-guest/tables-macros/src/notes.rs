@@ -53,10 +53,6 @@ pub(crate) fn add_fields<'a>(
             if is_tuple && Some(&member) != last.as_ref() {
                 remove_option(&mut field.attrs, "skip_serializing_if");
             }
-            // schemars gives no defaults for tuples, whose last fields an earlier version may have skipped.
-            // A field's own serializer would write the same default differently from an earlier version's note.
-            let options = ["skip_serializing_if", "with", "serialize_with"];
-            let is_needed = is_tuple || has_option(&field.attrs, &options);
             if is_converted {
                 continue;
             }
@@ -66,6 +62,10 @@ pub(crate) fn add_fields<'a>(
                     .filter(|_| has_schemas)
                     .map(|it| (format!("x-note keys {name}"), it)),
             );
+            // schemars gives no defaults for tuples, whose last fields an earlier version may have skipped.
+            // A field's own serializer would write the same default differently from an earlier version's note.
+            let options = ["skip_serializing_if", "with", "serialize_with"];
+            let is_needed = is_tuple || has_option(&field.attrs, &options);
             let note = default_of(attributes, field, &member)
                 .and_then(|value| default_note(field, &value, generics, is_needed));
             if let Some(note) = note {

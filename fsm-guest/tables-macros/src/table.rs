@@ -6,11 +6,9 @@ use syn::ext::IdentExt;
 use syn::meta::ParseNestedMeta;
 use syn::parse::Parser;
 use syn::spanned::Spanned;
-use syn::{
-    Attribute, Error, GenericArgument, Ident, ItemStruct, LitInt, LitStr, Path, PathArguments,
-    Result, Token, Type,
-};
+use syn::{Attribute, Error, Ident, ItemStruct, LitInt, LitStr, Path, Result, Token, Type};
 
+use crate::syntax::{last_segment, type_arguments};
 use crate::{constant, data, misplaced, name_of};
 
 /// The maximum number of fields in a key or an index. `rkv_tables::Prefix` is implemented for tuples up to this size.
@@ -338,19 +336,8 @@ fn parts(fields: &[Field]) -> (TokenStream, TokenStream, TokenStream) {
 
 /// The `T` of an `Option<T>`.
 fn optional(ty: &Type) -> Option<&Type> {
-    let Type::Path(path) = ty else { return None };
-    let last = path
-        .path
-        .segments
-        .last()
-        .filter(|it| it.ident == "Option")?;
-    match &last.arguments {
-        PathArguments::AngleBracketed(list) => match list.args.first()? {
-            GenericArgument::Type(inner) => Some(inner),
-            _ => None,
-        },
-        _ => None,
-    }
+    let option = last_segment(ty).filter(|it| it.ident == "Option")?;
+    type_arguments(&option.arguments).next()
 }
 
 fn float_in(tokens: TokenStream) -> Option<Ident> {

@@ -3,9 +3,9 @@
 
 use proc_macro2::{Group, Ident, Literal, TokenStream, TokenTree};
 use quote::{ToTokens, quote};
-use syn::{Attribute, ItemEnum, parse_quote};
+use syn::{Attribute, ItemEnum, Type, parse_quote};
 
-use crate::syntax::{contains_word, has_option};
+use crate::syntax::{contains_word, has_option, serde_options};
 
 /// Whether the enum is untagged, and [`serialize`] can infer the same bounds and options for it as serde would.
 pub(crate) fn can_report(item: &ItemEnum) -> bool {
@@ -30,10 +30,11 @@ pub(crate) fn can_report(item: &ItemEnum) -> bool {
     (is_untagged(&item.attrs) || item.variants.iter().any(|it| is_untagged(&it.attrs)))
         && !has_other_bounds
         && !has_word(&["cfg_attr"])
-        && !has_option(&item.attrs, &["remote", "into"])
+        && !has_option(&item.attrs, &["remote"])
 }
 
 /// An implementation of `Serialize` that reports the variant, and then calls the code that serde derives for a copy of the enum.
+/// With `#[serde(into)]`, it serializes the converted value instead.
 pub(crate) fn serialize(item: &ItemEnum) -> TokenStream {
     let (name, remote) = (&item.ident, item.ident.to_string());
     let mut generics = item.generics.clone();
@@ -54,18 +55,35 @@ pub(crate) fn serialize(item: &ItemEnum) -> TokenStream {
         name,
         &quote!(#name #arguments),
     );
+    let into = serde_options(&item.attrs, "into").pop().flatten();
+    let (copy, write) = match into.and_then(|it| it.parse::<Type>().ok()) {
+        Some(into) => {
+            let converted =
+                quote!(::std::convert::Into::<#into>::into(::std::clone::Clone::clone(self)));
+            (
+                quote!(),
+                quote!(::rkv_tables::serde::Serialize::serialize(&#converted, to)),
+            )
+        }
+        None => {
+            let derived = quote! {
+                #[allow(dead_code, nonstandard_style, clippy::all, reason = "the author's own enum is checked")]
+                #[derive(::rkv_tables::serde::Serialize)]
+                #[serde(remote = #remote)]
+                #copy
+            };
+            (derived, quote!(__Copy::serialize(self, to)))
+        }
+    };
     quote! {
         const _: () = {
-            #[allow(dead_code, nonstandard_style, clippy::all, reason = "the author's own enum is checked")]
-            #[derive(::rkv_tables::serde::Serialize)]
-            #[serde(remote = #remote)]
             #copy
 
             #[automatically_derived]
             impl #parameters ::rkv_tables::serde::Serialize for #name #arguments #conditions {
                 fn serialize<__S: ::rkv_tables::serde::Serializer>(&self, to: __S) -> ::std::result::Result<__S::Ok, __S::Error> {
                     ::rkv_tables::generated::mark(match *self { #(#arms,)* });
-                    __Copy::serialize(self, to)
+                    #write
                 }
             }
         };

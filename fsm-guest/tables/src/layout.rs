@@ -100,7 +100,7 @@ pub(crate) struct Place {
     pub(crate) kept: Vec<String>,
     /// The fields of [`Self::kept`] that an import may have written, so that no type has read their values yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) imported: Vec<String>,
+    pub(crate) unchecked: Vec<String>,
 }
 
 impl Catalog {

@@ -121,6 +121,7 @@ pub mod failure {
 pub mod generated {
     pub use crate::key::pack_variant;
     pub use crate::shape::notes::{Noted, Printed, Unwritable, key_names, list_variants};
+    pub use crate::shape::untagged::note_checked;
     pub use crate::typed::{
         Former, Outcome, Timer, arguments, check, inline, mark, parse, referenced, reply, table_of,
     };

@@ -8,7 +8,7 @@ use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use crate::definition::{Call, Definition, Describe, TableInfo};
-use crate::shape::{Fields, fields, notes, stored_fields};
+use crate::shape::{Fields, fields, notes, stored_fields, untagged};
 
 /// A service's types.
 #[derive(Debug)]
@@ -26,6 +26,8 @@ pub(crate) struct TableFields {
     pub(crate) fields: Fields,
     /// The fields that the conversion reads from a row of the previous version.
     pub(crate) former: Option<Fields>,
+    /// See [`untagged::overlaps`]. By the declared names of the fields.
+    pub(crate) overlaps: BTreeMap<String, String>,
 }
 
 struct Generator(SchemaGenerator);
@@ -52,6 +54,7 @@ impl Generator {
 pub(crate) fn describe(definition: &Definition) -> Described {
     // A separate generator keeps the types of previous versions out of the published schema.
     let mut plain = SchemaGenerator::default();
+    let mut written = SchemaSettings::default().for_serialize().into_generator();
     let of_table = |table: &TableInfo| {
         let (own, former) = (
             table.rows.describe(&mut plain),
@@ -60,7 +63,9 @@ pub(crate) fn describe(definition: &Definition) -> Described {
         let fields_of = |schema: Schema| fields(schema.as_value(), plain.definitions());
         let stored =
             |(name, field): (String, _)| (table.layout.stored_name(&name).to_owned(), field);
+        let row = table.rows.describe(&mut written);
         TableFields {
+            overlaps: untagged::overlaps(row.as_value(), written.definitions()),
             fields: fields_of(own).into_iter().map(stored).collect(),
             former: former.map(|it| stored_fields(it.as_value(), plain.definitions())),
         }

@@ -87,6 +87,7 @@ const TABLES: Package = package!["tables" in "tables":
     "shape/mod.rs",
     "shape/notes.rs",
     "shape/skipped.rs",
+    "shape/untagged.rs",
     "shape/values.rs",
     "testing.rs",
     "timers/due.rs",

@@ -1,6 +1,6 @@
 //! Records which fields the stored rows of a table can have, and checks whether a new struct can read them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +33,10 @@ pub(crate) struct Stored {
     /// [`FieldInfo::type_name`] of each field, by its stored name. Empty after a module of an earlier release.
     #[serde(default)]
     pub(crate) type_names: BTreeMap<String, String>,
+    /// The stored names of the fields that were accepted with an ambiguous untagged enum, because an earlier release had
+    /// stored them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) ambiguous: BTreeSet<String>,
 }
 
 impl Stored {

@@ -176,6 +176,7 @@ impl Adoption<'_> {
                 .retain_stored_aliases(stored.columns.get(name).map(|it| &it.shape));
         }
         let (layout, name, fields) = (table.layout, table.layout.name, &new.fields);
+        self.check_untagged(layout, new, stored);
         let is_new = stored.version == 0;
         if is_new {
             self.changes.push(format!("new table {name}"));
@@ -229,6 +230,27 @@ impl Adoption<'_> {
         if !is_new {
             self.survey(table, fields, &before);
             self.expect_unique(layout, &before);
+        }
+    }
+
+    /// Refuses a field whose values could change their variant unnoticed. A field that a module of an earlier release has
+    /// stored only gets a warning.
+    fn check_untagged(&mut self, layout: &Layout, new: &TableFields, stored: &mut Stored) {
+        for (name, overlap) in &new.overlaps {
+            let own = layout.stored_name(name);
+            if stored.type_names.is_empty() && stored.columns.get(own).is_some() {
+                stored.ambiguous.insert(own.to_owned());
+            }
+            let messages = match stored.ambiguous.contains(own) {
+                true => &mut self.warnings,
+                false => &mut self.reasons,
+            };
+            messages.push(format!(
+                "{}.{name} has {overlap}, whose variants can have the same JSON and be read back wrongly: use an enum with \
+                 tags, or one whose writes `#[data]` checks (no `remote` or `cfg_attr`; if generic, no bounds, `skip`, \
+                 `with` or `PhantomData`)",
+                layout.name
+            ));
         }
     }
 

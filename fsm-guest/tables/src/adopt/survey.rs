@@ -41,7 +41,7 @@ impl Adoption<'_> {
                 .iter()
                 .filter_map(|it| Some((it, before.retyping(it, fields)?)))
         };
-        let imported = &mut self.place(layout).imported;
+        let imported = &mut self.place(layout).unchecked;
         let imported: Vec<_> = imported
             .extract_if(.., |it| fields.contains_key(it))
             .collect();

@@ -24,6 +24,7 @@ pub(super) fn begin(
     if let Some(name) = catalog.imported.iter().find(is_left_out) {
         let (verb, how) = match has_emptied {
             true => ("has emptied", "with --replace"),
+            false if catalog.import_source.is_none() => ("writes to", "with --replace"),
             false => ("writes to", "with the same rows"),
         };
         let message = format!(
@@ -59,7 +60,7 @@ fn empty(map: &mut Map, catalog: &mut Catalog, stored: &str) {
             .map(|name| (name, catalog.new_id()))
             .collect(),
         kept: old.kept,
-        imported: Vec::new(),
+        unchecked: Vec::new(),
     };
     // The counter continues, so that no number is given out twice.
     if let Some(last) = map.get(&own_key(LAST_ID, old.id)) {

@@ -146,15 +146,13 @@ impl Batch<'_> {
                 kept,
             ))
         };
-        let read = read().and_then(|(row, kept)| {
-            // A `RawValue` keeps its text, so the stored row may have the repetition too.
-            let is_lost =
-                |_: &String| repeats::find(&row::to_stored(layout, &row.json, &kept)).is_none();
-            match repeats::find(input.get().as_bytes()).filter(is_lost) {
-                Some(reason) => Err(reason),
-                None => Ok((row, kept)),
-            }
-        });
+        let read =
+            read().and_then(
+                |(row, kept)| match repeats::lost(input.get().as_bytes(), &row.json) {
+                    Some(reason) => Err(reason),
+                    None => Ok((row, kept)),
+                },
+            );
         let (row, kept) = read.map_err(|message| Failure {
             code: MALFORMED,
             message,

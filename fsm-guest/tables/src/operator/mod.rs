@@ -141,7 +141,7 @@ pub(crate) fn apply(
         Command::Put(batch) if batch.import.is_some() => {
             let stored = table(definition, &batch.table)?.layout.stored;
             let place = catalog.tables.entry(stored.to_owned()).or_default();
-            place.imported.clone_from(&place.kept);
+            place.unchecked.clone_from(&place.kept);
         }
         Command::BeginImport {
             tables,

@@ -1,59 +1,62 @@
 //! Finds a name that occurs twice in an object of a JSON value. Reading that object would lose one of the values.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
 
-use crate::call::{brief, without_position};
+use crate::call::brief;
 
-/// A message that names the first repetition.
-pub(super) fn find(json: &[u8]) -> Option<String> {
-    let error = serde_json::from_slice::<Checked>(json).err()?;
-    Some(without_position(&error.to_string()).to_owned())
+/// The limit of serde_json. Only a `RawValue` can have deeper values.
+const MAX_DEPTH: u32 = 128;
+
+/// A message that names a repetition in `input` that `written` lacks. A `RawValue` keeps its text, and so its repetitions.
+pub(super) fn lost(input: &[u8], written: &[u8]) -> Option<String> {
+    let repeated = Some(all(input)).filter(|it| !it.is_empty())?;
+    let kept = all(written);
+    let (name, _) = repeated
+        .iter()
+        .find(|(name, count)| kept.get(*name) < Some(count))?;
+    Some(format!("the field `{}` occurs twice", brief(name)))
 }
 
-/// Any value without a repeated name.
-struct Checked;
-
-impl<'a> Deserialize<'a> for Checked {
-    fn deserialize<D: Deserializer<'a>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_any(Self)
+/// How often each name is repeated.
+fn all(json: &[u8]) -> BTreeMap<String, usize> {
+    let (mut found, mut unread) = (BTreeMap::new(), vec![(json, 0)]);
+    while let Some((json, depth)) = unread.pop() {
+        // An object with a name that is no Unicode can only be in a `RawValue`.
+        let parts = serde_json::Deserializer::from_slice(json).deserialize_any(Level(&mut found));
+        let parts = parts.into_iter().flatten().map(RawValue::get);
+        let nested = parts.filter(|it| depth < MAX_DEPTH && it.starts_with(['{', '[']));
+        unread.extend(nested.map(|it| (it.as_bytes(), depth + 1)));
     }
+    found
 }
 
-macro_rules! accept {
-    ($($method:ident($($value:ty)?))*) => {
-        $(fn $method<E>(self $(, _: $value)?) -> Result<Self, E> {
-            Ok(self)
-        })*
-    };
-}
+/// Counts the repetitions in one object, and returns the values of an object or a list. The values stay text, so that a value
+/// which only a `RawValue` can hold, such as `1e999`, does not end the search.
+struct Level<'a>(&'a mut BTreeMap<String, usize>);
 
-impl<'a> Visitor<'a> for Checked {
-    type Value = Self;
+impl<'a> Visitor<'a> for Level<'_> {
+    type Value = Vec<&'a RawValue>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("JSON")
+        f.write_str("an object or a list")
     }
 
-    accept!(visit_unit() visit_bool(bool) visit_i64(i64) visit_u64(u64) visit_f64(f64) visit_str(&str));
-
-    fn visit_seq<S: SeqAccess<'a>>(self, mut list: S) -> Result<Self, S::Error> {
-        while list.next_element::<Self>()?.is_some() {}
-        Ok(self)
+    fn visit_seq<S: SeqAccess<'a>>(self, mut list: S) -> Result<Self::Value, S::Error> {
+        std::iter::from_fn(|| list.next_element().transpose()).collect()
     }
 
-    fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<Self, M::Error> {
-        let mut names = BTreeSet::new();
-        while let Some((name, Self)) = map.next_entry::<String, Self>()? {
+    fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<Self::Value, M::Error> {
+        let (mut names, mut values) = (BTreeSet::<String>::new(), Vec::new());
+        while let Some((name, value)) = map.next_entry()? {
+            values.push(value);
             if let Some(name) = names.replace(name) {
-                return Err(Error::custom(format!(
-                    "the field `{}` occurs twice",
-                    brief(&name)
-                )));
+                *self.0.entry(name).or_default() += 1;
             }
         }
-        Ok(self)
+        Ok(values)
     }
 }

@@ -102,9 +102,7 @@ impl fmt::Display for Form {
                     None => shape.to_string(),
                 };
                 let parts: Vec<String> = self.parts.iter().map(part).collect();
-                let length = self
-                    .limit("maxItems")
-                    .filter(|it| Some(*it) == self.limit("minItems"));
+                let length = self.fixed_length();
                 match text("type") {
                     None if self.parts.contains_key("anyOf/0") => f.write_str(&parts.join(" | ")),
                     Some("array")

@@ -3,9 +3,10 @@
 mod messages;
 pub(crate) mod notes;
 mod skipped;
+pub(crate) mod untagged;
 mod values;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -77,13 +78,14 @@ pub(crate) fn fields(schema: &Value, types: &Types) -> Fields {
     let field = |(name, property): (&String, &Value)| {
         let shape = Shape::of(property, types, &mut Vec::new());
         let default = default_of(schema, name).map(Value::to_string);
+        let parts = parts(property, types);
         (
             name.clone(),
             Field {
                 shape,
                 default,
-                inner_types: notes::field_types(property, types),
-                map_keys: notes::map_keys(property, types),
+                inner_types: notes::field_types(&parts),
+                map_keys: notes::map_keys(&parts),
             },
         )
     };
@@ -122,6 +124,18 @@ fn renamed(variant: &Value, alias: &Value) -> Value {
 
 pub(crate) fn referred<'a>(schema: &Value, types: &'a Types) -> Option<(&'a String, &'a Value)> {
     types.get_key_value(schema["$ref"].as_str()?.rsplit('/').next()?)
+}
+
+/// A schema and all values in it at any depth, including the types that it refers to.
+fn parts<'a>(schema: &'a Value, types: &'a Types) -> Vec<&'a Value> {
+    let (mut found, mut visited, mut unread) = (Vec::new(), BTreeSet::new(), vec![schema]);
+    while let Some(schema) = unread.pop() {
+        found.push(schema);
+        unread.extend(items(schema).chain(entries(schema).map(|it| it.1)));
+        let target = referred(schema, types).filter(|it| visited.insert(it.0));
+        unread.extend(target.map(|it| it.1));
+    }
+    found
 }
 
 fn default_of<'a>(object: &'a Value, property: &str) -> Option<&'a Value> {

@@ -8,7 +8,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{ALIASES, Types, entries, items, referred};
+use super::{ALIASES, entries, items, referred, untagged};
 
 const PREFIX: &str = "x-note ";
 
@@ -21,22 +21,20 @@ pub(crate) type Notes = BTreeMap<String, String>;
 /// The variants of enums, by the names of the enums.
 pub(crate) type MapKeys = BTreeMap<String, BTreeSet<String>>;
 
-/// The types of the fields in a schema at any depth.
-pub(super) fn field_types(schema: &Value, types: &Types) -> Notes {
+/// The types of the fields in the parts of a schema.
+pub(super) fn field_types(parts: &[&Value]) -> Notes {
     let note = |(name, value): (&str, &Value)| {
         Some((
             name.strip_prefix("type ")?.to_owned(),
             value.as_str()?.to_owned(),
         ))
     };
-    all(schema, types).into_iter().filter_map(note).collect()
+    all(parts).filter_map(note).collect()
 }
 
-/// The enums that are keys of the maps in a schema at any depth.
-pub(super) fn map_keys(schema: &Value, types: &Types) -> MapKeys {
-    let lists = all(schema, types)
-        .into_iter()
-        .filter(|it| it.0.starts_with("keys"));
+/// The enums that are keys of the maps in the parts of a schema.
+pub(super) fn map_keys(parts: &[&Value]) -> MapKeys {
+    let lists = all(parts).filter(|it| it.0.starts_with("keys"));
     let enums = lists
         .flat_map(|it| items(it.1))
         .filter_map(|it| Deserialize::deserialize(it).ok());
@@ -45,25 +43,21 @@ pub(super) fn map_keys(schema: &Value, types: &Types) -> MapKeys {
         .collect()
 }
 
-/// The notes in a schema at any depth, without their prefix.
-fn all<'a>(schema: &'a Value, types: &'a Types) -> Vec<(&'a str, &'a Value)> {
-    let note = |(keyword, value): (&'a String, _)| Some((keyword.strip_prefix(PREFIX)?, value));
-    let (mut found, mut visited, mut unread) = (Vec::new(), BTreeSet::new(), vec![schema]);
-    while let Some(schema) = unread.pop() {
-        found.extend(entries(schema).filter_map(note));
-        unread.extend(items(schema).chain(entries(schema).map(|it| it.1)));
-        let target = referred(schema, types).filter(|it| visited.insert(it.0));
-        unread.extend(target.map(|it| it.1));
-    }
-    found
+/// The notes in the parts of a schema, without their prefix.
+fn all<'a>(parts: &[&'a Value]) -> impl Iterator<Item = (&'a str, &'a Value)> {
+    let keywords = parts.iter().flat_map(|it| entries(it));
+    keywords.filter_map(|(keyword, value)| Some((keyword.strip_prefix(PREFIX)?, value)))
 }
 
-/// The name of `K`, and if it is an enum, the names and aliases of its variants.
+/// The name of `K`, and if it is an enum, the names and aliases of its variants. An ambiguous untagged enum gives a note.
 #[must_use]
 pub fn key_names<K: JsonSchema>() -> Value {
     let mut generator = SchemaGenerator::default();
     let schema = K::json_schema(&mut generator).to_value();
     let schema = referred(&schema, generator.definitions()).map_or(&schema, |it| it.1);
+    if untagged::is_ambiguous(schema, generator.definitions()) {
+        return json!({ untagged::KEY: K::schema_name() });
+    }
     let names = items(&schema["oneOf"]).flat_map(|it| {
         let own = items(&it["enum"]).chain(it.get("const"));
         own.chain(items(&it[ALIASES]))

@@ -96,17 +96,18 @@ impl Form {
             && self.admits_length(items(value).count() as u64)
     }
 
-    pub(super) fn limit(&self, rule: &str) -> Option<u64> {
+    fn limit(&self, rule: &str) -> Option<u64> {
         self.rules.get(rule)?.as_u64()
     }
 
     /// serde enforces only the length of a tuple or an array. A tuple may lack its last fields if they have defaults.
     fn admits_length(&self, length: u64) -> bool {
-        match ["minItems", "maxItems"].map(|it| self.limit(it)) {
-            [Some(least), Some(most)] if least == most => {
-                length == most || length < most && !self.skipped.is_empty()
-            }
-            _ => true,
-        }
+        self.fixed_length()
+            .is_none_or(|it| length == it || length < it && !self.skipped.is_empty())
+    }
+
+    pub(super) fn fixed_length(&self) -> Option<u64> {
+        self.limit("maxItems")
+            .filter(|it| Some(*it) == self.limit("minItems"))
     }
 }

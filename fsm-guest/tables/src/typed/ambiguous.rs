@@ -7,6 +7,7 @@ use std::fmt::Display;
 use serde::ser::{self, Serialize, Serializer};
 
 const SOME_NULL: &str = "a `Some` whose value is null";
+const OTHER_KEY: &str = "a map key that is not a string";
 
 thread_local! {
     /// The marks so far, while [`Marks::of`] runs. A serializer cannot carry them: serde hides it from a flattened enum.
@@ -47,10 +48,18 @@ impl Marks {
     }
 }
 
-/// Visits all parts of a value, and returns whether its JSON is null.
+/// Visits all parts of a value.
 struct Walk;
 
-type IsNull = Result<bool, std::fmt::Error>;
+/// What a value is written as.
+#[derive(Clone, Copy, PartialEq)]
+enum Json {
+    Null,
+    Text,
+    Other,
+}
+
+type Walked = Result<Json, std::fmt::Error>;
 
 /// Implements methods of `Serializer` that ignore their arguments.
 macro_rules! constant {
@@ -62,7 +71,7 @@ macro_rules! constant {
 }
 
 impl Serializer for Walk {
-    type Ok = bool;
+    type Ok = Json;
     type Error = std::fmt::Error;
     type SerializeSeq = Self;
     type SerializeTuple = Self;
@@ -72,13 +81,14 @@ impl Serializer for Walk {
     type SerializeStruct = Self;
     type SerializeStructVariant = Self;
 
-    constant!(true => bool: serialize_none() serialize_unit() serialize_unit_struct(&'static str));
-    constant!(false => bool:
+    constant!(Json::Null => Json: serialize_none() serialize_unit() serialize_unit_struct(&'static str));
+    constant!(Json::Other => Json:
         serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64) serialize_i128(i128)
         serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64) serialize_u128(u128)
-        serialize_f32(f32) serialize_f64(f64) serialize_bool(bool)
-        serialize_char(char) serialize_str(&str) serialize_bytes(&[u8])
-        serialize_unit_variant(&'static str, u32, &'static str)
+        serialize_f32(f32) serialize_f64(f64) serialize_bool(bool) serialize_bytes(&[u8])
+    );
+    constant!(Json::Text => Json:
+        serialize_char(char) serialize_str(&str) serialize_unit_variant(&'static str, u32, &'static str)
     );
     constant!(Walk => Self:
         serialize_seq(Option<usize>) serialize_map(Option<usize>) serialize_tuple(usize)
@@ -87,15 +97,15 @@ impl Serializer for Walk {
         serialize_tuple_variant(&'static str, u32, &'static str, usize)
     );
 
-    fn serialize_some<T: ?Sized + Serialize>(self, value: &T) -> IsNull {
-        let is_null = value.serialize(self)?;
-        if is_null {
+    fn serialize_some<T: ?Sized + Serialize>(self, value: &T) -> Walked {
+        let json = value.serialize(self)?;
+        if json == Json::Null {
             mark(SOME_NULL);
         }
-        Ok(is_null)
+        Ok(json)
     }
 
-    fn serialize_newtype_struct<T: ?Sized + Serialize>(self, _: &'static str, value: &T) -> IsNull {
+    fn serialize_newtype_struct<T: ?Sized + Serialize>(self, _: &'static str, value: &T) -> Walked {
         value.serialize(self)
     }
 
@@ -105,28 +115,28 @@ impl Serializer for Walk {
         _: u32,
         _: &'static str,
         value: &T,
-    ) -> IsNull {
-        value.serialize(self).map(|_| false)
+    ) -> Walked {
+        value.serialize(self).map(|_| Json::Other)
     }
 
-    fn collect_str<T: ?Sized + Display>(self, _: &T) -> IsNull {
-        Ok(false)
+    fn collect_str<T: ?Sized + Display>(self, _: &T) -> Walked {
+        Ok(Json::Text)
     }
 }
 
-/// Implements serde's traits for the parts of a list, a map or a struct.
+/// Implements serde's traits for the parts of a list or a struct.
 macro_rules! compound {
-    ($($name:ident { $($method:ident($($key:ty)?))* })*) => {
+    ($($name:ident { $method:ident($($key:ty)?) })*) => {
         $(impl ser::$name for Walk {
-            type Ok = bool;
+            type Ok = Json;
             type Error = std::fmt::Error;
 
-            $(fn $method<T: ?Sized + Serialize>(&mut self, $(_: $key,)? value: &T) -> Result<(), Self::Error> {
+            fn $method<T: ?Sized + Serialize>(&mut self, $(_: $key,)? value: &T) -> Result<(), Self::Error> {
                 value.serialize(Self).map(drop)
-            })*
+            }
 
-            fn end(self) -> IsNull {
-                Ok(false)
+            fn end(self) -> Walked {
+                Ok(Json::Other)
             }
         })*
     };
@@ -137,7 +147,27 @@ compound! {
     SerializeTuple { serialize_element() }
     SerializeTupleStruct { serialize_field() }
     SerializeTupleVariant { serialize_field() }
-    SerializeMap { serialize_key() serialize_value() }
     SerializeStruct { serialize_field(&'static str) }
     SerializeStructVariant { serialize_field(&'static str) }
+}
+
+impl ser::SerializeMap for Walk {
+    type Ok = Json;
+    type Error = std::fmt::Error;
+
+    /// JSON has every key as a string.
+    fn serialize_key<T: ?Sized + Serialize>(&mut self, key: &T) -> Result<(), Self::Error> {
+        if key.serialize(Self)? != Json::Text {
+            mark(OTHER_KEY);
+        }
+        Ok(())
+    }
+
+    fn serialize_value<T: ?Sized + Serialize>(&mut self, value: &T) -> Result<(), Self::Error> {
+        value.serialize(Self).map(drop)
+    }
+
+    fn end(self) -> Walked {
+        Ok(Json::Other)
+    }
 }

@@ -16,6 +16,7 @@ mod renames;
 mod retries;
 mod rows;
 mod timers;
+mod untagged;
 mod untyped;
 mod values;
 

@@ -312,6 +312,12 @@ fn a_field_that_occurs_twice_is_refused_unless_both_are_stored() {
         (r#""any":1,"any":2"#, Some("any")),
         (r#""any":[{"a":1,"a":2}]"#, Some("a")),
         (r#""text":{"a":1,"a":2}"#, None),
+        (r#""text":1e999"#, None),
+        (
+            r#""text":[1e999,{"\ud800":1}],"any":1,"any":2"#,
+            Some("any"),
+        ),
+        (r#""text":{"a":1,"a":2},"any":{"a":1,"a":2}"#, Some("a")),
     ] {
         let command = format!(r#"{{"put":{{"table":"notes","rows":[{{"id":1,{fields}}}]}}}}"#);
         let now = of_operator(&test);
