@@ -84,7 +84,8 @@ async fn a_single_node_is_recovered_without_its_damaged_last_write() {
     cluster.client(1).put("earlier", "stays").await;
     let (dir, log) = (cluster.data_dir(1), cluster.data_dir(1).join("log.wal"));
     cluster.client(1).put("last", "may be lost").await;
-    cluster.node_mut(1).kill9();
+    cluster.node_mut(1).terminate();
+    cluster.node_mut(1).exit(TIMEOUT).await;
     let mut bytes = fs::read(&log).expect("the log");
     // Only zeros follow the last frame, which may have the last command or only the committed index.
     let at = bytes.iter().rposition(|byte| *byte != 0).expect("a frame");
