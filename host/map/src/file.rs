@@ -1,6 +1,7 @@
 //! The file of a map, and the queue of flush points that are not written to it yet.
 
 mod background;
+mod turns;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -12,6 +13,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+
+pub use turns::Turn;
 
 use crate::budget::copied_bytes;
 use crate::home::Home;

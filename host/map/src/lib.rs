@@ -41,7 +41,7 @@ mod walk;
 
 pub use budget::{Budget, MapSizes, Operation, Reservation, SNAPSHOTS_ON_DISK, Shortage};
 pub use error::MapError;
-pub use file::{EncodeMeta, FileUsage, FlushPoint, MapFile};
+pub use file::{EncodeMeta, FileUsage, FlushPoint, MapFile, Turn};
 pub use folder::{Folder, OsFolder, Space};
 pub use home::MapId;
 pub use map::{Map, Mark};

@@ -13,7 +13,7 @@ use crate::folder::{OsFile, Untouched, WaitingFile};
 use crate::home::Home;
 use crate::tree::{Check, Tree};
 use crate::walk::scrub;
-use crate::{Budget, Export, Folder, Map, MapError, MapFile, MapId, MapSizes, View};
+use crate::{Budget, Export, Folder, Map, MapError, MapFile, MapId, MapSizes, Turn, View};
 
 /// How the flush points of maps are flushed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,6 +56,7 @@ pub struct Maps {
     flushing: Flushing,
     open: Arc<Mutex<BTreeMap<MapId, Opened>>>,
     budget: Budget,
+    turn: Turn,
 }
 
 /// A file stays open until [`Maps::retain`] deletes it: views outlive their map, and redb must not have it open twice.
@@ -69,7 +70,13 @@ impl Maps {
             folder,
             flushing,
             open: Arc::default(),
+            turn: Turn::default(),
         }
+    }
+
+    /// This node's place in the order in which the nodes flush.
+    pub fn turn(&self) -> &Turn {
+        &self.turn
     }
 
     /// An empty map with a new file.
@@ -123,7 +130,7 @@ impl Maps {
         let file = MapFile::new(tree, Some(home))?;
         if self.flushing == Flushing::Threads {
             wait_for_space.waits.store(true, Ordering::Relaxed);
-            file.work_in_background()?;
+            file.work_in_background(self.turn.clone())?;
         }
         open.insert(id, Arc::clone(&file));
         Ok(file)

@@ -10,7 +10,7 @@ use crate::view::Write;
 /// bytes.
 const NOTE_BYTES: usize = 64;
 
-/// Below the allocator's mmap threshold: larger buffers make it retain more freed memory.
+/// Notes are stored in blocks of this size, so that they are never copied to a larger buffer.
 const BLOCK_BYTES: usize = 64 << 10;
 
 /// The maximum memory of the notes between two flush points. Further notes are dropped.

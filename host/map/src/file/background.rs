@@ -7,6 +7,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use super::turns::{Previous, Turn};
 use super::{MapFile, Writing};
 use crate::MapError;
 use crate::stats::{ROLLBACK, rollback_key};
@@ -24,11 +25,11 @@ const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl MapFile {
     /// Starts a thread that calls `work` until the file is dropped.
-    pub(crate) fn work_in_background(self: &Arc<Self>) -> io::Result<()> {
+    pub(crate) fn work_in_background(self: &Arc<Self>, turn: Turn) -> io::Result<()> {
         let (more, news) = sync_channel(1);
         let file = Arc::downgrade(self);
         let thread = std::thread::Builder::new().name("rkv-flush".to_owned());
-        thread.spawn(move || serve(&file, &news))?;
+        thread.spawn(move || serve(&file, &news, &turn))?;
         self.more.get_or_init(|| more);
         Ok(())
     }
@@ -40,6 +41,11 @@ impl MapFile {
             let has_flushed = self.flush(writing)?;
             Ok(self.collect_garbage(writing)? || self.walk(writing)? || has_flushed)
         })
+    }
+
+    /// Whether a flush point waits for its flush.
+    fn has_layers(&self) -> bool {
+        !self.view().layers.is_empty()
     }
 
     /// Deletes some pairs of discarded rollback states. Returns whether there were any.
@@ -104,16 +110,30 @@ impl MapFile {
     }
 }
 
-fn serve(file: &Weak<MapFile>, news: &Receiver<()>) {
-    let mut pause = Duration::ZERO;
+fn serve(file: &Weak<MapFile>, news: &Receiver<()>, turn: &Turn) {
+    let (mut pause, mut previous) = (Duration::ZERO, None::<Previous>);
     while news.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected) {
-        let started = Instant::now();
-        pause = match file.upgrade().map(|file| file.work()) {
+        let due = Instant::now();
+        // While the file is behind, the next flush point would wait for this flush.
+        let may_wait = file
+            .upgrade()
+            .is_some_and(|file| file.has_layers() && !file.is_behind());
+        if let Some(previous) = previous.as_ref().filter(|_| may_wait) {
+            std::thread::sleep(previous.delay(turn, due));
+        }
+        let Some(file) = file.upgrade() else { return };
+        let (started, flushes) = (Instant::now(), file.has_layers());
+        let worked = file.work();
+        let took = started.elapsed();
+        if flushes {
+            previous = Some(Previous { due, took });
+        }
+        pause = match worked {
             // Pause as long as the work took, so that background work uses at most half a core. A
             // new flush point ends the pause.
-            Some(Ok(true)) => started.elapsed().min(IDLE_PAUSE),
-            Some(Ok(false)) => IDLE_PAUSE,
-            Some(Err(_)) | None => return,
+            Ok(true) => took.min(IDLE_PAUSE),
+            Ok(false) => IDLE_PAUSE,
+            Err(_) => return,
         };
     }
 }

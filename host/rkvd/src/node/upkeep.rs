@@ -19,7 +19,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval of the checks for unused maps.
 const MAPS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Updates the addresses of peers from the membership, and logs changes of the leader and the
+/// Updates the addresses of peers and this node's turn to flush from the membership, and logs changes of the leader and the
 /// members.
 pub(super) async fn follow_cluster(consensus: Arc<Consensus>) {
     // Watch only the server metrics, because the full metrics change with every write.
@@ -43,6 +43,13 @@ pub(super) async fn follow_cluster(consensus: Arc<Consensus>) {
             leader = current;
             consensus.node.recorder.leader_changes.inc();
         }
+        // The leader flushes first, because it measures its own maps to keep flushes small on a full disk.
+        let order = |id: NodeId| (Some(id) != leader, id);
+        let earlier = membership
+            .nodes()
+            .filter(|(id, _)| order(**id) < order(consensus.node.local.id));
+        let earlier = u32::try_from(earlier.count()).unwrap_or(u32::MAX);
+        consensus.node.machines.maps().turn().set(earlier);
         if followed.as_ref() != Some(membership.log_id()) {
             followed = Some(*membership.log_id());
             log_members(&membership);
