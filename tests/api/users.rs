@@ -344,7 +344,7 @@ async fn a_watch_ends_with_the_right_to_read() {
     }
 }
 
-/// The allocator must not keep a hash's 19 MiB for each thread that has computed one.
+/// The allocator must return the 19 MiB of a hash to the system, also on an idle node.
 #[tokio::test]
 async fn logins_leave_no_memory_behind() {
     let cluster = secured().await;
@@ -353,6 +353,9 @@ async fn logins_leave_no_memory_behind() {
     for _ in 0..20 {
         tokio::join!(log_in(&node, "alice"), log_in(&node, "root"));
     }
-    let grown = process.resident_bytes().saturating_sub(before);
-    assert!(grown < 15 << 20, "{grown} bytes more");
+    until("the memory is returned", TIMEOUT, async || {
+        let grown = process.resident_bytes().saturating_sub(before);
+        check(grown < 15 << 20, || format!("{grown} bytes more"))
+    })
+    .await;
 }

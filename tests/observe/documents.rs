@@ -132,5 +132,6 @@ async fn metrics_count_requests_and_commands() {
     }
     assert_eq!(after.value("rkv_raft_is_leader"), Some(1.0));
     assert!(after.value("process_resident_memory_bytes") > Some(1e6));
+    assert!(after.value("rkv_allocations_total") > Some(1e3));
     assert!(after.value("process_open_fds") < after.value("process_max_fds"));
 }

@@ -70,6 +70,23 @@ pub fn write_process(page: &mut Page) {
         let help = "Files and sockets that may be open.";
         page.gauge("process_max_fds", help, limit as f64);
     }
+    if let Some(count) = allocations() {
+        page.counter(
+            "rkv_allocations_total",
+            "Allocations of memory by the host.",
+            count as f64,
+        );
+    }
+}
+
+/// The allocations by mimalloc. Each thread reports its count after about 4 MiB of them.
+fn allocations() -> Option<u64> {
+    let stats = mimalloc::stats_json()?;
+    let count = |name: &str| -> Option<u64> {
+        let (_, rest) = stats.as_str().split_once(name)?;
+        rest.split([',', '\n']).next()?.trim().parse().ok()
+    };
+    Some(count("\"malloc_normal_count\":")? + count("\"malloc_huge_count\":")?)
 }
 
 fn read(path: &str) -> Option<String> {
@@ -142,6 +159,7 @@ mod tests {
             "process_start_time_seconds 1",
             "process_open_fds ",
             "process_max_fds ",
+            "rkv_allocations_total ",
         ] {
             assert!(
                 text.contains(&format!("\n{name}")),
