@@ -40,6 +40,12 @@ local function etcd(operation, key)
   return wrk.format("POST", "/v3/kv/range", nil, string.format('{"key":"%s"%s}', key, serializable))
 end
 
+local thread
+
+function setup(only)
+  thread = only
+end
+
 function init(args)
   local make = ({rkv = rkv, etcd = etcd})[args[1]]
   math.randomseed(tonumber(args[4]))
@@ -47,6 +53,7 @@ function init(args)
   for number = 0, tonumber(args[3]) - 1 do
     requests[number + 1] = make(args[2], string.format("key-%012d", number))
   end
+  began = os.clock()
 end
 
 function request()
@@ -56,7 +63,8 @@ end
 function done(summary, latency)
   local errors = summary.errors
   io.write(string.format(
-    '{"requests":%d,"micros":%d,"p50":%d,"p99":%d,"failed":%d}\n',
+    '{"requests":%d,"micros":%d,"p50":%d,"p99":%d,"cpu":%d,"failed":%d}\n',
     summary.requests, summary.duration, latency:percentile(50), latency:percentile(99),
+    (os.clock() - thread:get("began")) * 1e6,
     errors.connect + errors.read + errors.write + errors.status + errors.timeout))
 end

@@ -7,7 +7,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from secure import free_ports
+from secure import cpu_seconds, free_ports
 
 PROGRAMS = Path("/usr/lib/postgresql/15/bin")
 
@@ -68,14 +68,25 @@ class Postgres:
             time.sleep(0.2)
         self.sql(SCHEMA.format(accounts=accounts, balance=balance))
 
-    def transfers(self, accounts: int, payees: int, clients: int, seconds: int) -> float:
-        """Transfers per second."""
+    def transfers(self, accounts: int, payees: int, clients: int, seconds: int) -> dict[str, float]:
+        """The number of transfers, their rate per second, and the 99th percentile of their latency."""
         flags = ["--no-vacuum", "--protocol", "prepared", "--client", str(clients), "--time", str(seconds)]
         flags += ["--define", f"accounts={accounts}", "--define", f"payees={payees}", "--file", "-"]
+        flags += ["--log", "--sampling-rate", "0.2"]
         report = self.run("pgbench", *self.primary, *flags, "postgres", script=TRANSFER)
         rate = re.search(r"^tps = ([\d.]+)", report, re.MULTILINE)
-        assert rate and "failed transactions: 0 " in report, report
-        return float(rate[1])
+        count = re.search(r"actually processed: (\d+)", report)
+        assert rate and count and "failed transactions: 0 " in report, report
+        (log,) = self.folder.glob("pgbench_log.*")
+        micros = sorted(int(line.split()[2]) for line in log.read_text(encoding="ascii").splitlines())
+        log.unlink()
+        return {"requests": int(count[1]), "rate": float(rate[1]), "p99_ms": micros[(len(micros) - 1) * 99 // 100] / 1e3}
+
+    def cpu_seconds(self) -> list[float]:
+        """The CPU time of each server with its processes, the primary first. Waits until the clients' processes have ended."""
+        while self.sql("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'") != "0":
+            time.sleep(0.05)
+        return [cpu_seconds(server.pid) for server in self.servers]
 
     def stop(self) -> None:
         for server in self.servers:

@@ -28,6 +28,19 @@ def free_ports(count: int) -> list[int]:
     return ports
 
 
+def cpu_seconds(pid: int) -> float:
+    """The CPU time of a process and of its children, including those that have ended."""
+    try:
+        with open(f"/proc/{pid}/stat", encoding="ascii") as file:
+            ticks = file.read().rpartition(")")[2].split()[11:15]
+        with open(f"/proc/{pid}/task/{pid}/children", encoding="ascii") as file:
+            children = file.read().split()
+    except (FileNotFoundError, ProcessLookupError):
+        # A child that has just ended.
+        return 0
+    return sum(map(int, ticks)) / TICKS + sum(cpu_seconds(int(child)) for child in children)
+
+
 class Cluster:
     """Up to three nodes on this machine."""
 
@@ -68,12 +81,7 @@ class Cluster:
         return subprocess.check_output([f"{self.programs}/rkv", *arguments], env=environment, text=True)
 
     def cpu_seconds(self) -> float:
-        total = 0
-        for node in self.nodes:
-            with open(f"/proc/{node.pid}/stat", encoding="ascii") as file:
-                fields = file.read().rpartition(")")[2].split()
-            total += int(fields[11]) + int(fields[12])
-        return total / TICKS
+        return sum(cpu_seconds(node.pid) for node in self.nodes)
 
     def measure(self, environment: dict[str, str], seconds: int, flags: list[str]) -> tuple[float, float]:
         """Requests per second, and microseconds of CPU time for each."""

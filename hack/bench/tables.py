@@ -8,7 +8,9 @@ FOLDER has release builds of rkvd and rkv, for example target/release. Needs `ha
 
 import http.client
 import json
+import math
 import os
+import re
 import statistics
 import subprocess
 import sys
@@ -16,13 +18,13 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from postgres import Postgres
-from secure import TICKS, Cluster
+from secure import Cluster, cpu_seconds
 
 ROOT = Path(__file__).resolve().parents[2]
 ACCOUNTS, BALANCE, CLIENTS = 20_000, 1_000_000, 64
@@ -63,17 +65,34 @@ def load(cluster: Cluster, clients: int, seconds: int, *arguments: object) -> Ca
     return figures
 
 
-def busy_seconds() -> float:
-    """The CPU time of the whole machine, since PostgreSQL's processes end with their connections."""
-    user, nice, system, _, _, irq, softirq = map(int, Path("/proc/stat").read_text(encoding="ascii").split()[1:8])
-    return (user + nice + system + irq + softirq) / int(TICKS)
+def allocations(cluster: Cluster) -> list[float]:
+    """The allocations of each node so far. Earlier releases do not count them."""
+    counts = []
+    for port in cluster.clients:
+        with closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
+            connection.request("GET", "/metrics")
+            found = re.search(rb"^rkv_allocations_total (.+)", connection.getresponse().read(), re.MULTILINE)
+        counts.append(float(found[1]) if found else math.nan)
+    return counts
 
 
-def with_cpu(measure: Callable[[], float], seconds: int) -> tuple[float, float]:
-    """A rate, and the microseconds of CPU time for each request."""
-    before = busy_seconds()
-    rate = measure()
-    return rate, (busy_seconds() - before) / (rate * seconds) * 1e6
+def with_costs(measure: Callable[[], dict[str, float]], **meters: Callable[[], list[float]]) -> dict[str, float]:
+    """Adds to the figures how much each meter has grown for one request: on the first server, and on the average other."""
+    before = {name: meter() for name, meter in meters.items()}
+    figures = measure()
+    for name, meter in meters.items():
+        first, *others = ((new - old) / figures["requests"] for new, old in zip(meter(), before[name], strict=True))
+        figures |= {f"{name} of leader": first, f"{name} of follower": statistics.mean(others)}
+    return figures
+
+
+def summary(turns: list[dict[str, float]]) -> str:
+    median = {name: statistics.median(turn[name] for turn in turns) for name in turns[0]}
+    text = f"{median['rate']:7.0f} a second, p99 {median['p99_ms']:5.1f} ms, CPU time: "
+    text += f"leader {median['cpu of leader'] * 1e6:3.0f} us, follower {median['cpu of follower'] * 1e6:3.0f} us"
+    if "allocations of leader" in median:
+        text += f", allocations: {median['allocations of leader']:.0f}, {median['allocations of follower']:.0f}"
+    return text
 
 
 def ledger(cluster: Cluster, stack: ExitStack, rounds: int = 5, seconds: int = 5) -> None:
@@ -90,16 +109,21 @@ def ledger(cluster: Cluster, stack: ExitStack, rounds: int = 5, seconds: int = 5
     stack.callback(postgres.stop)
     postgres.start(ACCOUNTS, BALANCE)
 
-    def transfers(payees: int) -> float:
-        return load(cluster, CLIENTS, seconds, "transfer", ACCOUNTS, payees)()["rate"]
+    def of_rkv(payees: int) -> dict[str, float]:
+        return with_costs(
+            lambda: load(cluster, CLIENTS, seconds, "transfer", ACCOUNTS, payees)(),
+            cpu=lambda: [cpu_seconds(node.pid) for node in cluster.nodes],
+            allocations=partial(allocations, cluster),
+        )
+
+    def of_postgres(payees: int) -> dict[str, float]:
+        return with_costs(partial(postgres.transfers, ACCOUNTS, payees, CLIENTS, seconds), cpu=postgres.cpu_seconds)
 
     for name, payees in [("spread", ACCOUNTS), ("into ten", 10)]:
-        systems = [partial(transfers, payees), partial(postgres.transfers, ACCOUNTS, payees, CLIENTS, seconds)]
-        figures = [[with_cpu(system, seconds) for system in systems] for _ in range(rounds)]
+        figures = [(of_rkv(payees), of_postgres(payees)) for _ in range(rounds)]
         for at, system in enumerate(["rkv", "PostgreSQL"]):
-            rate, cpu = (statistics.median(turn[at][column] for turn in figures) for column in range(2))
-            print(f"{name:<9} {system:<11} {rate:7.0f} a second {cpu:6.0f} us of CPU time")
-        ratios = sorted(ours[0] / theirs[0] for ours, theirs in figures)
+            print(f"{name:<9} {system:<11} {summary([turn[at] for turn in figures])}")
+        ratios = sorted(ours["rate"] / theirs["rate"] for ours, theirs in figures)
         print(f"{name:<9} ratio {statistics.median(ratios):.2f}, from {ratios[0]:.2f} to {ratios[-1]:.2f}", flush=True)
     total, after = 0, ""
     while page := send(cluster, "ledger/queries/accounts", [{"after": after}]):

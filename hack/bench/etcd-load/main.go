@@ -11,6 +11,7 @@ import (
 	"math/rand"
 	"sort"
 	"strings"
+	"syscall"
 	"time"
 
 	"go.etcd.io/etcd/clientv3"
@@ -78,13 +79,22 @@ func connect() *clientv3.Client {
 	return client
 }
 
+// The user and system CPU time of this process.
+func cpuTime() time.Duration {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		log.Fatalf("cannot read the CPU time: %v", err)
+	}
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
 func main() {
 	flag.Parse()
 	clients := make([]*clientv3.Client, *connections)
 	for number := range clients {
 		clients[number] = connect()
 	}
-	begin, results := time.Now(), make(chan []time.Duration)
+	begin, cpuBefore, results := time.Now(), cpuTime(), make(chan []time.Duration)
 	for number, client := range clients {
 		client, random := client, rand.New(rand.NewSource(*seed<<32|int64(number)))
 		go func() { results <- load(client, random, begin.Add(*duration)) }()
@@ -93,12 +103,12 @@ func main() {
 	for range clients {
 		all = append(all, <-results...)
 	}
-	elapsed := time.Since(begin)
+	elapsed, cpu := time.Since(begin), cpuTime()-cpuBefore
 	if len(all) == 0 {
 		log.Fatal("no request was answered")
 	}
 	sort.Slice(all, func(a, b int) bool { return all[a] < all[b] })
 	percentile := func(percent int) int64 { return all[(len(all)-1)*percent/100].Microseconds() }
-	fmt.Printf(`{"requests":%d,"micros":%d,"p50":%d,"p99":%d,"failed":0}`+"\n",
-		len(all), elapsed.Microseconds(), percentile(50), percentile(99))
+	fmt.Printf(`{"requests":%d,"micros":%d,"p50":%d,"p99":%d,"cpu":%d,"failed":0}`+"\n",
+		len(all), elapsed.Microseconds(), percentile(50), percentile(99), cpu.Microseconds())
 }

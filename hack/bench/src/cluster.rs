@@ -14,7 +14,7 @@ use crate::wait;
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The settings for starting clusters.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Launch {
     /// The `rkvd` to measure.
     pub(crate) daemon: PathBuf,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::system::{Measured, System};
+use super::system::{Cost, Measured, System};
 use crate::samples::median;
 use crate::table::{Table, millis};
 
@@ -25,9 +25,10 @@ pub(crate) struct Medians {
     pub(crate) per_second: f64,
     pub(crate) p50: Duration,
     pub(crate) p99: Duration,
-    /// CPU time for a request, in microseconds.
-    pub(crate) leader_cpu: f64,
-    pub(crate) follower_cpu: f64,
+    pub(crate) leader: Cost,
+    pub(crate) follower: Cost,
+    /// The CPU time of the load generator for a request, in microseconds.
+    pub(crate) client_cpu: f64,
     /// Bytes.
     pub(crate) resident: f64,
 }
@@ -45,8 +46,15 @@ impl Figures {
             per_second: of(|run| run.outcome.per_second),
             p50: time(|run| run.outcome.p50.as_secs_f64()),
             p99: time(|run| run.outcome.p99.as_secs_f64()),
-            leader_cpu: of(|run| run.leader_cpu),
-            follower_cpu: of(|run| run.follower_cpu),
+            leader: Cost {
+                cpu: of(|run| run.leader.cpu),
+                allocations: of(|run| run.leader.allocations),
+            },
+            follower: Cost {
+                cpu: of(|run| run.follower.cpu),
+                allocations: of(|run| run.follower.allocations),
+            },
+            client_cpu: of(|run| run.outcome.cpu),
             resident: of(|run| run.resident as f64),
         })
     }
@@ -62,6 +70,9 @@ impl Figures {
             "p50",
             "p99",
             "CPU: leader",
+            "follower",
+            "client",
+            "allocations: leader",
             "follower",
             "RSS",
             "rkv/it: req/s",
@@ -80,8 +91,11 @@ impl Figures {
                 format!("{:.0}", own.per_second),
                 millis(own.p50),
                 millis(own.p99),
-                format!("{:.0} us", own.leader_cpu),
-                format!("{:.0} us", own.follower_cpu),
+                format!("{:.0} us", own.leader.cpu),
+                format!("{:.0} us", own.follower.cpu),
+                format!("{:.0} us", own.client_cpu),
+                format!("{:.0}", own.leader.allocations),
+                format!("{:.0}", own.follower.allocations),
                 format!("{:.0} MiB", own.resident / f64::from(1 << 20)),
             ];
             let rkv = Point {
@@ -115,9 +129,16 @@ mod tests {
                 per_second,
                 p50: Duration::from_millis(2),
                 p99: Duration::from_millis(8),
+                cpu: 9.0,
             },
-            leader_cpu: 140.0,
-            follower_cpu: 55.0,
+            leader: Cost {
+                cpu: 140.0,
+                allocations: 113.0,
+            },
+            follower: Cost {
+                cpu: 55.0,
+                allocations: 40.0,
+            },
             resident: 1 << 20,
         }
     }
@@ -141,7 +162,10 @@ mod tests {
             .map(|line| line.split_whitespace().collect())
             .collect();
         assert_eq!(rows[0][..4], ["put", "16", "rkv", "200"]);
-        assert_eq!(rows[0][8..12], ["140", "us", "55", "us"]);
+        assert_eq!(
+            rows[0][8..16],
+            ["140", "us", "55", "us", "9", "us", "113", "40"]
+        );
         assert_eq!(rows[1][2..4], ["etcd", "50"]);
         assert_eq!(rows[1][rows[1].len() - 3..], ["4.00", "1.00", "1.00"]);
     }

@@ -57,6 +57,8 @@ pub(crate) struct Outcome {
     pub(crate) per_second: f64,
     pub(crate) p50: Duration,
     pub(crate) p99: Duration,
+    /// The CPU time of the load generator for a request, in microseconds.
+    pub(crate) cpu: f64,
 }
 
 /// The last line of the output of `load.lua` and `etcd-load`. Times are in microseconds.
@@ -66,6 +68,7 @@ struct Line {
     micros: u64,
     p50: u64,
     p99: u64,
+    cpu: u64,
     failed: u64,
 }
 
@@ -134,6 +137,7 @@ fn parse(output: &str) -> Result<Outcome> {
         per_second: line.requests as f64 * 1e6 / line.micros as f64,
         p50: Duration::from_micros(line.p50),
         p99: Duration::from_micros(line.p99),
+        cpu: line.cpu as f64 / line.requests as f64,
     })
 }
 
@@ -146,12 +150,13 @@ mod tests {
         let line = |failed| {
             format!(
                 "Running 1s test\n{{\"requests\":500,\"micros\":2000000,\"p50\":90,\"p99\":1200,\
-                 \"failed\":{failed}}}\n"
+                 \"cpu\":4000,\"failed\":{failed}}}\n"
             )
         };
         let outcome = parse(&line(0)).unwrap();
         assert_eq!((outcome.requests, outcome.p50.as_micros()), (500, 90));
         assert!((outcome.per_second - 250.0).abs() < 1e-9);
+        assert!((outcome.cpu - 8.0).abs() < 1e-9);
         assert!(parse(&line(1)).is_err());
         assert!(parse("unable to connect").is_err());
     }

@@ -63,13 +63,17 @@ pub(crate) struct CompareArgs {
     /// How clients talk to the systems
     #[arg(long, value_enum, default_value_t = Protocol::Rest)]
     pub(crate) protocol: Protocol,
+    /// Another build of rkvd to measure in the same run, to see the effect of a change
+    #[arg(long, value_name = "FILE")]
+    pub(crate) beside: Option<PathBuf>,
 }
 
 impl CompareArgs {
     /// The number of runs of the load generator.
     pub(crate) fn runs(&self) -> u64 {
         // rkv and etcd have each operation, and the constant server has one.
-        (2 * self.operations.len() as u64 + 1) * self.rounds * self.connections.len() as u64
+        let systems = 2 + u64::from(self.beside.is_some());
+        (systems * self.operations.len() as u64 + 1) * self.rounds * self.connections.len() as u64
     }
 }
 
