@@ -30,6 +30,9 @@ const AT_ONCE: u64 = 10_000;
 /// The host truncates the message of a refusal at 1 KiB.
 const MAX_REASONS_BYTES: usize = 960;
 
+const UNTAGGED_ADVICE: &str = ", whose variants can have the same JSON and be read back wrongly: use an enum with tags, or \
+    one whose writes `#[data]` checks (no `remote` or `cfg_attr`; if generic, no bounds, `skip`, `with` or `PhantomData`)";
+
 struct Adoption<'a> {
     map: &'a mut Map,
     now: &'a Context,
@@ -238,19 +241,18 @@ impl Adoption<'_> {
     fn check_untagged(&mut self, layout: &Layout, new: &TableFields, stored: &mut Stored) {
         for (name, overlap) in &new.overlaps {
             let own = layout.stored_name(name);
-            if stored.type_names.is_empty() && stored.columns.get(own).is_some() {
+            let is_from_release = stored.type_names.is_empty() && layout.version == stored.version;
+            if is_from_release && stored.columns.get(own).is_some() {
                 stored.ambiguous.insert(own.to_owned());
             }
             let messages = match stored.ambiguous.contains(own) {
                 true => &mut self.warnings,
                 false => &mut self.reasons,
             };
-            messages.push(format!(
-                "{}.{name} has {overlap}, whose variants can have the same JSON and be read back wrongly: use an enum with \
-                 tags, or one whose writes `#[data]` checks (no `remote` or `cfg_attr`; if generic, no bounds, `skip`, \
-                 `with` or `PhantomData`)",
-                layout.name
-            ));
+            // The list of reasons has room for the advice only once.
+            let is_first = !messages.iter().any(|it| it.ends_with(UNTAGGED_ADVICE));
+            let advice = if is_first { UNTAGGED_ADVICE } else { "" };
+            messages.push(format!("{}.{name} has {overlap}{advice}", layout.name));
         }
     }
 

@@ -139,20 +139,19 @@ impl Batch<'_> {
                     brief(name)
                 ));
             }
-            Ok((
-                table
-                    .rows
-                    .read_strictly(&String::from_utf8_lossy(&json(&fields)))?,
-                kept,
-            ))
+            let row = table
+                .rows
+                .read_strictly(&String::from_utf8_lossy(&json(&fields)))?;
+            repeats::expect_all_keys(table, &fields, &row.json)?;
+            Ok((row, kept))
         };
-        let read =
-            read().and_then(
-                |(row, kept)| match repeats::lost(input.get().as_bytes(), &row.json) {
-                    Some(reason) => Err(reason),
-                    None => Ok((row, kept)),
-                },
-            );
+        let read = read().and_then(|(row, kept)| {
+            repeats::expect_none_lost(
+                input.get().as_bytes(),
+                &row::to_stored(layout, &row.json, &kept),
+            )?;
+            Ok((row, kept))
+        });
         let (row, kept) = read.map_err(|message| Failure {
             code: MALFORMED,
             message,
@@ -175,6 +174,11 @@ impl Batch<'_> {
                 .get(layout.stored)
                 .and_then(|it| it.columns.get(name));
             let Some(field) = field else { continue };
+            // Only a field that takes any JSON can be a `RawValue`, which keeps a repetition.
+            if !field.shape.has_any() {
+                let unique = repeats::expect_none_lost(json.get().as_bytes(), b"{}");
+                unique.or_else(|reason| refuse(MALFORMED, format!("{name}: {reason}")))?;
+            }
             if !serde_json::from_str(json.get()).is_ok_and(|it| field.shape.admits(&it)) {
                 let shape = brief(&field.shape.to_string());
                 let message = format!(

@@ -138,6 +138,19 @@ fn parts<'a>(schema: &'a Value, types: &'a Types) -> Vec<&'a Value> {
     found
 }
 
+/// The names and aliases of the fields and variants in a schema, at any depth, except those that can be keys of a map.
+pub(crate) fn field_names<'a>(schema: &'a Value, types: &'a Types) -> Vec<&'a str> {
+    let parts = parts(schema, types);
+    let keys = notes::map_keys(&parts);
+    let names = parts.into_iter().flat_map(|part| {
+        let names = entries(&part["properties"]).map(|it| it.0.as_str());
+        names.chain(items(&part[ALIASES]).filter_map(Value::as_str))
+    });
+    names
+        .filter(|name| keys.values().all(|it| !it.contains(*name)))
+        .collect()
+}
+
 fn default_of<'a>(object: &'a Value, property: &str) -> Option<&'a Value> {
     let is_required = items(&object["required"]).any(|name| name == property);
     (!is_required).then(|| &object["properties"][property]["default"])
@@ -254,6 +267,15 @@ impl Shape {
     pub(crate) fn has_number_keys(&self) -> bool {
         let mut parts = self.0.iter().flat_map(|form| &form.parts);
         parts.any(|(name, it)| name.starts_with("patternProperties/") || it.has_number_keys())
+    }
+
+    /// Whether the shape contains a part that takes any JSON, at any depth.
+    pub(crate) fn has_any(&self) -> bool {
+        let is_any =
+            |form: &Form| form.rules.get("type") == Some(&Value::Null) && form.parts.is_empty();
+        self.0
+            .iter()
+            .any(|form| is_any(form) || form.parts.values().any(Self::has_any))
     }
 
     /// Whether the shape contains an `f32` or `f64` at any depth.

@@ -54,6 +54,9 @@ pub(crate) fn overlaps(row: &Value, types: &Types) -> BTreeMap<String, String> {
         let overlaps = !is_option(part, name) && is_ambiguous(part, types);
         let key = part[KEY].as_str();
         (overlaps || key.is_some()).then(|| match key.or(name) {
+            Some(name) if key.is_none() && part.get("properties").is_some() => {
+                format!("an untagged enum that is flattened into {name}")
+            }
             Some(name) => format!("the untagged enum {name}"),
             None => "an untagged enum".to_owned(),
         })

@@ -120,3 +120,22 @@ fn an_activation_reads_the_values_that_were_imported_without_their_type() {
         "{warnings}"
     );
 }
+
+#[test]
+fn a_field_of_another_version_has_a_name_twice_only_if_it_can_keep_both() {
+    version!(with { #[key] pub id: u8, pub any: serde_json::Value, pub counts: std::collections::BTreeMap<String, u8> });
+    version!(without { #[key] pub id: u8 });
+    let mut test = Test::<with::V>::new().activate::<without::V>().unwrap();
+    operate(&mut test, begin_import(&["items"], false)).unwrap();
+    for (field, reason) in [
+        ("any", None),
+        ("counts", Some("counts: the field `a` occurs twice")),
+    ] {
+        let row = format!(r#"{{"id":1,"{field}":{{"a":1,"a":2}}}}"#);
+        let command =
+            format!("\0{{\"put\":{{\"table\":\"items\",\"import\":1,\"rows\":[{row}]}}}}");
+        let now = of_operator(&test);
+        let written = test.host().apply(now, command).response;
+        assert_eq!(written.err().map(|it| it.message).as_deref(), reason);
+    }
+}
