@@ -114,11 +114,8 @@ fn serve(file: &Weak<MapFile>, news: &Receiver<()>, turn: &Turn) {
     let (mut pause, mut previous) = (Duration::ZERO, None::<Previous>);
     while news.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected) {
         let due = Instant::now();
-        // While the file is behind, the next flush point would wait for this flush.
-        let may_wait = file
-            .upgrade()
-            .is_some_and(|file| file.has_layers() && !file.is_behind());
-        if let Some(previous) = previous.as_ref().filter(|_| may_wait) {
+        let is_due = file.upgrade().is_some_and(|file| file.has_layers());
+        if let Some(previous) = previous.as_ref().filter(|_| is_due) {
             std::thread::sleep(previous.delay(turn, due));
         }
         let Some(file) = file.upgrade() else { return };
