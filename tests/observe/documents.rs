@@ -132,6 +132,11 @@ async fn metrics_count_requests_and_commands() {
     }
     assert_eq!(after.value("rkv_raft_is_leader"), Some(1.0));
     assert!(after.value("process_resident_memory_bytes") > Some(1e6));
-    assert!(after.value("rkv_allocations_total") > Some(1e3));
     assert!(after.value("process_open_fds") < after.value("process_max_fds"));
+    // Threads report their allocations with a delay.
+    until("the scrapes count as allocations", TIMEOUT, async || {
+        let grown = growth(&after, &Page::of(&node).await, "rkv_allocations_total");
+        check(grown > 1e3, || format!("{grown} allocations"))
+    })
+    .await;
 }

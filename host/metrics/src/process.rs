@@ -82,11 +82,8 @@ pub fn write_process(page: &mut Page) {
 /// The allocations by mimalloc. Each thread reports its count after about 4 MiB of them.
 fn allocations() -> Option<u64> {
     let stats = mimalloc::stats_json()?;
-    let count = |name: &str| -> Option<u64> {
-        let (_, rest) = stats.as_str().split_once(name)?;
-        rest.split([',', '\n']).next()?.trim().parse().ok()
-    };
-    Some(count("\"malloc_normal_count\":")? + count("\"malloc_huge_count\":")?)
+    let (_, rest) = stats.as_str().split_once("\"malloc_count\":")?;
+    rest.split([',', '\n']).next()?.trim().parse().ok()
 }
 
 fn read(path: &str) -> Option<String> {
