@@ -22,14 +22,14 @@ pub(super) fn begin(
     let is_repetition = !has_emptied && source.is_some() && source == catalog.import_source;
     let is_left_out = |name: &&String| !tables.contains(name) || !(replace || is_repetition);
     if let Some(name) = catalog.imported.iter().find(is_left_out) {
-        let (verb, how) = match has_emptied {
-            true => ("has emptied", "with --replace"),
-            false if catalog.import_source.is_none() => ("writes to", "with --replace"),
-            false => ("writes to", "with the same rows"),
+        let (verb, repetition) = match (has_emptied, &catalog.import_source) {
+            (true, _) => ("has emptied", " repeat it with --replace,"),
+            (false, Some(_)) => ("writes to", " repeat it with the same rows,"),
+            (false, None) => ("writes to", ""),
         };
         let message = format!(
-            "another import {verb} {name}, and has not ended: wait for that import, repeat it {how}, or keep what it wrote \
-             with `rkv machine retry`"
+            "another import {verb} {name}, and has not ended: wait for that import,{repetition} or keep what it wrote with \
+             `rkv machine retry`"
         );
         return refuse(BUILDING, message);
     }

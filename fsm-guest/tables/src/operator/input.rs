@@ -179,7 +179,8 @@ impl Batch<'_> {
                 let unique = repeats::expect_none_lost(json.get().as_bytes(), b"{}");
                 unique.or_else(|reason| refuse(MALFORMED, format!("{name}: {reason}")))?;
             }
-            if !serde_json::from_str(json.get()).is_ok_and(|it| field.shape.admits(&it)) {
+            let parsed = serde_json::from_str(json.get());
+            if !parsed.map_or_else(|_| field.shape.has_any(), |it| field.shape.admits(&it)) {
                 let shape = brief(&field.shape.to_string());
                 let message = format!(
                     "{name}: another version of the service has this field, and expects `{shape}`: correct the value, or \
@@ -250,4 +251,16 @@ impl Batch<'_> {
         checked.claims.push(claims);
         Ok(())
     }
+}
+
+/// Whether two JSON texts are the same value, whatever their spaces and their order of members.
+pub(super) fn is_same(left: &RawValue, right: &RawValue) -> bool {
+    // `Value` rounds integers of more than 64 bits, which have at least 19 digits.
+    fn parsed(json: &RawValue) -> Option<(serde_json::Value, Vec<&str>)> {
+        let numbers = json.get().split(|char: char| !char.is_ascii_digit());
+        let mut long: Vec<_> = numbers.filter(|it| it.len() >= 19).collect();
+        long.sort_unstable();
+        Some((serde_json::from_str(json.get()).ok()?, long))
+    }
+    left.get() == right.get() || parsed(left).is_some_and(|it| Some(it) == parsed(right))
 }

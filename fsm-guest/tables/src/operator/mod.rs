@@ -12,8 +12,6 @@ use rkv_fsm::stored::Map;
 use rkv_fsm::{Context, Events};
 use rkv_tuple::{Kind as KeyKind, numbered};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use serde_json::value::RawValue;
 
 use crate::call::{brief, list};
 use crate::definition::{Definition, IndexInfo, TableInfo};
@@ -268,11 +266,10 @@ fn merge_kept<'a>(
     is_import: bool,
 ) -> Result<Object<'a>> {
     let mut kept = row::kept(table.layout, &db.place(table).kept, old);
-    let parsed = |it: &RawValue| serde_json::from_str::<Value>(it.get()).ok();
     for (name, value) in given {
         if is_import {
             kept.insert(name, value);
-        } else if kept.get(&name).is_none_or(|it| parsed(it) != parsed(value)) {
+        } else if kept.get(&name).is_none_or(|it| !input::is_same(it, value)) {
             let message = format!(
                 "only another version of the service knows the field `{name}`: leave the field out to keep its value, or \
                  change it with that version or with `rkv machine import`"

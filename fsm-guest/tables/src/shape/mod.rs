@@ -144,7 +144,13 @@ pub(crate) fn field_names<'a>(schema: &'a Value, types: &'a Types) -> Vec<&'a st
     let keys = notes::map_keys(&parts);
     let names = parts.into_iter().flat_map(|part| {
         let names = entries(&part["properties"]).map(|it| it.0.as_str());
-        names.chain(items(&part[ALIASES]).filter_map(Value::as_str))
+        // A variant without fields is a name in an object only as a key.
+        let is_unit = part.get("const").or(part.get("enum")).is_some();
+        names.chain(
+            items(&part[ALIASES])
+                .filter(move |_| !is_unit)
+                .filter_map(Value::as_str),
+        )
     });
     names
         .filter(|name| keys.values().all(|it| !it.contains(*name)))
@@ -271,8 +277,12 @@ impl Shape {
 
     /// Whether the shape contains a part that takes any JSON, at any depth.
     pub(crate) fn has_any(&self) -> bool {
-        let is_any =
-            |form: &Form| form.rules.get("type") == Some(&Value::Null) && form.parts.is_empty();
+        // The items of a list or a map have no part if they can be anything.
+        let is_any = |form: &Form| {
+            let kind = form.rules.get("type");
+            form.parts.is_empty()
+                && kind.is_some_and(|it| it.is_null() || it == "array" || it == "object")
+        };
         self.0
             .iter()
             .any(|form| is_any(form) || form.parts.values().any(Self::has_any))

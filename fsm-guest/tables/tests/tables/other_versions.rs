@@ -122,20 +122,41 @@ fn an_activation_reads_the_values_that_were_imported_without_their_type() {
 }
 
 #[test]
-fn a_field_of_another_version_has_a_name_twice_only_if_it_can_keep_both() {
-    version!(with { #[key] pub id: u8, pub any: serde_json::Value, pub counts: std::collections::BTreeMap<String, u8> });
+fn a_field_of_another_version_is_stored_exactly_or_refused() {
+    version!(with {
+        #[key] pub id: u8, pub any: Vec<serde_json::Value>, pub counts: std::collections::BTreeMap<String, u8>, pub wide: u128,
+    });
     version!(without { #[key] pub id: u8 });
     let mut test = Test::<with::V>::new().activate::<without::V>().unwrap();
     operate(&mut test, begin_import(&["items"], false)).unwrap();
-    for (field, reason) in [
-        ("any", None),
-        ("counts", Some("counts: the field `a` occurs twice")),
+    for (import, field, reason) in [
+        ("1", r#""any":[{"a":1,"a":2}]"#, None),
+        ("1", r#""any":[1e999]"#, None),
+        ("null", r#""any":[1e999]"#, None),
+        ("null", r#""any":[2e999]"#, Some("knows the field `any`")),
+        (
+            "1",
+            r#""counts":{"a":1,"a":2}"#,
+            Some("counts: the field `a` occurs twice"),
+        ),
+        ("1", r#""wide":100000000000000000000"#, None),
+        (
+            "null",
+            r#""wide":100000000000000000001"#,
+            Some("knows the field `wide`"),
+        ),
     ] {
-        let row = format!(r#"{{"id":1,"{field}":{{"a":1,"a":2}}}}"#);
-        let command =
-            format!("\0{{\"put\":{{\"table\":\"items\",\"import\":1,\"rows\":[{row}]}}}}");
+        let command = format!(
+            r#"{{"put":{{"table":"items","import":{import},"rows":[{{"id":1,{field}}}]}}}}"#
+        );
         let now = of_operator(&test);
-        let written = test.host().apply(now, command).response;
-        assert_eq!(written.err().map(|it| it.message).as_deref(), reason);
+        match (
+            test.host().apply(now, format!("\0{command}")).response,
+            reason,
+        ) {
+            (Ok(_), None) => {}
+            (Err(failure), Some(reason)) if failure.message.contains(reason) => {}
+            (written, _) => panic!("{field}: {written:?}"),
+        }
     }
 }
