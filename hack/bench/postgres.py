@@ -84,7 +84,10 @@ class Postgres:
 
     def cpu_seconds(self) -> list[float]:
         """The CPU time of each server with its processes, the primary first. Waits until the clients' processes have ended."""
+        deadline = time.monotonic() + 60
         while self.sql("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'") != "0":
+            if time.monotonic() > deadline:
+                raise TimeoutError("pgbench still has connections after 60 s: end it, and run the benchmark again")
             time.sleep(0.05)
         return [cpu_seconds(server.pid) for server in self.servers]
 

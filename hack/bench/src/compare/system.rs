@@ -45,7 +45,7 @@ pub(crate) enum SystemUnderTest {
     Constant(Constant),
 }
 
-/// What a node uses: in total, or for one request.
+/// The resources that a node uses: in total, or for one request.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Cost {
     /// CPU time in microseconds.
@@ -141,7 +141,7 @@ impl SystemUnderTest {
         })
     }
 
-    /// What the average of these members has used since its start.
+    /// The average cost of these members since their start.
     async fn cost(&self, members: &[(SocketAddr, u32)]) -> Result<Cost> {
         let metric = match self {
             Self::Rkv(..) => Some("rkv_allocations_total "),

@@ -119,6 +119,7 @@ fn serve(file: &Weak<MapFile>, news: &Receiver<()>, turn: &Turn) {
             std::thread::sleep(previous.delay(turn, due));
         }
         let Some(file) = file.upgrade() else { return };
+        // Ask again: during the delay, a waiting caller may have run the flush.
         let (started, flushes) = (Instant::now(), file.has_layers());
         let worked = file.work();
         let took = started.elapsed();
