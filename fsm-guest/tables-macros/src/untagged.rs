@@ -50,11 +50,6 @@ pub(crate) fn serialize(item: &ItemEnum) -> TokenStream {
         let description = format!("`{name}::{variant}`");
         quote!(#(#conditions)* Self::#variant { .. } => #description)
     });
-    let copy = without_self(
-        copy_of(item).to_token_stream(),
-        name,
-        &quote!(#name #arguments),
-    );
     let into = serde_options(&item.attrs, "into").pop().flatten();
     let (copy, write) = match into.and_then(|it| it.parse::<Type>().ok()) {
         Some(into) => {
@@ -66,6 +61,11 @@ pub(crate) fn serialize(item: &ItemEnum) -> TokenStream {
             )
         }
         None => {
+            let copy = without_self(
+                copy_of(item).to_token_stream(),
+                name,
+                &quote!(#name #arguments),
+            );
             let derived = quote! {
                 #[allow(dead_code, nonstandard_style, clippy::all, reason = "the author's own enum is checked")]
                 #[derive(::rkv_tables::serde::Serialize)]

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::definition::{IndexInfo, TableInfo};
 use crate::key::{entry, shown};
-use crate::{Db, row};
+use crate::{Db, members, row};
 
 /// Something that is wrong with a row or an index entry.
 #[derive(Debug, Serialize)]
@@ -37,12 +37,33 @@ impl Fault {
     }
 }
 
-/// The faults of a pair of a table.
+/// Fails if reading a stored row would merge two keys of a map. A row can have such keys after an import under a version without
+/// the field, or after a change of the keys' type. `written` is the row as its type encodes it.
+pub(crate) fn expect_all_keys(
+    db: &Db<'_>,
+    table: &TableInfo,
+    (stored, written): (&[u8], &[u8]),
+    fields: &[&str],
+) -> Result<(), String> {
+    if fields.is_empty() || stored == written {
+        return Ok(());
+    }
+    let read = |row: &[u8]| row::indexed(table, db.catalog, row).map(|it| it.json);
+    members::expect_all_keys(
+        &row::object(stored)?,
+        written,
+        |it| fields.contains(&it),
+        read,
+    )
+}
+
+/// The faults of a pair of a table. The keys of maps are checked only in `fields`, which has stored names.
 pub(crate) fn row(
     db: &Db<'_>,
     table: &'static TableInfo,
     map_key: &[u8],
     stored: &[u8],
+    fields: &[&str],
 ) -> Vec<Fault> {
     let (layout, key) = (table.layout, skip(map_key, 1));
     if let Some(cause) = row::trapped_conversion(layout, db.catalog, stored) {
@@ -51,6 +72,8 @@ pub(crate) fn row(
         return (cause == map_key).then(fault).into_iter().collect();
     }
     let read = row::indexed(table, db.catalog, stored).and_then(|it| row::with_key(it, key));
+    let read =
+        read.and_then(|row| expect_all_keys(db, table, (stored, &row.json), fields).map(|()| row));
     let row = match read {
         Ok(row) => row,
         Err(reason) => return vec![Fault::of_row(row::unreadable(layout, key, &reason), true)],

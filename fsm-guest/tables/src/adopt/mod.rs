@@ -92,7 +92,7 @@ fn all_of(reasons: &[String]) -> String {
         if line.len() + reason.len() > MAX_REASONS_BYTES {
             reasons[at..].iter().for_each(|it| log::error(it));
             return format!(
-                "{line}; and {} more, in `rkv machine logs`",
+                "{line}; and {} more, which are named when these are fixed",
                 reasons.len() - at
             );
         }

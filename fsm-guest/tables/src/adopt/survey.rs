@@ -49,7 +49,19 @@ impl Adoption<'_> {
             || !imported.is_empty()
             || layout.version != before.version
             || retyped().count() > 0;
-        let found = self.read_rows(table, if is_changed { AT_ONCE } else { SAMPLE_ROWS });
+        let with_new_types = retyped()
+            .filter(|_| layout.version == before.version)
+            .map(|it| it.0.stored);
+        let unread: Vec<_> = imported
+            .iter()
+            .map(String::as_str)
+            .chain(with_new_types)
+            .collect();
+        let found = self.read_rows(
+            table,
+            if is_changed { AT_ONCE } else { SAMPLE_ROWS },
+            &unread,
+        );
         match found.unreadable {
             // Earlier releases accepted rows that they could not read. Only a newer module lets an operator remove them.
             Some((reason, false)) if before.type_names.is_empty() => self.warnings.push(format!(
@@ -113,7 +125,8 @@ impl Adoption<'_> {
         }
     }
 
-    fn read_rows(&self, table: &'static TableInfo, most_rows: u64) -> Findings {
+    /// `unread` has the stored names of the fields whose values their present types have neither written nor read.
+    fn read_rows(&self, table: &'static TableInfo, most_rows: u64, unread: &[&str]) -> Findings {
         let db = &Db {
             access: Access::Read(self.map),
             now: self.now,
@@ -135,7 +148,10 @@ impl Adoption<'_> {
         found.is_complete = !page.more;
         for (map_key, stored) in page.pairs {
             if let Some(job) = conversion.filter(|_| !row::is_current(layout, &stored)) {
-                match row::convert(table, &stored, &job.carried) {
+                let converted = row::convert(table, &stored, &job.carried).and_then(|it| {
+                    verify::expect_all_keys(db, table, (&stored, &it.row.json), unread).map(|()| it)
+                });
+                match converted {
                     Ok(converted) => found.changed_fields.extend(converted.changed),
                     Err(reason) => {
                         found.unreadable =
@@ -145,7 +161,7 @@ impl Adoption<'_> {
                 }
                 continue;
             }
-            for fault in verify::row(db, table, &map_key, &stored) {
+            for fault in verify::row(db, table, &map_key, &stored, unread) {
                 found.stale_indexes.extend(fault.index);
                 if fault.is_unreadable {
                     found.unreadable.get_or_insert((fault.message, false));

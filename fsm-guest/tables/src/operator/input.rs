@@ -6,7 +6,6 @@ use rkv_tuple::TAG;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::repeats;
 use crate::adopt::Shapes;
 use crate::call::brief;
 use crate::definition::{Layout, Row, TableInfo};
@@ -15,7 +14,7 @@ use crate::key::{has_null, shown};
 use crate::layout::{self, SHAPES, json};
 use crate::row::{self, Object, VERSION};
 use crate::write::check_length;
-use crate::{Db, Failure, Result, refuse};
+use crate::{Db, Failure, Result, members, refuse};
 
 /// The quota overhead of a key-value pair: 32 bytes that the host adds, and up to 3 for the id at the start of the key.
 const PAIR_BYTES: usize = 32 + 3;
@@ -116,6 +115,9 @@ impl Batch<'_> {
                 checked
                     .map_err(|reason| format!("the conversion from version {version}: {reason}"))?;
                 let converted = table.rows.convert(&old)?;
+                members::expect_none_lost(input.get(), || converted.clone())?;
+                let convert = |old: &[u8]| table.rows.convert(old);
+                members::expect_all_keys(&fields, &converted, |_| true, convert)?;
                 return Ok((table.rows.read(&converted)?, Object::new()));
             }
             if version != layout.version {
@@ -142,17 +144,12 @@ impl Batch<'_> {
             let row = table
                 .rows
                 .read_strictly(&String::from_utf8_lossy(&json(&fields)))?;
-            repeats::expect_all_keys(table, &fields, &row.json)?;
+            members::expect_none_lost(input.get(), || row::to_stored(layout, &row.json, &kept))?;
+            let read = |row: &[u8]| table.rows.read(row).map(|it| it.json);
+            members::expect_all_keys(&fields, &row.json, |_| true, read)?;
             Ok((row, kept))
         };
-        let read = read().and_then(|(row, kept)| {
-            repeats::expect_none_lost(
-                input.get().as_bytes(),
-                &row::to_stored(layout, &row.json, &kept),
-            )?;
-            Ok((row, kept))
-        });
-        let (row, kept) = read.map_err(|message| Failure {
+        let (row, kept) = read().map_err(|message| Failure {
             code: MALFORMED,
             message,
         })?;
@@ -176,7 +173,7 @@ impl Batch<'_> {
             let Some(field) = field else { continue };
             // Only a field that takes any JSON can be a `RawValue`, which keeps a repetition.
             if !field.shape.has_any() {
-                let unique = repeats::expect_none_lost(json.get().as_bytes(), b"{}");
+                let unique = members::expect_none_lost(json.get(), Vec::new);
                 unique.or_else(|reason| refuse(MALFORMED, format!("{name}: {reason}")))?;
             }
             let parsed = serde_json::from_str(json.get());

@@ -138,23 +138,9 @@ fn parts<'a>(schema: &'a Value, types: &'a Types) -> Vec<&'a Value> {
     found
 }
 
-/// The names and aliases of the fields and variants in a schema, at any depth, except those that can be keys of a map.
-pub(crate) fn field_names<'a>(schema: &'a Value, types: &'a Types) -> Vec<&'a str> {
-    let parts = parts(schema, types);
-    let keys = notes::map_keys(&parts);
-    let names = parts.into_iter().flat_map(|part| {
-        let names = entries(&part["properties"]).map(|it| it.0.as_str());
-        // A variant without fields is a name in an object only as a key.
-        let is_unit = part.get("const").or(part.get("enum")).is_some();
-        names.chain(
-            items(&part[ALIASES])
-                .filter(move |_| !is_unit)
-                .filter_map(Value::as_str),
-        )
-    });
-    names
-        .filter(|name| keys.values().all(|it| !it.contains(*name)))
-        .collect()
+/// The values that a schema lists.
+fn constants(schema: &Value) -> Vec<&Value> {
+    items(&schema["enum"]).chain(schema.get("const")).collect()
 }
 
 fn default_of<'a>(object: &'a Value, property: &str) -> Option<&'a Value> {
@@ -209,7 +195,7 @@ impl Shape {
             }
             return Self(forms);
         }
-        let constants: Vec<&Value> = items(&schema["enum"]).chain(schema.get("const")).collect();
+        let constants = constants(schema);
         let forms = match &schema["type"] {
             _ if !constants.is_empty() => constants.into_iter().map(Form::constant).collect(),
             Value::Array(all) => all

@@ -8,7 +8,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{ALIASES, entries, items, referred, untagged};
+use super::{ALIASES, constants, entries, items, referred, untagged};
 
 const PREFIX: &str = "x-note ";
 
@@ -58,10 +58,8 @@ pub fn key_names<K: JsonSchema>() -> Value {
     if untagged::is_ambiguous(schema, generator.definitions()) {
         return json!({ untagged::KEY: K::schema_name() });
     }
-    let names = items(&schema["oneOf"]).flat_map(|it| {
-        let own = items(&it["enum"]).chain(it.get("const"));
-        own.chain(items(&it[ALIASES]))
-    });
+    let names =
+        items(&schema["oneOf"]).flat_map(|it| constants(it).into_iter().chain(items(&it[ALIASES])));
     let names: Vec<_> = names.chain(items(&schema["enum"])).collect();
     json!([K::schema_name(), names])
 }
@@ -141,8 +139,7 @@ pub fn list_variants(schema: &mut Schema) {
             .all(|(keyword, _)| ["type", "enum", "const", ALIASES].contains(&keyword.as_str()))
     };
     if variants().next().is_some() && variants().all(|it| it["type"] == "string" && is_plain(it)) {
-        let names = variants().flat_map(|it| items(&it["enum"]).chain(it.get("const")));
-        let names = names.cloned().collect();
+        let names = variants().flat_map(constants).cloned().collect();
         schema.insert("type".to_owned(), "string".into());
         schema.insert("enum".to_owned(), names);
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use schemars::Schema;
 use serde_json::Value;
 
-use super::{Types, entries, items, parts, referred};
+use super::{Types, constants, entries, items, parts, referred};
 
 const CHECKED: &str = "x-note checked";
 
@@ -17,6 +17,9 @@ pub(super) const KEY: &str = "x-note untagged key";
 
 /// The keyword of a number that is never written as an integer.
 const FLOAT: &str = "x-note float";
+
+/// The keywords that build a schema from other schemas.
+const COMPOSITIONS: [&str; 4] = ["$ref", "allOf", "anyOf", "oneOf"];
 
 /// Schemas that still agree after this many steps count as overlapping.
 const MAX_STEPS: u32 = 12;
@@ -74,11 +77,7 @@ pub(crate) fn overlaps(row: &Value, types: &Types) -> BTreeMap<String, String> {
 /// Whether the schema is that of an `Option`, whose `Some` a write checks. An enum with a last variant without fields has a
 /// similar schema. An `Option` has a name only as the field of a newtype.
 fn is_option(schema: &Value, name: Option<&str>) -> bool {
-    let is_composed = |it: &Value| {
-        ["$ref", "allOf", "anyOf", "oneOf"]
-            .iter()
-            .any(|keyword| it.get(keyword).is_some())
-    };
+    let is_composed = |it: &Value| COMPOSITIONS.iter().any(|keyword| it.get(keyword).is_some());
     let is_newtype =
         || entries(schema).any(|it| it.0.starts_with("x-note type ") && !it.0.contains("::"));
     let variants: Vec<_> = items(&schema["anyOf"]).collect();
@@ -141,10 +140,6 @@ fn may_equal([left, right]: [&Value; 2], types: &Types, steps: u32) -> bool {
         })
 }
 
-fn constants(schema: &Value) -> Vec<&Value> {
-    items(&schema["enum"]).chain(schema.get("const")).collect()
-}
-
 /// Whether the format of `own` allows no string of `other`. A decimal can also be base64.
 fn excludes_by_format([own, other]: [&Value; 2]) -> bool {
     let is_word = |it: &&Value| {
@@ -178,12 +173,9 @@ fn has_further_properties(object: &Value) -> bool {
         "additionalProperties",
         "patternProperties",
         "unevaluatedProperties",
-        "$ref",
-        "allOf",
-        "anyOf",
-        "oneOf",
     ];
     keywords
         .iter()
+        .chain(&COMPOSITIONS)
         .any(|it| object.get(it).is_some_and(|it| *it != false))
 }

@@ -51,7 +51,7 @@ impl Marks {
 /// Visits all parts of a value.
 struct Walk;
 
-/// What a value is written as.
+/// The kind of JSON value that the serializer writes.
 #[derive(Clone, Copy, PartialEq)]
 enum Json {
     Null,

@@ -13,13 +13,14 @@ use std::ops::RangeBounds;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use crate::call::brief;
 use crate::definition::{Layout, Row, RowType, TableInfo};
 use crate::failure::{MALFORMED, NOT_FOUND};
 use crate::key::shown;
 use crate::layout::json;
+use crate::members::without_order;
+use crate::row::Object;
 use crate::scan::Scan;
 use crate::{Db, Parts, Prefix, Result, Tx, refuse, row};
 use ambiguous::Marks;
@@ -124,7 +125,7 @@ fn untyped<T: Table>(row: &T) -> Row {
 /// Encodes a row, and checks that decoding it gives the same row. Types can fail that in many ways: maps with integer
 /// keys in a tagged enum, deep nesting, or a `try_from` that changes the value.
 fn read_back<T: Table>(row: &T) -> Result<Row, String> {
-    let written = json(row);
+    let written = encode(row)?;
     let read = parse::<T>(&written)?;
     if let Some(lost) = Marks::of(row).lost_in(&read) {
         return Err(format!(
@@ -132,36 +133,34 @@ fn read_back<T: Table>(row: &T) -> Result<Row, String> {
         ));
     }
     let read = untyped(&read);
-    // The members of a `HashMap` or a `HashSet` may come in another order.
-    let value = |json: &[u8]| {
-        serde_json::from_slice::<Value>(json)
-            .ok()
-            .map(without_order)
-    };
-    // `Value` takes an object with the private key of `RawValue` for its content, so the lengths must be compared too.
-    let is_reordered = || read.json.len() == written.len() && value(&read.json) == value(&written);
-    match read.json == written || is_reordered() {
-        true => Ok(read),
-        false => Err(format!(
-            "it would be read as {}",
-            brief(&String::from_utf8_lossy(&read.json))
-        )),
+    if read.json == written {
+        return Ok(read);
+    }
+    let (before, after) = (row::object(&written)?, row::object(&read.json)?);
+    let value =
+        |row: &Object<'_>, name: &str| row.get(name).map(|it| without_order(it.get().as_bytes()));
+    match after
+        .iter()
+        .find(|it| value(&before, it.0) != value(&after, it.0))
+    {
+        Some((name, value)) => Err(format!("{name} would be read as {}", brief(value.get()))),
+        None => Ok(read),
     }
 }
 
-fn without_order(value: Value) -> Value {
-    match value {
-        Value::Object(members) => members
-            .into_iter()
-            .map(|(name, it)| (name, without_order(it)))
-            .collect(),
-        Value::Array(items) => {
-            let mut items: Vec<Value> = items.into_iter().map(without_order).collect();
-            items.sort_by_cached_key(Value::to_string);
-            items.into()
-        }
-        scalar => scalar,
-    }
+/// Fails for a value that JSON cannot hold, such as a map whose keys are tuples.
+fn encode(row: &impl Serialize) -> Result<Vec<u8>, String> {
+    serde_json::to_vec(row).map_err(|error| {
+        let located =
+            serde_path_to_error::serialize(row, &mut serde_json::Serializer::new(std::io::sink()));
+        let reason = located
+            .err()
+            .map_or_else(|| error.to_string(), |it| it.to_string());
+        format!(
+            "{}: use a type that JSON can hold, such as a list of pairs in place of a map",
+            brief(&reason)
+        )
+    })
 }
 
 impl<T: Table> RowType for Typed<T> {
@@ -185,7 +184,7 @@ impl<T: Table> RowType for Typed<T> {
         let former = T::FORMER.ok_or("the module has no `from` for the previous version")?;
         let row = (former.read)(old)?;
         match Marks::of(&row).is_empty() {
-            true => Ok(json(&row)),
+            true => encode(&row),
             false => read_back(&row).map(|it| it.json),
         }
     }

@@ -9,6 +9,7 @@ mod defaults;
 mod histories;
 mod jobs;
 mod layout;
+mod map_keys;
 mod operator;
 mod other_versions;
 mod readable;

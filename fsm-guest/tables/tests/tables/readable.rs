@@ -18,7 +18,7 @@ pub enum Price {
 
 /// Is read in lower case, and needs an `@`.
 #[data]
-#[derive(Debug, Default, Clone, PartialEq)]
+#[derive(Debug, Default, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(try_from = "String")]
 pub struct Email(String);
 
@@ -54,7 +54,7 @@ fn a_row_that_could_not_be_read_back_is_refused() {
                 any: json!({"$serde_json::private::RawValue": "1"}),
                 ..plain()
             },
-            r#""any":1"#,
+            "any would be read as 1",
         ),
         (
             odd::Item {
@@ -68,7 +68,7 @@ fn a_row_that_could_not_be_read_back_is_refused() {
                 email: Some(Email("A@b".into())),
                 ..plain()
             },
-            r#"would be read as {"id":0"#,
+            r#"email would be read as "a@b""#,
         ),
     ] {
         let Failure { code, message } = test.run(|tx| tx.put(&row)).unwrap_err();

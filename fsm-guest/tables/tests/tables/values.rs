@@ -1,12 +1,11 @@
 //! Dates, decimals, UUIDs, bytes and wide integers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use rkv_tables::prelude::*;
 use rkv_tables::{Bytes, Test, Uuid};
-use serde_json::json;
 
-use crate::{operate, refusal, version};
+use crate::{refusal, version};
 
 version!(narrow { #[key] pub id: i64 });
 version!(wide (changes) { #[key] pub id: i128, #[index] pub at: Option<Timestamp>, #[index] pub data: Option<Bytes>, #[unique] pub uuid: Option<Uuid> });
@@ -108,37 +107,4 @@ fn decimals_are_exact_and_sort_by_value() {
             .collect()
     });
     assert_eq!(prices, ["-1", "9.5", "10"]);
-}
-
-version!(days { #[key] pub id: u32, pub sales: BTreeMap<Timestamp, Day> }
-    #[data] #[derive(Debug, Clone, PartialEq)]
-    pub struct Day {
-        #[serde(default, skip_serializing_if = "Option::is_none")] note: Option<String>,
-        #[serde(default, alias = "clerks")] staff: BTreeMap<Uuid, u8>,
-        #[serde(default)] drinks: BTreeMap<Drink, u8>,
-    }
-    #[data] #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-    pub enum Drink { #[serde(alias = "Chai")] Tea, Water }
-);
-
-#[test]
-fn an_operator_cannot_write_two_spellings_of_one_map_key() {
-    let mut test = Test::<days::V>::new();
-    let mut put = |sales| {
-        operate(
-            &mut test,
-            json!({"put": {"table": "items", "rows": [{"id": 1, "sales": sales}]}}),
-        )
-    };
-    let id = "4e33049f-0c67-4e5d-8257-67cbf4e2d36b";
-    put(json!({"2027-01-31": {"note": null, "clerks": {id.to_uppercase(): 1}}, "2027-02-01": {"drinks": {"Chai": 1}}}))
-        .unwrap();
-    for sales in [
-        json!({"2027-01-31": {"drinks": {"Chai": 1, "Tea": 2}}}),
-        json!({"2027-01-31": {}, "2027-01-31T00:00:00Z": {}}),
-        json!({"2027-01-31": {"staff": {id: 1, id.to_uppercase(): 2}}}),
-    ] {
-        let reason = put(sales).unwrap_err().message;
-        assert!(reason.contains("two spellings of one key"), "{reason}");
-    }
 }
