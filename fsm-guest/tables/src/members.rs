@@ -1,5 +1,6 @@
 //! Finds the members of a JSON object that reading it would lose: a name that occurs twice, or two spellings of one map key.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -9,13 +10,22 @@ use serde_json::value::RawValue;
 
 use crate::call::brief;
 use crate::layout::json;
-use crate::row::{self, Object};
 
 /// The limit of serde_json. Only a `RawValue` can have deeper values.
 const MAX_DEPTH: u32 = 128;
 
 /// The number of characters that an error quotes before the place where two readings differ.
 const QUOTED_CHARS: usize = 60;
+
+/// The number of equal readings that show that a row has no random order.
+const STABLE_READINGS: u32 = 32;
+
+/// The fields of a JSON object. The values stay text, because `serde_json::Value` would round integers of 128 bits.
+pub(crate) type Object<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
+
+pub(crate) fn object(row: &[u8]) -> Result<Object<'_>, String> {
+    serde_json::from_slice(row).map_err(|error| error.to_string())
+}
 
 /// Fails if `input` has a repetition that `written` lacks. A `RawValue` keeps its text, and so its repetitions.
 pub(crate) fn expect_none_lost(
@@ -52,7 +62,7 @@ pub(crate) fn expect_all_keys(
         .iter()
         .filter(|(name, value)| is_checked(name) && has_map(value.get()))
         .peekable();
-    let written = fields.peek().and_then(|_| row::object(written).ok());
+    let written = fields.peek().and_then(|_| object(written).ok());
     let written = written.unwrap_or_default();
     for (name, value) in fields {
         if written.get(name).is_some_and(|it| it.get() == value.get()) {
@@ -62,20 +72,57 @@ pub(crate) fn expect_all_keys(
             let value = RawValue::from_string(sorted(value.get(), order, 0)).ok()?;
             let mut row = given.clone();
             row.insert(name.clone(), &value);
-            read(&json(&row)).ok().map(|it| without_order(&it))
+            read(&json(&row)).ok()
         };
-        let [first, second] = [Order::Rising, Order::Falling].map(reading);
-        // A type that also notices spaces keeps the text of the value, and so loses nothing.
-        if first != second && first == reading(Order::RisingWithSpaces) {
-            let place = first.zip(second).map(|(a, b)| first_difference(&a, &b));
+        if let Some(place) = find_merge(reading) {
             return Err(format!(
-                "{}: a map has two spellings of one key with different values{}: write each key once",
-                brief(name),
-                place.unwrap_or_default()
+                "{}: a map has two spellings of one key with different values{place}: write each key once",
+                brief(name)
             ));
         }
     }
     Ok(())
+}
+
+/// If the order of members changes the row that is read, returns the place of the change as a part of a message.
+fn find_merge(reading: impl Fn(Order) -> Option<Vec<u8>>) -> Option<String> {
+    let read = |tags_first, falls, has_spaces| {
+        reading(Order::Values {
+            tags_first,
+            falls,
+            has_spaces,
+        })
+    };
+    let mut both = [false, true].map(|falls| read(false, falls, false));
+    // serde cannot read all types if their content comes before their tag.
+    let tags_first = both.contains(&None);
+    if tags_first {
+        both = [false, true].map(|falls| read(true, falls, false));
+    }
+    if both[0] == both[1] {
+        return None;
+    }
+    // A `HashSet` changes the order of a list at random, so that order counts only if it is the same in many readings.
+    [(Order::NamesAndItems, 1), (Order::Names, STABLE_READINGS)]
+        .into_iter()
+        .find_map(|(order, readings)| {
+            let comparable = |row: &Option<Vec<u8>>| {
+                row.as_ref()
+                    .map(|it| sorted(&String::from_utf8_lossy(it), order, 0))
+            };
+            let [first, second] = both.each_ref().map(comparable);
+            // A type that also notices spaces keeps the text of the value, and so loses nothing.
+            let is_stable =
+                || (0..readings).all(|_| comparable(&read(tags_first, false, true)) == first);
+            (first != second && is_stable()).then(|| {
+                first
+                    .as_ref()
+                    .zip(second)
+                    .map_or_else(String::new, |(first, second)| {
+                        first_difference(first, &second)
+                    })
+            })
+        })
 }
 
 fn first_difference(left: &str, right: &str) -> String {
@@ -88,43 +135,56 @@ fn first_difference(left: &str, right: &str) -> String {
 /// A text that is equal for JSON values that differ only in the order of members or items, as two encodings of a `HashMap`
 /// or a `HashSet` do.
 pub(crate) fn without_order(json: &[u8]) -> String {
-    sorted(&String::from_utf8_lossy(json), Order::Canonical, 0)
+    sorted(&String::from_utf8_lossy(json), Order::NamesAndItems, 0)
 }
 
 #[derive(Clone, Copy, PartialEq)]
 enum Order {
-    /// Members are sorted by their names, and the items of lists are sorted too.
-    Canonical,
-    /// Members are sorted by their values.
-    Rising,
-    RisingWithSpaces,
-    Falling,
+    /// Members are sorted by their names.
+    Names,
+    /// The items of lists are sorted too.
+    NamesAndItems,
+    /// Members are sorted by the given text of their values.
+    Values {
+        /// Whether strings come before other values in both directions.
+        tags_first: bool,
+        falls: bool,
+        has_spaces: bool,
+    },
 }
 
 fn sorted(json: &str, order: Order, depth: u32) -> String {
-    let Some(parts) = parts(json, depth) else {
+    let Some(mut parts) = parts(json, depth) else {
         return json.to_owned();
     };
-    let is_object = json.starts_with('{');
-    let mut parts: Vec<_> = parts
-        .into_iter()
-        .map(|(name, value)| (name, sorted(value.get(), order, depth + 1)))
-        .collect();
-    match order {
-        Order::Canonical => parts.sort(),
-        _ if !is_object => {}
-        Order::Rising | Order::RisingWithSpaces => parts.sort_by(|a, b| a.1.cmp(&b.1)),
-        Order::Falling => parts.sort_by(|a, b| b.1.cmp(&a.1)),
+    let (is_object, mut separator) = (json.starts_with('{'), ",");
+    if let Order::Values {
+        tags_first,
+        falls,
+        has_spaces,
+    } = order
+    {
+        separator = if has_spaces { ", " } else { "," };
+        if is_object {
+            parts.sort_by_key(|it| it.1.get());
+            if falls {
+                parts.reverse();
+            }
+            parts.sort_by_key(|it| tags_first && !it.1.get().starts_with('"'));
+        }
     }
-    let write = |(name, value): (Option<String>, String)| match name {
-        Some(name) => format!("{}:{value}", Value::from(name)),
-        None => value,
+    let write = |(name, value): (Option<String>, &RawValue)| {
+        let value = sorted(value.get(), order, depth + 1);
+        match name {
+            Some(name) => format!("{}:{value}", Value::from(name)),
+            None => value,
+        }
     };
-    let separator = match order {
-        Order::RisingWithSpaces => ", ",
-        _ => ",",
-    };
-    let content = Vec::from_iter(parts.into_iter().map(write)).join(separator);
+    let mut parts: Vec<_> = parts.into_iter().map(write).collect();
+    if order == Order::NamesAndItems || order == Order::Names && is_object {
+        parts.sort_unstable();
+    }
+    let content = parts.join(separator);
     match is_object {
         true => format!("{{{content}}}"),
         false => format!("[{content}]"),

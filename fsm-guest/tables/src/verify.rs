@@ -3,7 +3,7 @@
 use rkv_tuple::skip;
 use serde::Serialize;
 
-use crate::definition::{IndexInfo, TableInfo};
+use crate::definition::{IndexInfo, Row, TableInfo};
 use crate::key::{entry, shown};
 use crate::{Db, members, row};
 
@@ -37,24 +37,25 @@ impl Fault {
     }
 }
 
-/// Fails if reading a stored row would merge two keys of a map. A row can have such keys after an import under a version without
-/// the field, or after a change of the keys' type. `written` is the row as its type encodes it.
-pub(crate) fn expect_all_keys(
-    db: &Db<'_>,
+/// Fails if reading a stored row merges two keys of a map. A row can have such keys after an import under a version without
+/// the field, or after a change of the keys' type.
+fn with_all_keys(
     table: &TableInfo,
-    (stored, written): (&[u8], &[u8]),
+    stored: &[u8],
+    row: Row,
     fields: &[&str],
-) -> Result<(), String> {
-    if fields.is_empty() || stored == written {
-        return Ok(());
+) -> Result<Row, String> {
+    // The conversion checks rows of the previous version.
+    if !fields.is_empty() && stored != row.json && row::is_current(table.layout, stored) {
+        let read = |row: &[u8]| table.rows.read(row).map(|it| it.json);
+        members::expect_all_keys(
+            &row::object(stored)?,
+            &row.json,
+            |it| fields.contains(&it),
+            read,
+        )?;
     }
-    let read = |row: &[u8]| row::indexed(table, db.catalog, row).map(|it| it.json);
-    members::expect_all_keys(
-        &row::object(stored)?,
-        written,
-        |it| fields.contains(&it),
-        read,
-    )
+    Ok(row)
 }
 
 /// The faults of a pair of a table. The keys of maps are checked only in `fields`, which has stored names.
@@ -72,8 +73,7 @@ pub(crate) fn row(
         return (cause == map_key).then(fault).into_iter().collect();
     }
     let read = row::indexed(table, db.catalog, stored).and_then(|it| row::with_key(it, key));
-    let read =
-        read.and_then(|row| expect_all_keys(db, table, (stored, &row.json), fields).map(|()| row));
+    let read = read.and_then(|it| with_all_keys(table, stored, it, fields));
     let row = match read {
         Ok(row) => row,
         Err(reason) => return vec![Fault::of_row(row::unreadable(layout, key, &reason), true)],

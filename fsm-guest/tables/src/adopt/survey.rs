@@ -49,9 +49,7 @@ impl Adoption<'_> {
             || !imported.is_empty()
             || layout.version != before.version
             || retyped().count() > 0;
-        let with_new_types = retyped()
-            .filter(|_| layout.version == before.version)
-            .map(|it| it.0.stored);
+        let with_new_types = retyped().map(|it| it.0.stored);
         let unread: Vec<_> = imported
             .iter()
             .map(String::as_str)
@@ -148,10 +146,7 @@ impl Adoption<'_> {
         found.is_complete = !page.more;
         for (map_key, stored) in page.pairs {
             if let Some(job) = conversion.filter(|_| !row::is_current(layout, &stored)) {
-                let converted = row::convert(table, &stored, &job.carried).and_then(|it| {
-                    verify::expect_all_keys(db, table, (&stored, &it.row.json), unread).map(|()| it)
-                });
-                match converted {
+                match row::convert(table, &stored, &job.carried) {
                     Ok(converted) => found.changed_fields.extend(converted.changed),
                     Err(reason) => {
                         found.unreadable =

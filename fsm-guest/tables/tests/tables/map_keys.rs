@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::operator::begin_import;
 use crate::readable::Email;
-use crate::{inquire, of_operator, operate, refusal, version};
+use crate::{inquire, of_operator, operate, own_value, refusal, version};
 
 const SPELLINGS: &str = "a map has two spellings of one key";
 
@@ -80,6 +80,7 @@ fn an_operator_cannot_write_two_spellings_of_one_map_key() {
         json!({"2027-01-31": {"drinks": {"Cha": 1, "Chai": 2, "Tea": 1}}}),
         json!({"2027-01-31": {"drinks": {"Chai": 1, "Tea": 2}}, "2027-02-01": {}}),
         json!({"2027-01-31": {"note": "a"}, "2027-01-31T00:00:00Z": {}}),
+        json!({"2027-01-31": {"weather": {"degrees": 1, "rain": true}}, "2027-01-31T00:00:00Z": {"weather": {"degrees": 2, "rain": false}}}),
         json!({"2027-01-31": {"staff": {id: 1, id.to_uppercase(): 2}}}),
     ] {
         let reason = put(sales).unwrap_err().message;
@@ -88,6 +89,45 @@ fn an_operator_cannot_write_two_spellings_of_one_map_key() {
             "{reason}"
         );
     }
+}
+
+#[test]
+fn values_that_differ_only_in_the_order_of_a_list_are_different() {
+    version!(scores { #[key] pub id: u32, pub scores: BTreeMap<Drink, (u8, u8)> });
+    let mut test = importing(Test::<scores::V>::new());
+    let refused = import(&mut test, r#"{"id":1,"scores":{"Chai":[3,1],"Tea":[1,3]}}"#);
+    assert!(refused.unwrap_err().message.contains(SPELLINGS));
+}
+
+#[test]
+fn a_set_in_random_order_is_no_difference() {
+    let mut test = importing(Test::<days::V>::new());
+    for _ in 0..100 {
+        import(
+            &mut test,
+            r#"{"id":1,"sales":{"2027-01-31":{"tables":[1,2]}}}"#,
+        )
+        .unwrap();
+    }
+}
+
+#[test]
+fn a_type_that_needs_its_tag_first_is_checked_too() {
+    version!(tagged { #[key] pub id: u32, pub order: Option<Order> }
+        #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind", content = "cups")]
+        pub enum Order { Tables(BTreeMap<u32, Drinks>) }
+    );
+    let mut test = importing(Test::<tagged::V>::new());
+    let row = |other| {
+        format!(r#"{{"id":1,"order":{{"kind":"Tables","cups":{{"1":{{"Chai":1,"{other}":2}}}}}}}}"#)
+    };
+    import(&mut test, &row("Water")).unwrap();
+    assert!(
+        import(&mut test, &row("Tea"))
+            .unwrap_err()
+            .message
+            .contains(SPELLINGS)
+    );
 }
 
 #[test]
@@ -148,6 +188,12 @@ fn keys_that_were_imported_without_their_type_are_checked_by_the_activation() {
 fn a_new_type_of_keys_cannot_merge_stored_keys() {
     version!(text { #[key] pub id: u32, pub owed: BTreeMap<String, u8> });
     version!(typed { #[key] pub id: u32, pub owed: BTreeMap<Email, u8> });
+    version!(converted (version = 2, from = Old) { #[key] pub id: u32, pub owed: BTreeMap<Email, u8> }
+        #[data] pub struct Old { id: u32, owed: BTreeMap<Email, u8> }
+        impl From<Old> for Item {
+            fn from(Old { id, owed }: Old) -> Self { Self { id, owed } }
+        }
+    );
     let with_last = |last: u32| {
         let mut test = Test::<text::V>::new();
         let row = |id| {
@@ -165,6 +211,14 @@ fn a_new_type_of_keys_cannot_merge_stored_keys() {
             "the row [1] of items cannot be read: owed: {SPELLINGS}"
         )),
         "{reason}"
+    );
+
+    assert!(refusal::<converted::V>(&with_last(1)).contains(SPELLINGS));
+    let mut test = with_last(10_000).activate::<converted::V>().unwrap();
+    test.advance(Duration::from_secs(10));
+    assert_eq!(
+        own_value(&mut test, "catalog")["jobs"][0]["state"],
+        "failed"
     );
 
     let mut test = with_last(10_000).activate::<typed::V>().unwrap();
