@@ -235,6 +235,11 @@ impl Table {
                 describe: ::rkv_tables::generated::referenced::<#old>,
                 read: |row| ::rkv_tables::generated::parse::<#old>(row).map(<#ident as From<#old>>::from),
                 check: ::rkv_tables::generated::check::<#old>,
+                rewrite: {
+                    #[allow(unused_imports, reason = "only a type without `Serialize` needs it")]
+                    use ::rkv_tables::generated::WithoutSerialize as _;
+                    ::rkv_tables::generated::Rewriter::<#old>::FUNCTION
+                },
             }))
         });
         let [mut infos, mut constants, mut packs, mut timers] = [const { Vec::new() }; 4];

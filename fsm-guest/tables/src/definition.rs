@@ -49,7 +49,7 @@ pub trait RowType: Any {
     ///
     /// # Errors
     ///
-    /// If the object is not a row of the previous version.
+    /// If the object is not a row of the previous version, or if a map would lose a value because two of its keys are read as one.
     fn convert(&self, json: &[u8]) -> Result<Vec<u8>, String>;
 
     /// Checks input of an operator before [`convert`](Self::convert).

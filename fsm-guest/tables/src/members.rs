@@ -1,6 +1,5 @@
 //! Finds the members of a JSON object that reading it would lose: a name that occurs twice, or two spellings of one map key.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -10,6 +9,7 @@ use serde_json::value::RawValue;
 
 use crate::call::brief;
 use crate::layout::json;
+use crate::row::object;
 
 /// The limit of serde_json. Only a `RawValue` can have deeper values.
 const MAX_DEPTH: u32 = 128;
@@ -19,13 +19,6 @@ const QUOTED_CHARS: usize = 60;
 
 /// The number of equal readings that show that a row has no random order.
 const STABLE_READINGS: u32 = 32;
-
-/// The fields of a JSON object. The values stay text, because `serde_json::Value` would round integers of 128 bits.
-pub(crate) type Object<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
-
-pub(crate) fn object(row: &[u8]) -> Result<Object<'_>, String> {
-    serde_json::from_slice(row).map_err(|error| error.to_string())
-}
 
 /// Fails if `input` has a repetition that `written` lacks. A `RawValue` keeps its text, and so its repetitions.
 pub(crate) fn expect_none_lost(
@@ -45,31 +38,31 @@ pub(crate) fn expect_none_lost(
     })
 }
 
-/// Fails if a map in a `given` field has different values for two keys that are read as one, such as two spellings of a
-/// date. `read` decodes a row and encodes it again, and has made `written` of the given row. Only the fields for which
-/// `is_checked` is true are checked.
+/// Fails if a map in a row has different values for two keys that are read as one, such as two spellings of a date. `read`
+/// decodes a row and encodes it again. The caller reports a row that cannot be read at all.
 ///
 /// No schema says which keys a type merges. But a map keeps only one of their values, so the result depends on the order of
-/// the members. The field is therefore read with its members sorted by their values, and again in the reverse order.
+/// the members. A field that `read` changes is therefore read with its members sorted by their values, and again in reverse.
 pub(crate) fn expect_all_keys(
-    given: &Object<'_>,
-    written: &[u8],
-    is_checked: impl Fn(&str) -> bool,
+    row: &[u8],
     read: impl Fn(&[u8]) -> Result<Vec<u8>, String>,
 ) -> Result<(), String> {
-    let has_map = |json: &str| json.contains('{') && json.contains(',');
-    let mut fields = given
-        .iter()
-        .filter(|(name, value)| is_checked(name) && has_map(value.get()))
-        .peekable();
-    let written = fields.peek().and_then(|_| object(written).ok());
-    let written = written.unwrap_or_default();
-    for (name, value) in fields {
-        if written.get(name).is_some_and(|it| it.get() == value.get()) {
+    let is_nested = row.iter().filter(|it| **it == b'{').nth(1).is_some();
+    let written = is_nested.then(|| read(row).ok()).flatten();
+    let Some(written) = written.filter(|it| it != row) else {
+        return Ok(());
+    };
+    let (given, written) = (object(row)?, object(&written).unwrap_or_default());
+    for (name, value) in &given {
+        let text = value.get();
+        if !text.contains('{')
+            || !text.contains(',')
+            || written.get(name).is_some_and(|it| it.get() == text)
+        {
             continue;
         }
         let reading = |order| {
-            let value = RawValue::from_string(sorted(value.get(), order, 0)).ok()?;
+            let value = RawValue::from_string(sorted(text, order, 0)).ok()?;
             let mut row = given.clone();
             row.insert(name.clone(), &value);
             read(&json(&row)).ok()
@@ -125,11 +118,16 @@ fn find_merge(reading: impl Fn(Order) -> Option<Vec<u8>>) -> Option<String> {
         })
 }
 
+/// Quotes two readings of a row around their first difference.
 fn first_difference(left: &str, right: &str) -> String {
-    let pairs = left.chars().zip(right.chars());
-    let shared: Vec<char> = pairs.take_while(|it| it.0 == it.1).map(|it| it.0).collect();
-    let end = String::from_iter(&shared[shared.len().saturating_sub(QUOTED_CHARS)..]);
-    format!(", at `{}`", brief(&end))
+    let shared = left
+        .chars()
+        .zip(right.chars())
+        .take_while(|it| it.0 == it.1);
+    let start = shared.count().saturating_sub(QUOTED_CHARS);
+    let [left, right] = [left, right]
+        .map(|it| String::from_iter(it.chars().skip(start).take(QUOTED_CHARS * 3 / 2)));
+    format!(", so the row could be read as `{left}` or as `{right}`")
 }
 
 /// A text that is equal for JSON values that differ only in the order of members or items, as two encodings of a `HashMap`

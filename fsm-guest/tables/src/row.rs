@@ -11,14 +11,20 @@ use crate::definition::{Layout, Row, TableInfo};
 use crate::jobs::State;
 use crate::key::shown;
 use crate::layout::{Catalog, json};
-pub(crate) use crate::members::{Object, object};
-use crate::{Cursor, Result, members};
+use crate::{Cursor, Result};
 
 pub(crate) const VERSION: &str = "$v";
+
+/// The fields of a JSON object. The values stay text, because `serde_json::Value` would round integers of 128 bits.
+pub(crate) type Object<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
 
 /// The key and indexed fields that a conversion is expected to leave unchanged, by their stored names. Each has its
 /// default as JSON, for rows that lack the field.
 pub(crate) type Carried = BTreeMap<String, String>;
+
+pub(crate) fn object(row: &[u8]) -> Result<Object<'_>, String> {
+    serde_json::from_slice(row).map_err(|error| error.to_string())
+}
 
 pub(crate) fn is_current(layout: &Layout, row: &[u8]) -> bool {
     #[derive(Deserialize)]
@@ -80,17 +86,15 @@ pub(crate) struct Converted {
     former_values: Option<Vec<Option<Vec<u8>>>>,
 }
 
-/// Converts a row of the previous version. Fails if that would change the row's key, or merge two keys of a map.
+/// Converts a row of the previous version. Fails if that would change the row's key.
 pub(crate) fn convert(
     table: &TableInfo,
     old: &[u8],
     carried: &Carried,
 ) -> Result<Converted, String> {
     let layout = table.layout;
-    let (converted, old) = (table.rows.convert(old)?, object(old)?);
-    members::expect_all_keys(&old, &converted, |_| true, |it| table.rows.convert(it))?;
-    let row = table.rows.read(&converted)?;
-    let mut fields = with_stored_names(layout, object(&row.json)?);
+    let row = table.rows.read(&table.rows.convert(old)?)?;
+    let (old, mut fields) = (object(old)?, with_stored_names(layout, object(&row.json)?));
     let mut changed = Vec::new();
     for (name, default) in carried {
         let default = serde_json::from_str(default).map_err(|error| error.to_string())?;

@@ -176,7 +176,7 @@ impl<S: Service> Test<S> {
             {
                 let place = db.place(table);
                 let mut faults: Vec<Fault> = pairs(place.id)
-                    .flat_map(|(key, row)| verify::row(db, table, &key, &row, &[]))
+                    .flat_map(|(key, row)| verify::row(db, table, &key, &row))
                     .collect();
                 for (at, index) in table.layout.indexes.iter().enumerate() {
                     let entries = pairs(db.index_id(table, index));

@@ -3,7 +3,7 @@
 use rkv_tuple::skip;
 use serde::Serialize;
 
-use crate::definition::{IndexInfo, Row, TableInfo};
+use crate::definition::{IndexInfo, TableInfo};
 use crate::key::{entry, shown};
 use crate::{Db, members, row};
 
@@ -37,34 +37,12 @@ impl Fault {
     }
 }
 
-/// Fails if reading a stored row merges two keys of a map. A row can have such keys after an import under a version without
-/// the field, or after a change of the keys' type.
-fn with_all_keys(
-    table: &TableInfo,
-    stored: &[u8],
-    row: Row,
-    fields: &[&str],
-) -> Result<Row, String> {
-    // The conversion checks rows of the previous version.
-    if !fields.is_empty() && stored != row.json && row::is_current(table.layout, stored) {
-        let read = |row: &[u8]| table.rows.read(row).map(|it| it.json);
-        members::expect_all_keys(
-            &row::object(stored)?,
-            &row.json,
-            |it| fields.contains(&it),
-            read,
-        )?;
-    }
-    Ok(row)
-}
-
-/// The faults of a pair of a table. The keys of maps are checked only in `fields`, which has stored names.
+/// The faults of a pair of a table.
 pub(crate) fn row(
     db: &Db<'_>,
     table: &'static TableInfo,
     map_key: &[u8],
     stored: &[u8],
-    fields: &[&str],
 ) -> Vec<Fault> {
     let (layout, key) = (table.layout, skip(map_key, 1));
     if let Some(cause) = row::trapped_conversion(layout, db.catalog, stored) {
@@ -73,7 +51,14 @@ pub(crate) fn row(
         return (cause == map_key).then(fault).into_iter().collect();
     }
     let read = row::indexed(table, db.catalog, stored).and_then(|it| row::with_key(it, key));
-    let read = read.and_then(|it| with_all_keys(table, stored, it, fields));
+    // Keys of a map can merge after an import under a version without the field, or after a change of their type. The conversion
+    // checks the rows of the previous version.
+    let read = read.and_then(|row| {
+        if stored != row.json && row::is_current(layout, stored) {
+            members::expect_all_keys(stored, |it| table.rows.read(it).map(|it| it.json))?;
+        }
+        Ok(row)
+    });
     let row = match read {
         Ok(row) => row,
         Err(reason) => return vec![Fault::of_row(row::unreadable(layout, key, &reason), true)],

@@ -49,17 +49,7 @@ impl Adoption<'_> {
             || !imported.is_empty()
             || layout.version != before.version
             || retyped().count() > 0;
-        let with_new_types = retyped().map(|it| it.0.stored);
-        let unread: Vec<_> = imported
-            .iter()
-            .map(String::as_str)
-            .chain(with_new_types)
-            .collect();
-        let found = self.read_rows(
-            table,
-            if is_changed { AT_ONCE } else { SAMPLE_ROWS },
-            &unread,
-        );
+        let found = self.read_rows(table, if is_changed { AT_ONCE } else { SAMPLE_ROWS });
         match found.unreadable {
             // Earlier releases accepted rows that they could not read. Only a newer module lets an operator remove them.
             Some((reason, false)) if before.type_names.is_empty() => self.warnings.push(format!(
@@ -123,8 +113,7 @@ impl Adoption<'_> {
         }
     }
 
-    /// `unread` has the stored names of the fields whose values their present types have neither written nor read.
-    fn read_rows(&self, table: &'static TableInfo, most_rows: u64, unread: &[&str]) -> Findings {
+    fn read_rows(&self, table: &'static TableInfo, most_rows: u64) -> Findings {
         let db = &Db {
             access: Access::Read(self.map),
             now: self.now,
@@ -156,7 +145,7 @@ impl Adoption<'_> {
                 }
                 continue;
             }
-            for fault in verify::row(db, table, &map_key, &stored, unread) {
+            for fault in verify::row(db, table, &map_key, &stored) {
                 found.stale_indexes.extend(fault.index);
                 if fault.is_unreadable {
                     found.unreadable.get_or_insert((fault.message, false));

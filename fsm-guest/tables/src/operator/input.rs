@@ -116,8 +116,6 @@ impl Batch<'_> {
                     .map_err(|reason| format!("the conversion from version {version}: {reason}"))?;
                 let converted = table.rows.convert(&old)?;
                 members::expect_none_lost(input.get(), || converted.clone())?;
-                let convert = |old: &[u8]| table.rows.convert(old);
-                members::expect_all_keys(&fields, &converted, |_| true, convert)?;
                 return Ok((table.rows.read(&converted)?, Object::new()));
             }
             if version != layout.version {
@@ -141,12 +139,10 @@ impl Batch<'_> {
                     brief(name)
                 ));
             }
-            let row = table
-                .rows
-                .read_strictly(&String::from_utf8_lossy(&json(&fields)))?;
+            let given = json(&fields);
+            let row = table.rows.read_strictly(&String::from_utf8_lossy(&given))?;
             members::expect_none_lost(input.get(), || row::to_stored(layout, &row.json, &kept))?;
-            let read = |row: &[u8]| table.rows.read(row).map(|it| it.json);
-            members::expect_all_keys(&fields, &row.json, |_| true, read)?;
+            members::expect_all_keys(&given, |it| table.rows.read(it).map(|it| it.json))?;
             Ok((row, kept))
         };
         let (row, kept) = read().map_err(|message| Failure {

@@ -350,12 +350,11 @@ pub(crate) fn query(db: &Db<'_>, message: &[u8]) -> Result<Vec<u8>> {
     };
     let span = span_of(&numbered(id)).after(&after.map(|it| it.0).unwrap_or_default());
     let mut page = db.map().page(&span, false, VERIFY_PAIRS, VERIFY_BYTES);
-    let fields: Vec<_> = table.layout.fields.iter().map(|it| it.stored).collect();
     let faults = page.pairs.iter().flat_map(|(key, value)| match at {
         Some(at) => verify::index_entry(db, table, at, key)
             .into_iter()
             .collect(),
-        None => verify::row(db, table, key, value, &fields),
+        None => verify::row(db, table, key, value),
     });
     Ok(json(&Verified {
         faults: faults.collect(),

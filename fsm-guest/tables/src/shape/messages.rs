@@ -99,6 +99,10 @@ impl fmt::Display for Form {
                 let part = |(name, shape): (&String, &Shape)| match name.strip_prefix("properties/")
                 {
                     Some(name) => format!("{name}: {shape}"),
+                    None if name == "additionalProperties" => format!("text keys: {shape}"),
+                    None if name.starts_with("patternProperties/") => {
+                        format!("integer keys: {shape}")
+                    }
                     None => shape.to_string(),
                 };
                 let parts: Vec<String> = self.parts.iter().map(part).collect();

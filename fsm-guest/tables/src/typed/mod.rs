@@ -19,7 +19,7 @@ use crate::definition::{Layout, Row, RowType, TableInfo};
 use crate::failure::{MALFORMED, NOT_FOUND};
 use crate::key::shown;
 use crate::layout::json;
-use crate::members::without_order;
+use crate::members::{expect_all_keys, without_order};
 use crate::row::Object;
 use crate::scan::Scan;
 use crate::{Db, Parts, Prefix, Result, Tx, refuse, row};
@@ -72,7 +72,32 @@ pub struct Former<T> {
     pub read: fn(&[u8]) -> Result<T, String>,
     /// Fails if a row has a field that `read` would ignore.
     pub check: fn(&str) -> Result<(), String>,
+    /// Decodes a row of the previous version, and encodes it again. `None` if the type has no `Serialize`.
+    pub rewrite: Option<Rewrite>,
 }
+
+type Rewrite = fn(&[u8]) -> Result<Vec<u8>, String>;
+
+fn rewrite<T: Serialize + DeserializeOwned>(json: &[u8]) -> Result<Vec<u8>, String> {
+    encode(&parse::<T>(json)?)
+}
+
+/// Provides [`Former::rewrite`]. Rust takes the constant from [`WithoutSerialize`] if `T` does not meet the bounds here.
+#[derive(Debug)]
+pub struct Rewriter<T>(PhantomData<T>);
+
+impl<T: Serialize + DeserializeOwned> Rewriter<T> {
+    /// The function for `T`.
+    pub const FUNCTION: Option<Rewrite> = Some(rewrite::<T>);
+}
+
+/// The fallback of [`Rewriter`].
+pub trait WithoutSerialize {
+    /// There is no function.
+    const FUNCTION: Option<Rewrite> = None;
+}
+
+impl<T> WithoutSerialize for Rewriter<T> {}
 
 /// Fails unless `T` reads every field of a row, at any depth.
 ///
@@ -183,10 +208,15 @@ impl<T: Table> RowType for Typed<T> {
     fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
         let former = T::FORMER.ok_or("the module has no `from` for the previous version")?;
         let row = (former.read)(old)?;
-        match Marks::of(&row).is_empty() {
-            true => encode(&row),
-            false => read_back(&row).map(|it| it.json),
+        match former.rewrite {
+            Some(rewrite) => expect_all_keys(old, rewrite)?,
+            None => expect_all_keys(old, |it| encode(&(former.read)(it)?))?,
         }
+        if !Marks::of(&row).is_empty() {
+            return read_back(&row).map(|it| it.json);
+        }
+        let written = encode(&row)?;
+        expect_all_keys(&written, rewrite::<T>).map(|()| written)
     }
 
     fn check_former(&self, json: &str) -> Result<(), String> {

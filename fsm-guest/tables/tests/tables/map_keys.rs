@@ -142,7 +142,7 @@ fn two_spellings_with_the_same_value_are_one_entry() {
 #[test]
 fn a_row_of_the_previous_version_is_checked_too() {
     version!(summed (version = 2, from = Old) { #[key] pub id: u32, pub cups: u8, pub text: String }
-        #[data] pub struct Old { id: u32, drinks: Drinks, raw: Box<RawValue> }
+        #[derive(serde::Deserialize, schemars::JsonSchema)] pub struct Old { id: u32, drinks: Drinks, raw: Box<RawValue> }
         impl From<Old> for Item {
             fn from(Old { id, drinks, raw }: Old) -> Self {
                 Self { id, cups: drinks.values().sum(), text: raw.to_string() }
@@ -194,6 +194,12 @@ fn a_new_type_of_keys_cannot_merge_stored_keys() {
             fn from(Old { id, owed }: Old) -> Self { Self { id, owed } }
         }
     );
+    version!(built (version = 2, from = Old) { #[key] pub id: u32, pub owed: BTreeMap<Email, u8> }
+        #[data] pub struct Old { id: u32, owed: BTreeMap<String, u8> }
+        impl From<Old> for Item {
+            fn from(Old { id, owed }: Old) -> Self { Self { id, owed: owed.into_iter().map(|it| (Email(it.0), it.1)).collect() } }
+        }
+    );
     let with_last = |last: u32| {
         let mut test = Test::<text::V>::new();
         let row = |id| {
@@ -213,7 +219,9 @@ fn a_new_type_of_keys_cannot_merge_stored_keys() {
         "{reason}"
     );
 
+    assert!(reason.contains(r#""a@b":1}}` or as `"#), "{reason}");
     assert!(refusal::<converted::V>(&with_last(1)).contains(SPELLINGS));
+    assert!(refusal::<built::V>(&with_last(1)).contains(SPELLINGS));
     let mut test = with_last(10_000).activate::<converted::V>().unwrap();
     test.advance(Duration::from_secs(10));
     assert_eq!(
@@ -249,5 +257,33 @@ fn a_map_whose_keys_json_cannot_hold_is_refused() {
     assert!(
         reason.contains("cells: key must be a string: use"),
         "{reason}"
+    );
+}
+
+#[test]
+fn an_activation_sees_new_keys_behind_a_type_alias() {
+    version!(text { #[key] pub id: u32, pub owed: Owed } type Owed = BTreeMap<String, u8>;);
+    version!(typed { #[key] pub id: u32, pub owed: Owed } type Owed = BTreeMap<Email, u8>;);
+    let mut test = importing(Test::<text::V>::new());
+    import(&mut test, r#"{"id":1,"owed":{"A@b":1,"a@b":2}}"#).unwrap();
+    operate(&mut test, json!({"resume": {}})).unwrap();
+    assert!(refusal::<typed::V>(&test).contains(SPELLINGS));
+}
+
+#[test]
+fn a_conversion_may_use_the_order_of_members() {
+    version!(first (version = 2, from = Old) { #[key] pub id: u32, pub first: String }
+        #[data] pub struct Old { id: u32, steps: Box<RawValue> }
+        impl From<Old> for Item {
+            fn from(Old { id, steps }: Old) -> Self {
+                Self { id, first: steps.get().split('"').nth(1).unwrap().to_owned() }
+            }
+        }
+    );
+    let mut test = importing(Test::<first::V>::new());
+    import(&mut test, r#"{"$v":1,"id":1,"steps":{"b":1,"a":2}}"#).unwrap();
+    assert_eq!(
+        test.read(|db| db.require::<first::Item>(1)).unwrap().first,
+        "b"
     );
 }

@@ -20,7 +20,7 @@ pub enum Price {
 #[data]
 #[derive(Debug, Default, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(try_from = "String")]
-pub struct Email(String);
+pub struct Email(pub String);
 
 impl TryFrom<String> for Email {
     type Error = &'static str;
