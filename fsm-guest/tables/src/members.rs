@@ -8,7 +8,6 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::call::brief;
-use crate::layout::json;
 use crate::row::object;
 
 /// The limit of serde_json. Only a `RawValue` can have deeper values.
@@ -42,84 +41,64 @@ pub(crate) fn expect_none_lost(
 /// decodes a row and encodes it again. The caller reports a row that cannot be read at all.
 ///
 /// No schema says which keys a type merges. But a map keeps only one of their values, so the result depends on the order of
-/// the members. A field that `read` changes is therefore read with its members sorted by their values, and again in reverse.
+/// the members. A row that `read` changes is therefore read with its members sorted by their values, and again in reverse.
 pub(crate) fn expect_all_keys(
     row: &[u8],
     read: impl Fn(&[u8]) -> Result<Vec<u8>, String>,
 ) -> Result<(), String> {
     let is_nested = row.iter().filter(|it| **it == b'{').nth(1).is_some();
     let written = is_nested.then(|| read(row).ok()).flatten();
-    let Some(written) = written.filter(|it| it != row) else {
+    if written.is_none_or(|it| it == row) {
         return Ok(());
-    };
-    let (given, written) = (object(row)?, object(&written).unwrap_or_default());
-    for (name, value) in &given {
-        let text = value.get();
-        if !text.contains('{')
-            || !text.contains(',')
-            || written.get(name).is_some_and(|it| it.get() == text)
-        {
-            continue;
-        }
-        let reading = |order| {
-            let value = RawValue::from_string(sorted(text, order, 0)).ok()?;
-            let mut row = given.clone();
-            row.insert(name.clone(), &value);
-            read(&json(&row)).ok()
+    }
+    let row = String::from_utf8_lossy(row);
+    let reading = |tags_first, falls, has_spaces| {
+        let order = Order::Values {
+            tags_first,
+            falls,
+            has_spaces,
         };
-        if let Some(place) = find_merge(reading) {
+        String::from_utf8(read(sorted(&row, order, 0).as_bytes()).ok()?).ok()
+    };
+    let mut both = [false, true].map(|falls| reading(false, falls, false));
+    // serde cannot read all types if their content comes before their tag.
+    let tags_first = both.contains(&None);
+    if tags_first {
+        both = [false, true].map(|falls| reading(true, falls, false));
+    }
+    if both[0] == both[1] {
+        return Ok(());
+    }
+    for order in [Order::NamesAndItems, Order::Names] {
+        let comparable = |row: &Option<String>| row.as_ref().map(|it| sorted(it, order, 0));
+        let [first, second] = both.each_ref().map(comparable);
+        // A difference does not count if it also appears at random, as the order of a `HashSet` does. Nor does it count if the
+        // type notices spaces, because the type then keeps the text.
+        let is_stable =
+            || (0..STABLE_READINGS).all(|_| comparable(&reading(tags_first, false, true)) == first);
+        if first != second && is_stable() {
+            let place = first
+                .zip(second)
+                .and_then(|(first, second)| first_difference(&first, &second));
+            let (field, readings) = place.unwrap_or_default();
             return Err(format!(
-                "{}: a map has two spellings of one key with different values{place}: write each key once",
-                brief(name)
+                "{field}a map has two spellings of one key with different values{readings}: write each key once"
             ));
         }
     }
     Ok(())
 }
 
-/// If the order of members changes the row that is read, returns the place of the change as a part of a message.
-fn find_merge(reading: impl Fn(Order) -> Option<Vec<u8>>) -> Option<String> {
-    let read = |tags_first, falls, has_spaces| {
-        reading(Order::Values {
-            tags_first,
-            falls,
-            has_spaces,
-        })
-    };
-    let mut both = [false, true].map(|falls| read(false, falls, false));
-    // serde cannot read all types if their content comes before their tag.
-    let tags_first = both.contains(&None);
-    if tags_first {
-        both = [false, true].map(|falls| read(true, falls, false));
-    }
-    if both[0] == both[1] {
-        return None;
-    }
-    // A `HashSet` changes the order of a list at random, so that order counts only if it is the same in many readings.
-    [(Order::NamesAndItems, 1), (Order::Names, STABLE_READINGS)]
-        .into_iter()
-        .find_map(|(order, readings)| {
-            let comparable = |row: &Option<Vec<u8>>| {
-                row.as_ref()
-                    .map(|it| sorted(&String::from_utf8_lossy(it), order, 0))
-            };
-            let [first, second] = both.each_ref().map(comparable);
-            // A type that also notices spaces keeps the text of the value, and so loses nothing.
-            let is_stable =
-                || (0..readings).all(|_| comparable(&read(tags_first, false, true)) == first);
-            (first != second && is_stable()).then(|| {
-                first
-                    .as_ref()
-                    .zip(second)
-                    .map_or_else(String::new, |(first, second)| {
-                        first_difference(first, &second)
-                    })
-            })
-        })
-}
-
-/// Quotes two readings of a row around their first difference.
-fn first_difference(left: &str, right: &str) -> String {
+/// Names the first field in which two readings of a row differ, and quotes both around the difference.
+fn first_difference(left: &str, right: &str) -> Option<(String, String)> {
+    let (left, right) = (
+        object(left.as_bytes()).ok()?,
+        object(right.as_bytes()).ok()?,
+    );
+    let mut fields = left
+        .iter()
+        .filter_map(|(name, it)| Some((name, it.get(), right.get(name)?.get())));
+    let (name, left, right) = fields.find(|it| it.1 != it.2)?;
     let shared = left
         .chars()
         .zip(right.chars())
@@ -127,7 +106,10 @@ fn first_difference(left: &str, right: &str) -> String {
     let start = shared.count().saturating_sub(QUOTED_CHARS);
     let [left, right] = [left, right]
         .map(|it| String::from_iter(it.chars().skip(start).take(QUOTED_CHARS * 3 / 2)));
-    format!(", so the row could be read as `{left}` or as `{right}`")
+    Some((
+        format!("{}: ", brief(name)),
+        format!(", and could be read as `{left}` or as `{right}`"),
+    ))
 }
 
 /// A text that is equal for JSON values that differ only in the order of members or items, as two encodings of a `HashMap`

@@ -210,7 +210,9 @@ impl<T: Table> RowType for Typed<T> {
         let row = (former.read)(old)?;
         match former.rewrite {
             Some(rewrite) => expect_all_keys(old, rewrite)?,
-            None => expect_all_keys(old, |it| encode(&(former.read)(it)?))?,
+            None => expect_all_keys(old, |it| encode(&(former.read)(it)?)).map_err(|reason| {
+                format!("{reason}. If the conversion only uses the order of a map, put `#[data]` above the old type")
+            })?,
         }
         if !Marks::of(&row).is_empty() {
             return read_back(&row).map(|it| it.json);

@@ -141,22 +141,20 @@ fn two_spellings_with_the_same_value_are_one_entry() {
 
 #[test]
 fn a_row_of_the_previous_version_is_checked_too() {
-    version!(summed (version = 2, from = Old) { #[key] pub id: u32, pub cups: u8, pub text: String }
-        #[derive(serde::Deserialize, schemars::JsonSchema)] pub struct Old { id: u32, drinks: Drinks, raw: Box<RawValue> }
+    version!(summed (version = 2, from = Old) { #[key] pub id: u32, pub cups: u8 }
+        #[derive(serde::Deserialize, schemars::JsonSchema)] pub struct Old { id: u32, drinks: Drinks }
         impl From<Old> for Item {
-            fn from(Old { id, drinks, raw }: Old) -> Self {
-                Self { id, cups: drinks.values().sum(), text: raw.to_string() }
+            fn from(Old { id, drinks }: Old) -> Self {
+                Self { id, cups: drinks.values().sum() }
             }
         }
     );
     let mut test = importing(Test::<summed::V>::new());
-    let row = |other| {
-        format!(r#"{{"$v":1,"id":1,"drinks":{{"Chai":1,"{other}":2}},"raw":{{"a":1,"b":2}}}}"#)
-    };
+    let row = |other| format!(r#"{{"$v":1,"id":1,"drinks":{{"Chai":1,"{other}":2}}}}"#);
     import(&mut test, &row("Water")).unwrap();
     let reason = import(&mut test, &row("Tea")).unwrap_err().message;
     assert!(
-        reason.starts_with(&format!("drinks: {SPELLINGS}")),
+        reason.starts_with(&format!("cups: {SPELLINGS}")),
         "{reason}"
     );
 }
@@ -219,7 +217,10 @@ fn a_new_type_of_keys_cannot_merge_stored_keys() {
         "{reason}"
     );
 
-    assert!(reason.contains(r#""a@b":1}}` or as `"#), "{reason}");
+    assert!(
+        reason.contains(r#"`{"a@b":2}` or as `{"a@b":1}`"#),
+        "{reason}"
+    );
     assert!(refusal::<converted::V>(&with_last(1)).contains(SPELLINGS));
     assert!(refusal::<built::V>(&with_last(1)).contains(SPELLINGS));
     let mut test = with_last(10_000).activate::<converted::V>().unwrap();
@@ -268,6 +269,18 @@ fn an_activation_sees_new_keys_behind_a_type_alias() {
     import(&mut test, r#"{"id":1,"owed":{"A@b":1,"a@b":2}}"#).unwrap();
     operate(&mut test, json!({"resume": {}})).unwrap();
     assert!(refusal::<typed::V>(&test).contains(SPELLINGS));
+}
+
+#[test]
+fn a_conversion_may_keep_the_text_of_a_value() {
+    version!(text (version = 2, from = Old) { #[key] pub id: u32, pub text: String }
+        #[derive(serde::Deserialize, schemars::JsonSchema)] pub struct Old { id: u32, raw: Box<RawValue> }
+        impl From<Old> for Item {
+            fn from(Old { id, raw }: Old) -> Self { Self { id, text: raw.to_string() } }
+        }
+    );
+    let mut test = importing(Test::<text::V>::new());
+    import(&mut test, r#"{"$v":1,"id":1,"raw":{"a":1,"b":2}}"#).unwrap();
 }
 
 #[test]
