@@ -1,5 +1,6 @@
 //! Finds the members of a JSON object that reading it would lose: a name that occurs twice, or two spellings of one map key.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -8,7 +9,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::call::brief;
-use crate::row::object;
+use crate::row::{Object, object};
 
 /// The limit of serde_json. Only a `RawValue` can have deeper values.
 const MAX_DEPTH: u32 = 128;
@@ -48,57 +49,61 @@ pub(crate) fn expect_all_keys(
 ) -> Result<(), String> {
     let is_nested = row.iter().filter(|it| **it == b'{').nth(1).is_some();
     let written = is_nested.then(|| read(row).ok()).flatten();
-    if written.is_none_or(|it| it == row) {
+    let Some(written) = written.filter(|it| it != row) else {
         return Ok(());
-    }
+    };
     let row = String::from_utf8_lossy(row);
-    let reading = |tags_first, falls, has_spaces| {
+    let reading = |fixed: &Fixed, falls, has_spaces| {
         let order = Order::Values {
-            tags_first,
+            fixed,
             falls,
             has_spaces,
         };
-        String::from_utf8(read(sorted(&row, order, 0).as_bytes()).ok()?).ok()
+        read(sorted(&row, order, 0).as_bytes()).ok()
     };
-    let mut both = [false, true].map(|falls| reading(false, falls, false));
-    // serde cannot read all types if their content comes before their tag.
-    let tags_first = both.contains(&None);
-    if tags_first {
-        both = [false, true].map(|falls| reading(true, falls, false));
+    let mut fixed = Fixed::new();
+    let mut both = [false, true].map(|falls| reading(&fixed, falls, false));
+    if both.contains(&None) {
+        // serde cannot read all enums if the content comes before the tag. Objects that are written with all their names have
+        // lost nothing, and can keep their order.
+        fixed = objects(&String::from_utf8_lossy(&written)).collect();
+        both = [false, true].map(|falls| reading(&fixed, falls, false));
     }
     if both[0] == both[1] {
         return Ok(());
     }
-    for order in [Order::NamesAndItems, Order::Names] {
-        let comparable = |row: &Option<String>| row.as_ref().map(|it| sorted(it, order, 0));
-        let [first, second] = both.each_ref().map(comparable);
-        // A difference does not count if it also appears at random, as the order of a `HashSet` does. Nor does it count if the
-        // type notices spaces, because the type then keeps the text.
-        let is_stable =
-            || (0..STABLE_READINGS).all(|_| comparable(&reading(tags_first, false, true)) == first);
-        if first != second && is_stable() {
-            let place = first
-                .zip(second)
-                .and_then(|(first, second)| first_difference(&first, &second));
-            let (field, readings) = place.unwrap_or_default();
-            return Err(format!(
-                "{field}a map has two spellings of one key with different values{readings}: write each key once"
-            ));
+    let [first, second] = both.each_ref().map(|it| fields(it.as_deref()));
+    for name in first
+        .keys()
+        .chain(second.keys().filter(|it| !first.contains_key(*it)))
+    {
+        for order in [Order::NamesAndItems, Order::Names] {
+            let field = |row: &Object<'_>| row.get(name).map(|it| sorted(it.get(), order, 0));
+            let (one, other) = (field(&first), field(&second));
+            // A difference does not count if it also appears at random, as the order of a `HashSet` does. Nor does it count if
+            // the type notices spaces, because the type then keeps the text.
+            let is_same = |_| field(&fields(reading(&fixed, false, true).as_deref())) == one;
+            if one != other && (0..STABLE_READINGS).all(is_same) {
+                let place = one
+                    .zip(other)
+                    .map(|(one, other)| first_difference(name, &one, &other));
+                let (field, readings) = place.unwrap_or_default();
+                return Err(format!(
+                    "{field}a map has two spellings of one key with different values{readings}: write each key once"
+                ));
+            }
         }
     }
     Ok(())
 }
 
-/// Names the first field in which two readings of a row differ, and quotes both around the difference.
-fn first_difference(left: &str, right: &str) -> Option<(String, String)> {
-    let (left, right) = (
-        object(left.as_bytes()).ok()?,
-        object(right.as_bytes()).ok()?,
-    );
-    let mut fields = left
-        .iter()
-        .filter_map(|(name, it)| Some((name, it.get(), right.get(name)?.get())));
-    let (name, left, right) = fields.find(|it| it.1 != it.2)?;
+/// The fields of a reading. A reading that has failed has none.
+fn fields(row: Option<&[u8]>) -> Object<'_> {
+    row.and_then(|it| object(it).ok()).unwrap_or_default()
+}
+
+/// The parts of a message that name a field, and quote two readings of it around their first difference.
+fn first_difference(name: &str, left: &str, right: &str) -> (String, String) {
     let shared = left
         .chars()
         .zip(right.chars())
@@ -106,10 +111,10 @@ fn first_difference(left: &str, right: &str) -> Option<(String, String)> {
     let start = shared.count().saturating_sub(QUOTED_CHARS);
     let [left, right] = [left, right]
         .map(|it| String::from_iter(it.chars().skip(start).take(QUOTED_CHARS * 3 / 2)));
-    Some((
+    (
         format!("{}: ", brief(name)),
         format!(", and could be read as `{left}` or as `{right}`"),
-    ))
+    )
 }
 
 /// A text that is equal for JSON values that differ only in the order of members or items, as two encodings of a `HashMap`
@@ -118,39 +123,41 @@ pub(crate) fn without_order(json: &[u8]) -> String {
     sorted(&String::from_utf8_lossy(json), Order::NamesAndItems, 0)
 }
 
+/// The objects that keep their order, each as the sorted list of its names.
+type Fixed = BTreeSet<Vec<String>>;
+
 #[derive(Clone, Copy, PartialEq)]
-enum Order {
+enum Order<'a> {
     /// Members are sorted by their names.
     Names,
     /// The items of lists are sorted too.
     NamesAndItems,
     /// Members are sorted by the given text of their values.
     Values {
-        /// Whether strings come before other values in both directions.
-        tags_first: bool,
+        fixed: &'a Fixed,
         falls: bool,
         has_spaces: bool,
     },
 }
 
-fn sorted(json: &str, order: Order, depth: u32) -> String {
+fn sorted(json: &str, order: Order<'_>, depth: u32) -> String {
     let Some(mut parts) = parts(json, depth) else {
         return json.to_owned();
     };
     let (is_object, mut separator) = (json.starts_with('{'), ",");
     if let Order::Values {
-        tags_first,
+        fixed,
         falls,
         has_spaces,
     } = order
     {
         separator = if has_spaces { ", " } else { "," };
-        if is_object {
-            parts.sort_by_key(|it| it.1.get());
-            if falls {
-                parts.reverse();
+        if is_object && (fixed.is_empty() || !fixed.contains(&names(&parts))) {
+            // Equal values keep their order in both directions.
+            match falls {
+                true => parts.sort_by_key(|it| Reverse(it.1.get())),
+                false => parts.sort_by_key(|it| it.1.get()),
             }
-            parts.sort_by_key(|it| tags_first && !it.1.get().starts_with('"'));
         }
     }
     let write = |(name, value): (Option<String>, &RawValue)| {
@@ -173,17 +180,30 @@ fn sorted(json: &str, order: Order, depth: u32) -> String {
 
 /// Counts the members, at any depth, whose object has an earlier member with the same name.
 fn repeated_names(json: &str) -> BTreeMap<String, usize> {
-    let (mut counts, mut unread) = (BTreeMap::new(), vec![(json, 0)]);
-    while let Some((json, depth)) = unread.pop() {
-        let mut names = BTreeSet::new();
-        for (name, value) in parts(json, depth).into_iter().flatten() {
-            unread.push((value.get(), depth + 1));
-            if let Some(name) = name.and_then(|it| names.replace(it)) {
-                *counts.entry(name).or_default() += 1;
-            }
+    let mut counts = BTreeMap::new();
+    for names in objects(json) {
+        for pair in names.windows(2).filter(|it| it[0] == it[1]) {
+            *counts.entry(pair[0].clone()).or_default() += 1;
         }
     }
     counts
+}
+
+/// The sorted names of each object in a value, at any depth. A list has no names.
+fn objects(json: &str) -> impl Iterator<Item = Vec<String>> {
+    let mut unread = vec![(json, 0)];
+    std::iter::from_fn(move || {
+        let (json, depth) = unread.pop()?;
+        let parts = parts(json, depth).unwrap_or_default();
+        unread.extend(parts.iter().map(|it| (it.1.get(), depth + 1)));
+        Some(names(&parts))
+    })
+}
+
+fn names(parts: &Parts<'_>) -> Vec<String> {
+    let mut names: Vec<_> = parts.iter().filter_map(|it| it.0.clone()).collect();
+    names.sort_unstable();
+    names
 }
 
 /// The members of an object with their names, or the items of a list. The values stay text, because `Value` would round

@@ -93,9 +93,12 @@ fn an_operator_cannot_write_two_spellings_of_one_map_key() {
 
 #[test]
 fn values_that_differ_only_in_the_order_of_a_list_are_different() {
-    version!(scores { #[key] pub id: u32, pub scores: BTreeMap<Drink, (u8, u8)> });
+    version!(scores { #[key] pub id: u32, pub scores: BTreeMap<Drink, (u8, u8)>, pub tags: HashSet<u8> });
     let mut test = importing(Test::<scores::V>::new());
-    let refused = import(&mut test, r#"{"id":1,"scores":{"Chai":[3,1],"Tea":[1,3]}}"#);
+    let refused = import(
+        &mut test,
+        r#"{"id":1,"scores":{"Chai":[3,1],"Tea":[1,3]},"tags":[1,2,3]}"#,
+    );
     assert!(refused.unwrap_err().message.contains(SPELLINGS));
 }
 
@@ -128,6 +131,38 @@ fn a_type_that_needs_its_tag_first_is_checked_too() {
             .message
             .contains(SPELLINGS)
     );
+}
+
+#[test]
+fn only_the_objects_that_lose_no_name_keep_their_tag_first() {
+    version!(tagged { #[key] pub id: u32, pub any: Option<Any>, pub notes: BTreeMap<Drink, Option<String>> }
+        #[data] #[derive(Debug, Clone)] #[serde(tag = "kind", content = "data")]
+        pub enum Any { Raw(Box<RawValue>) }
+        impl PartialEq for Any {
+            fn eq(&self, _: &Self) -> bool { true }
+        }
+    );
+    let mut test = importing(Test::<tagged::V>::new());
+    let row = |other| {
+        format!(
+            r#"{{"id":1,"any":{{"kind":"Raw","data":"a"}},"notes":{{"Chai":"x","{other}":null}}}}"#
+        )
+    };
+    import(&mut test, &row("Water")).unwrap();
+    assert!(
+        import(&mut test, &row("Tea"))
+            .unwrap_err()
+            .message
+            .contains(SPELLINGS)
+    );
+}
+
+#[cfg(feature = "decimal")]
+#[test]
+fn equal_values_are_no_difference_if_a_key_keeps_its_spelling() {
+    version!(priced { #[key] pub id: u32, pub counts: BTreeMap<Decimal, u8> });
+    let mut test = importing(Test::<priced::V>::new());
+    import(&mut test, r#"{"id":1,"counts":{"1.0":2,"1.00":2}}"#).unwrap();
 }
 
 #[test]
