@@ -46,6 +46,7 @@ mod jobs;
 mod key;
 mod layout;
 mod machine;
+mod map_keys;
 mod members;
 mod operator;
 mod row;

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::definition::{IndexInfo, TableInfo};
 use crate::key::{entry, shown};
-use crate::{Db, members, row};
+use crate::{Db, map_keys, row};
 
 /// Something that is wrong with a row or an index entry.
 #[derive(Debug, Serialize)]
@@ -54,8 +54,8 @@ pub(crate) fn row(
     // Keys of a map can merge after an import under a version without the field, or after a change of their type. The conversion
     // checks the rows of the previous version.
     let read = read.and_then(|row| {
-        if stored != row.json && row::is_current(layout, stored) {
-            members::expect_all_keys(stored, |it| table.rows.read(it).map(|it| it.json))?;
+        if row::is_current(layout, stored) {
+            map_keys::expect_distinct_in(table, stored, &row)?;
         }
         Ok(row)
     });

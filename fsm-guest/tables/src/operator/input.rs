@@ -14,7 +14,7 @@ use crate::key::{has_null, shown};
 use crate::layout::{self, SHAPES, json};
 use crate::row::{self, Object, VERSION};
 use crate::write::check_length;
-use crate::{Db, Failure, Result, members, refuse};
+use crate::{Db, Failure, Result, map_keys, members, refuse};
 
 /// The quota overhead of a key-value pair: 32 bytes that the host adds, and up to 3 for the id at the start of the key.
 const PAIR_BYTES: usize = 32 + 3;
@@ -142,7 +142,7 @@ impl Batch<'_> {
             let given = json(&fields);
             let row = table.rows.read_strictly(&String::from_utf8_lossy(&given))?;
             members::expect_none_lost(input.get(), || row::to_stored(layout, &row.json, &kept))?;
-            members::expect_all_keys(&given, |it| table.rows.read(it).map(|it| it.json))?;
+            map_keys::expect_distinct_in(table, &given, &row)?;
             Ok((row, kept))
         };
         let (row, kept) = read().map_err(|message| Failure {

@@ -2,6 +2,7 @@
 
 mod ambiguous;
 mod arguments;
+mod former;
 mod rows;
 mod strict;
 
@@ -19,13 +20,14 @@ use crate::definition::{Layout, Row, RowType, TableInfo};
 use crate::failure::{MALFORMED, NOT_FOUND};
 use crate::key::shown;
 use crate::layout::json;
-use crate::members::{expect_all_keys, without_order};
+use crate::members::without_order;
 use crate::row::Object;
 use crate::scan::Scan;
 use crate::{Db, Parts, Prefix, Result, Tx, refuse, row};
 use ambiguous::Marks;
 pub use ambiguous::mark;
 pub use arguments::{Outcome, arguments, reply};
+pub use former::{Former, Rewriter, WithoutSerialize};
 pub use rows::{Page, Rows};
 
 /// The schema of a type, or a `$ref` to it.
@@ -62,42 +64,6 @@ pub trait Table: Serialize + DeserializeOwned + JsonSchema + 'static {
     #[doc(hidden)]
     fn timer(index: usize) -> Option<Timer<Self>>;
 }
-
-/// The schema and the decoder for rows of the table's previous version.
-#[derive(Debug)]
-pub struct Former<T> {
-    /// The schema of the previous row type.
-    pub describe: fn(&mut SchemaGenerator) -> Schema,
-    /// Decodes a row of the previous version, and converts it.
-    pub read: fn(&[u8]) -> Result<T, String>,
-    /// Fails if a row has a field that `read` would ignore.
-    pub check: fn(&str) -> Result<(), String>,
-    /// Decodes a row of the previous version, and encodes it again. `None` if the type has no `Serialize`.
-    pub rewrite: Option<Rewrite>,
-}
-
-type Rewrite = fn(&[u8]) -> Result<Vec<u8>, String>;
-
-fn rewrite<T: Serialize + DeserializeOwned>(json: &[u8]) -> Result<Vec<u8>, String> {
-    encode(&parse::<T>(json)?)
-}
-
-/// Provides [`Former::rewrite`]. Rust takes the constant from [`WithoutSerialize`] if `T` does not meet the bounds here.
-#[derive(Debug)]
-pub struct Rewriter<T>(PhantomData<T>);
-
-impl<T: Serialize + DeserializeOwned> Rewriter<T> {
-    /// The function for `T`.
-    pub const FUNCTION: Option<Rewrite> = Some(rewrite::<T>);
-}
-
-/// The fallback of [`Rewriter`].
-pub trait WithoutSerialize {
-    /// There is no function.
-    const FUNCTION: Option<Rewrite> = None;
-}
-
-impl<T> WithoutSerialize for Rewriter<T> {}
 
 /// Fails unless `T` reads every field of a row, at any depth.
 ///
@@ -162,8 +128,7 @@ fn read_back<T: Table>(row: &T) -> Result<Row, String> {
         return Ok(read);
     }
     let (before, after) = (row::object(&written)?, row::object(&read.json)?);
-    let value =
-        |row: &Object<'_>, name: &str| row.get(name).map(|it| without_order(it.get().as_bytes()));
+    let value = |row: &Object<'_>, name: &str| row.get(name).map(|it| without_order(it.get()));
     match after
         .iter()
         .find(|it| value(&before, it.0) != value(&after, it.0))
@@ -181,10 +146,11 @@ fn encode(row: &impl Serialize) -> Result<Vec<u8>, String> {
         let reason = located
             .err()
             .map_or_else(|| error.to_string(), |it| it.to_string());
-        format!(
-            "{}: use a type that JSON can hold, such as a list of pairs in place of a map",
-            brief(&reason)
-        )
+        let advice = match reason.contains("key must be") {
+            true => "use a list of pairs in place of this map",
+            false => "use a value that its type can write as JSON",
+        };
+        format!("{}: {advice}", brief(&reason))
     })
 }
 
@@ -207,18 +173,7 @@ impl<T: Table> RowType for Typed<T> {
 
     fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
         let former = T::FORMER.ok_or("the module has no `from` for the previous version")?;
-        let row = (former.read)(old)?;
-        match former.rewrite {
-            Some(rewrite) => expect_all_keys(old, rewrite)?,
-            None => expect_all_keys(old, |it| encode(&(former.read)(it)?)).map_err(|reason| {
-                format!("{reason}. If the conversion only uses the order of a map, put `#[data]` above the old type")
-            })?,
-        }
-        if !Marks::of(&row).is_empty() {
-            return read_back(&row).map(|it| it.json);
-        }
-        let written = encode(&row)?;
-        expect_all_keys(&written, rewrite::<T>).map(|()| written)
+        former.convert(old)
     }
 
     fn check_former(&self, json: &str) -> Result<(), String> {

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::call::{brief, without_position};
+use crate::members::may_be_nested;
 use crate::shape::{ALIASES, Types, entries, items, referred};
 
 /// Bounds the expansion of a schema that refers to itself.
@@ -24,8 +25,7 @@ pub(super) fn parse<T: DeserializeOwned + JsonSchema>(
     let note = |path: serde_ignored::Path<'_>| unknown = Some(path.to_string().replace(".?", ""));
     let parsed = serde_ignored::deserialize(&mut serde_json::Deserializer::from_str(json), note);
     let parsed = parsed.map_err(|error| locate::<T>(json.as_bytes(), &error))?;
-    let is_nested = || json.bytes().filter(|it| *it == b'{').nth(1).is_some();
-    if unknown.is_none() && (may_be_enum || is_nested()) {
+    if unknown.is_none() && (may_be_enum || may_be_nested(json.as_bytes())) {
         unknown = unknown_to_schema::<T>(json);
     }
     match unknown {

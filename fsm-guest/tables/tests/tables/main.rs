@@ -62,7 +62,8 @@ fn of_operator(test: &Test<impl Service>) -> Context {
     }
 }
 
-fn operate(test: &mut Test<impl Service>, command: Value) -> Result<()> {
+/// A command that is given as text keeps the order and the repetitions of its members.
+fn operate(test: &mut Test<impl Service>, command: impl std::fmt::Display) -> Result<()> {
     let now = of_operator(test);
     test.host()
         .apply(now, format!("\0{command}"))

@@ -1,6 +1,6 @@
-//! A map keeps one value for two spellings of a key, so a row that gives them different values is refused.
+//! A map keeps one value for two spellings of a key, so a row that has both is refused.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use rkv_tables::prelude::*;
 use rkv_tables::{Service, Test, Uuid};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::operator::begin_import;
 use crate::readable::Email;
-use crate::{inquire, of_operator, operate, own_value, refusal, version};
+use crate::{inquire, operate, own_value, refusal, version};
 
 const SPELLINGS: &str = "a map has two spellings of one key";
 
@@ -52,12 +52,9 @@ pub struct Weather {
 version!(days { #[key] pub id: u32, pub sales: BTreeMap<Timestamp, Day> });
 version!(without { #[key] pub id: u32 });
 
-/// Imports a row that is given as text, which keeps the order and the repetitions of its members.
 fn import(test: &mut Test<impl Service>, row: &str) -> Result<()> {
     let command = format!(r#"{{"put":{{"table":"items","import":1,"rows":[{row}]}}}}"#);
-    let now = of_operator(test);
-    let applied = test.host().apply(now, format!("\0{command}"));
-    applied.response.map(drop)
+    operate(test, command)
 }
 
 fn importing<S: Service>(mut test: Test<S>) -> Test<S> {
@@ -79,6 +76,7 @@ fn an_operator_cannot_write_two_spellings_of_one_map_key() {
         json!({"2027-01-31": {"drinks": {"Chai": 1, "Tea": 2}}}),
         json!({"2027-01-31": {"drinks": {"Cha": 1, "Chai": 2, "Tea": 1}}}),
         json!({"2027-01-31": {"drinks": {"Chai": 1, "Tea": 2}}, "2027-02-01": {}}),
+        json!({"2027-01-31": {}, "2027-01-31T00:00:00Z": {}}),
         json!({"2027-01-31": {"note": "a"}, "2027-01-31T00:00:00Z": {}}),
         json!({"2027-01-31": {"weather": {"degrees": 1, "rain": true}}, "2027-01-31T00:00:00Z": {"weather": {"degrees": 2, "rain": false}}}),
         json!({"2027-01-31": {"staff": {id: 1, id.to_uppercase(): 2}}}),
@@ -134,7 +132,7 @@ fn a_type_that_needs_its_tag_first_is_checked_too() {
 }
 
 #[test]
-fn only_the_objects_that_lose_no_name_keep_their_tag_first() {
+fn a_raw_value_that_needs_its_tag_first_does_not_hide_a_lost_key() {
     version!(tagged { #[key] pub id: u32, pub any: Option<Any>, pub notes: BTreeMap<Drink, Option<String>> }
         #[data] #[derive(Debug, Clone)] #[serde(tag = "kind", content = "data")]
         pub enum Any { Raw(Box<RawValue>) }
@@ -159,39 +157,231 @@ fn only_the_objects_that_lose_no_name_keep_their_tag_first() {
 
 #[cfg(feature = "decimal")]
 #[test]
-fn equal_values_are_no_difference_if_a_key_keeps_its_spelling() {
+fn a_key_that_keeps_its_spelling_is_checked_too() {
     version!(priced { #[key] pub id: u32, pub counts: BTreeMap<Decimal, u8> });
     let mut test = importing(Test::<priced::V>::new());
-    import(&mut test, r#"{"id":1,"counts":{"1.0":2,"1.00":2}}"#).unwrap();
+    let mut put = |counts| import(&mut test, &format!(r#"{{"id":1,"counts":{counts}}}"#));
+    put(r#"{"1.0":2,"2.00":2}"#).unwrap();
+    for counts in [r#"{"1.0":2,"1.00":2}"#, r#"{"1.00":1,"1.0":2}"#] {
+        assert!(put(counts).unwrap_err().message.contains(SPELLINGS));
+    }
+}
+
+/// All maps of up to three members, and whether two of their keys are the same drink.
+fn orders() -> Vec<(String, bool)> {
+    let mut orders = vec![Vec::<(&str, u8)>::new()];
+    for at in 0.. {
+        let Some(order) = orders.get(at).filter(|it| it.len() < 3).cloned() else {
+            break;
+        };
+        for name in ["Cha", "Chai", "Tea", "Water"] {
+            if order.iter().all(|it| it.0 != name) {
+                orders.extend([1, 2].map(|cups| [&order[..], &[(name, cups)]].concat()));
+            }
+        }
+    }
+    let described = |order: Vec<(&str, u8)>| {
+        let members: Vec<_> = order
+            .iter()
+            .map(|it| format!(r#""{}":{}"#, it.0, it.1))
+            .collect();
+        let teas = order.iter().filter(|it| it.0 != "Water").count();
+        (format!("{{{}}}", members.join(",")), teas > 1)
+    };
+    orders.into_iter().map(described).collect()
 }
 
 #[test]
-fn two_spellings_with_the_same_value_are_one_entry() {
+fn a_map_is_refused_exactly_if_two_keys_merge_wherever_it_is() {
+    version!(places { #[key] pub id: u32, pub places: Vec<Place> }
+        #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind", content = "cups")]
+        pub enum Place {
+            Plain(Drinks),
+            Text(BTreeMap<String, u8>),
+            Any(BTreeMap<Name, Value>),
+            Tables(BTreeMap<u32, Drinks>),
+            Days(BTreeMap<Timestamp, Day>),
+            Set(BTreeSet<Drinks>),
+            Either(Either),
+            Open { #[serde(default, alias = "who")] name: String, #[serde(flatten)] drinks: Drinks },
+            Mixed { #[serde(alias = "old")] drinks: Drinks, tables: HashSet<u8> },
+            Usual { #[serde(default = "usual", skip_serializing_if = "is_usual")] drinks: Drinks },
+        }
+        #[data] #[derive(Debug, Clone, PartialEq)] #[serde(untagged)]
+        pub enum Either { Number(u8), Drinks(Drinks) }
+        #[data] #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)] #[serde(from = "String")]
+        pub struct Name(String);
+        impl From<String> for Name {
+            fn from(name: String) -> Self { Self(if name == "Water" { name } else { "Tea".into() }) }
+        }
+        fn is_usual(drinks: &Drinks) -> bool { *drinks == usual() }
+    );
+    let mut test = importing(Test::<places::V>::new());
+    for (kind, cups) in [
+        ("Plain", "MAP"),
+        ("Any", "MAP"),
+        ("Tables", r#"{"1":MAP,"2":{"Chai":1,"Water":1}}"#),
+        (
+            "Days",
+            r#"{"2027-01-31":{"drinks":MAP},"2027-02-01":{"note":null}}"#,
+        ),
+        ("Set", r#"[{"Chai":7,"Water":9},MAP,{"Cha":8,"Water":9}]"#),
+        ("Either", "MAP"),
+        ("Open", "MAP"),
+        ("Open", r#"{"who":"a",MAP"#),
+        ("Mixed", r#"{"old":MAP,"tables":[1,2,3]}"#),
+        ("Usual", r#"{"drinks":MAP}"#),
+    ] {
+        for (map, is_merged) in orders().into_iter().skip(1) {
+            let cups = cups
+                .replace(r#""a",MAP"#, &format!(r#""a",{}"#, &map[1..]))
+                .replace("MAP", &map);
+            // The same names are distinct in a map of text.
+            for twin in [String::new(), format!(r#"{{"kind":"Text","cups":{map}}},"#)] {
+                let row =
+                    format!(r#"{{"id":1,"places":[{twin}{{"kind":"{kind}","cups":{cups}}}]}}"#);
+                match import(&mut test, &row) {
+                    Ok(()) => assert!(!is_merged, "{row}"),
+                    Err(it) => {
+                        assert!(is_merged && it.message.contains(SPELLINGS), "{row}: {it:?}")
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_default_does_not_hide_a_lost_name() {
+    version!(hidden { #[key] pub id: u32, pub drinks: Drinks, pub menu: Menu }
+        #[data] #[derive(Debug, Clone, Default, PartialEq)]
+        pub struct Menu { #[serde(rename = "Chai")] chai: Option<u8> }
+    );
+    let mut test = importing(Test::<hidden::V>::new());
+    let refused = import(
+        &mut test,
+        r#"{"id":1,"drinks":{"Chai":1,"Tea":1},"menu":{}}"#,
+    );
+    assert!(refused.unwrap_err().message.contains(SPELLINGS));
+}
+
+#[test]
+fn a_field_that_takes_others_with_it_does_not_hide_a_lost_key() {
+    version!(placed { #[key] pub id: u32, pub drinks: Drinks, pub place: Option<Place> }
+        #[data] #[derive(Debug, Clone, PartialEq)]
+        pub struct Place { #[serde(flatten)] point: Option<Point> }
+        #[data] #[derive(Debug, Clone, PartialEq)]
+        pub struct Point { #[serde(alias = "left")] x: u8, y: u8 }
+    );
+    let mut test = importing(Test::<placed::V>::new());
+    let row = |other| {
+        format!(r#"{{"id":1,"drinks":{{"Chai":1,"{other}":2}},"place":{{"left":1,"y":2}}}}"#)
+    };
+    import(&mut test, &row("Water")).unwrap();
+    assert!(
+        import(&mut test, &row("Tea"))
+            .unwrap_err()
+            .message
+            .contains(SPELLINGS)
+    );
+}
+
+#[test]
+fn a_map_that_an_old_type_does_not_write_cannot_be_checked() {
     version!(cups { #[key] pub id: u32, pub drinks: Drinks });
-    let mut test = importing(Test::<cups::V>::new());
-    import(&mut test, r#"{"id":1,"drinks":{"Chai":2,"Tea":2}}"#).unwrap();
-    let row: cups::Item = test.read(|db| db.require(1)).unwrap();
-    assert_eq!(row.drinks, [(Drink::Tea, 2)].into());
+    version!(counted (version = 2, from = Old) { #[key] pub id: u32, pub kinds: usize }
+        #[data] pub struct Old { id: u32, #[serde(skip_serializing)] drinks: Drinks }
+        impl From<Old> for Item {
+            fn from(Old { id, drinks }: Old) -> Self { Self { id, kinds: drinks.len() } }
+        }
+    );
+    let mut test = Test::<cups::V>::new();
+    test.run(|tx| {
+        tx.put(&cups::Item {
+            id: 1,
+            drinks: usual(),
+        })
+    })
+    .unwrap();
+    let reason = refusal::<counted::V>(&test);
+    assert!(reason.contains("remove its `skip_serializing`"), "{reason}");
+}
+
+#[test]
+fn a_map_that_is_checked_as_a_whole_can_have_other_spellings() {
+    version!(blend { #[key] pub id: u32, pub shares: Shares }
+        #[data] #[derive(Debug, Clone, Default, PartialEq)] #[serde(try_from = "Drinks")]
+        pub struct Shares(Drinks);
+        impl TryFrom<Drinks> for Shares {
+            type Error = &'static str;
+            fn try_from(shares: Drinks) -> Result<Self, Self::Error> {
+                (shares.values().sum::<u8>() == 100).then_some(Self(shares)).ok_or("not 100")
+            }
+        }
+    );
+    let mut test = importing(Test::<blend::V>::new());
+    let mut put = |shares| import(&mut test, &format!(r#"{{"id":1,"shares":{shares}}}"#));
+    put(r#"{"Chai":60,"Water":40}"#).unwrap();
+    let refused = put(r#"{"Tea":5,"Chai":60,"Water":40}"#);
+    assert!(refused.unwrap_err().message.contains(SPELLINGS));
+}
+
+#[test]
+fn a_large_map_is_checked_within_the_limit_of_readings() {
+    let mut test = importing(Test::<days::V>::new());
+    let day = json!({"note": null, "clerks": {}, "drinks": {"Chai": 1, "Water": 2}});
+    let mut sales = Value::from_iter((2000..4000).map(|it| (format!("{it}-01-31"), day.clone())));
+    import(&mut test, &json!({"id": 1, "sales": sales}).to_string()).unwrap();
+    sales["3000-01-31T00:00:00Z"] = day;
+    let refused = import(&mut test, &json!({"id": 1, "sales": sales}).to_string());
+    assert!(refused.unwrap_err().message.contains("`3000-01-31` is one"));
 }
 
 #[test]
 fn a_row_of_the_previous_version_is_checked_too() {
-    version!(summed (version = 2, from = Old) { #[key] pub id: u32, pub cups: u8 }
-        #[derive(serde::Deserialize, schemars::JsonSchema)] pub struct Old { id: u32, drinks: Drinks }
-        impl From<Old> for Item {
-            fn from(Old { id, drinks }: Old) -> Self {
-                Self { id, cups: drinks.values().sum() }
+    macro_rules! summed {
+        ($name:ident, #[$derive:meta]) => {
+            version!($name (version = 2, from = Old) { #[key] pub id: u32, pub cups: usize }
+                #[$derive] pub struct Old { id: u32, #[serde(default)] drinks: Drinks, #[serde(default)] more: BTreeMap<String, u8> }
+                impl From<Old> for Item {
+                    fn from(Old { id, drinks, more }: Old) -> Self {
+                        Self { id, cups: drinks.values().chain(more.values()).copied().map(usize::from).sum() }
+                    }
+                }
+            );
+        };
+    }
+    summed!(bare, #[derive(serde::Deserialize, schemars::JsonSchema)]);
+    summed!(full, #[data]);
+    let mut bare = importing(Test::<bare::V>::new());
+    let mut full = importing(Test::<full::V>::new());
+    for (map, is_merged) in orders() {
+        let row = format!(r#"{{"$v":1,"id":1,"drinks":{map}}}"#);
+        for imported in [import(&mut bare, &row), import(&mut full, &row)] {
+            match imported {
+                Ok(()) => assert!(!is_merged, "{row}"),
+                Err(it) => assert!(
+                    is_merged && it.message.starts_with(&format!("drinks: {SPELLINGS}")),
+                    "{row}: {it:?}"
+                ),
             }
         }
-    );
-    let mut test = importing(Test::<summed::V>::new());
-    let row = |other| format!(r#"{{"$v":1,"id":1,"drinks":{{"Chai":1,"{other}":2}}}}"#);
-    import(&mut test, &row("Water")).unwrap();
-    let reason = import(&mut test, &row("Tea")).unwrap_err().message;
-    assert!(
-        reason.starts_with(&format!("cups: {SPELLINGS}")),
-        "{reason}"
-    );
+    }
+
+    // Without `Serialize`, a value that the conversion does not show cannot be told from a lost value.
+    let many = Value::from_iter((0..1_000).map(|it| (it.to_string(), 1)));
+    for (more, cause) in [
+        (json!({"a": 0, "b": 1}), SPELLINGS),
+        (many, "too many names"),
+    ] {
+        let row = json!({"$v": 1, "id": 1, "more": more}).to_string();
+        let reason = import(&mut bare, &row).unwrap_err().message;
+        assert!(
+            reason.contains(cause) && reason.contains("`#[data]`"),
+            "{reason}"
+        );
+        import(&mut full, &row).unwrap();
+    }
 }
 
 #[test]
@@ -251,11 +441,7 @@ fn a_new_type_of_keys_cannot_merge_stored_keys() {
         )),
         "{reason}"
     );
-
-    assert!(
-        reason.contains(r#"`{"a@b":2}` or as `{"a@b":1}`"#),
-        "{reason}"
-    );
+    assert!(reason.contains("`A@b` is one of them"), "{reason}");
     assert!(refusal::<converted::V>(&with_last(1)).contains(SPELLINGS));
     assert!(refusal::<built::V>(&with_last(1)).contains(SPELLINGS));
     let mut test = with_last(10_000).activate::<converted::V>().unwrap();

@@ -6,7 +6,7 @@ use rkv_tables::prelude::*;
 use rkv_tables::rkv_fsm::testing::context;
 use serde_json::{Value, json};
 
-use crate::{inquire, of_operator, operate, tamper};
+use crate::{inquire, operate, tamper};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -320,8 +320,7 @@ fn a_field_that_occurs_twice_is_refused_unless_both_are_stored() {
         (r#""text":{"a":1,"a":2},"any":{"a":1,"a":2}"#, Some("a")),
     ] {
         let command = format!(r#"{{"put":{{"table":"notes","rows":[{{"id":1,{fields}}}]}}}}"#);
-        let now = of_operator(&test);
-        let written = test.host().apply(now, format!("\0{command}")).response;
+        let written = operate(&mut test, command);
         let expected = repeated.map(|it| format!("the field `{it}` occurs twice"));
         assert_eq!(written.err().map(|it| it.message), expected);
     }

@@ -4,7 +4,7 @@ use rkv_tables::Test;
 use serde_json::json;
 
 use crate::operator::begin_import;
-use crate::{of_operator, operate, refusal, version};
+use crate::{operate, refusal, version};
 
 #[test]
 fn only_an_import_changes_a_field_of_another_version() {
@@ -14,8 +14,7 @@ fn only_an_import_changes_a_field_of_another_version() {
     let mut first = Test::<with::V>::new();
     operate(&mut first, row(5)).unwrap();
     let mut test = first.activate::<without::V>().unwrap();
-    let (now, spaced) = (of_operator(&test), format!("\0{:#}", row(5)));
-    test.host().apply(now, spaced).response.unwrap();
+    operate(&mut test, format!("{:#}", row(5))).unwrap();
     let failure = operate(&mut test, row(999)).unwrap_err();
     assert!(
         failure.message.contains("knows the field `cents`"),
@@ -87,8 +86,7 @@ fn an_import_checks_the_type_of_a_field_of_another_version() {
         let command = format!(
             r#"{{"put":{{"table":"items","import":1,"rows":[{{"id":1,"extra":[{extra}]}}]}}}}"#
         );
-        let now = of_operator(&test);
-        let written = test.host().apply(now, format!("\0{command}")).response;
+        let written = operate(&mut test, command);
         let is_readable = serde_json::from_str::<with::Extra>(extra).is_ok();
         assert_eq!(written.is_ok(), is_readable, "{extra}: {written:?}");
     }
@@ -149,11 +147,7 @@ fn a_field_of_another_version_is_stored_exactly_or_refused() {
         let command = format!(
             r#"{{"put":{{"table":"items","import":{import},"rows":[{{"id":1,{field}}}]}}}}"#
         );
-        let now = of_operator(&test);
-        match (
-            test.host().apply(now, format!("\0{command}")).response,
-            reason,
-        ) {
+        match (operate(&mut test, command), reason) {
             (Ok(_), None) => {}
             (Err(failure), Some(reason)) if failure.message.contains(reason) => {}
             (written, _) => panic!("{field}: {written:?}"),

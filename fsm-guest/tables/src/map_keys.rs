@@ -1,0 +1,266 @@
+//! Finds two keys of a map that a type reads as one, such as two spellings of a date.
+//!
+//! No schema says which keys a type merges, so the check asks the type. Each member that is not written back under its
+//! own name is a suspect. The row is read again with the suspects changed, and is refused unless these readings show that
+//! each suspect is a distinct key, a field of a struct, or ignored.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::repeat_n;
+
+use serde_json::Value;
+
+use crate::call::brief;
+use crate::definition::{Row, TableInfo};
+use crate::members::{Members, levels, may_be_nested, without_order};
+
+/// The most readings for one row. A map usually needs two, and so does a renamed field of a struct.
+const MAX_READINGS: u32 = 1_000;
+
+/// Only a type that takes any JSON accepts this value, and such a type writes it back.
+const ODD_VALUE: &str = r#"[true,"",[{"?":null}]]"#;
+
+/// Decodes a row, and encodes it again.
+pub(crate) type Rewrite<'a> = &'a dyn Fn(&[u8]) -> Result<Vec<u8>, String>;
+
+/// As [`expect_distinct`], for a row of a table's own version.
+pub(crate) fn expect_distinct_in(table: &TableInfo, row: &[u8], read: &Row) -> Result<(), String> {
+    expect_distinct(row, &read.json, &|it| table.rows.read(it).map(|it| it.json))
+}
+
+/// Fails if a map in `row` has two keys that are read as one. `written` is the result of `rewrite` for `row`.
+pub(crate) fn expect_distinct(
+    row: &[u8],
+    written: &[u8],
+    rewrite: Rewrite<'_>,
+) -> Result<(), String> {
+    if row == written || !may_be_nested(row) {
+        return Ok(());
+    }
+    let [row, written] = [row, written].map(String::from_utf8_lossy);
+    let (mut given, mut results) = (levels(&row), levels(&written).skip(1));
+    let fields = given.next().and_then(|mut it| it.pop());
+    let fields = fields.map(|it| it.list).unwrap_or_default();
+    let readings = Cell::new(0);
+    for (objects, depth) in given.zip(1..) {
+        let results = results.next().unwrap_or_default();
+        let level = Level {
+            row: &row,
+            fields: &fields,
+            written: &written,
+            rewrite,
+            readings: &readings,
+            depth,
+            objects: &objects,
+            size: size(&results),
+        };
+        level.clear(&level.suspects(&results))?;
+    }
+    Ok(())
+}
+
+/// The objects at one depth of a row.
+struct Level<'a> {
+    row: &'a str,
+    /// The members of the row itself.
+    fields: &'a [(String, &'a str)],
+    written: &'a str,
+    rewrite: Rewrite<'a>,
+    readings: &'a Cell<u32>,
+    depth: usize,
+    objects: &'a [Members<'a>],
+    /// The [`size`] of this depth in `written`.
+    size: (usize, usize),
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Suspect<'a> {
+    /// The position of the first object that has the same names and is in the same field, and the suspect's name. Suspects
+    /// of one kind are usually one field of the structs in a list.
+    kind: (usize, &'a str),
+    object: usize,
+    member: usize,
+}
+
+/// An object with suspects, taken apart.
+struct Parts<'a> {
+    /// All members in their order, and each suspect twice.
+    with_repeats: Vec<Member<'a>>,
+    suspects: Vec<Member<'a>>,
+    others: Vec<Member<'a>>,
+}
+
+/// A name, and a value as JSON.
+type Member<'a> = (&'a str, &'a str);
+
+/// The number of objects, and the number of their members.
+fn size(objects: &[Members<'_>]) -> (usize, usize) {
+    (objects.len(), objects.iter().map(|it| it.list.len()).sum())
+}
+
+fn count_names<'a>(objects: &'a [Members<'_>]) -> BTreeMap<&'a str, usize> {
+    let mut counts = BTreeMap::new();
+    for (name, _) in objects.iter().flat_map(|it| &it.list) {
+        *counts.entry(name.as_str()).or_default() += 1;
+    }
+    counts
+}
+
+fn is_same(left: &str, right: &str) -> bool {
+    left == right || without_order(left) == without_order(right)
+}
+
+impl<'a> Level<'a> {
+    /// `results` are the objects at this depth in `written`.
+    fn suspects(&self, results: &[Members<'_>]) -> Vec<Suspect<'a>> {
+        let (before, after) = (count_names(self.objects), count_names(results));
+        let written: BTreeSet<_> = results.iter().map(Members::names).collect();
+        let are_together = |mut names: Vec<&str>| {
+            names.sort_unstable();
+            let has_all = |all: &Vec<&str>| names.iter().all(|it| all.binary_search(it).is_ok());
+            written.contains(&names) || written.iter().any(has_all)
+        };
+        let (mut kinds, mut suspects) = (BTreeMap::new(), Vec::new());
+        for (object, members) in self.objects.iter().enumerate() {
+            let name = |member: usize| members.list[member].0.as_str();
+            let is_kept = |it: &usize| after.get(name(*it)) >= before.get(name(*it));
+            let (mut kept, mut lost): (Vec<_>, Vec<_>) = (0..members.list.len()).partition(is_kept);
+            // A default of another object can make up for a lost name.
+            if kept.len() > 1 && !are_together(kept.iter().copied().map(name).collect()) {
+                lost.append(&mut kept);
+            }
+            // It is enough to test one of two spellings, and some types refuse or omit an empty map.
+            if kept.is_empty() {
+                lost.pop();
+            }
+            let first = *kinds
+                .entry((self.field(object), members.names()))
+                .or_insert(object);
+            suspects.extend(lost.into_iter().map(|member| Suspect {
+                kind: (first, name(member)),
+                object,
+                member,
+            }));
+        }
+        suspects.sort_unstable();
+        suspects
+    }
+
+    /// Tests all suspects at once, and then each half if they are not alike.
+    fn clear(&self, suspects: &[Suspect<'_>]) -> Result<(), String> {
+        let (Some(first), Some(last)) = (suspects.first(), suspects.last()) else {
+            return Ok(());
+        };
+        // A repeated member makes no difference to a map. A struct refuses it, or makes an enclosing type choose another value.
+        let is_clear = match self.read(suspects, |it| it.with_repeats)? {
+            None => first.kind == last.kind,
+            Some(read) if !is_same(&read, self.written) => suspects.len() == 1,
+            Some(_) => self.are_distinct_or_ignored(suspects)?,
+        };
+        if is_clear {
+            return Ok(());
+        }
+        if suspects.len() == 1 {
+            return self.expect_effect(suspects);
+        }
+        let mut middle = suspects.len() / 2;
+        if first.kind != last.kind {
+            let kind = suspects[middle].kind;
+            middle = suspects.partition_point(|it| it.kind < kind || it.kind == first.kind);
+        }
+        self.clear(&suspects[..middle])?;
+        self.clear(&suspects[middle..])
+    }
+
+    /// Removing a distinct key removes one member of the result. Removing one of two spellings removes none.
+    fn are_distinct_or_ignored(&self, suspects: &[Suspect<'_>]) -> Result<bool, String> {
+        let Some(removed) = self.read(suspects, |it| it.others)? else {
+            return Ok(false);
+        };
+        let (objects, members) = size(&levels(&removed).nth(self.depth).unwrap_or_default());
+        Ok((objects, members + suspects.len()) == self.size
+            || is_same(&removed, self.written) && self.are_ignored(suspects)?)
+    }
+
+    fn are_ignored(&self, suspects: &[Suspect<'_>]) -> Result<bool, String> {
+        // At both ends, because a map can keep the first or the last value of a key.
+        let read = self.read(suspects, |it| {
+            let odd: Vec<_> = it.suspects.iter().map(|it| (it.0, ODD_VALUE)).collect();
+            [odd.clone(), it.others, odd].concat()
+        })?;
+        Ok(read.is_some_and(|it| is_same(&it, self.written)))
+    }
+
+    /// Fails unless one member matters when it stands between two copies of the other members, where another spelling
+    /// would replace it. This clears the keys of a map that a type checks as a whole, or that a conversion adds up.
+    fn expect_effect(&self, suspect: &[Suspect<'_>]) -> Result<(), String> {
+        let with = self.read(suspect, |it| {
+            [it.others.clone(), it.suspects, it.others].concat()
+        })?;
+        let without = self.read(suspect, |it| it.others.repeat(2))?;
+        if with.is_some_and(|with| without.is_none_or(|it| !is_same(&it, &with))) {
+            return Ok(());
+        }
+        let emptied = self.read(suspect, |_| Vec::new())?;
+        let (field, name) = (
+            brief(self.field(suspect[0].object)),
+            brief(suspect[0].kind.1),
+        );
+        Err(match emptied.is_some_and(|it| is_same(&it, self.written)) {
+            true => format!(
+                "{field}: the map with the key `{name}` is read but not written, so two spellings of one key cannot be ruled \
+                 out: remove the map from the type, or remove its `skip_serializing`"
+            ),
+            false => format!(
+                "{field}: a map has two spellings of one key, and `{name}` is one of them: write each key once"
+            ),
+        })
+    }
+
+    /// Reads the row with the members that `edit` returns for each object that has suspects. Returns `None` if the type
+    /// refuses that row.
+    fn read(
+        &self,
+        suspects: &[Suspect<'_>],
+        edit: fn(Parts<'a>) -> Vec<Member<'a>>,
+    ) -> Result<Option<String>, String> {
+        if self.readings.replace(self.readings.get() + 1) >= MAX_READINGS {
+            return Err(format!(
+                "{}: too many names are not written back as they are given, so two spellings of one key cannot be ruled \
+                 out: write the names as the type does",
+                brief(self.field(suspects[0].object))
+            ));
+        }
+        let mut places = BTreeMap::<_, BTreeSet<_>>::new();
+        for it in suspects {
+            places.entry(it.object).or_default().insert(it.member);
+        }
+        let (mut row, mut copied) = (String::with_capacity(self.row.len()), 0);
+        for (object, places) in places {
+            let object = &self.objects[object];
+            let all: Vec<_> = object.list.iter().map(|it| (it.0.as_str(), it.1)).collect();
+            let others = (0..all.len()).filter(|it| !places.contains(it));
+            let copies = |it| repeat_n(all[it], 1 + usize::from(places.contains(&it)));
+            let parts = Parts {
+                suspects: places.iter().map(|it| all[*it]).collect(),
+                others: others.map(|it| all[it]).collect(),
+                with_repeats: (0..all.len()).flat_map(copies).collect(),
+            };
+            let text = |(name, value)| format!("{}:{value}", Value::from(name));
+            let members: Vec<_> = edit(parts).into_iter().map(text).collect();
+            let start = object.text.as_ptr().addr() - self.row.as_ptr().addr();
+            row.extend([&self.row[copied..start], "{", &members.join(","), "}"]);
+            copied = start + object.text.len();
+        }
+        row.push_str(&self.row[copied..]);
+        let written = (self.rewrite)(row.as_bytes()).ok();
+        Ok(written.and_then(|it| String::from_utf8(it).ok()))
+    }
+
+    /// The name of the row's field that contains an object.
+    fn field(&self, object: usize) -> &'a str {
+        let start = self.objects[object].text.as_ptr();
+        let earlier = self.fields.partition_point(|it| it.1.as_ptr() <= start);
+        &self.fields[earlier - 1].0
+    }
+}

@@ -1,0 +1,74 @@
+//! Converts the rows of a table's previous version.
+
+use std::marker::PhantomData;
+
+use schemars::{Schema, SchemaGenerator};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{Marks, Table, encode, parse, read_back};
+use crate::map_keys;
+use crate::members::may_be_nested;
+
+/// The schema and the decoder for rows of the table's previous version.
+#[derive(Debug)]
+pub struct Former<T> {
+    /// The schema of the previous row type.
+    pub describe: fn(&mut SchemaGenerator) -> Schema,
+    /// Decodes a row of the previous version, and converts it.
+    pub read: fn(&[u8]) -> Result<T, String>,
+    /// Fails if a row has a field that `read` would ignore.
+    pub check: fn(&str) -> Result<(), String>,
+    /// Decodes a row of the previous version, and encodes it again. `None` if the type has no `Serialize`.
+    pub rewrite: Option<Rewrite>,
+}
+
+impl<T: Table> Former<T> {
+    /// Converts a row, and fails if the old or the new type reads two keys of a map as one.
+    pub(super) fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
+        let row = (self.read)(old)?;
+        match self.rewrite {
+            Some(rewrite) => expect_distinct(old, &rewrite)?,
+            // Only the converted row can be seen, and the conversion may leave out entries on purpose.
+            None => expect_distinct(old, &|it| encode(&(self.read)(it)?)).map_err(|reason| {
+                format!("{reason}. If the keys are distinct, put `#[data]` above the old type, so that rkv can see its maps")
+            })?,
+        }
+        if !Marks::of(&row).is_empty() {
+            return read_back(&row).map(|it| it.json);
+        }
+        let written = encode(&row)?;
+        expect_distinct(&written, &rewrite::<T>).map(|()| written)
+    }
+}
+
+/// The caller reports a row that cannot be read at all.
+fn expect_distinct(row: &[u8], rewrite: map_keys::Rewrite<'_>) -> Result<(), String> {
+    match may_be_nested(row).then(|| rewrite(row)) {
+        Some(Ok(written)) => map_keys::expect_distinct(row, &written, rewrite),
+        _ => Ok(()),
+    }
+}
+
+type Rewrite = fn(&[u8]) -> Result<Vec<u8>, String>;
+
+fn rewrite<T: Serialize + DeserializeOwned>(json: &[u8]) -> Result<Vec<u8>, String> {
+    encode(&parse::<T>(json)?)
+}
+
+/// Provides [`Former::rewrite`]. Rust takes the constant from [`WithoutSerialize`] if `T` does not meet the bounds here.
+#[derive(Debug)]
+pub struct Rewriter<T>(PhantomData<T>);
+
+impl<T: Serialize + DeserializeOwned> Rewriter<T> {
+    /// The function for `T`.
+    pub const FUNCTION: Option<Rewrite> = Some(rewrite::<T>);
+}
+
+/// The fallback of [`Rewriter`].
+pub trait WithoutSerialize {
+    /// There is no function.
+    const FUNCTION: Option<Rewrite> = None;
+}
+
+impl<T> WithoutSerialize for Rewriter<T> {}
