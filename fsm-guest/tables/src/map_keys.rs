@@ -14,25 +14,35 @@ use crate::call::brief;
 use crate::definition::{Row, TableInfo};
 use crate::members::{Members, levels, may_be_nested, without_order};
 
-/// The most readings for one row. A map usually needs two, and so does a renamed field of a struct.
+/// The most readings for one row. Two are usually enough for all maps or all structs at one depth. Each renamed field of a
+/// struct that keeps or refuses unknown fields needs about three.
 const MAX_READINGS: u32 = 1_000;
 
 /// Only a type that takes any JSON accepts this value, and such a type writes it back.
 const ODD_VALUE: &str = r#"[true,"",[{"?":null}]]"#;
 
-/// Decodes a row, and encodes it again.
-pub(crate) type Rewrite<'a> = &'a dyn Fn(&[u8]) -> Result<Vec<u8>, String>;
+/// Decodes a row, and encodes the result.
+#[derive(Clone, Copy)]
+pub(crate) struct Reader<'a> {
+    pub(crate) rewrite: &'a dyn Fn(&[u8]) -> Result<Vec<u8>, String>,
+    /// Whether the result has another type, in which an entry of a map can occur any number of times.
+    pub(crate) converts: bool,
+}
 
 /// As [`expect_distinct`], for a row of a table's own version.
 pub(crate) fn expect_distinct_in(table: &TableInfo, row: &[u8], read: &Row) -> Result<(), String> {
-    expect_distinct(row, &read.json, &|it| table.rows.read(it).map(|it| it.json))
+    let reader = Reader {
+        rewrite: &|it| table.rows.read(it).map(|it| it.json),
+        converts: false,
+    };
+    expect_distinct(row, &read.json, reader)
 }
 
-/// Fails if a map in `row` has two keys that are read as one. `written` is the result of `rewrite` for `row`.
+/// Fails if a map in `row` has two keys that are read as one. `written` is the result of `reader` for `row`.
 pub(crate) fn expect_distinct(
     row: &[u8],
     written: &[u8],
-    rewrite: Rewrite<'_>,
+    reader: Reader<'_>,
 ) -> Result<(), String> {
     if row == written || !may_be_nested(row) {
         return Ok(());
@@ -48,7 +58,7 @@ pub(crate) fn expect_distinct(
             row: &row,
             fields: &fields,
             written: &written,
-            rewrite,
+            reader,
             readings: &readings,
             depth,
             objects: &objects,
@@ -65,7 +75,7 @@ struct Level<'a> {
     /// The members of the row itself.
     fields: &'a [(String, &'a str)],
     written: &'a str,
-    rewrite: Rewrite<'a>,
+    reader: Reader<'a>,
     readings: &'a Cell<u32>,
     depth: usize,
     objects: &'a [Members<'a>],
@@ -76,7 +86,7 @@ struct Level<'a> {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Suspect<'a> {
     /// The position of the first object that has the same names and is in the same field, and the suspect's name. Suspects
-    /// of one kind are usually one field of the structs in a list.
+    /// of one kind are likely to be cleared together.
     kind: (usize, &'a str),
     object: usize,
     member: usize,
@@ -84,11 +94,15 @@ struct Suspect<'a> {
 
 /// An object with suspects, taken apart.
 struct Parts<'a> {
+    all: Vec<Member<'a>>,
     /// All members in their order, and each suspect twice.
     with_repeats: Vec<Member<'a>>,
     suspects: Vec<Member<'a>>,
     others: Vec<Member<'a>>,
 }
+
+/// Returns the members that an object with suspects is to have.
+type Edit<'a> = fn(Parts<'a>) -> Vec<Member<'a>>;
 
 /// A name, and a value as JSON.
 type Member<'a> = (&'a str, &'a str);
@@ -98,12 +112,23 @@ fn size(objects: &[Members<'_>]) -> (usize, usize) {
     (objects.len(), objects.iter().map(|it| it.list.len()).sum())
 }
 
-fn count_names<'a>(objects: &'a [Members<'_>]) -> BTreeMap<&'a str, usize> {
-    let mut counts = BTreeMap::new();
-    for (name, _) in objects.iter().flat_map(|it| &it.list) {
-        *counts.entry(name.as_str()).or_default() += 1;
+/// Returns a test of whether a text occurs at least as often in `written` as in `given`.
+fn kept_in<'a>(
+    given: impl Iterator<Item = &'a str>,
+    written: impl Iterator<Item = &'a str>,
+) -> impl Fn(&str) -> bool {
+    let mut gains = BTreeMap::<_, i64>::new();
+    for (text, step) in given.map(|it| (it, -1)).chain(written.map(|it| (it, 1))) {
+        *gains.entry(text).or_default() += step;
     }
-    counts
+    move |text| gains.get(text).is_none_or(|it| *it >= 0)
+}
+
+fn all_names<'a>(objects: &'a [Members<'_>]) -> impl Iterator<Item = &'a str> {
+    objects
+        .iter()
+        .flat_map(|it| &it.list)
+        .map(|it| it.0.as_str())
 }
 
 fn is_same(left: &str, right: &str) -> bool {
@@ -113,7 +138,11 @@ fn is_same(left: &str, right: &str) -> bool {
 impl<'a> Level<'a> {
     /// `results` are the objects at this depth in `written`.
     fn suspects(&self, results: &[Members<'_>]) -> Vec<Suspect<'a>> {
-        let (before, after) = (count_names(self.objects), count_names(results));
+        let is_name_kept = kept_in(all_names(self.objects), all_names(results));
+        let is_text_kept = kept_in(
+            self.objects.iter().map(|it| it.text),
+            results.iter().map(|it| it.text),
+        );
         let written: BTreeSet<_> = results.iter().map(Members::names).collect();
         let are_together = |mut names: Vec<&str>| {
             names.sort_unstable();
@@ -122,8 +151,11 @@ impl<'a> Level<'a> {
         };
         let (mut kinds, mut suspects) = (BTreeMap::new(), Vec::new());
         for (object, members) in self.objects.iter().enumerate() {
+            if is_text_kept(members.text) {
+                continue;
+            }
             let name = |member: usize| members.list[member].0.as_str();
-            let is_kept = |it: &usize| after.get(name(*it)) >= before.get(name(*it));
+            let is_kept = |it: &usize| is_name_kept(name(*it));
             let (mut kept, mut lost): (Vec<_>, Vec<_>) = (0..members.list.len()).partition(is_kept);
             // A default of another object can make up for a lost name.
             if kept.len() > 1 && !are_together(kept.iter().copied().map(name).collect()) {
@@ -151,11 +183,13 @@ impl<'a> Level<'a> {
         let (Some(first), Some(last)) = (suspects.first(), suspects.last()) else {
             return Ok(());
         };
-        // A repeated member makes no difference to a map. A struct refuses it, or makes an enclosing type choose another value.
-        let is_clear = match self.read(suspects, |it| it.with_repeats)? {
-            None => first.kind == last.kind,
-            Some(read) if !is_same(&read, self.written) => suspects.len() == 1,
-            Some(_) => self.are_distinct_or_ignored(suspects)?,
+        // A map takes no notice of a repeated member, and a struct takes no notice of an unknown member.
+        let is_clear = match self.is_unchanged(suspects, |it| it.with_repeats)? {
+            true => self.are_distinct_or_ignored(suspects)?,
+            false => {
+                let with_unknown = |it: Parts<'a>| [it.all, vec![("?", ODD_VALUE)]].concat();
+                suspects.len() == 1 || self.is_unchanged(suspects, with_unknown)?
+            }
         };
         if is_clear {
             return Ok(());
@@ -178,16 +212,20 @@ impl<'a> Level<'a> {
             return Ok(false);
         };
         let (objects, members) = size(&levels(&removed).nth(self.depth).unwrap_or_default());
-        Ok((objects, members + suspects.len()) == self.size
-            || is_same(&removed, self.written) && self.are_ignored(suspects)?)
-    }
-
-    fn are_ignored(&self, suspects: &[Suspect<'_>]) -> Result<bool, String> {
+        let can_count = suspects.len() == 1 || !self.reader.converts;
+        if can_count && (objects, members + suspects.len()) == self.size {
+            return Ok(true);
+        }
         // At both ends, because a map can keep the first or the last value of a key.
-        let read = self.read(suspects, |it| {
+        let with_odd_values = |it: Parts<'a>| {
             let odd: Vec<_> = it.suspects.iter().map(|it| (it.0, ODD_VALUE)).collect();
             [odd.clone(), it.others, odd].concat()
-        })?;
+        };
+        Ok(is_same(&removed, self.written) && self.is_unchanged(suspects, with_odd_values)?)
+    }
+
+    fn is_unchanged(&self, suspects: &[Suspect<'_>], edit: Edit<'a>) -> Result<bool, String> {
+        let read = self.read(suspects, edit)?;
         Ok(read.is_some_and(|it| is_same(&it, self.written)))
     }
 
@@ -201,33 +239,29 @@ impl<'a> Level<'a> {
         if with.is_some_and(|with| without.is_none_or(|it| !is_same(&it, &with))) {
             return Ok(());
         }
-        let emptied = self.read(suspect, |_| Vec::new())?;
+        let is_unwritten = self.is_unchanged(suspect, |_| Vec::new())?;
         let (field, name) = (
             brief(self.field(suspect[0].object)),
             brief(suspect[0].kind.1),
         );
-        Err(match emptied.is_some_and(|it| is_same(&it, self.written)) {
+        Err(match is_unwritten {
             true => format!(
                 "{field}: the map with the key `{name}` is read but not written, so two spellings of one key cannot be ruled \
                  out: remove the map from the type, or remove its `skip_serializing`"
             ),
             false => format!(
-                "{field}: a map has two spellings of one key, and `{name}` is one of them: write each key once"
+                "{field}: a map has two spellings of one key, and `{name}` is one of them, or its type drops that key: \
+                 write each key once, and leave out the keys that the type drops"
             ),
         })
     }
 
-    /// Reads the row with the members that `edit` returns for each object that has suspects. Returns `None` if the type
-    /// refuses that row.
-    fn read(
-        &self,
-        suspects: &[Suspect<'_>],
-        edit: fn(Parts<'a>) -> Vec<Member<'a>>,
-    ) -> Result<Option<String>, String> {
+    /// Reads the row with an edit of each object that has suspects. Returns `None` if the type refuses that row.
+    fn read(&self, suspects: &[Suspect<'_>], edit: Edit<'a>) -> Result<Option<String>, String> {
         if self.readings.replace(self.readings.get() + 1) >= MAX_READINGS {
             return Err(format!(
                 "{}: too many names are not written back as they are given, so two spellings of one key cannot be ruled \
-                 out: write the names as the type does",
+                 out: write the names as the type does, or convert stored rows with `version` and `from`",
                 brief(self.field(suspects[0].object))
             ));
         }
@@ -245,6 +279,7 @@ impl<'a> Level<'a> {
                 suspects: places.iter().map(|it| all[*it]).collect(),
                 others: others.map(|it| all[it]).collect(),
                 with_repeats: (0..all.len()).flat_map(copies).collect(),
+                all,
             };
             let text = |(name, value)| format!("{}:{value}", Value::from(name));
             let members: Vec<_> = edit(parts).into_iter().map(text).collect();
@@ -253,7 +288,7 @@ impl<'a> Level<'a> {
             copied = start + object.text.len();
         }
         row.push_str(&self.row[copied..]);
-        let written = (self.rewrite)(row.as_bytes()).ok();
+        let written = (self.reader.rewrite)(row.as_bytes()).ok();
         Ok(written.and_then(|it| String::from_utf8(it).ok()))
     }
 

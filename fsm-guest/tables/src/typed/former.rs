@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Marks, Table, encode, parse, read_back};
-use crate::map_keys;
+use crate::map_keys::{self, Reader};
 use crate::members::may_be_nested;
 
 /// The schema and the decoder for rows of the table's previous version.
@@ -28,9 +28,9 @@ impl<T: Table> Former<T> {
     pub(super) fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
         let row = (self.read)(old)?;
         match self.rewrite {
-            Some(rewrite) => expect_distinct(old, &rewrite)?,
+            Some(rewrite) => expect_distinct(old, &rewrite, false)?,
             // Only the converted row can be seen, and the conversion may leave out entries on purpose.
-            None => expect_distinct(old, &|it| encode(&(self.read)(it)?)).map_err(|reason| {
+            None => expect_distinct(old, &|it| encode(&(self.read)(it)?), true).map_err(|reason| {
                 format!("{reason}. If the keys are distinct, put `#[data]` above the old type, so that rkv can see its maps")
             })?,
         }
@@ -38,14 +38,18 @@ impl<T: Table> Former<T> {
             return read_back(&row).map(|it| it.json);
         }
         let written = encode(&row)?;
-        expect_distinct(&written, &rewrite::<T>).map(|()| written)
+        expect_distinct(&written, &rewrite::<T>, false).map(|()| written)
     }
 }
 
 /// The caller reports a row that cannot be read at all.
-fn expect_distinct(row: &[u8], rewrite: map_keys::Rewrite<'_>) -> Result<(), String> {
+fn expect_distinct(
+    row: &[u8],
+    rewrite: &dyn Fn(&[u8]) -> Result<Vec<u8>, String>,
+    converts: bool,
+) -> Result<(), String> {
     match may_be_nested(row).then(|| rewrite(row)) {
-        Some(Ok(written)) => map_keys::expect_distinct(row, &written, rewrite),
+        Some(Ok(written)) => map_keys::expect_distinct(row, &written, Reader { rewrite, converts }),
         _ => Ok(()),
     }
 }

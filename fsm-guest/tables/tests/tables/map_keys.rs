@@ -203,6 +203,7 @@ fn a_map_is_refused_exactly_if_two_keys_merge_wherever_it_is() {
             Days(BTreeMap<Timestamp, Day>),
             Set(BTreeSet<Drinks>),
             Either(Either),
+            Menu(Menu, Drinks),
             Open { #[serde(default, alias = "who")] name: String, #[serde(flatten)] drinks: Drinks },
             Mixed { #[serde(alias = "old")] drinks: Drinks, tables: HashSet<u8> },
             Usual { #[serde(default = "usual", skip_serializing_if = "is_usual")] drinks: Drinks },
@@ -214,6 +215,8 @@ fn a_map_is_refused_exactly_if_two_keys_merge_wherever_it_is() {
         impl From<String> for Name {
             fn from(name: String) -> Self { Self(if name == "Water" { name } else { "Tea".into() }) }
         }
+        #[data] #[derive(Debug, Clone, PartialEq)] #[serde(rename_all = "PascalCase")]
+        pub struct Menu { chai: u8, tea: u8, water: Option<u8> }
         fn is_usual(drinks: &Drinks) -> bool { *drinks == usual() }
     );
     let mut test = importing(Test::<places::V>::new());
@@ -227,6 +230,7 @@ fn a_map_is_refused_exactly_if_two_keys_merge_wherever_it_is() {
         ),
         ("Set", r#"[{"Chai":7,"Water":9},MAP,{"Cha":8,"Water":9}]"#),
         ("Either", "MAP"),
+        ("Menu", r#"[{"Chai":1,"Tea":2},MAP]"#),
         ("Open", "MAP"),
         ("Open", r#"{"who":"a",MAP"#),
         ("Mixed", r#"{"old":MAP,"tables":[1,2,3]}"#),
@@ -335,6 +339,46 @@ fn a_large_map_is_checked_within_the_limit_of_readings() {
     sales["3000-01-31T00:00:00Z"] = day;
     let refused = import(&mut test, &json!({"id": 1, "sales": sales}).to_string());
     assert!(refused.unwrap_err().message.contains("`3000-01-31` is one"));
+}
+
+#[test]
+fn a_long_list_of_structs_is_checked_within_the_limit_of_readings() {
+    version!(long { #[key] pub id: u32, pub lines: Vec<Line>, pub events: Vec<Payload> }
+        #[data] #[derive(Debug, Clone, PartialEq)] #[serde(untagged)]
+        pub enum Line {
+            Full { price: u8, #[serde(skip_serializing_if = "Option::is_none")] note: Option<String> },
+            Short {},
+        }
+        #[data] #[derive(Debug, Clone)] pub struct Payload(Box<RawValue>);
+        impl PartialEq for Payload {
+            fn eq(&self, _: &Self) -> bool { true }
+        }
+    );
+    let lines = vec![json!({"price": 1, "note": null}); 1_000];
+    let events: Value = (0..1_000)
+        .map(|it| json!({"at": it, "note": "x"}))
+        .collect();
+    let row = json!({"id": 1, "lines": lines, "events": events});
+    import(&mut importing(Test::<long::V>::new()), &row.to_string()).unwrap();
+}
+
+#[test]
+fn a_conversion_that_copies_a_map_does_not_hide_a_lost_key() {
+    version!(copied (version = 2, from = Old) { #[key] pub id: u32, pub given: BTreeMap<Email, u8>, pub left: BTreeMap<Email, u8> }
+        #[derive(serde::Deserialize, schemars::JsonSchema)] pub struct Old { id: u32, given: BTreeMap<Email, u8> }
+        impl From<Old> for Item {
+            fn from(Old { id, given }: Old) -> Self { Self { id, left: given.clone(), given } }
+        }
+    );
+    let mut test = importing(Test::<copied::V>::new());
+    let row = |last| format!(r#"{{"$v":1,"id":1,"given":{{"A@b":1,"C@d":3,"{last}":2}}}}"#);
+    import(&mut test, &row("e@f")).unwrap();
+    assert!(
+        import(&mut test, &row("a@b"))
+            .unwrap_err()
+            .message
+            .contains(SPELLINGS)
+    );
 }
 
 #[test]
