@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::call::brief;
 use crate::definition::{Row, TableInfo};
-use crate::members::{Members, levels, may_be_nested, without_order};
+use crate::members::{Members, levels, may_be_nested};
 
 /// The most readings for one row. Two are usually enough for all maps or all structs at one depth. Each renamed field of a
 /// struct that keeps or refuses unknown fields needs about three.
@@ -131,8 +131,14 @@ fn all_names<'a>(objects: &'a [Members<'_>]) -> impl Iterator<Item = &'a str> {
         .map(|it| it.0.as_str())
 }
 
+/// Whether two readings have the same bytes in any order. A `HashSet` is written in another order each time.
 fn is_same(left: &str, right: &str) -> bool {
-    left == right || without_order(left) == without_order(right)
+    let counts = |text: &str| {
+        let mut counts = [0_usize; 256];
+        text.bytes().for_each(|it| counts[usize::from(it)] += 1);
+        counts
+    };
+    left == right || left.len() == right.len() && counts(left) == counts(right)
 }
 
 impl<'a> Level<'a> {
@@ -143,31 +149,30 @@ impl<'a> Level<'a> {
             self.objects.iter().map(|it| it.text),
             results.iter().map(|it| it.text),
         );
-        let written: BTreeSet<_> = results.iter().map(Members::names).collect();
-        let are_together = |mut names: Vec<&str>| {
-            names.sort_unstable();
-            let has_all = |all: &Vec<&str>| names.iter().all(|it| all.binary_search(it).is_ok());
-            written.contains(&names) || written.iter().any(has_all)
-        };
+        let by_path: BTreeMap<_, _> = results.iter().map(|it| (it.path, it.names())).collect();
         let (mut kinds, mut suspects) = (BTreeMap::new(), Vec::new());
         for (object, members) in self.objects.iter().enumerate() {
-            if is_text_kept(members.text) {
+            let name = |member: usize| members.list[member].0.as_str();
+            let names = members.names();
+            let has_repeats = names.windows(2).any(|it| it[0] == it[1]);
+            // No result has this path if a parent is written with another name. In a set, the path can lead to another item,
+            // so the totals of the names count too.
+            let result = by_path.get(&members.path).filter(|_| !has_repeats);
+            let is_copied = is_text_kept(members.text);
+            let is_lost = |it: &usize| match result {
+                Some(written) => {
+                    written.binary_search(&name(*it)).is_err()
+                        || !is_copied && !is_name_kept(name(*it))
+                }
+                None => !is_copied,
+            };
+            let mut lost: Vec<_> = (0..members.list.len()).filter(is_lost).collect();
+            // It is enough to test one of two spellings, and some types refuse or omit an empty map.
+            lost.truncate(members.list.len().saturating_sub(1));
+            if lost.is_empty() {
                 continue;
             }
-            let name = |member: usize| members.list[member].0.as_str();
-            let is_kept = |it: &usize| is_name_kept(name(*it));
-            let (mut kept, mut lost): (Vec<_>, Vec<_>) = (0..members.list.len()).partition(is_kept);
-            // A default of another object can make up for a lost name.
-            if kept.len() > 1 && !are_together(kept.iter().copied().map(name).collect()) {
-                lost.append(&mut kept);
-            }
-            // It is enough to test one of two spellings, and some types refuse or omit an empty map.
-            if kept.is_empty() {
-                lost.pop();
-            }
-            let first = *kinds
-                .entry((self.field(object), members.names()))
-                .or_insert(object);
+            let first = *kinds.entry((self.field(object), names)).or_insert(object);
             suspects.extend(lost.into_iter().map(|member| Suspect {
                 kind: (first, name(member)),
                 object,
@@ -246,8 +251,8 @@ impl<'a> Level<'a> {
         );
         Err(match is_unwritten {
             true => format!(
-                "{field}: the map with the key `{name}` is read but not written, so two spellings of one key cannot be ruled \
-                 out: remove the map from the type, or remove its `skip_serializing`"
+                "{field}: the map with the key `{name}` is not written back, so two spellings of one key cannot be ruled out: \
+                 leave out the keys that the type drops, or remove its `skip_serializing`"
             ),
             false => format!(
                 "{field}: a map has two spellings of one key, and `{name}` is one of them, or its type drops that key: \

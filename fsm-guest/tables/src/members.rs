@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
@@ -14,6 +15,8 @@ const MAX_DEPTH: u32 = 128;
 
 /// An object within a JSON text. All slices point into that text.
 pub(crate) struct Members<'a> {
+    /// A hash of the names and positions that lead to the object.
+    pub(crate) path: u64,
     pub(crate) text: &'a str,
     pub(crate) list: Vec<(String, &'a str)>,
 }
@@ -29,16 +32,23 @@ impl Members<'_> {
 
 /// The objects at each depth of a value, in the order of the text.
 pub(crate) fn levels(json: &str) -> impl Iterator<Item = Vec<Members<'_>>> {
-    let mut unread = vec![json];
+    let mut unread = vec![(0, json)];
     (0..=MAX_DEPTH).map_while(move |_| {
         let (values, mut objects) = (std::mem::take(&mut unread), Vec::new());
-        for &text in &values {
+        for &(path, text) in &values {
             let Some(parts) = parts(text) else { continue };
-            unread.extend(parts.iter().map(|it| it.1).filter(|it| is_container(it)));
+            let nested = parts.iter().zip(0_u32..).filter(|it| is_container(it.0.1));
+            unread.extend(nested.map(|((name, value), position)| {
+                let step = name.as_ref().ok_or(position);
+                (
+                    BuildHasherDefault::<DefaultHasher>::new().hash_one((path, step)),
+                    *value,
+                )
+            }));
             if text.starts_with('{') {
                 let named = parts.into_iter().filter_map(|it| Some((it.0?, it.1)));
                 let list = named.collect();
-                objects.push(Members { text, list });
+                objects.push(Members { path, text, list });
             }
         }
         (!values.is_empty()).then_some(objects)
@@ -81,8 +91,8 @@ fn repeated_names(json: &str) -> BTreeMap<String, usize> {
 
 /// A text that is equal for JSON values that differ only in the order of members or items, as two encodings of a `HashMap`
 /// or a `HashSet` do.
-pub(crate) fn without_order(json: &str) -> String {
-    sorted(json, 0)
+pub(crate) fn without_order(json: &[u8]) -> String {
+    sorted(&String::from_utf8_lossy(json), 0)
 }
 
 fn sorted(json: &str, depth: u32) -> String {

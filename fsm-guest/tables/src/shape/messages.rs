@@ -115,6 +115,9 @@ impl fmt::Display for Form {
                     {
                         write!(f, "[{}; {length}]", parts.join(", "))
                     }
+                    Some("array") if self.rules.get("uniqueItems") == Some(&Value::Bool(true)) => {
+                        write!(f, "[{}] without duplicates", parts.join(", "))
+                    }
                     Some("array") => write!(f, "[{}]", parts.join(", ")),
                     _ => write!(f, "{{{}}}", parts.join(", ")),
                 }

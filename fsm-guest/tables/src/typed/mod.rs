@@ -128,7 +128,8 @@ fn read_back<T: Table>(row: &T) -> Result<Row, String> {
         return Ok(read);
     }
     let (before, after) = (row::object(&written)?, row::object(&read.json)?);
-    let value = |row: &Object<'_>, name: &str| row.get(name).map(|it| without_order(it.get()));
+    let value =
+        |row: &Object<'_>, name: &str| row.get(name).map(|it| without_order(it.get().as_bytes()));
     match after
         .iter()
         .find(|it| value(&before, it.0) != value(&after, it.0))

@@ -259,7 +259,7 @@ fn a_map_is_refused_exactly_if_two_keys_merge_wherever_it_is() {
 fn a_default_does_not_hide_a_lost_name() {
     version!(hidden { #[key] pub id: u32, pub drinks: Drinks, pub menu: Menu }
         #[data] #[derive(Debug, Clone, Default, PartialEq)]
-        pub struct Menu { #[serde(rename = "Chai")] chai: Option<u8> }
+        pub struct Menu { #[serde(rename = "Chai")] chai: Option<u8>, #[serde(rename = "Tea")] tea: Option<u8> }
     );
     let mut test = importing(Test::<hidden::V>::new());
     let refused = import(
@@ -267,6 +267,50 @@ fn a_default_does_not_hide_a_lost_name() {
         r#"{"id":1,"drinks":{"Chai":1,"Tea":1},"menu":{}}"#,
     );
     assert!(refused.unwrap_err().message.contains(SPELLINGS));
+}
+
+#[test]
+fn a_text_in_random_order_does_not_hide_a_lost_key() {
+    version!(scoped { #[key] pub id: u32, pub drinks: Drinks, pub scopes: Scopes }
+        #[data] #[derive(Debug, Clone, Default, PartialEq)] #[serde(from = "String", into = "String")]
+        pub struct Scopes(HashSet<String>);
+        impl From<String> for Scopes {
+            fn from(text: String) -> Self { Self(text.split(' ').map(str::to_owned).collect()) }
+        }
+        impl From<Scopes> for String {
+            fn from(scopes: Scopes) -> Self { Vec::from_iter(scopes.0).join(" ") }
+        }
+    );
+    let mut test = importing(Test::<scoped::V>::new());
+    for _ in 0..100 {
+        // The row can also be refused because the text changes when it is read back.
+        import(
+            &mut test,
+            r#"{"id":1,"drinks":{"Chai":1,"Tea":2},"scopes":"read write"}"#,
+        )
+        .unwrap_err();
+    }
+}
+
+#[test]
+fn a_refusal_says_how_the_types_of_collections_differ() {
+    version!(list { #[key] pub id: u32, pub tags: Vec<u8> });
+    version!(set { #[key] pub id: u32, pub tags: BTreeSet<u8> });
+    version!(map { #[key] pub id: u32, pub tags: BTreeMap<String, u8> });
+    let mut test = Test::<list::V>::new();
+    test.run(|tx| {
+        tx.put(&list::Item {
+            id: 1,
+            tags: vec![1, 1],
+        })
+    })
+    .unwrap();
+    for (reason, shape) in [
+        (refusal::<set::V>(&test), "`[u8] without duplicates`"),
+        (refusal::<map::V>(&test), "`{text keys: u8}`"),
+    ] {
+        assert!(reason.contains(shape), "{reason}");
+    }
 }
 
 #[test]
