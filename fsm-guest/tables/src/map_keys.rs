@@ -22,9 +22,12 @@ const MAX_READINGS: u32 = 1_000;
 const ODD_VALUE: &str = r#"[true,"",[{"?":null}]]"#;
 
 /// Decodes a row, and encodes the result.
+pub(crate) type Rewrite<'a> = dyn Fn(&[u8]) -> Result<Vec<u8>, String> + 'a;
+
+/// The type whose maps are checked.
 #[derive(Clone, Copy)]
 pub(crate) struct Reader<'a> {
-    pub(crate) rewrite: &'a dyn Fn(&[u8]) -> Result<Vec<u8>, String>,
+    pub(crate) rewrite: &'a Rewrite<'a>,
     /// Whether the result has another type, in which an entry of a map can occur any number of times.
     pub(crate) converts: bool,
 }
@@ -188,13 +191,10 @@ impl<'a> Level<'a> {
         let (Some(first), Some(last)) = (suspects.first(), suspects.last()) else {
             return Ok(());
         };
-        // A map takes no notice of a repeated member, and a struct takes no notice of an unknown member.
+        // A map takes no notice of a repeated member.
         let is_clear = match self.is_unchanged(suspects, |it| it.with_repeats)? {
             true => self.are_distinct_or_ignored(suspects)?,
-            false => {
-                let with_unknown = |it: Parts<'a>| [it.all, vec![("?", ODD_VALUE)]].concat();
-                suspects.len() == 1 || self.is_unchanged(suspects, with_unknown)?
-            }
+            false => suspects.len() == 1 || self.are_in_structs(suspects)?,
         };
         if is_clear {
             return Ok(());
@@ -214,7 +214,8 @@ impl<'a> Level<'a> {
     /// Removing a distinct key removes one member of the result. Removing one of two spellings removes none.
     fn are_distinct_or_ignored(&self, suspects: &[Suspect<'_>]) -> Result<bool, String> {
         let Some(removed) = self.read(suspects, |it| it.others)? else {
-            return Ok(false);
+            // A flattened enum takes no notice of a repeated variant either, but needs one.
+            return self.are_in_structs(suspects);
         };
         let (objects, members) = size(&levels(&removed).nth(self.depth).unwrap_or_default());
         let can_count = suspects.len() == 1 || !self.reader.converts;
@@ -227,6 +228,11 @@ impl<'a> Level<'a> {
             [odd.clone(), it.others, odd].concat()
         };
         Ok(is_same(&removed, self.written) && self.is_unchanged(suspects, with_odd_values)?)
+    }
+
+    /// A struct takes no notice of an unknown member, and a map refuses or keeps it.
+    fn are_in_structs(&self, suspects: &[Suspect<'_>]) -> Result<bool, String> {
+        self.is_unchanged(suspects, |it| [it.all, vec![("?", ODD_VALUE)]].concat())
     }
 
     fn is_unchanged(&self, suspects: &[Suspect<'_>], edit: Edit<'a>) -> Result<bool, String> {

@@ -45,7 +45,7 @@ impl<T: Table> Former<T> {
 /// The caller reports a row that cannot be read at all.
 fn expect_distinct(
     row: &[u8],
-    rewrite: &dyn Fn(&[u8]) -> Result<Vec<u8>, String>,
+    rewrite: &map_keys::Rewrite<'_>,
     converts: bool,
 ) -> Result<(), String> {
     match may_be_nested(row).then(|| rewrite(row)) {

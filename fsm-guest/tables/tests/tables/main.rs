@@ -16,6 +16,7 @@ mod readable;
 mod renames;
 mod retries;
 mod rows;
+mod stored_keys;
 mod timers;
 mod untagged;
 mod untyped;

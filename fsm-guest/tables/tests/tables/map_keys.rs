@@ -8,10 +8,9 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::operator::begin_import;
-use crate::readable::Email;
-use crate::{inquire, operate, own_value, refusal, version};
+use crate::{operate, version};
 
-const SPELLINGS: &str = "a map has two spellings of one key";
+pub(crate) const SPELLINGS: &str = "a map has two spellings of one key";
 
 #[data]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,7 +20,7 @@ pub enum Drink {
     Water,
 }
 
-type Drinks = BTreeMap<Drink, u8>;
+pub(crate) type Drinks = BTreeMap<Drink, u8>;
 
 #[data]
 #[derive(Debug, Clone, PartialEq)]
@@ -37,7 +36,7 @@ pub struct Day {
     weather: Option<Weather>,
 }
 
-fn usual() -> Drinks {
+pub(crate) fn usual() -> Drinks {
     [(Drink::Tea, 1), (Drink::Water, 1)].into()
 }
 
@@ -50,14 +49,13 @@ pub struct Weather {
 }
 
 version!(days { #[key] pub id: u32, pub sales: BTreeMap<Timestamp, Day> });
-version!(without { #[key] pub id: u32 });
 
-fn import(test: &mut Test<impl Service>, row: &str) -> Result<()> {
+pub(crate) fn import(test: &mut Test<impl Service>, row: &str) -> Result<()> {
     let command = format!(r#"{{"put":{{"table":"items","import":1,"rows":[{row}]}}}}"#);
     operate(test, command)
 }
 
-fn importing<S: Service>(mut test: Test<S>) -> Test<S> {
+pub(crate) fn importing<S: Service>(mut test: Test<S>) -> Test<S> {
     operate(&mut test, begin_import(&["items"], false)).unwrap();
     test
 }
@@ -168,7 +166,7 @@ fn a_key_that_keeps_its_spelling_is_checked_too() {
 }
 
 /// All maps of up to three members, and whether two of their keys are the same drink.
-fn orders() -> Vec<(String, bool)> {
+pub(crate) fn orders() -> Vec<(String, bool)> {
     let mut orders = vec![Vec::<(&str, u8)>::new()];
     for at in 0.. {
         let Some(order) = orders.get(at).filter(|it| it.len() < 3).cloned() else {
@@ -204,6 +202,7 @@ fn a_map_is_refused_exactly_if_two_keys_merge_wherever_it_is() {
             Set(BTreeSet<Drinks>),
             Either(Either),
             Menu(Menu, Drinks),
+            Paid { drinks: Drinks, #[serde(flatten)] method: Method },
             Open { #[serde(default, alias = "who")] name: String, #[serde(flatten)] drinks: Drinks },
             Mixed { #[serde(alias = "old")] drinks: Drinks, tables: HashSet<u8> },
             Usual { #[serde(default = "usual", skip_serializing_if = "is_usual")] drinks: Drinks },
@@ -217,6 +216,8 @@ fn a_map_is_refused_exactly_if_two_keys_merge_wherever_it_is() {
         }
         #[data] #[derive(Debug, Clone, PartialEq)] #[serde(rename_all = "PascalCase")]
         pub struct Menu { chai: u8, tea: u8, water: Option<u8> }
+        #[data] #[derive(Debug, Clone, PartialEq)]
+        pub enum Method { #[serde(alias = "Cc")] Card(u8), Bank(u8) }
         fn is_usual(drinks: &Drinks) -> bool { *drinks == usual() }
     );
     let mut test = importing(Test::<places::V>::new());
@@ -230,6 +231,7 @@ fn a_map_is_refused_exactly_if_two_keys_merge_wherever_it_is() {
         ),
         ("Set", r#"[{"Chai":7,"Water":9},MAP,{"Cha":8,"Water":9}]"#),
         ("Either", "MAP"),
+        ("Paid", r#"{"drinks":MAP,"Cc":1}"#),
         ("Menu", r#"[{"Chai":1,"Tea":2},MAP]"#),
         ("Open", "MAP"),
         ("Open", r#"{"who":"a",MAP"#),
@@ -293,27 +295,6 @@ fn a_text_in_random_order_does_not_hide_a_lost_key() {
 }
 
 #[test]
-fn a_refusal_says_how_the_types_of_collections_differ() {
-    version!(list { #[key] pub id: u32, pub tags: Vec<u8> });
-    version!(set { #[key] pub id: u32, pub tags: BTreeSet<u8> });
-    version!(map { #[key] pub id: u32, pub tags: BTreeMap<String, u8> });
-    let mut test = Test::<list::V>::new();
-    test.run(|tx| {
-        tx.put(&list::Item {
-            id: 1,
-            tags: vec![1, 1],
-        })
-    })
-    .unwrap();
-    for (reason, shape) in [
-        (refusal::<set::V>(&test), "`[u8] without duplicates`"),
-        (refusal::<map::V>(&test), "`{text keys: u8}`"),
-    ] {
-        assert!(reason.contains(shape), "{reason}");
-    }
-}
-
-#[test]
 fn a_field_that_takes_others_with_it_does_not_hide_a_lost_key() {
     version!(placed { #[key] pub id: u32, pub drinks: Drinks, pub place: Option<Place> }
         #[data] #[derive(Debug, Clone, PartialEq)]
@@ -332,27 +313,6 @@ fn a_field_that_takes_others_with_it_does_not_hide_a_lost_key() {
             .message
             .contains(SPELLINGS)
     );
-}
-
-#[test]
-fn a_map_that_an_old_type_does_not_write_cannot_be_checked() {
-    version!(cups { #[key] pub id: u32, pub drinks: Drinks });
-    version!(counted (version = 2, from = Old) { #[key] pub id: u32, pub kinds: usize }
-        #[data] pub struct Old { id: u32, #[serde(skip_serializing)] drinks: Drinks }
-        impl From<Old> for Item {
-            fn from(Old { id, drinks }: Old) -> Self { Self { id, kinds: drinks.len() } }
-        }
-    );
-    let mut test = Test::<cups::V>::new();
-    test.run(|tx| {
-        tx.put(&cups::Item {
-            id: 1,
-            drinks: usual(),
-        })
-    })
-    .unwrap();
-    let reason = refusal::<counted::V>(&test);
-    assert!(reason.contains("remove its `skip_serializing`"), "{reason}");
 }
 
 #[test]
@@ -407,158 +367,6 @@ fn a_long_list_of_structs_is_checked_within_the_limit_of_readings() {
 }
 
 #[test]
-fn a_conversion_that_copies_a_map_does_not_hide_a_lost_key() {
-    version!(copied (version = 2, from = Old) { #[key] pub id: u32, pub given: BTreeMap<Email, u8>, pub left: BTreeMap<Email, u8> }
-        #[derive(serde::Deserialize, schemars::JsonSchema)] pub struct Old { id: u32, given: BTreeMap<Email, u8> }
-        impl From<Old> for Item {
-            fn from(Old { id, given }: Old) -> Self { Self { id, left: given.clone(), given } }
-        }
-    );
-    let mut test = importing(Test::<copied::V>::new());
-    let row = |last| format!(r#"{{"$v":1,"id":1,"given":{{"A@b":1,"C@d":3,"{last}":2}}}}"#);
-    import(&mut test, &row("e@f")).unwrap();
-    assert!(
-        import(&mut test, &row("a@b"))
-            .unwrap_err()
-            .message
-            .contains(SPELLINGS)
-    );
-}
-
-#[test]
-fn a_row_of_the_previous_version_is_checked_too() {
-    macro_rules! summed {
-        ($name:ident, #[$derive:meta]) => {
-            version!($name (version = 2, from = Old) { #[key] pub id: u32, pub cups: usize }
-                #[$derive] pub struct Old { id: u32, #[serde(default)] drinks: Drinks, #[serde(default)] more: BTreeMap<String, u8> }
-                impl From<Old> for Item {
-                    fn from(Old { id, drinks, more }: Old) -> Self {
-                        Self { id, cups: drinks.values().chain(more.values()).copied().map(usize::from).sum() }
-                    }
-                }
-            );
-        };
-    }
-    summed!(bare, #[derive(serde::Deserialize, schemars::JsonSchema)]);
-    summed!(full, #[data]);
-    let mut bare = importing(Test::<bare::V>::new());
-    let mut full = importing(Test::<full::V>::new());
-    for (map, is_merged) in orders() {
-        let row = format!(r#"{{"$v":1,"id":1,"drinks":{map}}}"#);
-        for imported in [import(&mut bare, &row), import(&mut full, &row)] {
-            match imported {
-                Ok(()) => assert!(!is_merged, "{row}"),
-                Err(it) => assert!(
-                    is_merged && it.message.starts_with(&format!("drinks: {SPELLINGS}")),
-                    "{row}: {it:?}"
-                ),
-            }
-        }
-    }
-
-    // Without `Serialize`, a value that the conversion does not show cannot be told from a lost value.
-    let many = Value::from_iter((0..1_000).map(|it| (it.to_string(), 1)));
-    for (more, cause) in [
-        (json!({"a": 0, "b": 1}), SPELLINGS),
-        (many, "too many names"),
-    ] {
-        let row = json!({"$v": 1, "id": 1, "more": more}).to_string();
-        let reason = import(&mut bare, &row).unwrap_err().message;
-        assert!(
-            reason.contains(cause) && reason.contains("`#[data]`"),
-            "{reason}"
-        );
-        import(&mut full, &row).unwrap();
-    }
-}
-
-#[test]
-fn keys_that_were_imported_without_their_type_are_checked_by_the_activation() {
-    version!(with { #[key] pub id: u32, #[serde(default)] pub drinks: Drinks, #[serde(default)] pub any: Value });
-    let mut test = importing(Test::<with::V>::new().activate::<without::V>().unwrap());
-    for field in [
-        r#""drinks":{"Chai":1,"Tea":2}"#,
-        r#""drinks":{},"any":{"a":1,"a":2}"#,
-    ] {
-        import(&mut test, &format!(r#"{{"id":1,{field}}}"#)).unwrap();
-        let mut ended = test.activate::<without::V>().unwrap();
-        operate(&mut ended, json!({"resume": {}})).unwrap();
-        let reason = refusal::<with::V>(&ended);
-        assert!(reason.contains(SPELLINGS), "{reason}");
-    }
-    import(
-        &mut test,
-        r#"{"id":1,"drinks":{"Chai":1,"Water":2},"any":{"b":1,"a":2}}"#,
-    )
-    .unwrap();
-    operate(&mut test, json!({"resume": {}})).unwrap();
-    test.activate::<with::V>().unwrap();
-}
-
-#[test]
-fn a_new_type_of_keys_cannot_merge_stored_keys() {
-    version!(text { #[key] pub id: u32, pub owed: BTreeMap<String, u8> });
-    version!(typed { #[key] pub id: u32, pub owed: BTreeMap<Email, u8> });
-    version!(converted (version = 2, from = Old) { #[key] pub id: u32, pub owed: BTreeMap<Email, u8> }
-        #[data] pub struct Old { id: u32, owed: BTreeMap<Email, u8> }
-        impl From<Old> for Item {
-            fn from(Old { id, owed }: Old) -> Self { Self { id, owed } }
-        }
-    );
-    version!(built (version = 2, from = Old) { #[key] pub id: u32, pub owed: BTreeMap<Email, u8> }
-        #[data] pub struct Old { id: u32, owed: BTreeMap<String, u8> }
-        impl From<Old> for Item {
-            fn from(Old { id, owed }: Old) -> Self { Self { id, owed: owed.into_iter().map(|it| (Email(it.0), it.1)).collect() } }
-        }
-    );
-    let with_last = |last: u32| {
-        let mut test = Test::<text::V>::new();
-        let row = |id| {
-            let other = if id == last { "A@b" } else { "C@d" };
-            let owed = [("a@b".to_owned(), 1), (other.to_owned(), 2)].into();
-            text::Item { id, owed }
-        };
-        test.run(|tx| (0..=last).try_for_each(|id| tx.put(&row(id))))
-            .unwrap();
-        test
-    };
-    let reason = refusal::<typed::V>(&with_last(1));
-    assert!(
-        reason.starts_with(&format!(
-            "the row [1] of items cannot be read: owed: {SPELLINGS}"
-        )),
-        "{reason}"
-    );
-    assert!(reason.contains("`A@b` is one of them"), "{reason}");
-    assert!(refusal::<converted::V>(&with_last(1)).contains(SPELLINGS));
-    assert!(refusal::<built::V>(&with_last(1)).contains(SPELLINGS));
-    let mut test = with_last(10_000).activate::<converted::V>().unwrap();
-    test.advance(Duration::from_secs(10));
-    assert_eq!(
-        own_value(&mut test, "catalog")["jobs"][0]["state"],
-        "failed"
-    );
-
-    let mut test = with_last(10_000).activate::<typed::V>().unwrap();
-    assert!(
-        test.schema()["warnings"]
-            .to_string()
-            .contains("rkv machine verify")
-    );
-    let (mut after, mut faults) = (Value::Null, Vec::new());
-    for _ in 0..=10 {
-        let mut page = inquire(
-            &mut test,
-            json!({"verify": {"table": "items", "after": after}}),
-        );
-        faults.append(page["faults"].as_array_mut().unwrap());
-        after = page["after"].take();
-    }
-    assert_eq!(faults.len(), 1);
-    assert!(faults[0].to_string().contains(SPELLINGS), "{faults:?}");
-}
-
-#[test]
 fn a_map_whose_keys_json_cannot_hold_is_refused() {
     version!(pairs { #[key] pub id: u32, pub cells: BTreeMap<(u8, u8), u8> });
     let cells = [((1, 2), 3)].into();
@@ -567,45 +375,5 @@ fn a_map_whose_keys_json_cannot_hold_is_refused() {
     assert!(
         reason.contains("cells: key must be a string: use"),
         "{reason}"
-    );
-}
-
-#[test]
-fn an_activation_sees_new_keys_behind_a_type_alias() {
-    version!(text { #[key] pub id: u32, pub owed: Owed } type Owed = BTreeMap<String, u8>;);
-    version!(typed { #[key] pub id: u32, pub owed: Owed } type Owed = BTreeMap<Email, u8>;);
-    let mut test = importing(Test::<text::V>::new());
-    import(&mut test, r#"{"id":1,"owed":{"A@b":1,"a@b":2}}"#).unwrap();
-    operate(&mut test, json!({"resume": {}})).unwrap();
-    assert!(refusal::<typed::V>(&test).contains(SPELLINGS));
-}
-
-#[test]
-fn a_conversion_may_keep_the_text_of_a_value() {
-    version!(text (version = 2, from = Old) { #[key] pub id: u32, pub text: String }
-        #[derive(serde::Deserialize, schemars::JsonSchema)] pub struct Old { id: u32, raw: Box<RawValue> }
-        impl From<Old> for Item {
-            fn from(Old { id, raw }: Old) -> Self { Self { id, text: raw.to_string() } }
-        }
-    );
-    let mut test = importing(Test::<text::V>::new());
-    import(&mut test, r#"{"$v":1,"id":1,"raw":{"a":1,"b":2}}"#).unwrap();
-}
-
-#[test]
-fn a_conversion_may_use_the_order_of_members() {
-    version!(first (version = 2, from = Old) { #[key] pub id: u32, pub first: String }
-        #[data] pub struct Old { id: u32, steps: Box<RawValue> }
-        impl From<Old> for Item {
-            fn from(Old { id, steps }: Old) -> Self {
-                Self { id, first: steps.get().split('"').nth(1).unwrap().to_owned() }
-            }
-        }
-    );
-    let mut test = importing(Test::<first::V>::new());
-    import(&mut test, r#"{"$v":1,"id":1,"steps":{"b":1,"a":2}}"#).unwrap();
-    assert_eq!(
-        test.read(|db| db.require::<first::Item>(1)).unwrap().first,
-        "b"
     );
 }
