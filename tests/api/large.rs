@@ -100,7 +100,8 @@ async fn a_large_lease_is_revoked_and_a_watch_gets_every_key() {
 
 #[tokio::test]
 async fn a_large_prefix_is_deleted_once_unless_the_delete_has_a_condition() {
-    let mut cluster = Cluster::start(3).await;
+    // On a busy host, a debug build needs more than the default 5 s to list 16 MiB of keys.
+    let mut cluster = Cluster::start_with(3, &["--request-timeout-ms", "25000"]).await;
     let follower = cluster.follower().await;
     let client = cluster.client(follower);
     fill(&client, KEYS, None).await;

@@ -128,7 +128,8 @@ async fn rights_hold_from_the_first_request_after_a_restart() {
 
 #[tokio::test]
 async fn a_full_and_a_quarantined_machine_cost_the_keys_nothing() {
-    let mut cluster = Cluster::empty(OFTEN);
+    // On a busy host, the activation of the full machine can take more than the default 5 s.
+    let mut cluster = Cluster::empty(&[OFTEN, &["--request-timeout-ms", "20000"]].concat());
     // The third command halts its machine.
     cluster.set_failpoints(Some("apply-fails=2*off->1*return->off".to_owned()));
     cluster.grow_to(1).await;

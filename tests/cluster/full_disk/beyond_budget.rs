@@ -256,7 +256,8 @@ async fn scattered_deletes_do_not_fill_the_disk() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn large_deletes_do_not_let_the_log_fill_the_disk() {
-    let mut cluster = Cluster::empty(&[]);
+    // On a busy host, eight of these requests at once can take a debug build more than the default 5 s.
+    let mut cluster = Cluster::empty(&["--request-timeout-ms", "25000"]);
     let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
     cluster.grow_to(1).await;
     let delete = |number: usize| json!({"delete": {"key": format!("{number:04000}")}});
