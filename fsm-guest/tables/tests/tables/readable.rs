@@ -1,6 +1,6 @@
 //! Every acknowledged row can be read back, replaced and deleted.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use rkv_tables::Test;
 use rkv_tables::failure::{DUPLICATE, MALFORMED};
@@ -384,4 +384,41 @@ enum Cached {
     Empty,
     #[serde(skip)]
     Full(BTreeMap<std::time::Instant, u8>),
+}
+
+#[test]
+fn a_refusal_says_how_the_types_of_collections_differ() {
+    version!(list { #[key] pub id: u32, pub tags: Vec<u8> });
+    version!(set { #[key] pub id: u32, pub tags: BTreeSet<u8> });
+    version!(map { #[key] pub id: u32, pub tags: BTreeMap<String, u8> });
+    let mut test = Test::<list::V>::new();
+    test.run(|tx| {
+        tx.put(&list::Item {
+            id: 1,
+            tags: vec![1, 1],
+        })
+    })
+    .unwrap();
+    for (reason, shape) in [
+        (refusal::<set::V>(&test), "`[u8] without duplicates`"),
+        (refusal::<map::V>(&test), "`{text keys: u8}`"),
+    ] {
+        assert!(reason.contains(shape), "{reason}");
+    }
+}
+
+#[test]
+fn a_refusal_counts_the_reasons_that_do_not_fit() {
+    version!(narrow { #[key] pub id: u32 });
+    version!(wide {
+        #[key] pub id: u32, pub a: u8, pub b: u8, pub c: u8, pub d: u8, pub e: u8, pub f: u8, pub g: u8, pub h: u8, pub i: u8, pub j: u8,
+        pub k: u8, pub l: u8, pub m: u8, pub n: u8, pub o: u8, pub p: u8, pub q: u8, pub r: u8, pub s: u8, pub t: u8,
+    });
+    let mut test = Test::<narrow::V>::new();
+    test.run(|tx| tx.put(&narrow::Item { id: 1 })).unwrap();
+    let reason = refusal::<wide::V>(&test);
+    // One reason for each field, and the advice to convert the rows.
+    let unnamed = 21 - reason.matches("is required").count();
+    let end = format!("; and {unnamed} more, which are named when these are fixed");
+    assert!(reason.ends_with(&end) && reason.len() <= 1024, "{reason}");
 }

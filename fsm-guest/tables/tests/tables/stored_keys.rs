@@ -1,6 +1,6 @@
 //! An activation or a conversion cannot merge two keys of a map.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use rkv_tables::Test;
 use rkv_tables::prelude::*;
@@ -184,27 +184,6 @@ fn a_new_type_of_keys_cannot_merge_stored_keys() {
     }
     assert_eq!(faults.len(), 1);
     assert!(faults[0].to_string().contains(SPELLINGS), "{faults:?}");
-}
-
-#[test]
-fn a_refusal_says_how_the_types_of_collections_differ() {
-    version!(list { #[key] pub id: u32, pub tags: Vec<u8> });
-    version!(set { #[key] pub id: u32, pub tags: BTreeSet<u8> });
-    version!(map { #[key] pub id: u32, pub tags: BTreeMap<String, u8> });
-    let mut test = Test::<list::V>::new();
-    test.run(|tx| {
-        tx.put(&list::Item {
-            id: 1,
-            tags: vec![1, 1],
-        })
-    })
-    .unwrap();
-    for (reason, shape) in [
-        (refusal::<set::V>(&test), "`[u8] without duplicates`"),
-        (refusal::<map::V>(&test), "`{text keys: u8}`"),
-    ] {
-        assert!(reason.contains(shape), "{reason}");
-    }
 }
 
 #[test]
