@@ -8,11 +8,9 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::repeat_n;
 
-use serde_json::Value;
-
 use crate::call::brief;
 use crate::definition::{Row, TableInfo};
-use crate::members::{Members, levels, may_be_nested};
+use crate::members::{Members, levels, may_be_nested, member_text};
 
 /// The most readings for one row. Two are usually enough for all maps or all structs at one depth. Each renamed field of a
 /// struct that keeps or refuses unknown fields needs about three.
@@ -22,7 +20,7 @@ const MAX_READINGS: u32 = 1_000;
 const ODD_VALUE: &str = r#"[true,"",[{"?":null}]]"#;
 
 /// Decodes a row, and encodes the result.
-pub(crate) type Rewrite<'a> = dyn Fn(&[u8]) -> Result<Vec<u8>, String> + 'a;
+type Rewrite<'a> = dyn Fn(&[u8]) -> Result<Vec<u8>, String> + 'a;
 
 /// The type whose maps are checked.
 #[derive(Clone, Copy)]
@@ -65,9 +63,9 @@ pub(crate) fn expect_distinct(
             readings: &readings,
             depth,
             objects: &objects,
-            size: size(&results),
+            results: &results,
         };
-        level.clear(&level.suspects(&results))?;
+        level.clear(&level.suspects())?;
     }
     Ok(())
 }
@@ -82,8 +80,8 @@ struct Level<'a> {
     readings: &'a Cell<u32>,
     depth: usize,
     objects: &'a [Members<'a>],
-    /// The [`size`] of this depth in `written`.
-    size: (usize, usize),
+    /// The objects at this depth in `written`.
+    results: &'a [Members<'a>],
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -134,6 +132,14 @@ fn all_names<'a>(objects: &'a [Members<'_>]) -> impl Iterator<Item = &'a str> {
         .map(|it| it.0.as_str())
 }
 
+fn paths_and_names<'a>(objects: &'a [Members<'_>]) -> BTreeSet<(u64, &'a str)> {
+    let mut all = BTreeSet::new();
+    for object in objects {
+        all.extend(object.list.iter().map(|it| (object.path, it.0.as_str())));
+    }
+    all
+}
+
 /// Whether two readings have the same bytes in any order. A `HashSet` is written in another order each time.
 fn is_same(left: &str, right: &str) -> bool {
     let counts = |text: &str| {
@@ -145,8 +151,8 @@ fn is_same(left: &str, right: &str) -> bool {
 }
 
 impl<'a> Level<'a> {
-    /// `results` are the objects at this depth in `written`.
-    fn suspects(&self, results: &[Members<'_>]) -> Vec<Suspect<'a>> {
+    fn suspects(&self) -> Vec<Suspect<'a>> {
+        let results = self.results;
         let is_name_kept = kept_in(all_names(self.objects), all_names(results));
         let is_text_kept = kept_in(
             self.objects.iter().map(|it| it.text),
@@ -217,9 +223,13 @@ impl<'a> Level<'a> {
             // A flattened enum takes no notice of a repeated variant either, but needs one.
             return self.are_in_structs(suspects);
         };
-        let (objects, members) = size(&levels(&removed).nth(self.depth).unwrap_or_default());
+        let left = levels(&removed).nth(self.depth).unwrap_or_default();
+        let (objects, members) = size(&left);
         let can_count = suspects.len() == 1 || !self.reader.converts;
-        if can_count && (objects, members + suspects.len()) == self.size {
+        if can_count
+            && (objects, members + suspects.len()) == size(self.results)
+            && self.keeps_other_names(suspects, &left)
+        {
             return Ok(true);
         }
         // At both ends, because a map can keep the first or the last value of a key.
@@ -228,6 +238,19 @@ impl<'a> Level<'a> {
             [odd.clone(), it.others, odd].concat()
         };
         Ok(is_same(&removed, self.written) && self.is_unchanged(suspects, with_odd_values)?)
+    }
+
+    /// Whether the names that are written back are still written without the suspects. Otherwise a suspect has replaced
+    /// a value that the map drops, such as a zero.
+    fn keeps_other_names(&self, suspects: &[Suspect<'_>], left: &[Members<'_>]) -> bool {
+        let mut others = paths_and_names(self.objects);
+        for it in suspects {
+            others.remove(&(self.objects[it.object].path, it.kind.1));
+        }
+        let left = paths_and_names(left);
+        others
+            .intersection(&paths_and_names(self.results))
+            .all(|it| left.contains(it))
     }
 
     /// A struct takes no notice of an unknown member, and a map refuses or keeps it.
@@ -292,7 +315,7 @@ impl<'a> Level<'a> {
                 with_repeats: (0..all.len()).flat_map(copies).collect(),
                 all,
             };
-            let text = |(name, value)| format!("{}:{value}", Value::from(name));
+            let text = |(name, value)| member_text(name, value);
             let members: Vec<_> = edit(parts).into_iter().map(text).collect();
             let start = object.text.as_ptr().addr() - self.row.as_ptr().addr();
             row.extend([&self.row[copied..start], "{", &members.join(","), "}"]);

@@ -36,8 +36,13 @@ pub(crate) fn levels(json: &str) -> impl Iterator<Item = Vec<Members<'_>>> {
     (0..=MAX_DEPTH).map_while(move |_| {
         let (values, mut objects) = (std::mem::take(&mut unread), Vec::new());
         for &(path, text) in &values {
-            let Some(parts) = parts(text) else { continue };
-            let nested = parts.iter().zip(0_u32..).filter(|it| is_container(it.0.1));
+            let Some(children) = children(text) else {
+                continue;
+            };
+            let nested = children
+                .iter()
+                .zip(0_u32..)
+                .filter(|it| is_container(it.0.1));
             unread.extend(nested.map(|((name, value), position)| {
                 let step = name.as_ref().ok_or(position);
                 (
@@ -46,7 +51,7 @@ pub(crate) fn levels(json: &str) -> impl Iterator<Item = Vec<Members<'_>>> {
                 )
             }));
             if text.starts_with('{') {
-                let named = parts.into_iter().filter_map(|it| Some((it.0?, it.1)));
+                let named = children.into_iter().filter_map(|it| Some((it.0?, it.1)));
                 let list = named.collect();
                 objects.push(Members { path, text, list });
             }
@@ -96,23 +101,28 @@ pub(crate) fn without_order(json: &[u8]) -> String {
 }
 
 fn sorted(json: &str, depth: u32) -> String {
-    let Some(parts) = (depth <= MAX_DEPTH).then(|| parts(json)).flatten() else {
+    let Some(children) = (depth <= MAX_DEPTH).then(|| children(json)).flatten() else {
         return json.to_owned();
     };
     let write = |(name, value): (Option<String>, &str)| {
         let value = sorted(value, depth + 1);
         match name {
-            Some(name) => format!("{}:{value}", Value::from(name)),
+            Some(name) => member_text(&name, &value),
             None => value,
         }
     };
-    let mut parts: Vec<_> = parts.into_iter().map(write).collect();
-    parts.sort_unstable();
-    let content = parts.join(",");
+    let mut children: Vec<_> = children.into_iter().map(write).collect();
+    children.sort_unstable();
+    let content = children.join(",");
     match json.starts_with('{') {
         true => format!("{{{content}}}"),
         false => format!("[{content}]"),
     }
+}
+
+/// A member of an object as JSON. `value` is JSON already.
+pub(crate) fn member_text(name: &str, value: &str) -> String {
+    format!("{}:{value}", Value::from(name))
 }
 
 fn is_container(json: &str) -> bool {
@@ -121,21 +131,21 @@ fn is_container(json: &str) -> bool {
 
 /// The members of an object with their names, or the items of a list. The values stay text, because `Value` would round
 /// integers of 128 bits and refuse `1e999`.
-type Parts<'a> = Vec<(Option<String>, &'a str)>;
+type Children<'a> = Vec<(Option<String>, &'a str)>;
 
 /// Returns `None` for a scalar, and for an object with a name that is not Unicode, which only a `RawValue` can hold.
-fn parts(json: &str) -> Option<Parts<'_>> {
+fn children(json: &str) -> Option<Children<'_>> {
     is_container(json).then(|| {
         serde_json::Deserializer::from_str(json)
-            .deserialize_any(Level)
+            .deserialize_any(ChildrenVisitor)
             .ok()
     })?
 }
 
-struct Level;
+struct ChildrenVisitor;
 
-impl<'a> Visitor<'a> for Level {
-    type Value = Parts<'a>;
+impl<'a> Visitor<'a> for ChildrenVisitor {
+    type Value = Children<'a>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object or a list")

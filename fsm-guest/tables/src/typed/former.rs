@@ -27,29 +27,35 @@ impl<T: Table> Former<T> {
     /// Converts a row, and fails if the old or the new type reads two keys of a map as one.
     pub(super) fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
         let row = (self.read)(old)?;
+        let written = encode(&row)?;
         match self.rewrite {
-            Some(rewrite) => expect_distinct(old, &rewrite, false)?,
+            Some(rewrite) => expect_distinct_by(rewrite, old)?,
             // Only the converted row can be seen, and the conversion may leave out entries on purpose.
-            None => expect_distinct(old, &|it| encode(&(self.read)(it)?), true).map_err(|reason| {
-                format!("{reason}. If the keys are distinct, put `#[data]` above the old type, so that rkv can see its maps")
-            })?,
+            None => {
+                let reader = Reader {
+                    rewrite: &|it| encode(&(self.read)(it)?),
+                    converts: true,
+                };
+                map_keys::expect_distinct(old, &written, reader).map_err(|reason| {
+                    format!("{reason}. If the keys are distinct, put `#[data]` above the old type, so that rkv can see its maps")
+                })?;
+            }
         }
         if !Marks::of(&row).is_empty() {
             return read_back(&row).map(|it| it.json);
         }
-        let written = encode(&row)?;
-        expect_distinct(&written, &rewrite::<T>, false).map(|()| written)
+        expect_distinct_by(rewrite::<T>, &written).map(|()| written)
     }
 }
 
 /// The caller reports a row that cannot be read at all.
-fn expect_distinct(
-    row: &[u8],
-    rewrite: &map_keys::Rewrite<'_>,
-    converts: bool,
-) -> Result<(), String> {
+fn expect_distinct_by(rewrite: Rewrite, row: &[u8]) -> Result<(), String> {
+    let reader = Reader {
+        rewrite: &rewrite,
+        converts: false,
+    };
     match may_be_nested(row).then(|| rewrite(row)) {
-        Some(Ok(written)) => map_keys::expect_distinct(row, &written, Reader { rewrite, converts }),
+        Some(Ok(written)) => map_keys::expect_distinct(row, &written, reader),
         _ => Ok(()),
     }
 }

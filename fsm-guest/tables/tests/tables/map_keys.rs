@@ -335,6 +335,30 @@ fn a_map_that_is_checked_as_a_whole_can_have_other_spellings() {
 }
 
 #[test]
+fn a_value_cannot_replace_one_that_the_map_would_drop() {
+    version!(sparse { #[key] pub id: u32, pub drinks: Vec<WithoutZeros> }
+        #[data] #[derive(Debug, Clone, Default, PartialEq)] #[serde(from = "Drinks")]
+        pub struct WithoutZeros(Drinks);
+        impl From<Drinks> for WithoutZeros {
+            fn from(drinks: Drinks) -> Self { Self(drinks.into_iter().filter(|it| it.1 != 0).collect()) }
+        }
+    );
+    let mut test = importing(Test::<sparse::V>::new());
+    let mut put = |drinks| import(&mut test, &format!(r#"{{"id":1,"drinks":{drinks}}}"#));
+    put(r#"[{"Chai":2,"Water":1},{"Chai":1}]"#.to_owned()).unwrap();
+    for (map, _) in orders().into_iter().filter(|it| it.1) {
+        for neighbour in ["", r#",{"Chai":1}"#, r#",{"Chai":1,"Water":1}"#] {
+            let drinks = format!("[{}{neighbour}]", map.replace(":1", ":0"));
+            let reason = put(drinks.clone()).expect_err(&drinks).message;
+            assert!(
+                reason.contains("two spellings of one key"),
+                "{drinks}: {reason}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_large_map_is_checked_within_the_limit_of_readings() {
     let mut test = importing(Test::<days::V>::new());
     let day = json!({"note": null, "clerks": {}, "drinks": {"Chai": 1, "Water": 2}});
