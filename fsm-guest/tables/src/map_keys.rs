@@ -12,7 +12,7 @@ use crate::call::brief;
 use crate::definition::{Row, TableInfo};
 use crate::members::{Members, levels, may_be_nested, member_text};
 
-/// The most readings for one row. Two are usually enough for all maps or all structs at one depth. Each renamed field of a
+/// The most readings for one row. Three are usually enough for all maps or all structs at one depth. Each renamed field of a
 /// struct that keeps or refuses unknown fields needs about three.
 const MAX_READINGS: u32 = 1_000;
 
@@ -132,14 +132,6 @@ fn all_names<'a>(objects: &'a [Members<'_>]) -> impl Iterator<Item = &'a str> {
         .map(|it| it.0.as_str())
 }
 
-fn paths_and_names<'a>(objects: &'a [Members<'_>]) -> BTreeSet<(u64, &'a str)> {
-    let mut all = BTreeSet::new();
-    for object in objects {
-        all.extend(object.list.iter().map(|it| (object.path, it.0.as_str())));
-    }
-    all
-}
-
 /// Whether two readings have the same bytes in any order. A `HashSet` is written in another order each time.
 fn is_same(left: &str, right: &str) -> bool {
     let counts = |text: &str| {
@@ -226,9 +218,12 @@ impl<'a> Level<'a> {
         let left = levels(&removed).nth(self.depth).unwrap_or_default();
         let (objects, members) = size(&left);
         let can_count = suspects.len() == 1 || !self.reader.converts;
+        // A suspect also counts if it has replaced a value that the map drops, such as a zero. In reverse order, that
+        // value replaces the suspect.
+        let reversed = |it: Parts<'a>| it.all.into_iter().rev().collect();
         if can_count
             && (objects, members + suspects.len()) == size(self.results)
-            && self.keeps_other_names(suspects, &left)
+            && self.is_unchanged(suspects, reversed)?
         {
             return Ok(true);
         }
@@ -238,19 +233,6 @@ impl<'a> Level<'a> {
             [odd.clone(), it.others, odd].concat()
         };
         Ok(is_same(&removed, self.written) && self.is_unchanged(suspects, with_odd_values)?)
-    }
-
-    /// Whether the names that are written back are still written without the suspects. Otherwise a suspect has replaced
-    /// a value that the map drops, such as a zero.
-    fn keeps_other_names(&self, suspects: &[Suspect<'_>], left: &[Members<'_>]) -> bool {
-        let mut others = paths_and_names(self.objects);
-        for it in suspects {
-            others.remove(&(self.objects[it.object].path, it.kind.1));
-        }
-        let left = paths_and_names(left);
-        others
-            .intersection(&paths_and_names(self.results))
-            .all(|it| left.contains(it))
     }
 
     /// A struct takes no notice of an unknown member, and a map refuses or keeps it.

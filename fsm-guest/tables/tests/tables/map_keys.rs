@@ -11,6 +11,7 @@ use crate::operator::begin_import;
 use crate::{operate, version};
 
 pub(crate) const SPELLINGS: &str = "a map has two spellings of one key";
+const UNWRITTEN: &str = "is not written back, so two spellings of one key cannot be ruled out";
 
 #[data]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -336,26 +337,49 @@ fn a_map_that_is_checked_as_a_whole_can_have_other_spellings() {
 
 #[test]
 fn a_value_cannot_replace_one_that_the_map_would_drop() {
-    version!(sparse { #[key] pub id: u32, pub drinks: Vec<WithoutZeros> }
-        #[data] #[derive(Debug, Clone, Default, PartialEq)] #[serde(from = "Drinks")]
+    version!(sparse { #[key] pub id: u32, pub list: Vec<WithoutZeros>, pub set: BTreeSet<WithoutZeros> }
+        #[data] #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)] #[serde(from = "Drinks")]
         pub struct WithoutZeros(Drinks);
         impl From<Drinks> for WithoutZeros {
             fn from(drinks: Drinks) -> Self { Self(drinks.into_iter().filter(|it| it.1 != 0).collect()) }
         }
     );
     let mut test = importing(Test::<sparse::V>::new());
-    let mut put = |drinks| import(&mut test, &format!(r#"{{"id":1,"drinks":{drinks}}}"#));
-    put(r#"[{"Chai":2,"Water":1},{"Chai":1}]"#.to_owned()).unwrap();
-    for (map, _) in orders().into_iter().filter(|it| it.1) {
-        for neighbour in ["", r#",{"Chai":1}"#, r#",{"Chai":1,"Water":1}"#] {
-            let drinks = format!("[{}{neighbour}]", map.replace(":1", ":0"));
-            let reason = put(drinks.clone()).expect_err(&drinks).message;
-            assert!(
-                reason.contains("two spellings of one key"),
-                "{drinks}: {reason}"
-            );
+    for (field, other) in [("list", "set"), ("set", "list")] {
+        let mut put = |maps: &str| {
+            import(
+                &mut test,
+                &format!(r#"{{"id":1,"{field}":[{maps}],"{other}":[]}}"#),
+            )
+        };
+        put(r#"{"Chai":2,"Water":1},{"Chai":1}"#).unwrap();
+        let neighbours = [
+            "",
+            r#",{"Chai":1}"#,
+            r#",{"Chai":1,"Water":1}"#,
+            r#",{"Tea":9,"Water":9}"#,
+        ];
+        for (map, _) in orders().into_iter().filter(|it| it.1) {
+            for neighbour in neighbours {
+                let maps = map.replace(":1", ":0") + neighbour;
+                let reason = put(&maps).expect_err(&maps).message;
+                assert!(
+                    reason.contains(SPELLINGS) || reason.contains(UNWRITTEN),
+                    "{field} {maps}: {reason}"
+                );
+            }
         }
     }
+}
+
+/// Without the short spellings, the set has the opposite order.
+#[test]
+fn a_large_set_of_maps_is_checked_within_the_limit_of_readings() {
+    version!(periods { #[key] pub id: u32, pub all: BTreeSet<BTreeMap<Timestamp, u8>> });
+    let mut test = importing(Test::<periods::V>::new());
+    let period = |it| json!({format!("{}-01-31", 2000 + it): 1, format!("{}-01-31T00:00:00.000Z", 5000 - it): 2});
+    let all: Vec<_> = (0..500).map(period).collect();
+    import(&mut test, &json!({"id": 1, "all": all}).to_string()).unwrap();
 }
 
 #[test]
