@@ -1,7 +1,9 @@
 //! Any amount of data that a client can create can also be deleted or expire, and its space is reclaimed.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use futures::{StreamExt, stream};
 use reqwest::Method;
 use rkv_tests::command_line::{addresses, said};
 use rkv_tests::wait::{TIMEOUT, check, until};
@@ -10,6 +12,11 @@ use serde_json::{Value, json};
 
 /// More keys of 4,000 bytes than one revision may delete.
 const KEYS: usize = 4_500;
+
+/// On a busy host, a debug build needs more than the default 5 s to flush or list this many long keys.
+async fn start_for_long_keys(nodes: u64) -> Cluster {
+    Cluster::start_with(nodes, &["--request-timeout-ms", "25000"]).await
+}
 
 /// Writes long keys with the prefix `k`.
 async fn fill(client: &Client, keys: usize, lease: Option<&str>) {
@@ -53,15 +60,15 @@ async fn until_emptied(client: &Client) {
 /// again.
 #[tokio::test]
 async fn a_large_lease_expires_and_so_do_later_ones() {
-    let cluster = Cluster::start(1).await;
+    let cluster = start_for_long_keys(1).await;
     let client = cluster.client(1);
     client.post("/leases?ttl=5s&id=7", "").await.expect(200);
-    let renew = async {
-        loop {
+    // A renewal does not wait for the previous one, whose answer can take longer than the TTL during a flush.
+    let renew = stream::repeat(())
+        .then(|()| tokio::time::sleep(Duration::from_millis(200)))
+        .for_each_concurrent(None, |()| async {
             client.send(Method::PUT, "/leases/7", "").await.expect(200);
-            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-        }
-    };
+        });
     tokio::select! {
         () = fill(&client, 17_000, Some("7")) => {}
         () = renew => {}
@@ -79,7 +86,7 @@ async fn a_large_lease_expires_and_so_do_later_ones() {
 
 #[tokio::test]
 async fn a_large_lease_is_revoked_and_a_watch_gets_every_key() {
-    let cluster = Cluster::start(1).await;
+    let cluster = start_for_long_keys(1).await;
     let client = cluster.client(1);
     client.post("/leases?ttl=600s&id=7", "").await.expect(200);
     fill(&client, KEYS, Some("7")).await;
@@ -100,8 +107,7 @@ async fn a_large_lease_is_revoked_and_a_watch_gets_every_key() {
 
 #[tokio::test]
 async fn a_large_prefix_is_deleted_once_unless_the_delete_has_a_condition() {
-    // On a busy host, a debug build needs more than the default 5 s to list 16 MiB of keys.
-    let mut cluster = Cluster::start_with(3, &["--request-timeout-ms", "25000"]).await;
+    let mut cluster = start_for_long_keys(3).await;
     let follower = cluster.follower().await;
     let client = cluster.client(follower);
     fill(&client, KEYS, None).await;
@@ -124,7 +130,7 @@ async fn a_large_prefix_is_deleted_once_unless_the_delete_has_a_condition() {
 
 #[tokio::test]
 async fn what_exceeds_the_memory_of_the_module_is_deleted_in_smaller_parts() {
-    let cluster = Cluster::start(1).await;
+    let cluster = start_for_long_keys(1).await;
     let client = cluster.client(1);
     activate_with(&client, "memory_mb=6").await;
     client.post("/leases?ttl=600s&id=7", "").await.expect(200);
