@@ -7,6 +7,7 @@ use std::{fmt, fs, io};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::HttpConnector;
 use rustls::crypto::ring;
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
@@ -52,8 +53,10 @@ impl Credentials {
         roots.add_parsable_certificates(certificates(&self.ca));
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).expect("a key");
         #[allow(deprecated, reason = "the workspace builds rustls with ring only")]
-        let provider = Arc::new(ring::default_provider());
-        let mut config = ClientConfig::builder_with_provider(provider)
+        let mut provider = ring::default_provider();
+        // The default list begins with P-384, for which ring has no optimised code.
+        provider.kx_groups = vec![X25519, SECP256R1, SECP384R1];
+        let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()
             .expect("ring has ciphers for all versions")
             .with_root_certificates(roots)

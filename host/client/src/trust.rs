@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::{fmt, fs};
 
 use rustls::crypto::ring;
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, TrustAnchor};
 use rustls::{ClientConfig, RootCertStore};
@@ -176,8 +177,10 @@ impl Trust {
             deprecated,
             reason = "aws-lc-rs adds post-quantum algorithms, and a minute to the build"
         )]
-        let provider = Arc::new(ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider)
+        let mut provider = ring::default_provider();
+        // The default list begins with P-384, for which ring has no optimised code.
+        provider.kx_groups = vec![X25519, SECP256R1, SECP384R1];
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()
             .expect("ring has ciphers for all versions")
             .with_root_certificates(self.roots.store());

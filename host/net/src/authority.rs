@@ -2,7 +2,7 @@
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use rkv_auth::{Authorities, Authority, AuthorityPair, MEMBER};
 use rkv_types::ClusterId;
@@ -88,10 +88,16 @@ pub fn found_pair(
     })
 }
 
+/// Creates a key on the curve P-256. rcgen's default is P-384, for which ring has no optimised code: a burst of such
+/// handshakes can delay heartbeats until the followers start an election.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+}
+
 /// Creates a certificate authority. It never expires, so the creating node's clock does not matter. Rotation revokes
 /// it.
 pub(crate) fn found(name: &str) -> Result<Authority, rcgen::Error> {
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let mut params = params(name, &[], true)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -111,7 +117,7 @@ pub fn issue(
     subject: &str,
     names: &[String],
 ) -> Result<Issued, rcgen::Error> {
-    sign(authority, purpose, (subject, names), KeyPair::generate()?)
+    sign(authority, purpose, (subject, names), new_key()?)
 }
 
 /// Issues a new certificate for a user's existing key, which is in PEM format.
@@ -292,6 +298,21 @@ mod tests {
                 [-2, 0, 240, 250, 4_000].map(|days| read.needs_renewal(now() + days * DAY));
             assert_eq!(is_due, [true, false, false, true, true]);
         }
+    }
+
+    #[test]
+    fn new_keys_are_on_p256_and_keys_on_p384_keep_working() {
+        let curve = |pem: &str| KeyPair::from_pem(pem).unwrap().algorithm();
+        let mut authority = found("rkv test").unwrap();
+        assert_eq!(curve(&authority.key), &PKCS_ECDSA_P256_SHA256);
+
+        let old = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
+        let own = params("rkv test", &[], true).unwrap().self_signed(&old);
+        (authority.certificate, authority.key) = (own.unwrap().pem(), old.serialize_pem());
+        let issued = issue(&authority, Purpose::Node, "1", &[]).unwrap();
+        assert_eq!(curve(&issued.key()), &PKCS_ECDSA_P256_SHA256);
+        let renewed = renew(&authority, ("ann", 1), &old.serialize_pem()).unwrap();
+        assert_eq!(curve(&renewed.key()), old.algorithm());
     }
 
     #[test]

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use rkv_auth::{Authorities, Stage};
 use rkv_types::config::{ClientTls, TlsClients, TlsFiles};
 use rustls::ServerConfig;
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem;
 use tokio::net::TcpStream;
@@ -53,7 +54,10 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
         deprecated,
         reason = "aws-lc-rs adds post-quantum algorithms, and a minute to the build"
     )]
-    Arc::new(ring::default_provider())
+    let mut provider = ring::default_provider();
+    // The default list begins with P-384, for which ring has no optimised code.
+    provider.kx_groups = vec![X25519, SECP256R1, SECP384R1];
+    Arc::new(provider)
 }
 
 /// Why a certificate cannot be used.
