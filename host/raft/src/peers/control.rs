@@ -23,6 +23,9 @@ use rkv_net::stream::NetStream;
 /// Idle connections that are kept open: one each for heartbeats, reads and an election.
 const MAX_IDLE: usize = 3;
 
+/// The most requests without an answer on a connection that is used again: see [`ControlRequest::is_often_late`].
+const MAX_LATE_ANSWERS: u64 = 8;
+
 /// Why a request has no answer.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
@@ -52,6 +55,45 @@ pub(crate) struct ControlLane {
 struct ControlConnection {
     connection: Connection<NetStream>,
     next_id: u64,
+    /// The id of the oldest request without an answer.
+    next_answer: u64,
+}
+
+impl ControlConnection {
+    /// Reads the answer to the last request, and discards late answers to earlier requests. Cancel safe.
+    async fn last_answer(&mut self) -> io::Result<ControlResponse> {
+        loop {
+            let frame = self.connection.next().await;
+            let answer: Envelope<ControlResponse> =
+                decode_message(frame.ok_or(io::ErrorKind::UnexpectedEof)??)?;
+            let (id, expected) = (answer.id, self.next_answer);
+            if id != expected {
+                return Err(invalid_data(format!("answer {id} to request {expected}")));
+            }
+            self.next_answer += 1;
+            if self.next_answer == self.next_id {
+                return Ok(answer.message);
+            }
+        }
+    }
+}
+
+/// A connection whose request is sent. When dropped, also by a timeout, it becomes idle if it can be used again.
+struct Awaited<'a> {
+    lane: &'a ControlLane,
+    /// `None` after an error.
+    control: Option<ControlConnection>,
+    max_unanswered: u64,
+}
+
+impl Drop for Awaited<'_> {
+    fn drop(&mut self) {
+        let is_usable = |it: &ControlConnection| it.next_id - it.next_answer <= self.max_unanswered;
+        let mut idle = self.lane.idle.lock();
+        if idle.len() < MAX_IDLE {
+            idle.extend(self.control.take().filter(is_usable));
+        }
+    }
 }
 
 /// A dial in progress.
@@ -183,6 +225,7 @@ impl ControlLane {
             Ok(ControlConnection {
                 connection,
                 next_id: 0,
+                next_answer: 0,
             })
         }))
     }
@@ -215,87 +258,19 @@ impl ControlLane {
             },
         )
         .await?;
-        let frame = control
-            .connection
-            .next()
-            .await
-            .ok_or(io::ErrorKind::UnexpectedEof)??;
-        let answer: Envelope<ControlResponse> = decode_message(frame)?;
-        if answer.id != id {
-            return Err(invalid_data(format!(
-                "answer {} to request {id}",
-                answer.id
-            )));
-        }
-        let mut idle = self.idle.lock();
-        if idle.len() < MAX_IDLE {
-            idle.push(control);
-        }
-        Ok(answer.message)
+        let mut awaited = Awaited {
+            lane: self,
+            control: None,
+            max_unanswered: match request.is_often_late() {
+                true => MAX_LATE_ANSWERS,
+                false => 0,
+            },
+        };
+        let answer = awaited.control.insert(control).last_answer().await;
+        awaited.control.take_if(|_| answer.is_err());
+        answer
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use tokio::net::TcpListener;
-    use tokio::sync::Notify;
-
-    use super::super::frame::connection;
-    use super::super::handshake::{Support, Welcome, receive};
-    use super::*;
-    use rkv_types::NodeInfo;
-
-    fn lane_to(addr: String, dir: &std::path::Path) -> ControlLane {
-        let target = Target {
-            id: 2,
-            addr,
-            instance: None,
-        };
-        ControlLane::new(Arc::new(Local::for_test(dir)), target)
-    }
-
-    #[tokio::test]
-    async fn a_request_continues_the_dial_of_one_that_timed_out() {
-        let dir = tempfile::tempdir().unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let lane = lane_to(listener.local_addr().unwrap().to_string(), dir.path());
-        let is_late = Notify::new();
-        let slow_peer = async {
-            let (stream, _) = listener.accept().await.unwrap();
-            // A second dial would be refused.
-            drop(listener);
-            let mut connection = connection(stream);
-            let welcomed = receive(&mut connection, async |_| {
-                is_late.notified().await;
-                Ok(Welcome {
-                    support: Support::own(),
-                    id: 2,
-                    node: NodeInfo::default(),
-                })
-            });
-            welcomed.await.unwrap().unwrap();
-            let frame = connection.next().await.unwrap().unwrap();
-            let asked: Envelope<ControlRequest> = decode_message(frame).unwrap();
-            let answer = Envelope {
-                id: asked.id,
-                message: ControlResponse::ReadIndex(7),
-            };
-            send(&mut connection, &answer).await.unwrap();
-        };
-        let requests = async {
-            let ask = |deadline| lane.call(ControlRequest::ReadIndex, deadline);
-            let first = ask(Duration::from_millis(20)).await;
-            assert!(
-                matches!(first, Err(CallError::Deadline { .. })),
-                "{first:?}"
-            );
-            is_late.notify_one();
-            let second = ask(Duration::from_secs(60)).await;
-            assert!(
-                matches!(second, Ok(ControlResponse::ReadIndex(7))),
-                "{second:?}"
-            );
-        };
-        tokio::join!(slow_peer, requests);
-    }
-}
+mod tests;

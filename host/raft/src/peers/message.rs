@@ -25,7 +25,7 @@ pub(crate) struct Envelope<M> {
     pub(crate) message: M,
 }
 
-/// Short requests: elections, heartbeats, reads. One at a time per connection.
+/// Short requests: elections, heartbeats, reads. The peer answers the requests of a connection one after the other.
 #[derive(Debug, Clone)]
 pub(crate) enum ControlRequest {
     Vote(VoteRequest<TypeConfig>),
@@ -67,6 +67,12 @@ pub(crate) enum ControlRequest {
 }
 
 impl ControlRequest {
+    /// Whether the request is cheap, and has so short a deadline that a busy or distant peer often misses it. Its
+    /// connection then stays open. Otherwise each such request would need a handshake, which makes the peer busier.
+    pub(crate) fn is_often_late(&self) -> bool {
+        matches!(self, Self::Heartbeat(_) | Self::IsLatest(_))
+    }
+
     /// Whether the answer is valid only if the peer remembers all its votes.
     pub(crate) fn relies_on_votes(&self) -> bool {
         matches!(
