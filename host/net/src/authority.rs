@@ -264,7 +264,11 @@ impl Contents {
 
 #[cfg(test)]
 mod tests {
+    use rustls::pki_types::UnixTime;
+    use rustls::server::WebPkiClientVerifier;
+
     use super::*;
+    use crate::tls::provider;
 
     #[test]
     fn a_certificate_says_what_it_was_made_for() {
@@ -307,12 +311,23 @@ mod tests {
         assert_eq!(curve(&authority.key), &PKCS_ECDSA_P256_SHA256);
 
         let old = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
-        let own = params("rkv test", &[], true).unwrap().self_signed(&old);
-        (authority.certificate, authority.key) = (own.unwrap().pem(), old.serialize_pem());
+        let mut own = params("rkv test", &[], true).unwrap();
+        own.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        let own = own.self_signed(&old).unwrap();
+        (authority.certificate, authority.key) = (own.pem(), old.serialize_pem());
         let issued = issue(&authority, Purpose::Node, "1", &[]).unwrap();
         assert_eq!(curve(&issued.key()), &PKCS_ECDSA_P256_SHA256);
         let renewed = renew(&authority, ("ann", 1), &old.serialize_pem()).unwrap();
         assert_eq!(curve(&renewed.key()), old.algorithm());
+
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add(own.into()).unwrap();
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider());
+        let verifier = verifier.build().unwrap();
+        for (chain, _) in [issued, renewed].map(Issued::into_der) {
+            let verified = verifier.verify_client_cert(&chain[0], &[], UnixTime::now());
+            verified.unwrap();
+        }
     }
 
     #[test]

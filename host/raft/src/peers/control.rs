@@ -1,7 +1,9 @@
 //! The control lane: short requests, each with a deadline, over a few reused connections.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::io;
+use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,9 +24,6 @@ use rkv_net::stream::NetStream;
 
 /// Idle connections that are kept open: one each for heartbeats, reads and an election.
 const MAX_IDLE: usize = 3;
-
-/// The most requests without an answer on a connection that is used again: see [`ControlRequest::is_often_late`].
-const MAX_LATE_ANSWERS: u64 = 8;
 
 /// Why a request has no answer.
 #[derive(Debug, thiserror::Error)]
@@ -47,6 +46,9 @@ pub(crate) struct ControlLane {
     local: Arc<Local>,
     target: Mutex<Target>,
     idle: Mutex<Vec<ControlConnection>>,
+    /// Connections that still expect late answers. The peer answers in order, so only a request of the same kind may use
+    /// such a connection: a vote check must not wait behind a heartbeat, which waits for the peer's disk.
+    late: Mutex<HashMap<Discriminant<ControlRequest>, ControlConnection>>,
     /// The dial that the last request timed out on.
     unfinished: Mutex<Option<Dialling>>,
 }
@@ -78,20 +80,31 @@ impl ControlConnection {
     }
 }
 
-/// A connection whose request is sent. When dropped, also by a timeout, it becomes idle if it can be used again.
+/// A connection whose request is sent. When dropped, also by a timeout, it returns to its lane if it can be used again.
 struct Awaited<'a> {
     lane: &'a ControlLane,
+    target: &'a Target,
+    request: &'a ControlRequest,
     /// `None` after an error.
     control: Option<ControlConnection>,
-    max_unanswered: u64,
 }
 
 impl Drop for Awaited<'_> {
     fn drop(&mut self) {
-        let is_usable = |it: &ControlConnection| it.next_id - it.next_answer <= self.max_unanswered;
-        let mut idle = self.lane.idle.lock();
-        if idle.len() < MAX_IDLE {
-            idle.extend(self.control.take().filter(is_usable));
+        // Keep the lock, so that `retarget` cannot miss this connection.
+        let target = self.lane.target.lock();
+        let Some(control) = self.control.take().filter(|_| *target == *self.target) else {
+            return;
+        };
+        let unanswered = control.next_id - control.next_answer;
+        if unanswered == 0 {
+            let mut idle = self.lane.idle.lock();
+            if idle.len() < MAX_IDLE {
+                idle.push(control);
+            }
+        } else if unanswered <= self.request.max_late_answers() {
+            let kind = discriminant(self.request);
+            self.lane.late.lock().insert(kind, control);
         }
     }
 }
@@ -116,6 +129,7 @@ impl ControlLane {
             local,
             target: Mutex::new(target),
             idle: Mutex::new(Vec::new()),
+            late: Mutex::default(),
             unfinished: Mutex::new(None),
         }
     }
@@ -125,13 +139,14 @@ impl ControlLane {
         self.target.lock().clone()
     }
 
-    /// Updates the peer's address. If the address has changed, drops the idle connections.
+    /// Updates the peer's address. If the address has changed, drops the connections to the old address.
     pub(crate) fn retarget(&self, target: Target) {
         let mut current = self.target.lock();
         if *current != target {
             tracing::info!(peer = target.id, addr = %target.addr, "the address of a peer has changed");
             *current = target;
             self.idle.lock().clear();
+            self.late.lock().clear();
             *self.unfinished.lock() = None;
         }
     }
@@ -189,8 +204,9 @@ impl ControlLane {
         request: &ControlRequest,
         until: Instant,
     ) -> Result<Result<ControlResponse, CallError>, Elapsed> {
-        if let Some(connection) = self.ready(until).await?
-            && let Ok(answer) = timeout_at(until, self.exchange(connection, request)).await?
+        if let Some(connection) = self.ready(request, until).await?
+            && let Ok(answer) =
+                timeout_at(until, self.exchange(connection, target, request)).await?
         {
             return Ok(Ok(answer));
         }
@@ -198,18 +214,22 @@ impl ControlLane {
             Ok(connection) => connection,
             Err(error) => return Ok(Err(error.into())),
         };
-        let answer = timeout_at(until, self.exchange(connection, request)).await?;
+        let answer = timeout_at(until, self.exchange(connection, target, request)).await?;
         Ok(answer.map_err(|source| CallError::Io {
             addr: target.addr.clone(),
             source,
         }))
     }
 
-    /// A connection from earlier requests: an idle one, or the result of an unfinished dial.
-    async fn ready(&self, until: Instant) -> Result<Option<ControlConnection>, Elapsed> {
-        let idle = self.idle.lock().pop();
-        if idle.is_some() {
-            return Ok(idle);
+    /// A connection from earlier requests: a late or an idle one, or the result of an unfinished dial.
+    async fn ready(
+        &self,
+        request: &ControlRequest,
+        until: Instant,
+    ) -> Result<Option<ControlConnection>, Elapsed> {
+        let late = self.late.lock().remove(&discriminant(request));
+        if let Some(control) = late.or_else(|| self.idle.lock().pop()) {
+            return Ok(Some(control));
         }
         let unfinished = self.unfinished.lock().take();
         match unfinished {
@@ -246,6 +266,7 @@ impl ControlLane {
     async fn exchange(
         &self,
         mut control: ControlConnection,
+        target: &Target,
         request: &ControlRequest,
     ) -> io::Result<ControlResponse> {
         let id = control.next_id;
@@ -260,11 +281,9 @@ impl ControlLane {
         .await?;
         let mut awaited = Awaited {
             lane: self,
+            target,
+            request,
             control: None,
-            max_unanswered: match request.is_often_late() {
-                true => MAX_LATE_ANSWERS,
-                false => 0,
-            },
         };
         let answer = awaited.control.insert(control).last_answer().await;
         awaited.control.take_if(|_| answer.is_err());

@@ -67,10 +67,18 @@ pub(crate) enum ControlRequest {
 }
 
 impl ControlRequest {
-    /// Whether the request is cheap, and has so short a deadline that a busy or distant peer often misses it. Its
-    /// connection then stays open. Otherwise each such request would need a handshake, which makes the peer busier.
-    pub(crate) fn is_often_late(&self) -> bool {
-        matches!(self, Self::Heartbeat(_) | Self::IsLatest(_))
+    /// How many requests of this kind may be unanswered on a connection that stays open.
+    ///
+    /// A busy or distant peer often misses the short deadlines of heartbeats and vote checks. If each miss closed the
+    /// connection, the next request would need a handshake, which makes the peer busier.
+    pub(crate) fn max_late_answers(&self) -> u64 {
+        match self {
+            // A follower whose disk stalls reads only the first heartbeat of each connection, so it sees every third
+            // heartbeat. The shortest election timeout is five heartbeats.
+            Self::Heartbeat(_) => 2,
+            Self::IsLatest(_) => 8,
+            _ => 0,
+        }
     }
 
     /// Whether the answer is valid only if the peer remembers all its votes.

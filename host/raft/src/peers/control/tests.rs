@@ -72,6 +72,16 @@ fn heartbeat() -> ControlRequest {
     })
 }
 
+fn vote_check() -> ControlRequest {
+    ControlRequest::IsLatest(Vote::new_committed(1, 1))
+}
+
+/// The listener is closed, so a request that needs a new connection fails.
+async fn expect_dial(lane: &ControlLane, request: ControlRequest) {
+    let answer = lane.call(request, LONG).await;
+    assert!(matches!(answer, Err(CallError::Dial(_))), "{answer:?}");
+}
+
 /// A lane with one idle connection, whose request 0 is answered, and the peer's end of that connection.
 async fn connected(dir: &std::path::Path) -> (ControlLane, Connection<TcpStream>) {
     let (lane, listener) = lane_and_listener(dir).await;
@@ -99,34 +109,69 @@ async fn a_request_continues_the_dial_of_one_that_timed_out() {
 }
 
 #[tokio::test]
-async fn late_heartbeats_and_vote_checks_keep_their_connection_and_get_only_their_own_answers() {
-    let dir = tempfile::tempdir().unwrap();
-    let (lane, mut peer) = connected(dir.path()).await;
-    expect_timeout(&lane, ControlRequest::IsLatest(Vote::new_committed(1, 1))).await;
-    for _ in 2..MAX_LATE_ANSWERS {
-        expect_timeout(&lane, heartbeat()).await;
-    }
-    // openraft's own timeout drops the call.
-    let dropped = tokio::time::timeout(SHORT, lane.call(heartbeat(), LONG)).await;
-    assert!(dropped.is_err());
-    let last = MAX_LATE_ANSWERS + 1;
-    let answers = async {
-        for _ in 1..=last {
-            answer(&mut peer).await;
+async fn late_requests_keep_their_connection_and_get_only_their_own_answers() {
+    for (request, late) in [(heartbeat(), 2), (vote_check(), 8)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (lane, mut peer) = connected(dir.path()).await;
+        for _ in 1..late {
+            expect_timeout(&lane, request.clone()).await;
         }
-    };
-    tokio::join!(expect_answer(&lane, heartbeat(), last), answers);
+        // openraft's own timeout drops the call.
+        let dropped = tokio::time::timeout(SHORT, lane.call(request.clone(), LONG)).await;
+        assert!(dropped.is_err());
+        expect_dial(&lane, ControlRequest::Status).await;
+        let answers = async {
+            for _ in 0..=late {
+                answer(&mut peer).await;
+            }
+        };
+        tokio::join!(expect_answer(&lane, request, late + 1), answers);
+        let other = expect_answer(&lane, ControlRequest::Status, late + 2);
+        tokio::join!(other, answer(&mut peer));
+    }
 }
 
 #[tokio::test]
-async fn a_connection_is_closed_after_too_many_late_heartbeats_or_one_other_late_request() {
-    let late = MAX_LATE_ANSWERS + 1;
-    for (request, times) in [(heartbeat(), late), (ControlRequest::Status, 1)] {
+async fn a_connection_is_closed_after_too_many_late_answers() {
+    for (request, times) in [
+        (heartbeat(), 3),
+        (vote_check(), 9),
+        (ControlRequest::Status, 1),
+    ] {
         let dir = tempfile::tempdir().unwrap();
         let (lane, _peer) = connected(dir.path()).await;
         for _ in 0..times {
             expect_timeout(&lane, request.clone()).await;
         }
-        assert!(lane.idle.lock().is_empty());
+        expect_dial(&lane, request).await;
     }
+}
+
+#[tokio::test]
+async fn a_connection_is_closed_after_an_answer_with_another_id() {
+    let dir = tempfile::tempdir().unwrap();
+    let (lane, mut peer) = connected(dir.path()).await;
+    let message = ControlResponse::IsLatest(true);
+    send(&mut peer, &Envelope { id: 0, message }).await.unwrap();
+    for _ in 0..2 {
+        expect_dial(&lane, vote_check()).await;
+    }
+}
+
+#[tokio::test]
+async fn a_late_connection_to_an_old_address_is_closed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (lane, mut peer) = connected(dir.path()).await;
+    let moves = async {
+        peer.next().await.unwrap().unwrap();
+        lane.retarget(Target {
+            addr: "elsewhere.invalid:1".to_owned(),
+            ..lane.target()
+        });
+    };
+    tokio::select! {
+        answer = lane.call(heartbeat(), LONG) => panic!("{answer:?}"),
+        () = moves => {}
+    }
+    assert!(lane.late.lock().is_empty());
 }
