@@ -105,6 +105,9 @@ impl Drop for Awaited<'_> {
         } else if unanswered <= self.request.max_late_answers() {
             let kind = discriminant(self.request);
             self.lane.late.lock().insert(kind, control);
+        } else if matches!(self.request, ControlRequest::Heartbeat(_)) {
+            // A firewall may have forgotten the idle connections too. Trying each would outlast the follower's lease.
+            self.lane.idle.lock().clear();
         }
     }
 }
@@ -139,7 +142,7 @@ impl ControlLane {
         self.target.lock().clone()
     }
 
-    /// Updates the peer's address. If the address has changed, drops the connections to the old address.
+    /// Updates the peer's address. If the address has changed, drops the open connections to the old address.
     pub(crate) fn retarget(&self, target: Target) {
         let mut current = self.target.lock();
         if *current != target {

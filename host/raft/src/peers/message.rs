@@ -74,7 +74,7 @@ impl ControlRequest {
     pub(crate) fn max_late_answers(&self) -> u64 {
         match self {
             // A follower whose disk stalls reads only the first heartbeat of each connection, so it sees every third
-            // heartbeat. The shortest election timeout is five heartbeats.
+            // heartbeat. Its lease lasts six heartbeat intervals by default, and at least four.
             Self::Heartbeat(_) => 2,
             Self::IsLatest(_) => 8,
             _ => 0,

@@ -1,3 +1,5 @@
+use std::net::Ipv4Addr;
+
 use openraft::raft::AppendEntriesRequest;
 use rkv_types::NodeInfo;
 use rkv_wire::Vote;
@@ -12,7 +14,9 @@ const SHORT: Duration = Duration::from_millis(20);
 const LONG: Duration = Duration::from_secs(60);
 
 async fn lane_and_listener(dir: &std::path::Path) -> (ControlLane, TcpListener) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    // An address of its own, so that no other test gets the port after the listener is closed.
+    let ip = Ipv4Addr::new(127, fastrand::u8(1..), fastrand::u8(..), 1);
+    let listener = TcpListener::bind((ip, 0)).await.unwrap();
     let target = Target {
         id: 2,
         addr: listener.local_addr().unwrap().to_string(),
@@ -174,4 +178,17 @@ async fn a_late_connection_to_an_old_address_is_closed() {
         () = moves => {}
     }
     assert!(lane.late.lock().is_empty());
+}
+
+#[tokio::test]
+async fn heartbeats_do_not_try_one_silent_connection_after_the_other() {
+    let dir = tempfile::tempdir().unwrap();
+    let other_dir = tempfile::tempdir().unwrap();
+    let (lane, _peer) = connected(dir.path()).await;
+    let (other, _other_peer) = connected(other_dir.path()).await;
+    lane.idle.lock().append(&mut other.idle.lock());
+    for _ in 0..3 {
+        expect_timeout(&lane, heartbeat()).await;
+    }
+    expect_dial(&lane, heartbeat()).await;
 }
