@@ -27,6 +27,7 @@ impl<T: Table> Former<T> {
     /// Converts a row, and fails if the old or the new type reads two keys of a map as one.
     pub(super) fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
         let row = (self.read)(old)?;
+        let mut written = None;
         match self.rewrite {
             Some(rewrite) => expect_distinct_by(rewrite, old)?,
             // Only the converted row can be seen, and the conversion may leave out entries on purpose.
@@ -35,7 +36,7 @@ impl<T: Table> Former<T> {
                     rewrite: &|it| encode(&(self.read)(it)?),
                     converts: true,
                 };
-                map_keys::expect_distinct(old, &encode(&row)?, reader).map_err(|reason| {
+                map_keys::expect_distinct(old, written.insert(encode(&row)?), reader).map_err(|reason| {
                     format!("{reason}. If the keys are distinct, put `#[data]` above the old type, so that rkv can see its maps")
                 })?;
             }
@@ -43,7 +44,7 @@ impl<T: Table> Former<T> {
         if !Marks::of(&row).is_empty() {
             return read_back(&row).map(|it| it.json);
         }
-        let written = encode(&row)?;
+        let written = written.map_or_else(|| encode(&row), Ok)?;
         expect_distinct_by(rewrite::<T>, &written).map(|()| written)
     }
 }
