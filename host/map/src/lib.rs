@@ -12,6 +12,7 @@
 //! pages     verifies each page that redb reads
 //! damage    remembers that a file is damaged
 //! folder    files, on a disk that may be full
+//! key       a key in memory
 //! stats     size and hash, and the layout of the key space
 //! ```
 //!
@@ -27,6 +28,7 @@ mod error;
 mod file;
 mod folder;
 mod home;
+mod key;
 mod map;
 mod maps;
 mod pages;

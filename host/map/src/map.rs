@@ -13,6 +13,7 @@ use std::time::Duration;
 use gaps::Gaps;
 use journal::Journal;
 
+use crate::key::Key;
 use crate::stats::{MAX_ROLLBACK_BYTES, MAX_ROLLBACK_PAIRS, ROLLBACK, live_key, rollback_key};
 use crate::view::{Layer, memory_of};
 use crate::{
@@ -56,7 +57,7 @@ impl Default for Below {
 }
 
 /// A file key and its value.
-struct Note(Data, Option<Data>);
+struct Note(Key, Option<Data>);
 
 /// Omits the content, which is user data.
 impl fmt::Debug for Note {

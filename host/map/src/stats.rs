@@ -7,6 +7,8 @@
 
 use twox_hash::XxHash3_128;
 
+use crate::key::Key;
+
 pub(crate) const LIVE: u8 = 0;
 pub(crate) const ROLLBACK: u8 = 1;
 
@@ -21,8 +23,8 @@ pub const MAX_ROLLBACK_BYTES: u64 = 256 << 20;
 pub(crate) const MAX_ROLLBACK_PAIRS: u64 = 1_000_000;
 
 /// The file key for a key of the module.
-pub(crate) fn live_key(key: &[u8]) -> Vec<u8> {
-    [&[LIVE], key].concat()
+pub(crate) fn live_key(key: &[u8]) -> Key {
+    Key::join(&[LIVE], key)
 }
 
 /// The file key that stores the value that `key` had before the activation at index `since`.

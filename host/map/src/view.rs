@@ -6,6 +6,7 @@ use std::ops::Bound::{Excluded, Included};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::key::Key;
 use crate::stats::{ROLLBACK, live_key};
 use crate::tree::{Bounds, Reader};
 use crate::{Data, MapError, Stats};
@@ -28,8 +29,9 @@ impl Span<'_> {
     /// The start and the end as file keys.
     pub(crate) fn file_keys(&self) -> (Vec<u8>, Vec<u8>) {
         (
-            live_key(self.start),
-            self.end.map_or(vec![ROLLBACK], live_key),
+            live_key(self.start).to_vec(),
+            self.end
+                .map_or(vec![ROLLBACK], |end| live_key(end).to_vec()),
         )
     }
 }
@@ -52,7 +54,7 @@ pub(crate) fn memory_of(key: &[u8], value: Option<&[u8]>) -> u64 {
 /// Writes that the tree does not have yet. `None` deletes a key.
 #[derive(Clone, Default)]
 pub(crate) struct Layer {
-    pub(crate) writes: BTreeMap<Data, Option<Data>>,
+    pub(crate) writes: BTreeMap<Key, Option<Data>>,
     /// The memory of the writes.
     pub(crate) bytes: u64,
     /// How long the layer's commands took on this node. A replay after a crash takes as long.
@@ -66,15 +68,15 @@ impl Layer {
     }
 
     /// Returns the earlier write to the key.
-    pub(crate) fn write(&mut self, key: Data, value: Option<Data>) -> Option<Option<Data>> {
+    pub(crate) fn write(&mut self, key: Key, value: Option<Data>) -> Option<Option<Data>> {
         self.bytes += memory_of(&key, value.as_deref());
-        let earlier = self.writes.insert(Arc::clone(&key), value)?;
+        let earlier = self.writes.insert(key.clone(), value)?;
         self.bytes -= memory_of(&key, earlier.as_deref());
         Some(earlier)
     }
 
     /// Restores the earlier write that [`Self::write`] returned.
-    pub(crate) fn restore(&mut self, key: Data, earlier: Option<Option<Data>>) {
+    pub(crate) fn restore(&mut self, key: Key, earlier: Option<Option<Data>>) {
         if let Some(value) = earlier {
             self.write(key, value);
         } else if let Some(value) = self.writes.remove(&key) {

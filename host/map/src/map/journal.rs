@@ -7,6 +7,7 @@ use std::collections::btree_map::{BTreeMap, Entry};
 use std::fmt;
 
 use crate::Data;
+use crate::key::Key;
 use crate::stats::LIVE;
 use crate::view::{Layer, memory_of};
 
@@ -17,7 +18,7 @@ const CHANGE_BYTES: u64 = 192;
 /// The keys that were written since a mark, each once.
 #[derive(Default)]
 pub(super) struct Journal {
-    keys: BTreeMap<Data, Before>,
+    keys: BTreeMap<Key, Before>,
     /// See [`Map::held_bytes`](super::Map::held_bytes).
     pub(super) held_bytes: u64,
     /// The bytes that an undo counts towards the next flush point: as many as writing each replaced
@@ -37,7 +38,7 @@ impl Journal {
     pub(super) fn write(
         &mut self,
         top: &mut Layer,
-        key: Data,
+        key: Key,
         old: Option<&[u8]>,
         new: Option<&[u8]>,
     ) {

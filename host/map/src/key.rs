@@ -1,0 +1,96 @@
+//! A file key in memory.
+
+use std::borrow::Borrow;
+use std::cmp::Ordering;
+use std::ops::Deref;
+
+use crate::Data;
+
+/// The length up to which a key needs no allocation. With it, a [`Key`] takes 32 bytes.
+const INLINE_BYTES: usize = 30;
+
+/// A key that is cheap to clone, and compares like its bytes.
+///
+/// A short key is stored inline. A search in a layer compares about 25 keys, and each key with its own allocation would
+/// cost a miss of the processor's cache.
+#[derive(Clone)]
+pub(crate) enum Key {
+    Inline(u8, [u8; INLINE_BYTES]),
+    Shared(Data),
+}
+
+impl Key {
+    /// The key that consists of `prefix` followed by `rest`.
+    pub(crate) fn join(prefix: &[u8], rest: &[u8]) -> Self {
+        let length = prefix.len() + rest.len();
+        if length > INLINE_BYTES {
+            return Self::Shared(prefix.iter().chain(rest).copied().collect());
+        }
+        let mut bytes = [0; INLINE_BYTES];
+        bytes[..prefix.len()].copy_from_slice(prefix);
+        bytes[prefix.len()..length].copy_from_slice(rest);
+        Self::Inline(length as u8, bytes)
+    }
+}
+
+impl From<&[u8]> for Key {
+    fn from(key: &[u8]) -> Self {
+        Self::join(&[], key)
+    }
+}
+
+impl Deref for Key {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match self {
+            Self::Inline(length, bytes) => &bytes[..usize::from(*length)],
+            Self::Shared(bytes) => bytes,
+        }
+    }
+}
+
+impl Borrow<[u8]> for Key {
+    fn borrow(&self) -> &[u8] {
+        self
+    }
+}
+
+impl Ord for Key {
+    fn cmp(&self, other: &Self) -> Ordering {
+        (**self).cmp(other)
+    }
+}
+
+impl PartialOrd for Key {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Key {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl Eq for Key {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_and_long_keys_keep_their_bytes_and_their_order() {
+        let lengths = [0, 1, INLINE_BYTES - 1, INLINE_BYTES, INLINE_BYTES + 1, 300];
+        let all = lengths.map(|length| [0, 1, 255].map(|byte| vec![byte; length]));
+        for left in all.as_flattened() {
+            assert_eq!(*Key::join(&[7], left), [&[7], &left[..]].concat());
+            for right in all.as_flattened() {
+                let keys = [left, right].map(|bytes| Key::from(&bytes[..]));
+                assert_eq!(keys[0].cmp(&keys[1]), left.cmp(right));
+                assert_eq!(keys[0] == keys[1], left == right);
+            }
+        }
+    }
+}
