@@ -28,8 +28,12 @@ const MAX_WAITING_BYTES: u64 = 128 << 20;
 
 /// Adding a flush point also blocks while the commands of the earlier unflushed ones took longer
 /// than this to apply. That bounds the replay after a crash, at the price of smaller flushes when
-/// the disk is the bottleneck.
-const MAX_WAITING_TIME: Duration = Duration::from_millis(500);
+/// the disk is the bottleneck. The commands of one flush point can take half a second, and a node may
+/// have several flush points while its flush waits for its turn.
+pub(crate) const MAX_WAITING_TIME: Duration = Duration::from_secs(2);
+
+/// How long a flush waits for the readers of the view that it has replaced.
+const MAX_READ_TIME: Duration = Duration::from_millis(100);
 
 /// Encodes the metadata that records the map's position in the log. The flush calls it, and it may
 /// block until everything that a restart from that position needs is durable.
@@ -358,7 +362,7 @@ impl MapFile {
     fn publish(&self, writing: &Writing, layers: usize) -> Result<(), MapError> {
         let tree = Some(Arc::new(writing.tree.read()?));
         // Freed after the lock is released.
-        let _old = {
+        let (_metas, old) = {
             let queue = &mut *self.queue.lock();
             let view = View {
                 tree,
@@ -371,7 +375,17 @@ impl MapFile {
             let metas: Vec<_> = queue.metas.drain(..layers).collect();
             (metas, std::mem::replace(&mut queue.view, Arc::new(view)))
         };
+        drop_last(old, MAX_READ_TIME);
         Ok(())
+    }
+}
+
+/// Drops `shared` after its other owners, or after `limit`. The last owner of a view frees its layers, which takes so long
+/// that it should not be a command.
+fn drop_last<T>(shared: Arc<T>, limit: Duration) {
+    let started = Instant::now();
+    while Arc::strong_count(&shared) > 1 && started.elapsed() < limit {
+        std::thread::sleep(Duration::from_millis(1));
     }
 }
 
@@ -397,5 +411,22 @@ impl Drop for MapFile {
 impl fmt::Debug for MapFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("MapFile").field(&self.id()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_owner_is_not_a_reader_that_ends_in_time() {
+        let reader = Arc::new(());
+        drop_last(Arc::clone(&reader), Duration::from_millis(5));
+        let replaced = Arc::clone(&reader);
+        let flush = std::thread::spawn(|| drop_last(replaced, Duration::MAX));
+        std::thread::sleep(Duration::from_millis(20));
+        assert_eq!(Arc::strong_count(&reader), 2);
+        drop(reader);
+        flush.join().unwrap();
     }
 }

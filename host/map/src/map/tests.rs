@@ -8,6 +8,7 @@ use fastrand::Rng;
 use tempfile::TempDir;
 
 use super::*;
+use crate::file::MAX_WAITING_TIME;
 use crate::{Flushing, Maps, OsFolder};
 
 const MIB: usize = 1 << 20;
@@ -190,7 +191,7 @@ fn a_flush_point_waits_while_earlier_ones_would_take_long_to_apply_again() {
             std::thread::sleep(Duration::from_millis(300));
             Ok(Vec::new())
         });
-        map.add_apply_time(Duration::from_secs(1));
+        map.add_apply_time(2 * MAX_WAITING_TIME);
         map.add_flush_point(Some(slow)).unwrap();
         begun.recv().unwrap();
         if is_first {
