@@ -1,5 +1,6 @@
 //! Reads entries from memory and from the disk.
 
+use std::collections::HashMap;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
@@ -228,19 +229,35 @@ fn join(mut stored: Vec<Entry>, slice: Slice) -> Result<Vec<Entry>, StorageError
     Ok(stored)
 }
 
-/// Reads the entry that [`BytesAfter::OnDisk`] needs.
-pub(super) fn resolve_bytes_after(inner: &Inner, answer: BytesAfter) -> Result<u64, StorageError> {
-    match answer {
-        BytesAfter::Known(bytes) => Ok(bytes),
-        BytesAfter::OnDisk { first, end } => match inner.wal.lock().entries(first).next() {
-            Some(stored) => {
-                let (index, stored) = stored?;
-                let (_, position) = decode_entry(index, &stored)?;
-                Ok(end - position)
-            }
-            None => Ok(0),
-        },
+/// The positions of entries on disk, by the epoch of the tail and the index. The node asks for the same few indexes several
+/// times a second, and each read from the disk checks a whole frame.
+pub(super) type Positions = HashMap<(u64, LogIndex), u64>;
+
+/// All positions are forgotten when there are this many.
+const MAX_POSITIONS: usize = 1_024;
+
+/// See [`LogStore::bytes_after`].
+pub(super) fn bytes_after(inner: &Inner, index: Option<LogIndex>) -> Result<u64, StorageError> {
+    let (epoch, first, end) = {
+        let tail = inner.tail.lock();
+        match tail.bytes_after(index) {
+            BytesAfter::Known(bytes) => return Ok(bytes),
+            BytesAfter::OnDisk { first, end } => (tail.epoch(), first, end),
+        }
+    };
+    if let Some(position) = inner.positions.lock().get(&(epoch, first)) {
+        return Ok(end - position);
     }
+    let Some((index, stored)) = inner.wal.lock().entries(first).next().transpose()? else {
+        return Ok(0);
+    };
+    let (_, position) = decode_entry(index, &stored)?;
+    let mut positions = inner.positions.lock();
+    if positions.len() >= MAX_POSITIONS {
+        positions.clear();
+    }
+    positions.insert((epoch, first), position);
+    Ok(end - position)
 }
 
 fn half_open(range: &impl RangeBounds<LogIndex>) -> Range<LogIndex> {

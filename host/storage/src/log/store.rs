@@ -23,7 +23,7 @@ use rkv_wire::{Entry, LogId, TypeConfig, Vote};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogLimits {
     /// Recent entries that stay in memory after they were written, in bytes. Replication and the
-    /// state machine read them without touching the disk.
+    /// state machine read them without touching the disk. Their number is limited, too.
     pub tail_bytes: u64,
     /// Entries that are queued for writing, in bytes. Appends wait while there are more.
     pub queue_bytes: u64,
@@ -62,6 +62,7 @@ pub(super) struct Inner {
     file_id: FileId,
     pub(super) wal: WalReader,
     pub(super) tail: Arc<Mutex<Tail>>,
+    pub(super) positions: Mutex<reader::Positions>,
     saved: Mutex<Saved>,
     pub(super) limits: LogLimits,
 }
@@ -95,6 +96,7 @@ impl LogStore {
             file_id,
             wal: reader,
             tail,
+            positions: Mutex::default(),
             saved: Mutex::new(saved),
             limits,
         };
@@ -117,10 +119,9 @@ impl LogStore {
     }
 
     /// The approximate size of the entries after `index`, in bytes, or of all entries for `None`.
-    /// Truncated entries may still be counted. May read one entry from the disk.
+    /// Truncated entries may still be counted. The first call for an index may read a frame from the disk.
     pub fn bytes_after(&self, index: Option<LogIndex>) -> Result<u64, StorageError> {
-        let answer = self.inner.tail.lock().bytes_after(index);
-        reader::resolve_bytes_after(&self.inner, answer)
+        reader::bytes_after(&self.inner, index)
     }
 
     /// Statistics of the writer thread.

@@ -10,6 +10,10 @@ use crate::StorageError;
 use rkv_types::LogIndex;
 use rkv_wire::{Entry, LogId, TypeConfig};
 
+/// The most entries that stay in memory once they are on disk. A small entry takes several times its weight in memory, so
+/// the limit in bytes alone would keep about 150 MiB of them.
+const MAX_RECENT: usize = 32_000;
+
 /// Limits which entries a purge removes from the disk.
 ///
 /// openraft purges up to the newest snapshot. If that file turns out to be damaged, the state can
@@ -247,10 +251,10 @@ impl Tail {
         self.weight -= recent.map_or(0, |recent| recent.weight);
     }
 
-    /// Marks appends up to `ticket` as on disk. Drops the oldest of them while the limit is
+    /// Marks appends up to `ticket` as on disk. Drops the oldest of them while a limit is
     /// exceeded.
     pub(super) fn mark_durable(&mut self, ticket: u64) {
-        while self.weight > self.limit
+        while (self.weight > self.limit || self.recent.len() > MAX_RECENT)
             && self
                 .recent
                 .front()

@@ -299,6 +299,24 @@ async fn reads_cross_from_disk_to_memory_and_are_bounded() {
     assert_eq!(streamed, entries(1, 2..19));
 }
 
+#[tokio::test]
+async fn the_size_after_an_entry_on_disk_follows_appends_and_truncations() {
+    let limits = LogLimits {
+        tail_bytes: 0,
+        ..LogLimits::DEFAULT
+    };
+    let mut log = open_with(&disk(), limits);
+    for (term, range, expected) in [(1, 0..9, 5), (1, 9..12, 8), (2, 2..6, 2)] {
+        let before = u64::checked_sub(range.start, 1).map(|index| id(1, index));
+        log.truncate_after(before).await.unwrap();
+        log.blocking_append(entries(term, range)).await.unwrap();
+        // The writer drops the entries from memory before this commit.
+        log.save_vote(&vote(term)).await.unwrap();
+        assert_eq!(log.bytes_after(Some(3)).unwrap(), expected * WEIGHT);
+    }
+    assert_eq!(log.inner.positions.lock().len(), 2, "one for each epoch");
+}
+
 /// Without the retry, there would be a gap between the entries on disk and those from memory.
 #[tokio::test]
 async fn a_read_starts_again_after_a_concurrent_truncation() {

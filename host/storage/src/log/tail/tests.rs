@@ -42,6 +42,15 @@ fn entries_stay_in_memory_until_they_are_durable() {
     assert_eq!(slice.recent, entries(1, 3..5));
 }
 
+#[test]
+fn the_number_of_durable_entries_in_memory_is_limited() {
+    let end = MAX_RECENT as u64 + 3;
+    let (mut tail, ticket) = tail(2 * end, 0..end);
+    assert_eq!(tail.slice(0, end).disk, 0..0);
+    tail.mark_durable(ticket);
+    assert_eq!(tail.slice(0, end).disk, 0..3);
+}
+
 /// The commit of truncated entries must not count for those that replaced them.
 #[test]
 fn rewritten_entries_wait_for_their_own_commit() {
