@@ -100,13 +100,16 @@ pub(crate) async fn compare(
     let mut systems = SystemUnderTest::start_all(launch, args).await?;
     sched_setaffinity(None, &processors.load)?;
     let mut figures = Figures::default();
-    for round in 0..args.rounds {
+    let mut seed = 0;
+    for _ in 0..args.rounds {
         // Change the order: etcd can still be busy with the previous run.
         systems.reverse();
         for &operation in &args.operations {
             for &connections in &args.connections {
                 // The first system of a group can be affected by the group before.
                 systems.rotate_left(1);
+                // Otherwise the reads would begin with the keys that were just written.
+                seed += 1;
                 for system in systems
                     .iter()
                     .filter(|system| system.serves(operation, args.protocol))
@@ -118,7 +121,7 @@ pub(crate) async fn compare(
                         connections,
                         keys: args.keys,
                         duration,
-                        seed: round,
+                        seed,
                     };
                     let point = Point {
                         operation: operation.name(),
