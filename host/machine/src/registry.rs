@@ -1,7 +1,7 @@
 //! The modules on this node: their bytes on disk and the compiled ones in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
@@ -24,6 +24,8 @@ struct Shared {
     max_bytes: u64,
     memory: NodeMemory,
     compiled: Mutex<BTreeMap<ModuleId, Module>>,
+    /// A lock for each module that is being loaded, so that two threads do not compile the same module.
+    loading: Mutex<BTreeMap<ModuleId, Weak<Mutex<()>>>>,
     /// The modules that are being compiled (`None`), and those that failed to compile (with the reason).
     unready: Mutex<BTreeMap<ModuleId, Option<String>>>,
     /// For each module, the index of the last entry or snapshot that stored it in this process. Locked while module
@@ -48,6 +50,7 @@ impl Registry {
             max_bytes,
             memory,
             compiled: Mutex::default(),
+            loading: Mutex::default(),
             unready: Mutex::default(),
             arrivals: Mutex::default(),
         };
@@ -119,8 +122,10 @@ impl Registry {
         matches!(self.bytes(module), Ok(Some(_)))
     }
 
-    /// The compiled module. Compiles it if that has not been done.
+    /// The compiled module. Compiles it if that has not been done, or waits for the thread that is compiling it.
     pub(crate) fn load(&self, module: ModuleId) -> Result<Module, MachineError> {
+        let loading = self.lock_for_loading(module);
+        let _loading = loading.lock();
         if let Some(compiled) = self.shared.compiled.lock().get(&module) {
             return Ok(compiled.logging_with(&self.engine));
         }
@@ -132,6 +137,15 @@ impl Registry {
         self.shared.compiled.lock().insert(module, loaded.clone());
         self.shared.unready.lock().remove(&module);
         Ok(loaded)
+    }
+
+    fn lock_for_loading(&self, module: ModuleId) -> Arc<Mutex<()>> {
+        let mut loading = self.shared.loading.lock();
+        loading.retain(|_, lock| lock.strong_count() > 0);
+        let lock = loading.get(&module).and_then(Weak::upgrade);
+        let lock = lock.unwrap_or_default();
+        loading.insert(module, Arc::downgrade(&lock));
+        lock
     }
 
     /// Compiles a module on a thread of its own.
@@ -209,5 +223,31 @@ impl Registry {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rkv_storage::DataDir;
+
+    use super::*;
+
+    #[test]
+    fn threads_that_need_the_same_module_compile_it_once() {
+        let folder = tempfile::TempDir::new().unwrap();
+        let store = ModuleStore::open(&DataDir::open(folder.path()).unwrap()).unwrap();
+        let memory = NodeMemory {
+            each: u64::MAX,
+            total: u64::MAX,
+        };
+        let registry = Registry::new(Engine::new(None).unwrap(), store, u64::MAX, memory);
+        let bytes = rkv_guest_tools::guest("rkv-example-lock");
+        let module = registry.store(&bytes, 1).unwrap();
+        std::thread::scope(|threads| {
+            for _ in 0..3 {
+                threads.spawn(|| registry.load(module).unwrap());
+            }
+        });
+        assert_eq!(registry.engine.compilations(), 1);
     }
 }

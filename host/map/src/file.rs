@@ -1,6 +1,7 @@
 //! The file of a map, and the queue of flush points that are not written to it yet.
 
 mod background;
+mod flush_point;
 mod turns;
 
 use std::collections::VecDeque;
@@ -14,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+pub use flush_point::FlushPoint;
 pub use turns::Turn;
 
 use crate::budget::copied_bytes;
@@ -30,7 +32,7 @@ const MAX_WAITING_BYTES: u64 = 128 << 20;
 /// than this to apply. That bounds the replay after a crash, at the price of smaller flushes when
 /// the disk is the bottleneck. The commands of one flush point can take half a second, and a node may
 /// have several flush points while its flush waits for its turn.
-pub(crate) const MAX_WAITING_TIME: Duration = Duration::from_secs(2);
+const MAX_WAITING_TIME: Duration = Duration::from_secs(2);
 
 /// How long a flush waits for the readers of the view that it has replaced.
 const MAX_READ_TIME: Duration = Duration::from_millis(100);
@@ -38,31 +40,6 @@ const MAX_READ_TIME: Duration = Duration::from_millis(100);
 /// Encodes the metadata that records the map's position in the log. The flush calls it, and it may
 /// block until everything that a restart from that position needs is durable.
 pub type EncodeMeta = Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send>;
-
-/// A flush point of a map, which may or may not be flushed yet.
-#[derive(Debug, Clone)]
-pub struct FlushPoint {
-    /// The map's state at the flush point.
-    pub view: View,
-    file: Arc<MapFile>,
-    number: u64,
-}
-
-impl FlushPoint {
-    /// Waits until this flush point or a later one is in the file, and returns the map's id.
-    pub fn flushed(&self) -> Result<Option<MapId>, MapError> {
-        self.file.flush_upto(self.number)?;
-        Ok(self.file.id())
-    }
-
-    /// Empties the view except for its stats. A view keeps later flushes from reusing the pages of its commit.
-    pub fn release_pairs(&mut self) {
-        self.view = View {
-            stats: self.view.stats,
-            ..View::default()
-        };
-    }
-}
 
 /// The resource usage and activity of a map on this node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -285,13 +262,16 @@ impl MapFile {
         }
     }
 
+    fn is_flushed(&self, number: u64) -> bool {
+        self.queue.lock().flushed >= number
+    }
+
     fn flush_upto(&self, number: u64) -> Result<(), MapError> {
-        let is_flushed = || self.queue.lock().flushed >= number;
-        if is_flushed() {
+        if self.is_flushed(number) {
             return self.check();
         }
         self.write(|writing| {
-            while !is_flushed() && self.flush(writing)? {}
+            while !self.is_flushed(number) && self.flush(writing)? {}
             Ok(())
         })
     }
@@ -375,7 +355,9 @@ impl MapFile {
             let metas: Vec<_> = queue.metas.drain(..layers).collect();
             (metas, std::mem::replace(&mut queue.view, Arc::new(view)))
         };
-        drop_last(old, MAX_READ_TIME);
+        if layers > 0 {
+            drop_last(old, MAX_READ_TIME);
+        }
         Ok(())
     }
 }
@@ -383,8 +365,12 @@ impl MapFile {
 /// Drops `shared` after its other owners, or after `limit`. The last owner of a view frees its layers, which takes so long
 /// that it should not be a command.
 fn drop_last<T>(shared: Arc<T>, limit: Duration) {
+    wait_until(limit, || Arc::strong_count(&shared) == 1);
+}
+
+fn wait_until(limit: Duration, is_done: impl Fn() -> bool) {
     let started = Instant::now();
-    while Arc::strong_count(&shared) > 1 && started.elapsed() < limit {
+    while !is_done() && started.elapsed() < limit {
         std::thread::sleep(Duration::from_millis(1));
     }
 }

@@ -165,15 +165,15 @@ impl Map {
         }
     }
 
-    fn read(&mut self, key: &[u8]) -> Result<Option<Data>, MapError> {
-        if let Some(Note(_, value)) = self.last_read.as_ref().filter(|it| *it.0 == *key) {
+    fn read(&mut self, key: &Key) -> Result<Option<Data>, MapError> {
+        if let Some(Note(_, value)) = self.last_read.as_ref().filter(|it| it.0 == *key) {
             return Ok(value.clone());
         }
         if let Some(value) = self.top.writes.get(key) {
             return Ok(value.clone());
         }
         let value = self.below().get(key)?;
-        self.last_read = Some(Note(key.into(), value.clone()));
+        self.last_read = Some(Note(key.clone(), value.clone()));
         Ok(value)
     }
 
@@ -214,7 +214,7 @@ impl Map {
     /// Writes a file key, which includes the prefix byte. Returns the old value.
     pub(crate) fn write(
         &mut self,
-        key: &[u8],
+        key: &Key,
         value: Option<&[u8]>,
     ) -> Result<Option<Data>, MapError> {
         let old = self.read(key)?;
@@ -227,8 +227,8 @@ impl Map {
             if old.is_none() {
                 self.gaps.fill(key);
             }
-            let known = self.last_read.take_if(|it| *it.0 == *key);
-            let key = known.map_or_else(|| key.into(), |Note(key, _)| key);
+            self.last_read.take_if(|it| it.0 == *key);
+            let key = key.clone();
             match &mut self.journal {
                 Some(journal) => journal.write(&mut self.top, key, old.as_deref(), value),
                 None => drop(self.top.write(key, value.map(Data::from))),
@@ -313,7 +313,7 @@ impl Map {
         let (start, mut result) = (rollback_key(rollback.since, &[]), Ok(None));
         let end = match rollback.since.checked_add(1) {
             Some(next) => rollback_key(next, &[]),
-            None => vec![ROLLBACK + 1],
+            None => Key::from(&[ROLLBACK + 1][..]),
         };
         let bounds = (Included(&start[..]), Excluded(&end[..]));
         self.view().scan_file(None, bounds, false, |key, first| {

@@ -28,8 +28,10 @@ pub(crate) fn live_key(key: &[u8]) -> Key {
 }
 
 /// The file key that stores the value that `key` had before the activation at index `since`.
-pub(crate) fn rollback_key(since: u64, key: &[u8]) -> Vec<u8> {
-    [&[ROLLBACK], &since.to_be_bytes()[..], key].concat()
+pub(crate) fn rollback_key(since: u64, key: &[u8]) -> Key {
+    let mut prefix = [ROLLBACK; 9];
+    prefix[1..].copy_from_slice(&since.to_be_bytes());
+    Key::join(&prefix, key)
 }
 
 /// Hashes a pair, to detect accidents, not attacks. Must not change: nodes compare sums of these

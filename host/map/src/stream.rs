@@ -98,7 +98,10 @@ impl Export {
     }
 
     fn read_from(&mut self, start: &[u8], max_bytes: usize) -> Result<(), MapError> {
-        let rollback = self.found.rollback.map(|it| rollback_key(it.since, &[]));
+        let rollback = self
+            .found
+            .rollback
+            .map(|it| rollback_key(it.since, &[]).to_vec());
         let bounds = (Included(start), Unbounded);
         self.view.scan_file(None, bounds, false, |key, value| {
             let Some(tally) = self.found.tally_of(key) else {
@@ -198,7 +201,7 @@ impl Import {
         self.parser.write(chunk, |item| {
             match item {
                 Item::Start(stats) => self.map.set_stats(stats),
-                Item::Pair(key, value) => drop(self.map.write(key, Some(value))?),
+                Item::Pair(key, value) => drop(self.map.write(&key.into(), Some(value))?),
             }
             Ok(())
         })?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::key::Key;
-use crate::stats::{ROLLBACK, live_key};
+use crate::stats::{LIVE, ROLLBACK};
 use crate::tree::{Bounds, Reader};
 use crate::{Data, MapError, Stats};
 
@@ -28,10 +28,10 @@ pub struct Span<'a> {
 impl Span<'_> {
     /// The start and the end as file keys.
     pub(crate) fn file_keys(&self) -> (Vec<u8>, Vec<u8>) {
+        let in_file = |key: &[u8]| [&[LIVE], key].concat();
         (
-            live_key(self.start).to_vec(),
-            self.end
-                .map_or(vec![ROLLBACK], |end| live_key(end).to_vec()),
+            in_file(self.start),
+            self.end.map_or(vec![ROLLBACK], in_file),
         )
     }
 }

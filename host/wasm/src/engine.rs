@@ -149,6 +149,8 @@ impl Engine {
             return Ok(component);
         }
         shared.compilations.fetch_add(1, Ordering::Relaxed);
+        // This can take a minute on a busy host, and a machine that needs the module waits for it.
+        tracing::info!(module = %id, bytes = wasm.len(), "compiling a module");
         // A panic of the compiler on an uploaded module must not end the node.
         let compile = || Component::from_binary(&shared.wasmtime, wasm);
         let component = catch_unwind(AssertUnwindSafe(compile)).unwrap_or_else(|_| {

@@ -208,7 +208,7 @@ impl PartWriter {
             if let (Content::MapRef, Some((flush_point, in_file))) =
                 (self.plan.content, &self.flush_point)
             {
-                let id = match flush_point.flushed() {
+                let id = match flush_point.flushed_in_turn() {
                     // A peer's snapshot is replacing the map, and has cancelled the flush that waited for disk space.
                     Err(MapError::Unwritable(_)) if self.machine.view().file.is_none() => {
                         return Ok(Stepped::Outdated);

@@ -55,7 +55,7 @@ impl MapFile {
         }
         let kept = writing.stats.rollback;
         let end = kept.map_or(vec![ROLLBACK + 1], |rollback| {
-            rollback_key(rollback.since, &[])
+            rollback_key(rollback.since, &[]).to_vec()
         });
         let (mut keys, bounds) = (Vec::new(), (Included(&[ROLLBACK][..]), Excluded(&end[..])));
         let reader = writing.tree.read()?;

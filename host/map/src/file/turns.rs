@@ -1,13 +1,13 @@
 //! Delays background flushes, so that the nodes of a cluster flush one after the other.
 //!
 //! All nodes reach a flush point at the same moment. A flush competes with the log for the disk, and a command needs the logs
-//! of a majority. A caller that waits for a flush runs it at once, regardless of the delay.
+//! of a majority. A command that waits for a flush runs it at once, regardless of the delay.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-const MAX_DELAY: Duration = Duration::from_secs(2);
+pub(super) const MAX_DELAY: Duration = Duration::from_secs(2);
 
 /// The number of nodes that flush before this node. Clones share it.
 #[derive(Debug, Clone, Default)]

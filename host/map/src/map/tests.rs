@@ -8,7 +8,6 @@ use fastrand::Rng;
 use tempfile::TempDir;
 
 use super::*;
-use crate::file::MAX_WAITING_TIME;
 use crate::{Flushing, Maps, OsFolder};
 
 const MIB: usize = 1 << 20;
@@ -191,7 +190,7 @@ fn a_flush_point_waits_while_earlier_ones_would_take_long_to_apply_again() {
             std::thread::sleep(Duration::from_millis(300));
             Ok(Vec::new())
         });
-        map.add_apply_time(2 * MAX_WAITING_TIME);
+        map.add_apply_time(Duration::from_millis(2_001));
         map.add_flush_point(Some(slow)).unwrap();
         begun.recv().unwrap();
         if is_first {
@@ -201,5 +200,27 @@ fn a_flush_point_waits_while_earlier_ones_would_take_long_to_apply_again() {
             assert!(file.usage().flushes >= 2, "the cut has not waited");
         }
         map.last_flush_point().unwrap().flushed().unwrap();
+    }
+}
+
+#[test]
+fn a_snapshot_leaves_its_flush_to_the_flush_thread() {
+    let folder = TempDir::new().unwrap();
+    let maps = Maps::new(Arc::new(OsFolder(folder.path().into())), Flushing::Threads);
+    let mut map = maps.create().unwrap();
+    maps.turn().set(2);
+    let (flushes, threads) = mpsc::channel();
+    // The first flush is slow, and is followed by a pause, so that the second flush is delayed.
+    for duration in [Duration::from_millis(50), Duration::ZERO] {
+        let flushes = flushes.clone();
+        let meta: EncodeMeta = Box::new(move || {
+            std::thread::sleep(duration);
+            flushes.send(std::thread::current()).unwrap();
+            Ok(Vec::new())
+        });
+        map.add_flush_point(Some(meta)).unwrap();
+        map.last_flush_point().unwrap().flushed_in_turn().unwrap();
+        assert_eq!(threads.try_recv().unwrap().name(), Some("rkv-flush"));
+        std::thread::sleep(duration * 4);
     }
 }

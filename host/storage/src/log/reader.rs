@@ -1,6 +1,5 @@
 //! Reads entries from memory and from the disk.
 
-use std::collections::HashMap;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
@@ -229,35 +228,24 @@ fn join(mut stored: Vec<Entry>, slice: Slice) -> Result<Vec<Entry>, StorageError
     Ok(stored)
 }
 
-/// The positions of entries on disk, by the epoch of the tail and the index. The node asks for the same few indexes several
-/// times a second, and each read from the disk checks a whole frame.
-pub(super) type Positions = HashMap<(u64, LogIndex), u64>;
-
-/// All positions are forgotten when there are this many.
-const MAX_POSITIONS: usize = 1_024;
-
-/// See [`LogStore::bytes_after`].
+/// See [`LogStore::bytes_after`]. Starts again if the log is truncated or purged during the read.
 pub(super) fn bytes_after(inner: &Inner, index: Option<LogIndex>) -> Result<u64, StorageError> {
-    let (epoch, first, end) = {
-        let tail = inner.tail.lock();
-        match tail.bytes_after(index) {
-            BytesAfter::Known(bytes) => return Ok(bytes),
-            BytesAfter::OnDisk { first, end } => (tail.epoch(), first, end),
+    loop {
+        let (epoch, first) = {
+            let tail = inner.tail.lock();
+            match tail.bytes_after(index) {
+                BytesAfter::Known(bytes) => return Ok(bytes),
+                BytesAfter::OnDisk(first) => (tail.epoch(), first),
+            }
+        };
+        let Some((found, stored)) = inner.wal.lock().entries(first).next().transpose()? else {
+            return Ok(0);
+        };
+        let (_, position) = decode_entry(found, &stored)?;
+        if let Some(bytes) = inner.tail.lock().remember(epoch, first, position) {
+            return Ok(bytes);
         }
-    };
-    if let Some(position) = inner.positions.lock().get(&(epoch, first)) {
-        return Ok(end - position);
     }
-    let Some((index, stored)) = inner.wal.lock().entries(first).next().transpose()? else {
-        return Ok(0);
-    };
-    let (_, position) = decode_entry(index, &stored)?;
-    let mut positions = inner.positions.lock();
-    if positions.len() >= MAX_POSITIONS {
-        positions.clear();
-    }
-    positions.insert((epoch, first), position);
-    Ok(end - position)
 }
 
 fn half_open(range: &impl RangeBounds<LogIndex>) -> Range<LogIndex> {

@@ -62,7 +62,6 @@ pub(super) struct Inner {
     file_id: FileId,
     pub(super) wal: WalReader,
     pub(super) tail: Arc<Mutex<Tail>>,
-    pub(super) positions: Mutex<reader::Positions>,
     saved: Mutex<Saved>,
     pub(super) limits: LogLimits,
 }
@@ -96,7 +95,6 @@ impl LogStore {
             file_id,
             wal: reader,
             tail,
-            positions: Mutex::default(),
             saved: Mutex::new(saved),
             limits,
         };

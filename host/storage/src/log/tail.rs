@@ -1,6 +1,6 @@
 //! Which entries the log contains, and the recent ones in memory. Does no I/O.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 
 use openraft::{LogIdOptionExt, LogState};
@@ -13,6 +13,9 @@ use rkv_wire::{Entry, LogId, TypeConfig};
 /// The most entries that stay in memory once they are on disk. A small entry takes several times its weight in memory, so
 /// the limit in bytes alone would keep about 150 MiB of them.
 const MAX_RECENT: usize = 32_000;
+
+/// All remembered positions are forgotten when there are this many.
+const MAX_POSITIONS: usize = 1_024;
 
 /// Limits which entries a purge removes from the disk.
 ///
@@ -58,6 +61,9 @@ pub(super) struct Tail {
     ticket: u64,
     /// Changes when entries are removed. An older [`Slice`] is then invalid.
     epoch: u64,
+    /// The positions of some entries on disk. The node asks for the same few indexes several times a second, and each read
+    /// from the disk checks a whole frame.
+    positions: HashMap<LogIndex, u64>,
 }
 
 #[derive(Debug)]
@@ -93,11 +99,8 @@ pub(super) struct Slice {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum BytesAfter {
     Known(u64),
-    /// `end` minus the position of the first entry on disk at or after `first`.
-    OnDisk {
-        first: LogIndex,
-        end: u64,
-    },
+    /// Unknown until the position of this entry is read from the disk, see [`Tail::remember`].
+    OnDisk(LogIndex),
 }
 
 impl Tail {
@@ -199,7 +202,7 @@ impl Tail {
             self.weight -= recent.map_or(0, |recent| recent.weight);
         }
         self.last = after;
-        self.epoch += 1;
+        self.next_epoch();
         Ok(Some(from))
     }
 
@@ -242,8 +245,13 @@ impl Tail {
             self.drop_front();
         }
         self.discarded = Some(upto);
-        self.epoch += 1;
+        self.next_epoch();
         upto
+    }
+
+    fn next_epoch(&mut self) {
+        self.epoch += 1;
+        self.positions.clear();
     }
 
     fn drop_front(&mut self) {
@@ -307,15 +315,26 @@ impl Tail {
         if range.is_empty() {
             return BytesAfter::Known(0);
         }
-        match self.recent_from(range.clone()).next() {
-            Some(first) if range.start >= self.tail_start() => {
-                BytesAfter::Known(self.position - first.position)
-            }
-            _ => BytesAfter::OnDisk {
-                first: range.start,
-                end: self.position,
-            },
+        let position = match self.recent_from(range.clone()).next() {
+            Some(first) if range.start >= self.tail_start() => Some(first.position),
+            _ => self.positions.get(&range.start).copied(),
+        };
+        position.map_or(BytesAfter::OnDisk(range.start), |position| {
+            BytesAfter::Known(self.position - position)
+        })
+    }
+
+    /// Remembers the position of an entry that was read from the disk in `epoch`, and returns the size of the log from that
+    /// entry on. Returns `None` if entries were removed since.
+    pub(super) fn remember(&mut self, epoch: u64, index: LogIndex, position: u64) -> Option<u64> {
+        if epoch != self.epoch {
+            return None;
         }
+        if self.positions.len() >= MAX_POSITIONS {
+            self.positions.clear();
+        }
+        self.positions.insert(index, position);
+        Some(self.position - position)
     }
 
     /// The part of `start..end` that the log contains.

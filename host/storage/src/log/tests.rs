@@ -314,7 +314,6 @@ async fn the_size_after_an_entry_on_disk_follows_appends_and_truncations() {
         log.save_vote(&vote(term)).await.unwrap();
         assert_eq!(log.bytes_after(Some(3)).unwrap(), expected * WEIGHT);
     }
-    assert_eq!(log.inner.positions.lock().len(), 2, "one for each epoch");
 }
 
 /// Without the retry, there would be a gap between the entries on disk and those from memory.

@@ -97,6 +97,19 @@ fn a_truncation_of_entries_that_are_only_on_disk_empties_the_tail() {
 }
 
 #[test]
+fn a_position_from_the_disk_is_valid_until_entries_are_removed() {
+    let mut tail = Tail::new(0, None, Some(id(1, 4)), 5 * WEIGHT);
+    let epoch = tail.epoch();
+    assert_eq!(tail.bytes_after(Some(2)), BytesAfter::OnDisk(3));
+    assert_eq!(tail.remember(epoch, 3, 3 * WEIGHT), Some(2 * WEIGHT));
+    tail.append(&entries(1, 5..6)).unwrap();
+    assert_eq!(tail.bytes_after(Some(2)), BytesAfter::Known(3 * WEIGHT));
+    tail.truncate(Some(id(1, 3))).unwrap();
+    assert_eq!(tail.remember(epoch, 3, 99 * WEIGHT), None);
+    assert_eq!(tail.bytes_after(Some(2)), BytesAfter::OnDisk(3));
+}
+
+#[test]
 fn the_size_after_an_index_is_never_too_low() {
     let (mut tail, _) = tail(9, 0..5);
     assert_eq!(tail.bytes_after(Some(2)), BytesAfter::Known(2 * WEIGHT));
