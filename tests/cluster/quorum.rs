@@ -178,3 +178,20 @@ async fn two_of_three_nodes_serve_all_requests() {
     }
     check_recovery(&mut cluster, &[dead]).await;
 }
+
+#[tokio::test]
+async fn a_leader_pauses_between_its_attempts_to_reach_a_dead_follower() {
+    let mut cluster = Cluster::start(3).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    cluster.node_mut(follower).kill9();
+    cluster.client(leader).put("key", "value").await;
+    let address = cluster.node(follower).spec().raft_addr;
+    let listener = tokio::net::TcpListener::bind(address).await.unwrap();
+    // A slow host only lowers the count. Without a backoff, it is in the thousands.
+    let (started, mut attempts) = (Instant::now(), 0);
+    while started.elapsed().as_secs() < 2 {
+        listener.accept().await.unwrap();
+        attempts += 1;
+    }
+    assert!(attempts < 200, "{attempts} connections");
+}
