@@ -102,7 +102,8 @@ impl Forwarder {
             // limits do not block other machines.
             (command, bytes, self.pool.in_use.acquire().await)
         };
-        let Ok(_permits) = timeout_at(until, permits).await else {
+        // With less time left, the command would end with an unknown outcome instead of a refusal that is safe to retry.
+        let Ok(_permits) = timeout_at(until - command.timeout() / 4, permits).await else {
             let limit = MAX_IN_FLIGHT;
             return Ok(Err(ProposeError::Overloaded { limit }));
         };
