@@ -34,6 +34,9 @@ const MAX_WAITING_BYTES: u64 = 128 << 20;
 /// have several flush points while its flush waits for its turn.
 const MAX_WAITING_TIME: Duration = Duration::from_secs(2);
 
+/// A bulk load makes the writer wait for a few seconds at a time. A longer wait is reported.
+const STALLED_AFTER: Duration = Duration::from_secs(10);
+
 /// How long a flush waits for the readers of the view that it has replaced.
 const MAX_READ_TIME: Duration = Duration::from_millis(100);
 
@@ -50,6 +53,8 @@ pub struct FileUsage {
     pub waiting_bytes: u64,
     /// Whether a flush waits for room on the disk.
     pub waits_for_room: bool,
+    /// How long the map's writer has been waiting for a flush. Zero if it is not waiting.
+    pub blocked_for: Duration,
     /// The number of flushes since the file was opened.
     pub flushes: u64,
     /// The number of scrubs completed since the file was opened.
@@ -83,6 +88,7 @@ struct Queue {
     /// The number of flush points written since the file was opened.
     flushed: u64,
     usage: FileUsage,
+    blocked_since: Option<Instant>,
 }
 
 struct Writing {
@@ -110,6 +116,7 @@ impl MapFile {
                 metas: VecDeque::new(),
                 flushed: 0,
                 usage: FileUsage::default(),
+                blocked_since: None,
             }),
             writing: Mutex::new(Writing {
                 tree,
@@ -139,20 +146,38 @@ impl MapFile {
         reader.map_or(Ok(()), |reader| reader.damage().check())
     }
 
-    /// A one-line warning for the operator if the file is damaged, unwritable or lost.
+    /// A one-line message for the operator if the writer has been waiting for a flush for too long, although the disk has
+    /// room.
+    pub fn stall(&self) -> Option<String> {
+        let usage = self.usage();
+        (usage.blocked_for > STALLED_AFTER && !usage.waits_for_room).then(|| {
+            format!(
+                "commands and queries have been waiting for a flush for over {} s: check the disk, and if this node leads, \
+                 choose another leader with `rkv leader ID`",
+                STALLED_AFTER.as_secs()
+            )
+        })
+    }
+
+    /// A one-line warning for the operator if the file is damaged, unwritable, stalled or lost.
     pub fn warning(&self) -> Option<String> {
         let is_lost = |_: &&Home| self.is_lost.load(Ordering::Relaxed);
         let damage = self.check().err().map(|error| error.to_string());
+        let damage = damage.or_else(|| self.stall());
         damage.or_else(|| self.home.as_ref().filter(is_lost).map(Home::loss_warning))
     }
 
     /// The current disk and memory usage, and the counters.
     pub fn usage(&self) -> FileUsage {
-        let usage = self.queue.lock().usage;
+        let (usage, blocked_since) = {
+            let queue = self.queue.lock();
+            (queue.usage, queue.blocked_since)
+        };
         let is_waiting = |home: &Home| home.wait_for_space.is_waiting.load(Ordering::Relaxed);
         FileUsage {
             file_bytes: self.home.as_ref().map_or(0, Home::allocated),
             waits_for_room: self.home.as_ref().is_some_and(is_waiting),
+            blocked_for: blocked_since.map_or(Duration::ZERO, |it| it.elapsed()),
             ..usage
         }
     }
@@ -253,13 +278,16 @@ impl MapFile {
             view.layers.push(Arc::new(layer));
             view.stats = stats;
             let is_behind = is_slow || queue.usage.waiting_bytes > MAX_WAITING_BYTES;
+            queue.blocked_since = is_behind.then(Instant::now);
             (is_behind, queue.flushed + 1)
         };
         self.wake();
-        match is_behind {
-            true => self.flush_upto(oldest),
-            false => self.check(),
+        if !is_behind {
+            return self.check();
         }
+        let flushed = self.flush_upto(oldest);
+        self.queue.lock().blocked_since = None;
+        flushed
     }
 
     fn is_flushed(&self, number: u64) -> bool {

@@ -213,6 +213,11 @@ impl View {
         previous.is_some_and(|kept| kept.until == self.state_since && kept.commands > 0)
     }
 
+    /// A message if the machine has been waiting for a flush of its map for too long.
+    pub fn flush_stall(&self) -> Option<String> {
+        self.file.as_ref()?.stall()
+    }
+
     /// Problems with the module that do not prevent it from serving commands, one line each.
     pub fn warnings(&self) -> Vec<String> {
         let timers = self.paused_ms.map(|paused_ms| {

@@ -224,3 +224,30 @@ fn a_snapshot_leaves_its_flush_to_the_flush_thread() {
         std::thread::sleep(duration * 4);
     }
 }
+
+#[test]
+fn a_writer_that_waits_for_a_stuck_flush_is_reported() {
+    let folder = TempDir::new().unwrap();
+    let maps = Maps::new(Arc::new(OsFolder(folder.path().into())), Flushing::Threads);
+    let mut map = maps.create().unwrap();
+    let file = Arc::clone(map.file().unwrap());
+    map.add_flush_point(None).unwrap();
+    map.last_flush_point().unwrap().flushed().unwrap();
+    let ((begin, begun), (release, released)) = (mpsc::channel(), mpsc::channel());
+    let stuck: EncodeMeta = Box::new(move || {
+        begin.send(()).unwrap();
+        Ok(released.recv().unwrap())
+    });
+    map.add_apply_time(Duration::from_secs(3));
+    map.add_flush_point(Some(stuck)).unwrap();
+    begun.recv().unwrap();
+    assert_eq!(file.usage().blocked_for, Duration::ZERO);
+    let writer = std::thread::spawn(move || map.add_flush_point(None).map(drop));
+    while file.usage().blocked_for.is_zero() {
+        assert!(!writer.is_finished());
+        std::thread::yield_now();
+    }
+    release.send(Vec::new()).unwrap();
+    writer.join().unwrap().unwrap();
+    assert_eq!(file.usage().blocked_for, Duration::ZERO);
+}

@@ -248,7 +248,8 @@ impl Status {
             Check::Applied => self.expect_applied(&self.node.view()),
             Check::Disk => match self.node.log.failure() {
                 Some(first) => Err(format!("the log cannot be written any more: {first}")),
-                None => self.expect_commits_within(self.node.quorum_deadline),
+                None => (self.expect_commits_within(self.node.quorum_deadline))
+                    .and_then(|()| self.expect_flushes()),
             },
             Check::Module => self.expect_modules(),
             Check::Digest => match self.main().quarantine() {
@@ -282,6 +283,12 @@ impl Status {
                 "no module is active yet, which takes some seconds at the first start".to_owned(),
             ),
         }
+    }
+
+    fn expect_flushes(&self) -> Result<(), String> {
+        let machines = self.node.machines.all();
+        let stall = machines.iter().find_map(|it| it.view().flush_stall());
+        stall.map_or(Ok(()), Err)
     }
 
     fn expect_commits_within(&self, limit: Duration) -> Result<(), String> {
