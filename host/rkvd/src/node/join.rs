@@ -225,6 +225,24 @@ pub(super) async fn join(
     Ok(())
 }
 
+/// Records the addresses of a cluster's only member, which needs no token to ask itself. After a restore, the membership
+/// has the default addresses. Returns whether that has succeeded.
+pub(super) async fn announce_alone(consensus: &Consensus) -> bool {
+    let local = &consensus.node.local;
+    let announce = async {
+        // The node may not have elected itself yet.
+        while (consensus
+            .members
+            .add(local.id, local.raft_addr.clone())
+            .await)
+            .is_err()
+        {
+            tokio::time::sleep(FIRST_PAUSE).await;
+        }
+    };
+    tokio::time::timeout(ANSWER_TIMEOUT, announce).await.is_ok()
+}
+
 /// Gets the certificate authorities of the cluster for an invitation, and stores them.
 async fn accept(
     local: &Local,

@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::assemble::{Parts, StartError, assemble, serve_raft};
-use super::join::{Credentials, JoinError, Standing, join, standing};
+use super::join::{Credentials, JoinError, Standing, announce_alone, join, standing};
 use super::secure::{Founder, Keeper};
 use super::{descriptors, found, second_cluster, secure, set_back, upkeep};
 use rkv_machine::Machines;
@@ -204,7 +204,7 @@ impl Node {
                 _ = node.wait_set_back() => {}
             },
             Standing::Pending(members) => {
-                let mut targets = config.join.clone();
+                let (mut targets, is_alone) = (config.join.clone(), members.is_empty());
                 let members = members.into_iter().map(|member| member.http_addr);
                 // This node itself can be the leader, or the only member.
                 let own = consensus.node.local.http_addr.clone();
@@ -214,6 +214,7 @@ impl Node {
                 tasks.spawn("rejoin", async move {
                     match join(&asking, &targets, &credentials).await {
                         Ok(()) => {}
+                        Err(JoinError::NoToken) if is_alone && announce_alone(&asking).await => {}
                         // The node is still a member, and keeps working at its old address or as a
                         // learner.
                         Err(error @ JoinError::NoToken) => {
