@@ -22,7 +22,6 @@ DEFAULT = "TestCtlV3(Auth|User|Role)|TestCtlV3(Put|Get|Del|Lease|Watch).*TLS"
 # What rkv does in another way, or not at all.
 DIFFERENT = {
     "Member": "nodes join by themselves",
-    "Snapshot": "backups have a format of their own",
     "AutoTLS": "--secure takes its place",
     "Peer": "nodes make their own certificates",
     "WithConcurrentOperation": "its certificate is that of a CA, which rustls refuses",

@@ -5,6 +5,7 @@ mod etcdctl;
 mod gateway;
 mod requests;
 mod side_by_side;
+mod snapshots;
 mod strangers;
 mod streams;
 mod tls;

@@ -12,7 +12,7 @@ use crate::{INSTALL, file};
 const REQUESTS: &str = "2000";
 
 /// Starts etcd with one member and returns it with a client for it.
-async fn start_etcd(program: &Path, folder: &Path) -> (Process, Client) {
+pub(crate) async fn start_etcd(program: &Path, folder: &Path) -> (Process, Client) {
     let mut loopback = Loopback::random();
     let [client, peer] = [(); 2].map(|()| loopback.free().expect("a port"));
     let mut command = Command::new(program);

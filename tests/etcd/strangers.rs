@@ -47,7 +47,7 @@ async fn secured() -> Cluster {
 }
 
 /// Sends a request to etcd's gateway.
-async fn call(node: &Client, token: &str, path: &str, body: &Value) -> Answer {
+pub(crate) async fn call(node: &Client, token: &str, path: &str, body: &Value) -> Answer {
     let headers = [("authorization", token)];
     let headers = if token.is_empty() { &[][..] } else { &headers };
     let path = format!("/v3/{path}");
@@ -55,7 +55,7 @@ async fn call(node: &Client, token: &str, path: &str, body: &Value) -> Answer {
         .await
 }
 
-async fn log_in(node: &Client, user: &str) -> String {
+pub(crate) async fn log_in(node: &Client, user: &str) -> String {
     let login = json!({ "name": user, "password": format!("{user}-password") });
     let answer: Value = call(node, "", "auth/authenticate", &login)
         .await
@@ -65,7 +65,7 @@ async fn log_in(node: &Client, user: &str) -> String {
 }
 
 /// In base64, as the gateway has keys.
-fn key(text: &str) -> String {
+pub(crate) fn key(text: &str) -> String {
     use base64::Engine as _;
     base64::prelude::BASE64_STANDARD.encode(text)
 }
@@ -197,9 +197,11 @@ async fn what_others_have_let_through_is_refused() {
         .expect(200);
     let hashed = json!({ "name": "alice", "hashedPassword": "JDJh" });
     for path in ["auth/user/add", "auth/user/changepw"] {
-        let refused = call(&node, &root, path, &hashed).await.expect(501);
+        let refused = call(&node, &root, path, &hashed).await.expect(400);
         assert!(
-            refused.text().contains("hashedPassword is not supported"),
+            refused
+                .text()
+                .contains("hashedPassword must be a bcrypt hash"),
             "{refused:?}"
         );
     }

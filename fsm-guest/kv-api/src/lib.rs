@@ -6,6 +6,7 @@
 pub mod etcd;
 mod refusal;
 mod request;
+pub mod snapshot;
 
 pub use prost::Message;
 pub use refusal::Refusal;

@@ -3,15 +3,13 @@
 use prost::Message;
 use rkv_fsm::{Context, Events, Failure};
 use rkv_kv_api::etcd::{LeaseGrantRequest, LeaseGrantResponse};
+use rkv_kv_api::snapshot::revision_after_loss;
 use rkv_kv_api::{Command, KeepAlive, KeptAlive, PutAll, Refusal, Reply, command, reply};
 
 use crate::data::Write;
 use crate::deletes::{self, Allowance};
 use crate::protocol::{failure, malformed};
 use crate::{history, lease, txn, writes};
-
-/// The most revisions that a log entry makes: one for the leases that have ended, and one for its command.
-pub(crate) const REVISIONS_PER_ENTRY: u64 = 2;
 
 /// What the changes of a command have in common.
 #[derive(Debug, Clone, Copy)]
@@ -66,8 +64,7 @@ pub(crate) fn skip_lost_revisions(data: &mut impl Write, context: &Context) {
     let head = data.head_mut();
     if context.state_since > head.state_since {
         head.state_since = context.state_since;
-        let seen = context.state_since.saturating_mul(REVISIONS_PER_ENTRY);
-        head.revision = head.revision.max(seen);
+        head.revision = revision_after_loss(head.revision, context.state_since);
         let revision = head.revision;
         data.compact(revision);
     }

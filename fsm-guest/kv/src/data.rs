@@ -3,9 +3,10 @@
 use std::borrow::Cow;
 
 use rkv_kv_api::etcd::KeyValue;
+use rkv_kv_api::snapshot::DEFAULT_LIMITS;
 use rkv_kv_api::{HistoryLimits, Refusal};
 
-use crate::history::{Change, DEFAULT_LIMITS, Place, Size};
+use crate::history::{Change, Place, Size};
 use crate::key::Key;
 use crate::lease::Lease;
 use crate::record::{Meta, Record};

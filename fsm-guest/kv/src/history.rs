@@ -11,12 +11,6 @@ use crate::key_range::KeyRange;
 use crate::queries::AnswerSize;
 use crate::record::Record;
 
-/// The history of a new store: enough for watches to resume after minutes of a busy cluster.
-pub(crate) const DEFAULT_LIMITS: HistoryLimits = HistoryLimits {
-    changes: 100_000,
-    bytes: 64 << 20,
-};
-
 /// From this many bytes of deleted and replaced data on, a compaction at the newest revision discards that one too.
 const WORTH_A_REVISION_BYTES: usize = 64 << 10;
 

@@ -3,13 +3,14 @@
 use prost::encoding::{WireType, decode_key, decode_varint};
 use prost::{DecodeError, Message, decode_length_delimiter};
 use rkv_fsm::{Failure, Reassembly, failure};
+use rkv_kv_api::snapshot::{DEFAULT_LIMITS, End, Header, Item, Kind, StoredChange, StoredLease};
 
 use crate::data::{Head, Write};
-use crate::history::{Change, DEFAULT_LIMITS};
+use crate::history::Change;
 use crate::key::Key;
 use crate::lease::Lease;
 use crate::record::Meta;
-use crate::snapshot::{End, Header, Item, Kind, StoredChange, StoredLease};
+use crate::snapshot::{end_of, meta_of};
 
 /// The longest encoding of a length.
 const MAX_LENGTH_BYTES: usize = 10;
@@ -162,13 +163,13 @@ impl Builder {
         let missing = || bad("a change refers to a state that is not there".to_owned());
         let key = Key::from(stored.key.as_slice());
         let before = match stored.before {
-            Some(record) => Some(data.new_record(record.meta(), &record.value)),
+            Some(record) => Some(data.new_record(meta_of(&record), &record.value)),
             None if stored.follows => Some(notes.take(data, &key).ok_or_else(missing)?),
             None => None,
         };
         let after = match stored.after {
             Some(record) => {
-                let record = data.new_record(record.meta(), &record.value);
+                let record = data.new_record(meta_of(&record), &record.value);
                 notes.keep(data, &key, &record);
                 Some(record)
             }
@@ -187,7 +188,7 @@ impl Builder {
     }
 
     fn end(&mut self, data: &impl Write, end: End) -> Result<(), Failure> {
-        let found = End::of(data);
+        let found = end_of(data);
         if found != end {
             return Err(bad(format!("it should have {end:?}, and has {found:?}")));
         }
@@ -196,7 +197,7 @@ impl Builder {
     }
 }
 
-/// The encoded [`StoredKey`](crate::snapshot::StoredKey) of an [`Item`], if it has one.
+/// The encoded [`StoredKey`](rkv_kv_api::snapshot::StoredKey) of an [`Item`], if it has one.
 fn key_of(mut item: &[u8]) -> Result<Option<&[u8]>, Failure> {
     match next_field(&mut item)? {
         (2, Value::Bytes(key)) if item.is_empty() => Ok(Some(key)),
@@ -204,7 +205,7 @@ fn key_of(mut item: &[u8]) -> Result<Option<&[u8]>, Failure> {
     }
 }
 
-/// Decodes a [`StoredKey`](crate::snapshot::StoredKey) in place. A restart decodes all keys, and
+/// Decodes a [`StoredKey`](rkv_kv_api::snapshot::StoredKey) in place. A restart decodes all keys, and
 /// allocating their parts took a quarter of its time.
 fn key_and_record(mut stored: &[u8]) -> Result<(&[u8], Meta, &[u8]), Failure> {
     let mut key = &[][..];

@@ -5,7 +5,7 @@ use std::fmt;
 use prost::{Message, Oneof};
 
 use crate::authorities::{Authorities, Rotation};
-use crate::state::{Permission, Right, Token};
+use crate::state::{Permission, Right, Token, is_bcrypt};
 
 /// A change of users, roles or tokens.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -95,6 +95,16 @@ pub enum Kind {
 }
 
 impl Kind {
+    /// Whether this change sets a password that was hashed with bcrypt.
+    pub fn has_bcrypt_hash(&self) -> bool {
+        match self {
+            Self::AddUser(user) | Self::SetPassword(user) => {
+                user.password.as_deref().is_some_and(is_bcrypt)
+            }
+            _ => false,
+        }
+    }
+
     /// Whether this change grants or revokes a right for one named machine.
     pub fn is_about_machines(&self) -> bool {
         matches!(self, Self::Allow(right) | Self::Forbid(right) if right.machine.is_some())

@@ -17,4 +17,4 @@ pub use change::{
 };
 pub use error::AuthError;
 pub use range::{Access, Need};
-pub use state::{Auth, MEMBER, Permission, ROOT, Right, Role, Token, User};
+pub use state::{Auth, MEMBER, Permission, ROOT, Right, Role, Token, User, is_bcrypt};

@@ -49,7 +49,8 @@ pub struct Auth {
 #[derive(Clone, PartialEq, Eq, Hash, Message)]
 #[prost(skip_debug)]
 pub struct User {
-    /// The argon2 hash of the password, with its parameters. Without one, the user needs a certificate or a token.
+    /// The hash of the password, with its parameters: argon2, or [bcrypt](is_bcrypt) if it comes from etcd. Without one,
+    /// the user needs a certificate or a token.
     #[prost(string, optional, tag = "1")]
     pub password: Option<String>,
     /// The names of the user's roles, sorted.
@@ -59,6 +60,20 @@ pub struct User {
     /// repeat after the user is recreated or a backup is restored. 0 for users created before log version 7.
     #[prost(fixed64, tag = "3")]
     pub generation: u64,
+}
+
+/// Whether a hash is of bcrypt, with a cost of at most 16. A check of that cost takes seconds, and each step doubles it.
+pub fn is_bcrypt(hash: &str) -> bool {
+    let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || b"./".contains(&byte);
+    match hash.splitn(4, '$').collect::<Vec<_>>()[..] {
+        ["", "2a" | "2b" | "2y", cost, rest] => {
+            (cost.len(), rest.len()) == (2, 53)
+                && cost.bytes().all(|byte| byte.is_ascii_digit())
+                && ("04"..="16").contains(&cost)
+                && rest.bytes().all(is_digit)
+        }
+        _ => false,
+    }
 }
 
 /// A role.

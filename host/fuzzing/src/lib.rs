@@ -26,6 +26,11 @@ pub fn raft_frames(data: &[u8]) {
     rkv_raft::fuzz::frames(data);
 }
 
+/// A snapshot of etcd, as `rkvd restore` reads it.
+pub fn etcd_file(data: &[u8]) {
+    rkv_etcd_file::fuzz::file(data);
+}
+
 /// The target of an HTTP request: path and query.
 pub fn http_target(data: &[u8]) {
     rkv_server::fuzz::target(data);

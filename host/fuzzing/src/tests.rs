@@ -124,6 +124,12 @@ fn snapshot() {
 }
 
 #[test]
+fn etcd_file() {
+    let seeds = rkv_etcd_file::fuzz::seeds();
+    exercise("etcd_file", super::etcd_file, &seeds, 10_000);
+}
+
+#[test]
 fn messages() {
     exercise(
         "messages",

@@ -53,8 +53,8 @@ pub use meta::{ActiveModule, Header, MAX_KEYS, MachineMeta, Previous};
 pub use raft_state_machine::StateMachine;
 pub use registry::{NodeMemory, Registry};
 pub use snapshot::{
-    Actions, Backup, BackupError, BackupPairs, Observed, Policy, Progress, Provenance, Purpose,
-    SnapshotJob,
+    Actions, Backup, BackupError, BackupPairs, FirstSnapshot, MainState, Observed, Policy,
+    Progress, Provenance, Purpose, SnapshotJob,
 };
 
 pub use rkv_map::{Operation, Reservation, Shortage, Space, View as MapView};

@@ -1,15 +1,24 @@
 //! Backups: the state of this node in one file.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use crate::node::{CatchUp, RaftNode, ReadError};
-use rkv_machine::{MachineError, Provenance, Purpose, Shortage};
+use rkv_etcd_file::{Export, Now, Source, without_bcrypt};
+use rkv_machine::{MachineError, MainState, Operation, Provenance, Purpose, Shortage};
 use rkv_storage::SnapshotFile;
 use rkv_types::clock;
 use rkv_types::{ClusterId, LogIndex};
+
+/// Besides the backup, a snapshot for etcd needs temporary files of up to this many times the size of the backup. The
+/// worst case is a long history of short keys.
+const FOR_ETCD_FACTOR: u64 = 4;
+
+/// The most users that a warning names.
+const NAMED_USERS: usize = 20;
 
 /// Why no backup was written. Nothing was changed, and the request can be repeated.
 #[derive(Debug, thiserror::Error)]
@@ -24,13 +33,34 @@ pub enum BackupError {
     /// This node could not write the file.
     #[error("the backup cannot be written: {0}")]
     Node(MachineError),
+    /// The state of the machine `main` could not be converted.
+    #[error("no snapshot for etcd can be written: {0}; `rkv backup` saves the state of any module")]
+    NotForEtcd(String),
+}
+
+impl From<MachineError> for BackupError {
+    fn from(error: MachineError) -> Self {
+        match error {
+            MachineError::Quarantined(reason) => ReadError::Quarantined(reason).into(),
+            MachineError::NoRoom(shortage) => Self::NoRoom(shortage),
+            error => Self::Node(error),
+        }
+    }
 }
 
 /// A backup on this node's disk. Clones share the file, which is deleted when the last one is dropped.
 #[derive(Debug, Clone)]
 pub struct BackupFile {
-    file: SnapshotFile,
+    content: Content,
+    size: u64,
+    index: Option<LogIndex>,
     cluster: ClusterId,
+}
+
+#[derive(Debug, Clone)]
+enum Content {
+    Backup(SnapshotFile),
+    ForEtcd(Arc<File>),
 }
 
 /// Writes backups.
@@ -50,37 +80,102 @@ impl Backups {
         if !is_stale {
             self.catch_up.wait().await?;
         }
-        // A node without a cluster has no state either.
+        let provenance = self.provenance()?;
+        let (cluster, purpose) = (provenance.cluster, Purpose::Copy(Some(provenance)));
+        let file = self.node.machines.write_snapshot(purpose).await?;
+        tracing::info!(backup = %file.id(), "wrote a backup");
+        Ok(BackupFile::of(file, cluster))
+    }
+
+    /// Writes a snapshot that etcd can restore, and that also contains a backup. Like etcd, falls back to this node's own
+    /// state if no majority responds.
+    ///
+    /// # Errors
+    /// Why no snapshot was written.
+    pub async fn write_for_etcd(&self) -> Result<BackupFile, BackupError> {
+        if let Err(error) = self.catch_up.wait().await {
+            tracing::warn!(%error, "a snapshot for etcd may lack the latest writes");
+        }
+        let (machines, provenance) = (&self.node.machines, self.provenance()?);
+        let (cluster, size) = (provenance.cluster, FOR_ETCD_FACTOR * machines.copy_bytes());
+        let reserved = machines.budget().reserve(Operation::Backup { size });
+        let _reserved = reserved.map_err(BackupError::NoRoom)?;
+        let (backup, main) = machines.write_backup_with_main(provenance).await?;
+        let users: Vec<&str> = without_bcrypt(&main.auth).take(NAMED_USERS).collect();
+        if !users.is_empty() {
+            tracing::warn!(
+                ?users,
+                "etcd cannot check the passwords of these users: before you move to etcd, set them with hashedPassword"
+            );
+        }
+        let inner = BackupFile::of(backup.clone(), cluster);
+        let converted = tokio::task::spawn_blocking(move || convert(backup, main)).await;
+        let converted = converted.unwrap_or_else(|panic| Err(io::Error::other(panic)));
+        let failed = |error: io::Error| BackupError::NotForEtcd(error.to_string());
+        let file = converted.map_err(failed)?;
+        let size = file.size().map_err(failed)?;
+        tracing::info!(index = inner.index, size, "wrote a snapshot for etcd");
+        Ok(BackupFile {
+            content: Content::ForEtcd(Arc::new(file)),
+            size,
+            ..inner
+        })
+    }
+
+    fn provenance(&self) -> Result<Provenance, ReadError> {
         let local = &self.node.local;
-        let cluster = local.cluster().ok_or(ReadError::NoModule)?;
-        let provenance = Provenance {
-            cluster,
+        Ok(Provenance {
+            // A node without a cluster has no state either.
+            cluster: local.cluster().ok_or(ReadError::NoModule)?,
             node: local.id,
             time_ms: clock::now_ms(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-        };
-        let file = match self
-            .node
-            .machines
-            .write_snapshot(Purpose::Copy(Some(provenance)))
-            .await
-        {
-            Ok(file) => file,
-            Err(MachineError::Quarantined(reason)) => {
-                return Err(ReadError::Quarantined(reason).into());
-            }
-            Err(MachineError::NoRoom(shortage)) => return Err(BackupError::NoRoom(shortage)),
-            Err(error) => return Err(BackupError::Node(error)),
-        };
-        tracing::info!(backup = %file.id(), "wrote a backup");
-        Ok(BackupFile { file, cluster })
+        })
+    }
+}
+
+/// Writes the file for etcd. Blocks on the disk and on the module.
+fn convert(backup: SnapshotFile, main: MainState) -> io::Result<File> {
+    let auth = Arc::clone(&main.auth);
+    let now = Now {
+        steady_ms: main.meta.time.steady_ms,
+        state_since: main.meta.set_back_at,
+    };
+    let mut export = Export::new(&main.scratch, now).map_err(io::Error::other)?;
+    let read = main.read(|chunk| export.write(chunk).map_err(io::Error::other));
+    read.map_err(io::Error::other)?;
+    let size = backup.size();
+    let file = export.finish(&auth, Reader { backup, offset: 0 }, size);
+    file.map_err(io::Error::other)
+}
+
+/// Reads a backup from its start.
+struct Reader {
+    backup: SnapshotFile,
+    offset: u64,
+}
+
+impl Read for Reader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let filled = self.backup.read_at(self.offset, buffer)?;
+        self.offset += filled as u64;
+        Ok(filled)
     }
 }
 
 impl BackupFile {
+    fn of(file: SnapshotFile, cluster: ClusterId) -> Self {
+        Self {
+            size: file.size(),
+            index: file.meta().last_log_id.map(|id| id.index),
+            content: Content::Backup(file),
+            cluster,
+        }
+    }
+
     /// The index of the last entry that the backup covers.
     pub fn index(&self) -> Option<LogIndex> {
-        self.file.meta().last_log_id.map(|id| id.index)
+        self.index
     }
 
     /// The cluster that was backed up.
@@ -90,25 +185,23 @@ impl BackupFile {
 
     /// The size of the file in bytes.
     pub fn size(&self) -> u64 {
-        self.file.size()
+        self.size
     }
 
-    /// Reads up to `bytes` bytes at `offset`.
+    /// Reads `bytes` bytes at `offset`.
     ///
     /// # Errors
-    /// An error of the disk, or [`io::ErrorKind::UnexpectedEof`] at the end of the file.
+    /// An error of the disk, or [`io::ErrorKind::UnexpectedEof`] if the file ends before.
     pub async fn read_at(&self, offset: u64, bytes: usize) -> io::Result<Bytes> {
-        let file = self.file.clone();
+        let content = self.content.clone();
         let read = move || {
             let mut buffer = vec![0; bytes];
-            let filled = file.read_at(offset, &mut buffer)?;
-            buffer.truncate(filled);
-            Ok::<_, io::Error>(Bytes::from(buffer))
+            match content {
+                Content::Backup(backup) => Reader { backup, offset }.read_exact(&mut buffer),
+                Content::ForEtcd(file) => file.fill(offset, &mut buffer),
+            }
+            .map(|()| Bytes::from(buffer))
         };
-        let piece = tokio::task::spawn_blocking(read).await??;
-        if piece.is_empty() {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        Ok(piece)
+        tokio::task::spawn_blocking(read).await?
     }
 }

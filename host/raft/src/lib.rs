@@ -32,7 +32,7 @@ pub use base::{
 pub use consensus::Consensus;
 pub use machines::{
     ActivateRequest, Activations, Commands, DigestChecker, ModuleCallError, ModuleInfo, Modules,
-    RaftMachine, Reads, StartWith, Switched,
+    RaftMachine, Reads, StartWith, Switched, quota_for_memory,
 };
 pub use members::{Elections, LeadershipTransfer, Members, watch_for_removal};
 pub use module_log::LogError;

@@ -69,6 +69,11 @@ impl Restoration {
         &self.identity
     }
 
+    /// The new directory.
+    pub fn dir(&self) -> &DataDir {
+        &self.dir
+    }
+
     /// The store for the first snapshot.
     pub fn snapshots(&self) -> &SnapshotStore {
         &self.snapshots

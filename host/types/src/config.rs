@@ -24,6 +24,12 @@ pub const MAX_HTTP_CONNECTIONS: usize = 16_384;
 /// The maximum request body, in bytes. It must fit into a message between nodes.
 const MAX_BODY_BYTES: usize = 32 << 20;
 
+/// The default limit on the size of a key.
+pub const MAX_KEY_BYTES: usize = 4 << 10;
+
+/// The default limit on the size of a value: that of etcd, whose clients expect it.
+pub const MAX_VALUE_BYTES: usize = 3 << 19;
+
 /// The maximum size of a module, in bytes. The same on all nodes, because a node that refused a
 /// module would have another state. `--max-module-bytes` only limits uploads.
 pub const MAX_MODULE_BYTES: u64 = 128 << 20;

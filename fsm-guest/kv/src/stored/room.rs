@@ -7,11 +7,11 @@
 use rkv_fsm::Context;
 use rkv_fsm::stored::Map;
 use rkv_kv_api::HistoryLimits;
+use rkv_kv_api::snapshot::REVISIONS_PER_ENTRY;
 
 use super::data::MapData;
 use super::garbage;
 use super::header::Header;
-use crate::commands::REVISIONS_PER_ENTRY;
 use crate::data::Write;
 use crate::history::{self, Size};
 

@@ -46,7 +46,8 @@ struct FlushedMeta {
     stored_meta: Bytes,
 }
 
-fn encode(meta: &MachineMeta) -> Vec<u8> {
+/// Encodes machine metadata for a map's file.
+pub(crate) fn meta_for_map(meta: &MachineMeta) -> Vec<u8> {
     let stored_meta = FlushedMeta {
         applied: meta
             .applied
@@ -90,7 +91,7 @@ impl Machine {
                 futures::executor::block_on(log.flush_committed()).map_err(io::Error::from)?;
             }
             failpoint::crash_at("map-flush");
-            Ok(encode(&meta))
+            Ok(meta_for_map(&meta))
         });
         let undo = stored.add_flush_point(Some(stored_meta))?;
         let mut earlier = VecDeque::new();

@@ -18,8 +18,8 @@ use rkv_storage::{ANY_MODULE, CrashRecord, StorageError, TrapLedger};
 use rkv_types::{Limits, LogIndex, MachineName, Mark, ModuleId, TrapKind, failpoint};
 use rkv_wire::{Checkpoint, LogId, Proposal, Reply, versions};
 
-pub(crate) use flush_points::FlushPoints;
 pub use flush_points::meta_of_map;
+pub(crate) use flush_points::{FlushPoints, meta_for_map};
 pub(crate) use frozen::{Fresh, FrozenMachine};
 use halt::Halt;
 pub use halt::Quarantine;

@@ -8,12 +8,15 @@
 //!    snapshot before.
 //!
 //! A backup and a snapshot for a peer are only written (step 4), after [`space`] has reserved disk space for them.
-//! [`backup`] verifies such a file, and creates a cluster from it.
+//! [`backup`] verifies such a file, and creates a cluster from it. [`first`] creates a cluster from the state of another
+//! system, and [`main_state`] reads the state for another system.
 
 mod backup;
 mod backup_rows;
 mod compat;
+mod first;
 mod log_suffix;
+mod main_state;
 mod part;
 mod plan;
 mod policy;
@@ -23,6 +26,8 @@ mod write;
 
 pub use backup::{Backup, BackupError, Provenance};
 pub use backup_rows::BackupPairs;
+pub use first::FirstSnapshot;
+pub use main_state::MainState;
 pub use plan::Purpose;
 pub use policy::{Actions, Observed, Policy};
 pub use write::{Progress, SnapshotJob};

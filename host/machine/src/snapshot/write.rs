@@ -11,6 +11,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use super::part::{PartWriter, Stepped};
 use super::plan::Purpose;
 use super::space::Reserved;
+use crate::apply::FrozenMachine;
 use crate::catalog::{Kind, Label};
 use crate::cluster::ClusterState;
 use crate::dispatch::Machines;
@@ -136,10 +137,21 @@ impl Machines {
     /// # Errors
     /// If the disk fails. Before log version 6 also if a machine has no state that it can write.
     pub async fn write_snapshot(&self, purpose: Purpose) -> Result<SnapshotFile, MachineError> {
+        let written = self.write_snapshot_and(purpose, |_| ()).await;
+        written.map(|(file, ())| file)
+    }
+
+    /// As [`Self::write_snapshot`]. Also returns the result of `take` for the frozen machine `main`.
+    pub(super) async fn write_snapshot_and<T>(
+        &self,
+        purpose: Purpose,
+        take: impl Fn(Option<&FrozenMachine>) -> T,
+    ) -> Result<(SnapshotFile, T), MachineError> {
         for _ in 0..ATTEMPTS {
             let job = self.begin_snapshot(purpose.clone()).await?;
+            let taken = take(job.unwritten.front().map(|main| &main.frozen));
             if let Some(file) = on_thread(|| job.run()).await? {
-                return Ok(file);
+                return Ok((file, taken));
             }
         }
         Err(MachineError::Fault(format!(

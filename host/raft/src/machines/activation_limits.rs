@@ -106,7 +106,12 @@ fn default_quota(members: &[NodeStatus], in_memory: u64) -> u64 {
         .map(quota_of)
         .min();
     let memories = members.iter().map(|it| it.fsm.memory_available_bytes);
-    let small = memories.filter(|bytes| *bytes < MAP_MEMORY_BYTES);
-    let quotas = small.map(|bytes| bytes / 2);
+    let quotas = memories.filter_map(quota_for_memory);
     quotas.fold(smallest.unwrap_or(FALLBACK_QUOTA_BYTES), u64::min)
+}
+
+/// The highest default quota on a node that can give a module `available` bytes of memory. `None` if that is enough for any
+/// map.
+pub fn quota_for_memory(available: u64) -> Option<u64> {
+    (available < MAP_MEMORY_BYTES).then_some(available / 2)
 }

@@ -9,8 +9,8 @@ use crate::memory;
 use crate::telemetry::{self, LogFormat};
 use rkv_types::NodeId;
 use rkv_types::config::{
-    self, ClientTls, Config, ConfigError, Invitation, RaftTiming, RequestLimits, SnapshotPolicy,
-    TlsClients, TlsFiles,
+    self, ClientTls, Config, ConfigError, Invitation, MAX_KEY_BYTES, MAX_VALUE_BYTES, RaftTiming,
+    RequestLimits, SnapshotPolicy, TlsClients, TlsFiles,
 };
 
 /// A Raft-replicated store whose state machine is a WebAssembly component.
@@ -203,12 +203,11 @@ pub struct Flags {
     keep_entries: u64,
 
     /// Size limit of a key
-    #[arg(long, env = "RKV_MAX_KEY_BYTES", value_name = "BYTES", default_value_t = 4 << 10)]
+    #[arg(long, env = "RKV_MAX_KEY_BYTES", value_name = "BYTES", default_value_t = MAX_KEY_BYTES)]
     max_key_bytes: usize,
 
     /// Size limit of a value
-    // The limit of etcd, whose clients expect it.
-    #[arg(long, env = "RKV_MAX_VALUE_BYTES", value_name = "BYTES", default_value_t = 3 << 19)]
+    #[arg(long, env = "RKV_MAX_VALUE_BYTES", value_name = "BYTES", default_value_t = MAX_VALUE_BYTES)]
     max_value_bytes: usize,
 
     /// Size limit of a request body

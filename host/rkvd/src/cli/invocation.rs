@@ -60,12 +60,13 @@ pub enum Tool {
     /// Work with state machine modules, without a cluster
     #[command(subcommand, arg_required_else_help = true)]
     Fsm(FsmTool),
-    /// Create a new cluster from a backup
+    /// Create a new cluster from a backup, or from a snapshot of etcd
     ///
     /// Checks all of FILE before it writes anything. The new cluster has one node and a new cluster
-    /// id. Its log indexes, event ids and fencing tokens start far above those that the old cluster
-    /// can have used since the backup. Start the node with the same --id and --data-dir; other
-    /// nodes join with new directories. If the command is interrupted, run it again.
+    /// id. After a backup of rkv, its log indexes, event ids and fencing tokens start far above those
+    /// that the old cluster can have used since. Keys from etcd keep their revisions. Start the node
+    /// with the same --id and --data-dir; other nodes join with new directories. If the command is
+    /// interrupted, run it again.
     ///
     /// Exits with 0 if the cluster was created, otherwise with 2.
     Restore(RestoreOptions),

@@ -1,7 +1,7 @@
 //! Errors of the recovery tools.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use rkv_machine::{BackupError, Mismatch};
 use rkv_storage::StorageError;
@@ -20,6 +20,22 @@ pub enum RecoveryError {
     /// The file is not a valid backup.
     #[error("{0}; nothing was written: try another copy of the backup")]
     Backup(BackupError),
+    /// The file is in etcd's format, but cannot be used.
+    #[error(
+        "cannot use {}: {error}; nothing was written: take a new file with `etcdctl snapshot save`",
+        path.display()
+    )]
+    Etcd {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        error: rkv_etcd_file::Error,
+    },
+    /// A file of etcd was not imported completely.
+    #[error(
+        "the import failed: {0}; no node starts from this directory: fix the cause and run the same command again"
+    )]
+    Import(String),
     /// The files of the data directory do not belong together.
     #[error("{0}; nothing was changed: {remedy}", remedy = .0.remedy())]
     Files(Mismatch),
@@ -85,6 +101,17 @@ pub enum RecoveryError {
 }
 
 impl RecoveryError {
+    pub(super) fn etcd(path: &Path) -> impl Fn(rkv_etcd_file::Error) -> Self {
+        |error| Self::Etcd {
+            path: path.to_owned(),
+            error,
+        }
+    }
+
+    pub(super) fn import(reason: impl ToString) -> Self {
+        Self::Import(reason.to_string())
+    }
+
     pub(super) fn state(reason: impl ToString) -> Self {
         Self::State(reason.to_string())
     }

@@ -7,6 +7,7 @@ use rkv_machine::Backup;
 use rkv_schema::Service;
 
 use super::Outcome;
+use super::any_backup::AnyBackup;
 use super::error::RecoveryError;
 
 /// Options of `rkvd export`.
@@ -28,7 +29,12 @@ pub struct ExportOptions {
 /// # Errors
 /// If the backup is damaged, or lacks the service.
 pub fn export(options: &ExportOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
-    let backup = Backup::open(&options.backup, drop).map_err(RecoveryError::Backup)?;
+    let (AnyBackup::OfRkv(file) | AnyBackup::ForEtcd(_, file)) = AnyBackup::open(&options.backup)?
+    else {
+        let reason = "etcd has written this file, so it has no services";
+        return Err(RecoveryError::NotExported(reason.to_owned()));
+    };
+    let backup = Backup::verify(file, drop).map_err(RecoveryError::Backup)?;
     let pairs = backup
         .service(&options.machine)
         .map_err(RecoveryError::NotExported)?;

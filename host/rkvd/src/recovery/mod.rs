@@ -3,10 +3,13 @@
 //!
 //! They print what they find and do. They use neither the network nor a running node.
 
+mod any_backup;
 mod dump;
 mod error;
 mod export;
 mod first_index;
+mod from_etcd;
+mod new_cluster;
 mod owner;
 mod plan;
 mod recover;

@@ -1,28 +1,27 @@
 //! `rkvd restore`: creates a new cluster from a backup.
 
 use std::io::Write;
-use std::path::{Path, PathBuf, absolute};
+use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::Outcome;
+use super::any_backup::AnyBackup;
 use super::error::RecoveryError;
 use super::first_index::first_index_after;
+use super::new_cluster::NewCluster;
 use super::report::line;
+use super::{Outcome, from_etcd};
 use crate::progress::Progress;
-use rkv_machine::{Backup, BackupError};
-use rkv_map::{Folder, Operation, OsFolder};
-use rkv_storage::{DataDir, Database, Restoration, SnapshotFile};
+use rkv_machine::Backup;
+use rkv_storage::SnapshotFile;
+use rkv_types::NodeId;
 use rkv_types::clock::now_ms;
-use rkv_types::config;
-use rkv_types::failpoint;
-use rkv_types::{NodeId, NodeInfo};
 use rkv_wasm::Engine;
 use rkv_wire::LogId;
 
 /// Options of `rkvd restore`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct RestoreOptions {
-    /// The backup, as downloaded from `GET /backup`
+    /// A file of `rkv backup` or `etcdctl snapshot save`, or the file `member/snap/db` of a stopped etcd
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
 
@@ -40,53 +39,13 @@ pub struct RestoreOptions {
 /// # Errors
 /// If the backup is damaged, or the directory cannot be used.
 pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
-    let file = SnapshotFile::open(&options.file).map_err(invalid)?;
-    // Each pass of the check reads the file once, and so does the restore.
-    let progress = Progress::bytes("reading", file.size() * (Backup::PASSES + 1));
-    let backup = Backup::verify(file, |bytes| progress.advance(bytes));
-    let backup = backup.map_err(RecoveryError::Backup)?;
-    backup.expect_whole().map_err(RecoveryError::Backup)?;
-    progress.suspend(|| describe(&backup, out))?;
-
-    expect_room(&options.data_dir, backup.file().size())?;
-    let fingerprint = Engine::new(None)?.fingerprint();
-    let restoration = Restoration::begin(&options.data_dir, options.id)?;
-    let identity = restoration.identity().clone();
-    // The default addresses. If the node starts with others, it updates the membership.
-    let node = NodeInfo {
-        raft_addr: config::RAFT_ADDR.to_owned(),
-        http_addr: config::SERVER_ADDR.to_owned(),
-        instance: identity.instance,
-        ..NodeInfo::default()
-    };
-    let last = last_covered(&backup);
-    failpoint::crash_at("restore-before-snapshot");
-    let snapshot = backup.found(
-        restoration.snapshots(),
-        (options.id, node),
-        last,
-        fingerprint,
-        |bytes| progress.advance(bytes),
-    )?;
-    restoration.finish(&snapshot)?;
-    let data_dir = DataDir::open(&options.data_dir)?;
-    Database::open(data_dir.database())?.shut_out_older_builds(backup.cluster().log_version)?;
-    drop(data_dir);
-    drop(progress);
-
-    let (id, dir) = (options.id, options.data_dir.display());
-    if let Some(cluster) = identity.cluster {
-        line(
-            out,
-            "node",
-            format_args!("{id}, alone in the new cluster {cluster}"),
-        )?;
+    match AnyBackup::open(&options.file)? {
+        AnyBackup::OfRkv(file) | AnyBackup::ForEtcd(_, file) => from_backup(file, options, out)?,
+        AnyBackup::OfEtcd(file) => {
+            from_etcd::restore(&file, &options.file, (&options.data_dir, options.id), out)?;
+        }
     }
-    let text = format!(
-        "continues after entry {}, far above what the old cluster can have written since",
-        last.index
-    );
-    line(out, "log", text)?;
+    let (id, dir) = (options.id, options.data_dir.display());
     line(
         out,
         "next",
@@ -95,16 +54,35 @@ pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome
     Ok(Outcome::Good)
 }
 
-/// Fails unless the disk of `dir`, which may not exist yet, has room for a node with a backup of `size` bytes.
-fn expect_room(dir: &Path, size: u64) -> Result<(), RecoveryError> {
-    let dir = absolute(dir)?;
-    let disk = dir
-        .ancestors()
-        .find_map(|it| OsFolder(it.into()).space().ok());
-    match disk.filter(|disk| disk.total > 0) {
-        Some(disk) => Ok(disk.check(Operation::Restore { size })?),
-        None => Ok(()),
-    }
+fn from_backup(
+    file: SnapshotFile,
+    options: &RestoreOptions,
+    out: &mut impl Write,
+) -> Result<(), RecoveryError> {
+    // Each pass of the check reads the file once, and so does the restore.
+    let progress = Progress::bytes("reading", file.size() * (Backup::PASSES + 1));
+    let backup = Backup::verify(file, |bytes| progress.advance(bytes));
+    let backup = backup.map_err(RecoveryError::Backup)?;
+    backup.expect_whole().map_err(RecoveryError::Backup)?;
+    progress.suspend(|| describe(&backup, out))?;
+
+    let fingerprint = Engine::new(None)?.fingerprint();
+    let cluster = NewCluster::begin(&options.data_dir, options.id, backup.file().size())?;
+    let last = last_covered(&backup);
+    let snapshot = backup.found(
+        cluster.restoration.snapshots(),
+        cluster.node(),
+        last,
+        fingerprint,
+        |bytes| progress.advance(bytes),
+    )?;
+    drop(progress);
+    cluster.finish(&snapshot, backup.cluster().log_version, out)?;
+    let text = format!(
+        "continues after entry {}, far above what the old cluster can have written since",
+        last.index
+    );
+    Ok(line(out, "log", text)?)
 }
 
 /// The last entry that the new cluster's first snapshot covers. Its index is above any that the old
@@ -117,10 +95,6 @@ fn last_covered(backup: &Backup) -> LogId {
     let written_ms = backup.provenance().map_or(applied_ms, |from| from.time_ms);
     let index = first_index_after(covered.index, written_ms, now_ms());
     LogId::new_term_index(**covered.committed_leader_id(), index)
-}
-
-fn invalid(error: rkv_storage::StorageError) -> RecoveryError {
-    RecoveryError::Backup(BackupError::from(error))
 }
 
 fn describe(backup: &Backup, out: &mut impl Write) -> std::io::Result<()> {

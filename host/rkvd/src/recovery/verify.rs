@@ -7,12 +7,14 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
-use super::Outcome;
+use super::any_backup::AnyBackup;
 use super::error::RecoveryError;
 use super::plan::compare_files;
 use super::report::{Fault, Findings};
+use super::{Outcome, from_etcd};
 use crate::node::{second_cluster, set_back};
 use crate::progress::Progress;
+use rkv_etcd_file::EtcdFile;
 use rkv_machine::{Backup, BackupError, MachineError, MapName, Mismatch, meta_of_map};
 use rkv_map::MapId;
 use rkv_storage::{Identity, Inspection, LogSummary, SnapshotFile, foreign_files};
@@ -63,10 +65,31 @@ pub fn verify(options: &VerifyOptions, out: &mut impl Write) -> Result<Outcome, 
 fn verify_backup(path: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
     let total = path.metadata().map_or(0, |file| file.len()) * Backup::PASSES;
     let mut findings = Findings::new(out, Progress::bytes("verifying", total));
-    let backup = Backup::open(path, |bytes| findings.advance(bytes));
-    let found = backup.and_then(|backup| backup.expect_whole().map(|()| describe(&backup)));
-    findings.add(&path.display().to_string(), found.map_err(fault), BACKUP)?;
+    let found = check_backup(path, |bytes| findings.advance(bytes)).map_err(|error| match error {
+        RecoveryError::Backup(error) => fault(error),
+        RecoveryError::Etcd { error, .. } => match error {
+            rkv_etcd_file::Error::Damaged(_) => Fault::Damaged(error.to_string()),
+            _ => Fault::Unread(error.to_string()),
+        },
+        error => Fault::Unread(error.to_string()),
+    });
+    findings.add(&path.display().to_string(), found, BACKUP)?;
     Ok(findings.outcome())
+}
+
+/// Describes a backup in any format.
+fn check_backup(path: &Path, on_read: impl Fn(u64)) -> Result<String, RecoveryError> {
+    let check = |file: EtcdFile| file.check(&on_read).map_err(RecoveryError::etcd(path));
+    let file = match AnyBackup::open(path)? {
+        AnyBackup::OfRkv(file) => file,
+        AnyBackup::OfEtcd(file) => {
+            return Ok(format!("of etcd: {}", from_etcd::describe(&check(file)?)));
+        }
+        AnyBackup::ForEtcd(outer, file) => check(outer).map(|_| file)?,
+    };
+    let backup = Backup::verify(file, &on_read);
+    let found = backup.and_then(|backup| backup.expect_whole().map(|()| describe(&backup)));
+    found.map_err(RecoveryError::Backup)
 }
 
 fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError> {

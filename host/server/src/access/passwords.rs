@@ -3,6 +3,7 @@ use std::sync::Arc;
 use argon2::Argon2;
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
+use rkv_auth::is_bcrypt;
 use rkv_raft::ProposeError;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinError, spawn_blocking};
@@ -40,6 +41,9 @@ impl Passwords {
         let checked = self.run(move || {
             let has_hash = hash.is_some();
             let hash = hash.as_deref().unwrap_or(NOBODY);
+            if is_bcrypt(hash) {
+                return bcrypt::verify(password, hash).unwrap_or(false);
+            }
             let parsed = PasswordHash::new(hash);
             let is_same = parsed.is_ok_and(|hash| {
                 let checked = Argon2::default().verify_password(password.as_bytes(), &hash);
@@ -87,6 +91,11 @@ mod tests {
         assert!(!check("Secret", Some(hash)).await);
         assert!(!check("", None).await);
         assert!(!check("secret", Some("nonsense".to_owned())).await);
+        let of_etcd = bcrypt::hash("secret", 4).unwrap();
+        assert!(check("secret", Some(of_etcd.clone())).await);
+        assert!(!check("Secret", Some(of_etcd.clone())).await);
+        let endless = of_etcd.replacen("$04$", "$31$", 1);
+        assert!(!check("secret", Some(endless)).await);
         PasswordHash::new(NOBODY).expect("a hash that takes as long as any");
     }
 }

@@ -1,5 +1,6 @@
 //! Administration of a node and its cluster, independent of the client's protocol.
 
+mod download;
 mod error;
 mod report;
 mod status;
@@ -13,6 +14,7 @@ use rkv_auth::Stage;
 use rkv_raft::{BackupError, BackupFile, Consensus, DryRun, Leadership, ProposeError, RaftMachine};
 use rkv_types::{ModuleId, NodeId};
 
+use download::Download;
 pub(crate) use error::Error;
 pub(crate) use report::Report;
 
@@ -105,14 +107,26 @@ impl Service {
         self.finish("dry-run", work).await
     }
 
-    /// Writes a backup to a file. Keep the permit until the file is dropped.
-    pub(crate) async fn backup(
-        &self,
-        is_stale: bool,
-    ) -> Result<(BackupFile, OwnedSemaphorePermit), Error> {
-        let permit = permit(&self.backups, "another backup is under way on this node")?;
+    /// Writes a backup to a file.
+    pub(crate) async fn backup(&self, is_stale: bool) -> Result<Download, Error> {
         let backups = self.consensus.backups.clone();
-        let work = async move { Ok::<_, BackupError>((backups.write(is_stale).await?, permit)) };
+        self.download(async move { backups.write(is_stale).await })
+            .await
+    }
+
+    /// Writes a snapshot for etcd to a file.
+    pub(crate) async fn backup_for_etcd(&self) -> Result<Download, Error> {
+        let backups = self.consensus.backups.clone();
+        self.download(async move { backups.write_for_etcd().await })
+            .await
+    }
+
+    async fn download(
+        &self,
+        write: impl Future<Output = Result<BackupFile, BackupError>> + Send + 'static,
+    ) -> Result<Download, Error> {
+        let _permit = permit(&self.backups, "another backup is under way on this node")?;
+        let work = async move { write.await.map(|file| Download { file, _permit }) };
         self.finish("backup", work).await
     }
 }

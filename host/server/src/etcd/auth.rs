@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use rkv_auth::{AuthError, Kind, NewUser, ROOT, RoleOfUser, RolePermission};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use rkv_auth::{AuthError, Kind, NewUser, ROOT, RoleOfUser, RolePermission, is_bcrypt};
 use rkv_etcd_api::server::auth_server::Auth;
 use rkv_etcd_api::server::*;
 use rkv_kv_api::etcd::ResponseHeader;
@@ -41,8 +43,14 @@ impl Etcd {
         }
         // As in etcd, a password takes precedence.
         if password.is_empty() && !hashed.is_empty() {
-            let reason = "rkv: hashedPassword is not supported, as its hashes are of another kind: send the password";
-            return Err(Status::unimplemented(reason));
+            let hash = STANDARD.decode(hashed).ok();
+            let hash = hash.and_then(|bytes| String::from_utf8(bytes).ok());
+            let reason =
+                "rkv: hashedPassword must be a bcrypt hash with a cost of 4 to 16, in base64";
+            let hash = hash.filter(|hash| is_bcrypt(hash));
+            return hash
+                .map(Some)
+                .ok_or_else(|| Status::invalid_argument(reason));
         }
         let hash = self.shared.access.hash(password.to_owned()).await;
         hash.map(Some).map_err(access_status)

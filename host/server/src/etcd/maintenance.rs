@@ -1,6 +1,6 @@
-//! Status, checksums and the transfer of leadership.
+//! Status, checksums, snapshots and the transfer of leadership.
 
-use futures::stream::BoxStream;
+use futures::stream::{BoxStream, StreamExt};
 use rkv_etcd_api::server::alarm_request::AlarmAction;
 use rkv_etcd_api::server::maintenance_server::Maintenance;
 use rkv_etcd_api::server::{
@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status};
 use super::errors::{admin_status, refused_access};
 use super::{ETCD_VERSION, Etcd, status};
 use crate::access::Needs;
+use crate::admin;
 use crate::machines::Consistency;
 
 #[tonic::async_trait]
@@ -117,8 +118,24 @@ impl Maintenance for Etcd {
         &self,
         _: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let reason = "rkv: backups have a format of their own: GET /backup returns one";
-        Err(Status::unimplemented(reason))
+        let download = self.shared.admin.backup_for_etcd().await;
+        // Not `unavailable`, which etcd's client would repeat a hundred times.
+        let failed = |error: admin::Error| Status::failed_precondition(format!("rkv: {error}"));
+        let download = download.map_err(failed)?;
+        // The backup caught up with the log, which may have revealed a revocation from before the request.
+        let allowed = (self.kv.caller()).expect(&self.shared.access.auth(), Needs::Root);
+        allowed.map_err(refused_access)?;
+        let mut remaining_bytes = download.file.size();
+        let responses = download.pieces().map(move |piece| {
+            let piece = piece.map_err(|error| Status::internal(format!("rkv: {error}")))?;
+            remaining_bytes -= piece.len() as u64;
+            Ok(SnapshotResponse {
+                remaining_bytes,
+                blob: piece.into(),
+                ..SnapshotResponse::default()
+            })
+        });
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn move_leader(

@@ -100,7 +100,7 @@ impl From<admin::Error> for Problem {
                 let status = StatusCode::INSUFFICIENT_STORAGE;
                 Self::new(status, "full", "The disk has no room for a backup", detail)
             }
-            admin::Error::Backup(BackupError::Node(_)) => {
+            admin::Error::Backup(BackupError::Node(_) | BackupError::NotForEtcd(_)) => {
                 Self::unavailable("no_backup", "No backup", detail)
             }
             admin::Error::Propose(error) => error.into(),

@@ -21,6 +21,7 @@ use rkv_wasm::{Access, Called, Context, Event, Halt, Lent, StoredInstance};
 pub use calls::{CallTotals, Calls};
 pub use takeover::Switch;
 pub(crate) use transfer::for_memory;
+pub use transfer::read_portable;
 
 use crate::streak::Streak;
 use crate::{

@@ -1,5 +1,7 @@
 //! Converts between a map and the snapshot format of memory machines.
 
+use std::io;
+
 use rkv_map::Map;
 use rkv_types::{Failure, TrapKind};
 use rkv_wasm::{Access, Halt, StoredInstance};
@@ -74,6 +76,37 @@ pub(crate) fn for_memory(saved: Saved, max_bytes: u64, rules: Rules) -> Result<S
     if !saved.description().stored {
         return Ok(saved);
     }
+    let scratch = saved.map().and_then(|(_, setup)| setup.scratch);
+    let mut spool = Spool::new(scratch);
+    read_map(&saved, rules, |chunk| {
+        spool.push(chunk);
+        match spool.bytes() <= max_bytes {
+            true => Ok(()),
+            false => Err(StateError::refused(Failed::Trapped(TrapKind::OutOfMemory))),
+        }
+    })?;
+    let mut description = saved.description().clone();
+    description.stored = false;
+    Ok(Saved::spooled(description, spool, None))
+}
+
+/// Calls `visit` with the chunks of a state in the format of a memory machine, without keeping them.
+pub fn read_portable(
+    saved: &Saved,
+    mut visit: impl FnMut(&[u8]) -> io::Result<()>,
+) -> Result<(), StateError> {
+    match saved.description().stored {
+        true => read_map(saved, Rules::Bounded, |chunk| Ok(visit(&chunk)?)),
+        false => Ok(saved.chunks().try_for_each(|chunk| visit(&chunk?))?),
+    }
+}
+
+/// Asks the stored machine that has written a map for its snapshot.
+fn read_map(
+    saved: &Saved,
+    rules: Rules,
+    mut visit: impl FnMut(Vec<u8>) -> Result<(), StateError>,
+) -> Result<(), StateError> {
     let no_map = || Halt::Node("the stored machine that has written the state is gone".to_owned());
     let (view, setup) = saved.map().ok_or_else(no_map).map_err(StateError::halted)?;
     let mut instance = portable(&setup, "active")?;
@@ -87,18 +120,11 @@ pub(crate) fn for_memory(saved: Saved, max_bytes: u64, rules: Rules) -> Result<S
         halt => StateError::halted(halt),
     };
     let snapshot = instance.open_snapshot(&mut access).map_err(failed)?;
-    let mut spool = Spool::new(setup.scratch.clone());
     loop {
         let chunk = instance.read_snapshot(&mut access, snapshot, CHUNK_BYTES);
         match chunk.map_err(failed)? {
-            chunk if chunk.is_empty() => break,
-            chunk => spool.push(chunk),
-        }
-        if spool.bytes() > max_bytes {
-            return Err(StateError::refused(Failed::Trapped(TrapKind::OutOfMemory)));
+            chunk if chunk.is_empty() => return Ok(()),
+            chunk => visit(chunk)?,
         }
     }
-    let mut description = saved.description().clone();
-    description.stored = false;
-    Ok(Saved::spooled(description, spool, None))
 }

@@ -1,6 +1,7 @@
 use std::fmt;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -58,6 +59,8 @@ pub struct SnapshotFile {
 struct Inner {
     path: PathBuf,
     file: File,
+    /// The offset of the snapshot in `file`. All other offsets are relative to it.
+    start: u64,
     size: u64,
     header: Header,
     trailer: Trailer,
@@ -70,13 +73,19 @@ struct Inner {
 impl SnapshotFile {
     /// Opens a file. Checks the header and the trailer, but not the chunks.
     pub fn open(path: &Path) -> Result<Self, StorageError> {
+        Self::open_part(path, 0..u64::MAX)
+    }
+
+    /// As [`Self::open`], for a snapshot that is a `part` of a file.
+    pub fn open_part(path: &Path, part: Range<u64>) -> Result<Self, StorageError> {
         let what = path.display().to_string();
         let open = || {
             let file = File::open(path)?;
-            let size = file.metadata()?.len();
-            Ok((file, size))
+            let end = file.metadata()?.len().min(part.end);
+            Ok((file, end))
         };
-        let (file, size) = open().map_err(StorageError::io("open", path))?;
+        let (file, end) = open().map_err(StorageError::io("open", path))?;
+        let (start, size) = (part.start, end.saturating_sub(part.start));
         if size < (PREFIX_BYTES + TRAILER_BYTES) as u64 {
             return Err(StorageError::damaged(
                 what,
@@ -84,7 +93,7 @@ impl SnapshotFile {
             ));
         }
         let mut prefix = [0; PREFIX_BYTES];
-        read_exact_at(&file, path, &mut prefix, 0)?;
+        read_exact_at(&file, path, &mut prefix, start)?;
         let length = Header::length(&what, &prefix)?;
         let body = (PREFIX_BYTES + length) as u64;
         let trailer_at = size - TRAILER_BYTES as u64;
@@ -92,16 +101,17 @@ impl SnapshotFile {
             return Err(StorageError::damaged(what, "its header is cut off"));
         }
         let mut header = vec![0; length];
-        read_exact_at(&file, path, &mut header, PREFIX_BYTES as u64)?;
+        read_exact_at(&file, path, &mut header, start + PREFIX_BYTES as u64)?;
         let header = Header::decode(&what, &prefix, &header)?;
         let mut trailer = [0; TRAILER_BYTES];
-        read_exact_at(&file, path, &mut trailer, trailer_at)?;
+        read_exact_at(&file, path, &mut trailer, start + trailer_at)?;
         let trailer = Trailer::decode(&what, &trailer)?;
         let path = path.to_path_buf();
         let verified = AtomicBool::new(false);
         let inner = Inner {
             path,
             file,
+            start,
             size,
             header,
             trailer,
@@ -168,13 +178,12 @@ impl SnapshotFile {
     /// Reads bytes of the file, for a transfer. Returns how many were read. Fills `buffer` unless
     /// the file ends first.
     pub fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, StorageError> {
+        let left = self.inner.size.saturating_sub(offset);
+        let wanted = left.min(buffer.len() as u64) as usize;
         let mut filled = 0;
-        while filled < buffer.len() {
-            match self
-                .inner
-                .file
-                .read_at(&mut buffer[filled..], offset + filled as u64)
-            {
+        while filled < wanted {
+            let at = self.inner.start + offset + filled as u64;
+            match self.inner.file.read_at(&mut buffer[filled..wanted], at) {
                 Ok(0) => break,
                 Ok(read) => filled += read,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -202,7 +211,7 @@ impl SnapshotFile {
     pub fn verify_checksum(&self, mut on_read: impl FnMut(u64)) -> Result<(), StorageError> {
         let mut sha256 = Sha256::new();
         let mut buffer = vec![0; HASH_BYTES];
-        let mut offset = 0;
+        let mut offset = self.inner.start;
         let mut left = self.inner.size - TRAILER_BYTES as u64;
         while left > 0 {
             let wanted = usize::try_from(left).map_or(HASH_BYTES, |left| left.min(HASH_BYTES));
@@ -252,6 +261,7 @@ impl Chunks {
         let Inner {
             path,
             file,
+            start,
             size,
             trailer,
             ..
@@ -265,7 +275,7 @@ impl Chunks {
             return Ok(None);
         }
         let mut head = [0; CHUNK_HEAD_BYTES];
-        read_exact_at(file, path, &mut head, self.offset)?;
+        read_exact_at(file, path, &mut head, start + self.offset)?;
         let length = chunk_length(&what, &head)?;
         if length == 0 || (CHUNK_HEAD_BYTES + length) as u64 > left {
             return Err(StorageError::damaged(what, "its chunks do not fit in it"));
@@ -275,7 +285,7 @@ impl Chunks {
             file,
             path,
             &mut content,
-            self.offset + CHUNK_HEAD_BYTES as u64,
+            start + self.offset + CHUNK_HEAD_BYTES as u64,
         )?;
         if only.is_none() {
             check_chunk(&what, self.number, &head, &content)?;

@@ -1,0 +1,160 @@
+//! `rkvd restore` with a file of etcd: creates a cluster with the bundled store, and with etcd's keys and users.
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rkv_etcd_file::{Checked, Counts, EtcdFile, Import};
+use rkv_kv_api::snapshot::REVISIONS_PER_ENTRY;
+use rkv_machine::FirstSnapshot;
+use rkv_map::{Flushing, Maps, OsFolder};
+use rkv_raft::quota_for_memory;
+use rkv_state::Saved;
+use rkv_storage::{Restoration, SnapshotFile};
+use rkv_types::clock::now_ms;
+use rkv_types::config::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use rkv_types::{Limits, NodeId, NodeInfo};
+use rkv_wasm::{Engine, MAX_MODULE_BYTES, Module};
+
+use super::error::RecoveryError;
+use super::new_cluster::NewCluster;
+use super::report::line;
+use crate::memory;
+use crate::progress::Progress;
+
+/// About how much more a version takes in the store than in etcd's file, in bytes.
+const BYTES_PER_VERSION: u64 = 150;
+
+/// After its check, the import reads the versions twice: to sort them, and to store them.
+const PASSES: u64 = 2;
+
+/// Checks the whole file, and then imports it.
+pub(super) fn restore(
+    file: &EtcdFile,
+    path: &Path,
+    (data_dir, id): (&Path, NodeId),
+    out: &mut impl Write,
+) -> Result<(), RecoveryError> {
+    let progress = Progress::bytes("checking", path.metadata()?.len() * EtcdFile::PASSES);
+    let checked = file.check(|bytes| progress.advance(bytes));
+    let checked = checked.map_err(RecoveryError::etcd(path))?;
+    drop(progress);
+    line(out, "etcd", describe(&checked))?;
+
+    let size = checked.bytes + checked.versions * BYTES_PER_VERSION;
+    let cluster = NewCluster::begin(data_dir, id, size)?;
+    let (snapshot, counts, quota_bytes) = import(&checked, cluster.node(), &cluster.restoration)?;
+    report(&checked, counts, quota_bytes, out)?;
+    cluster.finish(&snapshot, rkv_wire::versions::FOUNDING_LOG, out)
+}
+
+/// The content of a file, on one line.
+pub(super) fn describe(checked: &Checked) -> String {
+    let (first, revision, auth) = (checked.first, checked.revision, &checked.auth);
+    format!(
+        "{}, revisions {first} to {revision}, {} users, {} roles, authentication {}",
+        match checked.has_checksum {
+            true => "a snapshot",
+            false => "a database without a checksum",
+        },
+        auth.users.len(),
+        auth.roles.len(),
+        if auth.enabled { "on" } else { "off" },
+    )
+}
+
+/// Fills the map, and writes the first snapshot. Also returns the quota.
+fn import(
+    checked: &Checked,
+    node: (NodeId, NodeInfo),
+    restoration: &Restoration,
+) -> Result<(SnapshotFile, Counts, u64), RecoveryError> {
+    let (dir, snapshots) = (restoration.dir(), restoration.snapshots());
+    let engine = Engine::new(Some(dir.cache()))?;
+    let module = rkv_wasm::on_guest_stack(|| engine.load(rkv_bundled::KV, MAX_MODULE_BYTES))?;
+    let module = module.map_err(RecoveryError::import)?;
+    let progress = Arc::new(Progress::bytes("importing", checked.bytes * PASSES));
+    let import = Import::of(checked, Some(snapshots.path()), |bytes| {
+        progress.advance(bytes)
+    });
+    let import = import.map_err(RecoveryError::import)?;
+    let (counts, state) = (import.counts(), state_for(&module, import, progress));
+
+    let memory_bytes = memory::for_modules().each;
+    let first = FirstSnapshot {
+        node,
+        // After a rollback, the store continues with a revision that it derives from the log index. That revision must be
+        // above the imported ones.
+        index: checked.revision / REVISIONS_PER_ENTRY + 1,
+        time_ms: now_ms(),
+        auth: checked.auth.clone(),
+        module: (module, rkv_bundled::KV),
+        fingerprint: engine.fingerprint(),
+        limits: Limits {
+            memory_bytes: memory_bytes.min(Limits::DEFAULT.memory_bytes),
+            ..Limits::DEFAULT
+        },
+    };
+    let maps = Maps::new(Arc::new(OsFolder(dir.maps())), Flushing::ByHand);
+    let for_disk = maps.budget().disk().default_quota();
+    let mut quota_bytes = for_disk.min(quota_for_memory(memory_bytes).unwrap_or(u64::MAX));
+    let snapshot = first.write(snapshots, maps, state, |used_bytes| {
+        // Near its quota, the store would discard the history and refuse puts.
+        quota_bytes = quota_bytes.max(used_bytes + used_bytes / 2);
+        quota_bytes
+    });
+    Ok((
+        snapshot.map_err(RecoveryError::import)?,
+        counts,
+        quota_bytes,
+    ))
+}
+
+/// The import as a snapshot that the store has written in memory. Its size is not known in advance.
+fn state_for(module: &Module, import: Import, progress: Arc<Progress>) -> Saved {
+    let (mut description, import) = (module.description().clone(), Arc::new(import));
+    description.stored = false;
+    Saved::new(description, 0, move || {
+        let progress = Arc::clone(&progress);
+        Box::new(Arc::clone(&import).chunks().map(move |chunk| {
+            let chunk = Bytes::from(chunk?);
+            progress.advance(chunk.len() as u64);
+            Ok(chunk)
+        }))
+    })
+}
+
+fn report(checked: &Checked, counts: Counts, quota: u64, out: &mut impl Write) -> io::Result<()> {
+    let (keys, leases, quota) = (counts.keys, counts.leases, quota >> 20);
+    let state = format!("{keys} keys, {leases} leases; the quota is {quota} MiB");
+    line(out, "state", state)?;
+    let limits = counts.history_limits();
+    let history = format!(
+        "{} changes; the store keeps up to {} changes and {} MiB",
+        counts.changes,
+        limits.changes,
+        limits.bytes.div_ceil(1 << 20)
+    );
+    line(out, "history", history)?;
+    for note in &checked.notes {
+        line(out, "note", note)?;
+    }
+    if counts.orphans > 0 {
+        let orphans = counts.orphans;
+        let note = format!("{orphans} keys named a lease that does not exist, and now have none");
+        line(out, "note", note)?;
+    }
+    for (what, longest, limit) in [
+        ("key", counts.longest_key, MAX_KEY_BYTES),
+        ("value", counts.longest_value, MAX_VALUE_BYTES),
+    ] {
+        if longest > limit {
+            let note = format!(
+                "a {what} has {longest} bytes: to write such a {what}, raise --max-{what}-bytes"
+            );
+            line(out, "note", note)?;
+        }
+    }
+    Ok(())
+}

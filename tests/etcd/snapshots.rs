@@ -1,0 +1,251 @@
+//! Snapshots in etcd's format, in both directions. `snapshots/make.sh` has written the files beside it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use reqwest::Method;
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Client, Cluster, Exit, NodeSpec, Process, assert_exit, guest, require_program};
+use serde_json::{Value, json};
+
+use crate::etcdctl::Etcdctl;
+use crate::side_by_side::start_etcd;
+use crate::strangers::{call, key, log_in};
+use crate::{INSTALL, file};
+
+fn snapshot_of(version: &str) -> PathBuf {
+    file(&format!("tests/etcd/snapshots/etcd-{version}.db"))
+}
+
+/// Runs `rkvd restore` for node 1 of a cluster.
+async fn restore(cluster: &Cluster, snapshot: &Path, failpoints: Option<&str>) -> Exit {
+    let dir = cluster.data_dir(1);
+    let cache = dir.join("cache");
+    if !cache.exists() {
+        fs::create_dir_all(&cache).expect("a folder");
+        rkv_guest_tools::link_compiled(&cache);
+    }
+    let mut command = NodeSpec::bare_command_with(failpoints);
+    command.args(["restore", "--id", "1", "--data-dir"]);
+    command.args([&dir, snapshot]);
+    let log = tempfile::NamedTempFile::new_in(cluster.folder()).expect("a file");
+    let mut process = Process::spawn(command, log.path()).expect("it starts");
+    process.exit(TIMEOUT).await
+}
+
+fn unstarted() -> Cluster {
+    let mut cluster = Cluster::empty(&[]);
+    cluster.prepare();
+    cluster
+}
+
+/// Starts node 1, which may have users.
+async fn start(cluster: &mut Cluster) -> Client {
+    cluster.node_mut(1).start();
+    let node = cluster.client(1);
+    until("it is ready", TIMEOUT, async || {
+        node.passes("/readyz").await
+    })
+    .await;
+    node
+}
+
+async fn restored(snapshot: &Path) -> (Cluster, Client) {
+    let mut cluster = unstarted();
+    assert_exit(&restore(&cluster, snapshot, None).await, 0, &["next"]);
+    let node = start(&mut cluster).await;
+    (cluster, node)
+}
+
+/// The keys below `app/` at a revision, each with its value, creation, modification and version.
+async fn app_keys(node: &Client, token: &str, revision: u64) -> Vec<String> {
+    let range = json!({ "key": key("app/"), "range_end": key("app0"), "revision": revision });
+    let answer: Value = call(node, token, "kv/range", &range)
+        .await
+        .expect(200)
+        .json();
+    let line = |kv: &Value| {
+        let field = |name: &str| kv[name].as_str().expect("a field").to_owned();
+        let text = |name| String::from_utf8(BASE64_STANDARD.decode(field(name)).unwrap()).unwrap();
+        let numbers = ["create_revision", "mod_revision", "version"].map(field);
+        format!("{}={} {}", text("key"), text("value"), numbers.join(" "))
+    };
+    answer["kvs"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(line)
+        .collect()
+}
+
+/// Checks that etcd or rkv has the keys, the history, the lease and the users of `make.sh`.
+async fn expect_content(node: &Client) {
+    let (root, alice) = (log_in(node, "root").await, log_in(node, "alice").await);
+    assert_eq!(
+        app_keys(node, &alice, 0).await,
+        ["app/a=3 2 7 3", "app/z=1 7 7 1"]
+    );
+    assert_eq!(
+        app_keys(node, &alice, 4).await,
+        ["app/a=2 2 4 2", "app/b=1 3 3 1"]
+    );
+    assert_eq!(app_keys(node, &alice, 5).await, ["app/a=2 2 4 2"]);
+    let compacted = json!({ "key": key("app/a"), "revision": 3 });
+    let compacted = call(node, &alice, "kv/range", &compacted).await;
+    assert!(compacted.text().contains("compacted"), "{compacted}");
+    let wrong = json!({ "name": "alice", "password": "root-password" });
+    call(node, "", "auth/authenticate", &wrong)
+        .await
+        .expect(400);
+
+    let leased = json!({ "key": key("leased") });
+    call(node, &alice, "kv/range", &leased).await.expect(403);
+    let leased: Value = call(node, &root, "kv/range", &leased).await.json();
+    assert_eq!(leased["header"]["revision"], "8");
+    let lease = json!({ "ID": leased["kvs"][0]["lease"], "keys": true });
+    let lease: Value = call(node, &root, "kv/lease/timetolive", &lease)
+        .await
+        .json();
+    assert_eq!(lease["grantedTTL"], "3600");
+    assert_eq!(lease["keys"], json!([key("leased")]));
+    let left: u64 = lease["TTL"].as_str().expect("a TTL").parse().unwrap();
+    assert!(left > 3_000, "{lease}");
+    let large = call(node, &root, "kv/range", &json!({ "key": key("large") })).await;
+    assert_eq!(
+        large.json::<Value>()["kvs"][0]["value"],
+        key(&"0".repeat(10_000))
+    );
+}
+
+/// Saves a snapshot through the gateway.
+async fn save(node: &Client, token: &str, path: &Path) {
+    let answer = call(node, token, "maintenance/snapshot", &json!({}))
+        .await
+        .expect(200);
+    let blob = |line: &str| {
+        let message: Value = serde_json::from_str(line).expect("JSON");
+        let blob = message["result"]["blob"].as_str().expect("a blob");
+        BASE64_STANDARD.decode(blob).expect("base64")
+    };
+    let bytes: Vec<u8> = answer.text().lines().flat_map(blob).collect();
+    fs::write(path, bytes).expect("a file");
+}
+
+#[tokio::test]
+async fn a_snapshot_of_etcd_becomes_a_cluster() {
+    for version in ["3.4.23", "3.5.16"] {
+        let (mut cluster, node) = restored(&snapshot_of(version)).await;
+        expect_content(&node).await;
+        let root = log_in(&node, "root").await;
+        until("the node has recorded its address", TIMEOUT, async || {
+            let members = call(&node, &root, "cluster/member/list", &json!({})).await;
+            check(members.text().contains(node.base()), || members.to_string())
+        })
+        .await;
+        call(&node, &root, "auth/disable", &json!({}))
+            .await
+            .expect(200);
+        node.put("app/b", "new").await;
+        cluster.grow_to(2).await;
+        cluster.node_mut(1).kill9();
+        cluster.restart(1).await;
+        for id in [1, 2] {
+            let node = cluster.client(id);
+            assert_eq!(app_keys(&node, "", 0).await[1], "app/b=new 9 9 1");
+            assert_eq!(app_keys(&node, "", 4).await[1], "app/b=1 3 3 1");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_snapshot_is_refused_and_an_interrupted_import_can_be_repeated() {
+    let (mut cluster, snapshot) = (unstarted(), snapshot_of("3.5.16"));
+    let (good, copy) = (fs::read(&snapshot).unwrap(), cluster.folder().join("copy"));
+    let mut flipped = good.clone();
+    flipped[20_000] ^= 1;
+    for (bytes, cause) in [(&flipped[..], "checksum"), (&good[..32_768], "ends after")] {
+        fs::write(&copy, bytes).unwrap();
+        let exit = restore(&cluster, &copy, None).await;
+        assert_exit(&exit, 2, &[cause, "nothing was written"]);
+        assert_eq!(
+            fs::read_dir(cluster.data_dir(1)).unwrap().count(),
+            1,
+            "only the cache"
+        );
+    }
+    for step in ["snapshot", "log", "name"] {
+        let failpoint = format!("restore-before-{step}=return");
+        restore(&cluster, &snapshot, Some(&failpoint)).await;
+        assert!(cluster.data_dir(1).join("node.tmp").exists(), "{step}");
+    }
+    // Like etcd's file `db`, this copy has no checksum.
+    fs::write(&copy, &good[..good.len() - 32]).unwrap();
+    let exit = restore(&cluster, &copy, None).await;
+    assert_exit(&exit, 0, &["without a checksum", "4 keys, 1 leases"]);
+    expect_content(&start(&mut cluster).await).await;
+}
+
+#[tokio::test]
+async fn a_snapshot_for_etcd_is_a_backup_of_all_machines() {
+    let cluster = Cluster::start(1).await;
+    let (node, snapshot) = (cluster.client(1), cluster.folder().join("snapshot"));
+    node.add_machine("rows", guest("rkv-rows"), "").await;
+    node.put("key", "value").await;
+    save(&node, "", &snapshot).await;
+    let (_cluster, node) = restored(&snapshot).await;
+    assert_eq!(node.value("key").await.unwrap(), "value");
+    node.get("/machines/rows").await.expect(200);
+}
+
+#[tokio::test]
+async fn a_password_can_be_given_as_its_hash() {
+    let cluster = Cluster::start(1).await;
+    let node = cluster.client(1);
+    let snapshot = fs::read(snapshot_of("3.5.16")).unwrap();
+    // The record of the user has the name, and then the hash with its length.
+    let record = snapshot
+        .windows(10)
+        .rposition(|it| it == b"root\x12\x3c$2a$");
+    let hash = &snapshot[record.expect("the hash of root") + 6..][..60];
+    let user = json!({ "name": "root", "hashedPassword": BASE64_STANDARD.encode(hash) });
+    call(&node, "", "auth/user/add", &user).await.expect(200);
+    for path in ["/users/root/roles/root", "/auth?enabled=true"] {
+        node.send(Method::PUT, path, "").await.expect(200);
+    }
+    log_in(&node, "root").await;
+}
+
+#[tokio::test]
+#[ignore = "needs etcd and etcdctl"]
+async fn a_cluster_moves_back_to_etcd_and_to_rkv_again() {
+    let (cluster, _) = restored(&snapshot_of("3.4.23")).await;
+    let (rkv, folder) = (Etcdctl::of(&cluster), cluster.folder());
+    let (saved, data) = (folder.join("saved"), folder.join("data"));
+    let save = format!(
+        "--user root:root-password snapshot save {}",
+        saved.display()
+    );
+    rkv.run(&save).await;
+    let status = rkv
+        .run(&format!("snapshot status {}", saved.display()))
+        .await;
+    assert_eq!(status.split(", ").nth(1), Some("8"), "{status}");
+    let (file, dir) = (saved.display(), data.display());
+    rkv.run(&format!("snapshot restore {file} --data-dir {dir}"))
+        .await;
+
+    let (mut process, etcd) = start_etcd(&require_program("etcd", INSTALL), folder).await;
+    expect_content(&etcd).await;
+    let put = json!({ "key": key("app/a"), "value": key("4") });
+    let alice = log_in(&etcd, "alice").await;
+    call(&etcd, &alice, "kv/put", &put).await.expect(200);
+    process.terminate();
+    process.exit(TIMEOUT).await;
+
+    // This file still has the old backup of rkv after its last page.
+    let (_cluster, node) = restored(&data.join("member/snap/db")).await;
+    let alice = log_in(&node, "alice").await;
+    assert_eq!(app_keys(&node, &alice, 0).await[0], "app/a=4 2 9 4");
+}
