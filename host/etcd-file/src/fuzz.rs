@@ -125,7 +125,7 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         (
             n,
             keys[n as usize % 5],
-            (n % 7 != 0).then_some(("value", 7)),
+            (!n.is_multiple_of(7)).then_some(("value", 7)),
         )
     };
     let writes: Vec<_> = (2..100).map(write).collect();
