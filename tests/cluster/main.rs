@@ -11,6 +11,7 @@ mod invitations;
 mod join;
 mod leadership;
 mod learners;
+mod names;
 mod partition;
 mod quorum;
 mod removal;

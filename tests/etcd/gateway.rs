@@ -74,11 +74,6 @@ async fn both_checksums_and_the_alarms_are_served() {
         .await
         .expect(200);
     assert_eq!(alarms.json::<Value>().get("alarms"), None);
-    let raise = json!({ "action": "ACTIVATE", "alarm": "NOSPACE" }).to_string();
-    assert_eq!(
-        call(&client, "/v3/maintenance/alarm", &raise).await.status,
-        501
-    );
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 mod clients;
 mod etcdctl;
 mod gateway;
+mod members;
 mod requests;
 mod side_by_side;
 mod snapshots;

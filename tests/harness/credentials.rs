@@ -28,7 +28,11 @@ pub struct Credentials {
 
 impl Credentials {
     /// Reads root's credentials from the data directory of the node that founded the cluster.
-    pub(crate) fn of_root(data_dir: &Path) -> io::Result<Self> {
+    ///
+    /// # Errors
+    ///
+    /// If the node has not written them yet.
+    pub fn of_root(data_dir: &Path) -> io::Result<Self> {
         let read = |name| fs::read_to_string(data_dir.join("client").join(name));
         // The node writes `env` last, so the other files are complete once it exists.
         read("env")?;

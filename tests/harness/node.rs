@@ -18,7 +18,7 @@ const ENV_PREFIX: &str = "RKV_";
 /// The settings of a node.
 #[derive(Debug, Clone)]
 pub struct NodeSpec {
-    /// `--id`.
+    /// `--id`, unless `flags` has `--name`.
     pub id: u64,
     /// `--data-dir`.
     pub data_dir: PathBuf,
@@ -43,16 +43,17 @@ pub struct NodeSpec {
 impl NodeSpec {
     /// The arguments of the daemon.
     pub fn arguments(&self) -> Vec<OsString> {
-        let mut arguments: Vec<OsString> = vec![
-            "--id".into(),
-            self.id.to_string().into(),
+        let has_name = self.flags.iter().any(|flag| flag == "--name");
+        let id = (!has_name).then(|| ["--id".into(), self.id.to_string().into()]);
+        let mut arguments: Vec<OsString> = id.into_iter().flatten().collect();
+        arguments.extend([
             "--data-dir".into(),
             self.data_dir.clone().into(),
             "--raft-addr".into(),
             self.raft_addr.to_string().into(),
             "--server-addr".into(),
             self.http_addr.to_string().into(),
-        ];
+        ]);
         if let Some(address) = self.raft_advertise_addr {
             arguments.extend(["--raft-advertise-addr".into(), address.to_string().into()]);
         }

@@ -57,6 +57,8 @@ pub struct Failure {
 pub struct Server {
     /// The node's id.
     pub id: u64,
+    /// The node's `--name`, if it has one.
+    pub name: Option<String>,
     /// The address for peers.
     pub addr: String,
     /// The address for clients.

@@ -20,7 +20,8 @@ fn read(path: &str) -> String {
 fn names(text: &str) -> BTreeSet<String> {
     let is_name = |c: char| c.is_ascii_lowercase() || c == '_';
     let words = text.split(|c| !is_name(c));
-    let ours = words.filter(|word| word.starts_with("rkv_") || word.starts_with("process_"));
+    let prefixes = ["rkv_", "process_", "etcd_", "grpc_server_"];
+    let ours = words.filter(|word| prefixes.iter().any(|prefix| word.starts_with(prefix)));
     ours.map(|word| {
         let histogram = ["_bucket", "_sum", "_count"];
         let base = histogram
@@ -54,6 +55,8 @@ async fn exported() -> BTreeSet<String> {
         .post_until_final("/machines/seats/queries/mine", "")
         .await
         .expect(200);
+    let status = cluster.client(1).post("/v3/maintenance/status", "{}").await;
+    status.expect(200);
     let leader = cluster.leader().await;
     let mut number = 0;
     until("the log is purged", TIMEOUT, async || {

@@ -3,6 +3,7 @@
 
 mod changes;
 mod documents;
+mod etcd;
 mod page;
 mod probes;
 mod prometheus;

@@ -1,21 +1,21 @@
-//! `rkv status`, `node`, `leader`, `upgrade`, `backup` and `api`.
+//! `rkv status`, `node`, `leader`, `upgrade` and `api`.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::Path;
 
 use anyhow::bail;
 use rkv_client::Client;
-use rkv_client::cluster::Member;
 use rkv_client::machines::MAIN;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::Outcome;
 use crate::args::{LimitFlags, Node};
 use crate::machine::switch::{Target, older_node};
 use crate::output::{Output, ask_on_terminal};
 use crate::secret::{SecretFile, is_stdout};
 use crate::stats::{Cluster, Usage, warning_line};
-use crate::{Misuse, Outcome};
 
 const OPEN: &str = "whoever reaches a node can read and change everything. To close it: `rkv user add root --role root`, \
                     then `rkv auth on`";
@@ -23,14 +23,28 @@ const OPEN: &str = "whoever reaches a node can read and change everything. To cl
 const UNFINISHED: &str = "upgrade: not finished, so nodes can still return to the older version. `rkv upgrade finish` \
                           closes that way, and turns on what is new";
 
+/// The library's member with its name. A new field there would break programs that build or match that struct.
+#[derive(Debug, Serialize, Deserialize)]
+struct Member {
+    #[serde(flatten)]
+    node: rkv_client::cluster::Member,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    name: String,
+}
+
+async fn list(client: &Client) -> anyhow::Result<Vec<Member>> {
+    Ok(client.get_json("/servers").await?)
+}
+
 pub(crate) async fn status(client: &Client, output: Output) -> anyhow::Result<Outcome> {
-    let members = client.members().await?;
+    let members = list(client).await?;
     // Send both concurrently, because each request waits for unreachable nodes.
     let (fsm, stats) = tokio::join!(client.get_json::<Value>("/fsm"), Cluster::ask(client));
     let fsm = fsm?;
     // Older nodes do not have this route.
     let auth: Value = client.get_json("/auth").await.unwrap_or_default();
-    let is_remote = members.iter().any(|member| !is_loopback(&member.http_addr));
+    let is_remote = (members.iter().map(|member| &member.node.http_addr))
+        .any(|addr| !addr.is_empty() && !is_loopback(addr));
     let open = is_remote && auth["enabled"] == false;
     let (stats, mut warnings) = match stats {
         Ok(stats) => {
@@ -102,15 +116,16 @@ fn is_loopback(addr: &str) -> bool {
 
 /// One tab-separated line per node.
 fn table(members: &[Member]) -> Vec<String> {
-    let line = |member: &Member| {
-        let state = match (member.leader, member.reachable) {
+    let line = |Member { node, name }: &Member| {
+        let state = match (node.leader, node.reachable) {
             (true, _) => "leader",
             (false, true) => "follows",
             (false, false) => "silent",
         };
+        let tab = if name.is_empty() { "" } else { "\t" };
         format!(
-            "{}\t{}\t{}\t{state}",
-            member.id, member.http_addr, member.role
+            "{}\t{}\t{}\t{state}{tab}{name}",
+            node.id, node.http_addr, node.role
         )
     };
     members.iter().map(line).collect()
@@ -119,7 +134,7 @@ fn table(members: &[Member]) -> Vec<String> {
 pub(crate) async fn node(client: &Client, output: Output, node: Node) -> anyhow::Result<Outcome> {
     match node {
         Node::Ls => {
-            let members = client.members().await?;
+            let members = list(client).await?;
             output.print(&members, |members| table(members).join("\n"))?;
         }
         Node::Add { id, addr } => client.add_node(id, &addr).await?,
@@ -148,8 +163,30 @@ pub(crate) async fn node(client: &Client, output: Output, node: Node) -> anyhow:
             ask_on_terminal(&question, yes)?;
             client.remove_node(id, &member.addr).await?;
         }
+        Node::Keep { names, yes } => keep(client, output, &names, yes).await?,
     }
     Ok(Outcome::Done)
+}
+
+async fn keep(client: &Client, output: Output, names: &[String], yes: bool) -> anyhow::Result<()> {
+    let members = list(client).await?;
+    let (kept, mut others): (Vec<_>, Vec<_>) =
+        members.into_iter().partition(|it| names.contains(&it.name));
+    if !kept.iter().any(|it| it.node.role == "voter") {
+        bail!("no voter has one of these names: `rkv node ls` lists the names");
+    }
+    others.retain(|it| !it.name.is_empty());
+    if !others.is_empty() {
+        let names: Vec<&str> = others.iter().map(|it| &*it.name).collect();
+        ask_on_terminal(&format!("Remove {}?", names.join(", ")), yes)?;
+    }
+    // Silent nodes first, so that every step keeps a majority.
+    others.sort_by_key(|it| (it.node.reachable, it.node.leader));
+    for Member { node, name } in &others {
+        client.remove_node(node.id, &node.addr).await?;
+        output.print(&json!({ "removed": name }), |_| format!("removed {name}"))?;
+    }
+    Ok(())
 }
 
 pub(crate) async fn leader(
@@ -168,30 +205,6 @@ pub(crate) async fn leader(
             })?;
         }
         None => bail!("there is no leader"),
-    }
-    Ok(Outcome::Done)
-}
-
-pub(crate) async fn backup(
-    client: &Client,
-    output: Output,
-    path: &Path,
-) -> anyhow::Result<Outcome> {
-    if is_stdout(path) && io::stdout().is_terminal() {
-        bail!(Misuse(
-            "a backup is not for a terminal: name a file, or use a pipe"
-        ));
-    }
-    let mut file = SecretFile::create(path)?;
-    let mut backup = client.backup().await?;
-    let mut bytes = 0;
-    while let Some(piece) = backup.next().await? {
-        file.write(&piece)?;
-        bytes += piece.len();
-    }
-    file.publish()?;
-    if !is_stdout(path) {
-        output.print(&json!({ "bytes": bytes }), |_| format!("{bytes} bytes"))?;
     }
     Ok(Outcome::Done)
 }

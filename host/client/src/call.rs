@@ -210,7 +210,9 @@ impl Client {
         let call = Call::get("/servers");
         let asked = self.send(node, &call, limit.at_most(MEMBERS_TIMEOUT)).await;
         if let Ok(Ok(members)) = asked.map(|answer| answer.json::<Vec<Member>>()) {
-            let addresses = members.iter().filter_map(|it| node.peer(&it.http_addr));
+            // A member that has not started yet has no address.
+            let started = members.iter().filter(|it| !it.http_addr.is_empty());
+            let addresses = started.filter_map(|it| node.peer(&it.http_addr));
             self.shared.nodes.set_members(addresses.collect());
         }
     }

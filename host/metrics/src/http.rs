@@ -1,5 +1,6 @@
 //! HTTP requests by route, method and status.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prometheus::core::Collector;
@@ -7,7 +8,7 @@ use prometheus::proto::Metric;
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGauge, Opts};
 use serde::{Deserialize, Serialize};
 
-use super::{Page, SOUND, gauge};
+use super::{GrpcMetrics, Page, SOUND, gauge};
 
 /// The status recorded when the client disconnects before the response starts, as in nginx.
 const CLIENT_CLOSED: u16 = 499;
@@ -37,6 +38,8 @@ pub struct HttpMetrics {
     seconds: HistogramVec,
     in_flight: IntGauge,
     connections: IntGauge,
+    /// The calls of etcd's API.
+    pub grpc: Arc<GrpcMetrics>,
 }
 
 impl Default for HttpMetrics {
@@ -58,6 +61,7 @@ impl Default for HttpMetrics {
                 "Requests whose answer has not begun.",
             ),
             connections: gauge("rkv_http_connections", "Connections of clients."),
+            grpc: Arc::default(),
         }
     }
 }
@@ -129,6 +133,7 @@ impl HttpMetrics {
         page.record(&self.seconds);
         page.record(&self.in_flight);
         page.record(&self.connections);
+        self.grpc.write(page);
     }
 }
 

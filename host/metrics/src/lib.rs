@@ -4,21 +4,25 @@
 //! recorders of all layers on a [`Page`].
 
 mod consensus;
+mod grpc;
 mod http;
 mod log;
 mod machine;
 mod network;
 mod page;
+mod peers;
 mod process;
 
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge};
 
 pub use consensus::ConsensusMetrics;
+pub use grpc::{GrpcCall, GrpcMetrics};
 pub use http::{HttpMetrics, OpenConnection, RequestTimer, Traffic};
 pub use log::LogMetrics;
 pub use machine::MachineMetrics;
 pub use network::{NetworkMetrics, RoundTrip};
 pub use page::Page;
+pub use peers::{PeerCounters, PeerTraffic};
 pub use process::{Resources, write_process};
 
 /// Buckets, in seconds, for operations that wait for a disk or a peer: 64 us, doubling, up to 4 s.

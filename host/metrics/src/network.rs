@@ -53,7 +53,15 @@ impl NetworkMetrics {
     pub fn write_round_trips(&self, peers: &[u64], page: &mut Page) {
         let round_trips = self.round_trips.lock();
         let current = round_trips.iter().filter(|(peer, _)| peers.contains(peer));
-        page.record_each("peer", current.map(|(peer, trip)| (peer.to_string(), trip)));
+        let decimal = current.clone().map(|(peer, trip)| (peer.to_string(), trip));
+        page.record_each("peer", decimal);
+        // etcd has another name for the metric and its label, and writes ids in hexadecimal.
+        let mut of_etcd = Page::default();
+        of_etcd.record_each(
+            "To",
+            current.map(|(peer, trip)| (format!("{peer:x}"), trip)),
+        );
+        page.extend(of_etcd.renamed("etcd_network_peer_round_trip_time_seconds"));
     }
 
     /// Adds everything recorded about snapshots to `page`.

@@ -47,6 +47,23 @@ impl Page {
         self.families.extend(whole);
     }
 
+    /// The metrics of this page, all with this name.
+    pub(super) fn renamed(self, name: &str) -> impl Iterator<Item = MetricFamily> {
+        self.families.into_iter().map(move |mut family| {
+            family.set_name(name.to_owned());
+            family
+        })
+    }
+
+    /// Adds the metric `name`, which is on the page already, again under the name `alias`.
+    pub fn repeat(&mut self, name: &str, alias: &str) {
+        let found = self.families.iter().find(|family| family.name() == name);
+        if let Some(mut family) = found.cloned() {
+            family.set_name(alias.to_owned());
+            self.families.push(family);
+        }
+    }
+
     /// Adds a gauge.
     pub fn gauge(&mut self, name: &'static str, help: &'static str, value: f64) {
         self.add(name, help, MetricType::GAUGE, vec![gauge_row(&[], value)]);

@@ -97,12 +97,26 @@ fn new_key() -> Result<KeyPair, rcgen::Error> {
 /// Creates a certificate authority. It never expires, so the creating node's clock does not matter. Rotation revokes
 /// it.
 pub(crate) fn found(name: &str) -> Result<Authority, rcgen::Error> {
-    let key = new_key()?;
+    with_key(name, &new_key()?)
+}
+
+/// The certificate authority that belongs to a shared secret. Every node that has the secret derives the same key.
+pub(crate) fn derive(secret: &[u8]) -> Result<Authority, rcgen::Error> {
+    // An Ed25519 key in PKCS #8, without its 32 bytes (RFC 8410, section 7). Any 32 bytes are a valid key.
+    const PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+    const NAME: &str = "rkv cluster secret";
+    let seed = Sha256::new_with_prefix(NAME)
+        .chain_update(secret)
+        .finalize();
+    with_key(NAME, &KeyPair::try_from([PREFIX, &seed[..]].concat())?)
+}
+
+fn with_key(name: &str, key: &KeyPair) -> Result<Authority, rcgen::Error> {
     let mut params = params(name, &[], true)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     Ok(Authority {
-        certificate: params.self_signed(&key)?.pem(),
+        certificate: params.self_signed(key)?.pem(),
         key: key.serialize_pem(),
     })
 }

@@ -11,7 +11,8 @@ use rkv_auth::Authorities;
 use rkv_types::{ClusterId, NodeId};
 use rustls::client::Resumption;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{Acceptor, NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
@@ -21,13 +22,14 @@ use tokio_util::either::Either;
 
 use crate::authority::{Contents, Purpose, issue};
 use crate::stream::{NetStream, Secured, Verifier};
-use crate::tls::{provider, starts_handshake};
+use crate::tls::{JoinTls, provider, starts_handshake};
 
 /// This node's current TLS configuration for peer connections, if the cluster has an authority.
 #[derive(Debug, Default)]
 pub struct NodeTls {
     present: RwLock<Option<Arc<Present>>>,
     verifiers: watch::Sender<Verifier>,
+    join: Option<Arc<JoinTls>>,
 }
 
 #[derive(Debug)]
@@ -44,6 +46,8 @@ struct Present {
 pub enum Proof {
     /// The names in its certificate.
     Names(Vec<String>),
+    /// It may join the cluster, but has not proved to be a member: see [`JoinTls`].
+    Joiner,
     /// It presented no certificate, and none is required.
     Unneeded,
     /// It presented no certificate, although one is required.
@@ -56,7 +60,7 @@ impl Proof {
         match self {
             Self::Names(names) => names.contains(&name_of(node, cluster)),
             Self::Unneeded => true,
-            Self::Missing => false,
+            Self::Joiner | Self::Missing => false,
         }
     }
 }
@@ -74,7 +78,41 @@ fn parts_of(name: &str) -> Option<(NodeId, ClusterId)> {
     Some((node.parse().ok()?, cluster.parse().ok()?))
 }
 
+/// The configurations for both ends of connections on which both sides present a certificate.
+pub(crate) fn mutual_configs(
+    (chain, key): (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>),
+    roots: Arc<RootCertStore>,
+    verifier: Arc<dyn ClientCertVerifier>,
+) -> Result<(ServerConfig, ClientConfig), rustls::Error> {
+    let mut server = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()?
+        .with_client_cert_verifier(verifier)
+        .with_single_cert(chain.clone(), key.clone_key())?;
+    let mut client = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_client_auth_cert(chain, key)?;
+    // Disable resumption: a resumed session would skip the certificate check.
+    server.session_storage = Arc::new(NoServerSessionStorage {});
+    server.send_tls13_tickets = 0;
+    client.resumption = Resumption::disabled();
+    Ok((server, client))
+}
+
 impl NodeTls {
+    /// A node that has no certificate of its cluster yet. With `join`, it authenticates joining nodes.
+    pub fn new(join: Option<Arc<JoinTls>>) -> Self {
+        Self {
+            join,
+            ..Self::default()
+        }
+    }
+
+    /// The TLS configuration for joins, if the node has one.
+    pub fn join(&self) -> Option<&JoinTls> {
+        self.join.as_deref()
+    }
+
     /// Issues a new certificate for this node, and closes the connections that `authorities` do not trust.
     ///
     /// # Errors
@@ -102,24 +140,8 @@ impl NodeTls {
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider()).build();
         let verifier = verifier.map_err(io::Error::other)?;
-        let server = ServerConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .and_then(|builder| {
-                let builder = builder.with_client_cert_verifier(Arc::clone(&verifier));
-                builder.with_single_cert(chain.clone(), key.clone_key())
-            });
-        let mut server = server.map_err(io::Error::other)?;
-        // Disable resumption: a resumed session would skip the certificate check.
-        server.session_storage = Arc::new(NoServerSessionStorage {});
-        server.send_tls13_tickets = 0;
-        let client = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .and_then(|builder| {
-                let builder = builder.with_root_certificates(roots);
-                builder.with_client_auth_cert(chain, key)
-            });
-        let mut client = client.map_err(io::Error::other)?;
-        client.resumption = Resumption::disabled();
+        let configs = mutual_configs((chain, key), roots, Arc::clone(&verifier));
+        let (server, client) = configs.map_err(io::Error::other)?;
         *self.present.write() = Some(Arc::new(Present {
             server: Arc::new(server),
             client: Arc::new(client),
@@ -201,6 +223,15 @@ impl NodeTls {
             return Ok((Either::Right(stream), proof));
         }
         let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let is_join = (begun.client_hello().alpn())
+            .is_some_and(|mut protocols| protocols.any(|protocol| protocol == JoinTls::PROTOCOL));
+        if is_join {
+            let reason =
+                "a node wants to join with a secret or a certificate, and this one has neither";
+            let join = self.join().ok_or_else(|| io::Error::other(reason))?;
+            let stream = begun.into_stream(join.server()).await?;
+            return Ok((Secured::brief(stream.into()), Proof::Joiner));
+        }
         if let Some((node, cluster)) = begun.client_hello().server_name().and_then(parts_of) {
             asked_for(node, cluster);
         }

@@ -46,6 +46,16 @@ enum Trust {
 }
 
 impl Secured {
+    /// A connection for a single request, whose peer stays trusted.
+    pub(crate) fn brief(stream: TlsStream<TcpStream>) -> NetStream {
+        Either::Left(Box::new(Self {
+            stream,
+            peer: None,
+            own_issuer: Vec::new(),
+            trust: Trust::Unneeded,
+        }))
+    }
+
     /// Subscribe to `verifiers` before reading the TLS configuration for the handshake, or a change in between is
     /// missed.
     pub(crate) fn new(stream: TlsStream<TcpStream>, verifiers: watch::Receiver<Verifier>) -> Self {

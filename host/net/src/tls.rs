@@ -2,6 +2,7 @@
 //! issued by the cluster's authority.
 
 mod files;
+mod join;
 mod settings;
 mod users;
 
@@ -25,7 +26,8 @@ use tokio_rustls::TlsAcceptor;
 use crate::authority::{Contents, DAY, Purpose, issue, now};
 use crate::stream::{NetStream, Secured, Verifier};
 use files::Texts;
-pub use files::without_marks;
+pub use files::{read_secret, without_marks};
+pub use join::JoinTls;
 use settings::{config, verifier};
 use users::Users;
 pub use users::{Shown, Trouble};
@@ -107,6 +109,14 @@ pub enum TlsError {
         path: PathBuf,
         /// The cause.
         reason: String,
+    },
+    /// A file with a secret or a password cannot be used.
+    #[error("{} must contain one line of {least} to 4096 bytes: `openssl rand -hex 32` prints one", .path.display())]
+    Secret {
+        /// The file.
+        path: PathBuf,
+        /// The minimum length in bytes.
+        least: usize,
     },
     /// No certificate can be made for this node.
     #[error("the cluster's authority cannot make a certificate: {0}")]

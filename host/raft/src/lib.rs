@@ -7,6 +7,7 @@
 //! consensus   the assembled parts; with backup and module_log
 //! machines/   what each state machine has: commands, reads, modules, activations, repairs
 //! status/     status, health and metrics
+//! joining/    how a node with a name founds or joins its cluster
 //! members/    adding and removing members, elections, leadership, certificates
 //! node/       openraft's handle, proposals, checkpoints, read indexes, checks of the disk and the data directory
 //! peers/      calls to other nodes
@@ -16,6 +17,7 @@
 mod backup;
 mod base;
 mod consensus;
+mod joining;
 mod machines;
 mod members;
 mod module_log;
@@ -26,10 +28,12 @@ mod status;
 
 pub use backup::{BackupError, BackupFile, Backups};
 pub use base::{
-    ClientCommand, ClusterStatus, ClusterView, Leadership, Local, MembershipError, NodeStatus,
-    ProposeError, Role, Security, ServerStatus, Serving, SetBack,
+    ChangeError, ClientCommand, ClusterStatus, ClusterView, Declined, Leadership, Local,
+    MemberChange, MembershipError, Newcomer, NodeStatus, ProposeError, Role, Security,
+    ServerStatus, Serving, SetBack,
 };
 pub use consensus::Consensus;
+pub use joining::{Entrance, Search};
 pub use machines::{
     ActivateRequest, Activations, Commands, DigestChecker, ModuleCallError, ModuleInfo, Modules,
     RaftMachine, Reads, StartWith, Switched, quota_for_memory,

@@ -29,7 +29,7 @@ fn main() -> ExitCode {
         Ok(invocation) => invocation,
         // Prints help to standard output, and errors to standard error.
         Err(UsageError::CommandLine(error)) => error.exit(),
-        Err(UsageError::File(error)) => return failed(&error, NOT_DONE),
+        Err(error) => return failed(&error, NOT_DONE),
     };
     if !matches!(invocation, Invocation::Manual(_)) {
         // Keep new files private: except for manual pages, they contain data, and most contain
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
     }
     let (result, failure) = match invocation {
         Invocation::Node(settings) => match settings.config() {
-            Ok(config) => (run(config, settings.logging()), 1),
+            Ok(config) => (run(config, &settings), 1),
             Err(error) => (Err(error.into()), NOT_DONE),
         },
         Invocation::Config(settings) => (describe(&settings), NOT_DONE),
@@ -135,12 +135,18 @@ fn describe(settings: &Settings) -> anyhow::Result<ExitCode> {
     if config.has_certificate() {
         Certificate::open(config.tls.clone(), config.certificate_names())?;
     }
+    node::Secrets::read(&config)?;
     io::stdout().write_all(settings.describe()?.as_bytes())?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn run(config: Config, (log, format): (&str, LogFormat)) -> anyhow::Result<ExitCode> {
+fn run(config: Config, settings: &Settings) -> anyhow::Result<ExitCode> {
+    let (log, format) = settings.logging();
     telemetry::start(log, format)?;
+    if !settings.ignored.is_empty() {
+        let flags = settings.ignored.join(" ");
+        tracing::warn!(flags, "these flags of etcd have no effect in rkv");
+    }
     rkvd::allocator::return_freed_memory()
         .map_err(|error| anyhow!("cannot start a thread: {error}"))?;
     let runtime = node::runtime().map_err(no_runtime)?;

@@ -24,11 +24,13 @@ mod request;
 mod server;
 mod services;
 mod settings;
+mod sockets;
 mod streams;
 
-pub use access::{invite, new_password, open_warning};
+pub use access::{hash_password, invite, new_password, open_warning};
 pub use audit::Audit;
 #[doc(hidden)]
 pub use http::fuzz;
 pub use server::Server;
 pub use settings::Settings;
+pub use sockets::Sockets;

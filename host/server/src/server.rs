@@ -14,7 +14,7 @@ use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use hyper_util::service::TowerToHyperService;
 use socket2::SockRef;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -22,9 +22,10 @@ use crate::access::Access;
 use crate::authority_header;
 use crate::etcd::Etcd;
 use crate::http::{self, Api};
-use crate::request::{Relayed, tls};
+use crate::request::{Monitoring, Relayed, tls};
 use crate::services::Services;
 use crate::settings::Settings;
+use crate::sockets::{ACCEPT_PAUSE, Sockets};
 use rkv_metrics::HttpMetrics;
 use rkv_net::limiter::{ConnectionLimiter, Slot};
 use rkv_net::stream::{NetStream, socket};
@@ -46,10 +47,7 @@ const CONNECTION_WINDOW: u32 = 4 << 20;
 /// together.
 const MAX_PENDING_RESETS: usize = 4_096;
 
-/// The pause after a failed accept, which usually means that file descriptors ran out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// Serves HTTP/1.1 and HTTP/2 on one address.
+/// Serves HTTP/1.1 and HTTP/2 on each address.
 #[derive(Debug)]
 pub struct Server {
     router: Router,
@@ -78,7 +76,11 @@ impl Server {
         let (certificate, is_audited) = (settings.certificate.clone(), settings.audit.is_some());
         let services = Services::start(&consensus, &settings, stop_streams.clone());
         let access = Arc::clone(&services.access);
-        let etcd = Etcd::new(services.clone(), settings.limits.clone());
+        let etcd = Etcd::new(
+            services.clone(),
+            settings.limits.clone(),
+            Arc::clone(&metrics.grpc),
+        );
         let api = Api::new(consensus, services, settings, metrics.clone());
         Self {
             access,
@@ -109,7 +111,7 @@ impl Server {
     /// connections on which other nodes forward requests.
     pub async fn serve(
         self,
-        listener: TcpListener,
+        sockets: Sockets,
         mut relayed: mpsc::Receiver<NetStream>,
         drain: Duration,
     ) {
@@ -119,14 +121,14 @@ impl Server {
         loop {
             let accepted = tokio::select! {
                 () = self.stop.cancelled() => break,
-                accepted = listener.accept() => {
-                    accepted.map(|(stream, peer)| (NetStream::Right(stream), peer, None))
+                accepted = sockets.accept() => {
+                    accepted.map(|(stream, peer, monitoring)| (NetStream::Right(stream), peer, (None, monitoring)))
                 }
                 Some(stream) = relayed.recv() => {
-                    socket(&stream).peer_addr().map(|peer| (stream, peer, Some(Relayed)))
+                    socket(&stream).peer_addr().map(|peer| (stream, peer, (Some(Relayed), None)))
                 }
             };
-            let (stream, peer, relayed) = match accepted {
+            let (stream, peer, marks) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept an HTTP connection");
@@ -149,7 +151,7 @@ impl Server {
             let connection = self.serve_connection(
                 Arc::clone(&builder),
                 stream,
-                relayed,
+                marks,
                 slot,
                 connections.watcher(),
                 self.is_audited.then_some(peer),
@@ -157,7 +159,7 @@ impl Server {
             #[allow(clippy::disallowed_methods, reason = "the graceful shutdown owns them")]
             tokio::spawn(connection);
         }
-        drop(listener);
+        drop(sockets);
         if tokio::time::timeout(drain, connections.shutdown())
             .await
             .is_err()
@@ -198,7 +200,7 @@ impl Server {
         &self,
         builder: Arc<auto::Builder<TokioExecutor>>,
         stream: NetStream,
-        relayed: Option<Relayed>,
+        (relayed, monitoring): (Option<Relayed>, Option<Monitoring>),
         slot: Slot,
         watcher: Watcher,
         peer: Option<SocketAddr>,
@@ -206,7 +208,10 @@ impl Server {
         let open = self.metrics.connect();
         let slot = Arc::new(slot);
         let router = TowerToHyperService::new(self.router.clone());
-        let certificate = self.certificate.clone().filter(|_| relayed.is_none());
+        let certificate = self
+            .certificate
+            .clone()
+            .filter(|_| relayed.is_none() && monitoring.is_none());
         let (stop, access) = (self.stop.clone(), Arc::clone(&self.access));
         let first_request = first_request_timeout(Arc::clone(&slot), self.head_timeout);
         let established = Arc::clone(&slot);
@@ -225,6 +230,9 @@ impl Server {
                 established.establish();
                 if let Some(relayed) = relayed {
                     request.extensions_mut().insert(relayed);
+                }
+                if let Some(monitoring) = monitoring {
+                    request.extensions_mut().insert(monitoring);
                 }
                 if let Some(tls) = tls {
                     request.extensions_mut().insert(tls);

@@ -187,6 +187,25 @@ impl Database {
         Ok(identity)
     }
 
+    /// Stores the identity that a cluster has given to a new node, together with the cluster's authorities. Durable on return.
+    pub fn create_member(
+        &self,
+        identity: &Identity,
+        authorities: Option<&Authorities>,
+    ) -> Result<(), StorageError> {
+        let transaction = self.begin_write()?;
+        {
+            let mut meta = open_meta(&transaction)?;
+            put_meta(&mut meta, IDENTITY, identity)?;
+            if let Some(authorities) = authorities {
+                put_meta(&mut meta, AUTHORITIES, authorities)?;
+            }
+        }
+        transaction
+            .commit()
+            .map_err(StorageError::database("commit the identity"))
+    }
+
     /// Gives the cluster a new id, which the other members of the old cluster refuse. Durable on
     /// return.
     pub fn renew_cluster_id(&self) -> Result<ClusterId, StorageError> {

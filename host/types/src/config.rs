@@ -1,5 +1,7 @@
 //! The validated configuration of a node.
 
+mod error;
+mod initial_cluster;
 mod invitation;
 
 use std::net::IpAddr;
@@ -7,6 +9,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::NodeId;
+pub use error::ConfigError;
+pub use initial_cluster::{InitialCluster, JoinProof, is_node_name, peer_address};
 pub use invitation::Invitation;
 
 /// Where a node listens for other nodes, if nothing else is set.
@@ -130,14 +134,24 @@ pub enum TlsClients {
 /// The configuration of a node.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// The id of this node.
-    pub id: NodeId,
+    /// The id of this node. `None` for a node with a name, which gets its id from the cluster.
+    pub id: Option<NodeId>,
+    /// The name of this node and the addresses of all nodes, if it has a name.
+    pub initial_cluster: Option<InitialCluster>,
+    /// How nodes with names authenticate each other before they are members.
+    pub join_proof: Option<JoinProof>,
+    /// A file with the first password of root. `None` for a random password.
+    pub root_password_file: Option<PathBuf>,
     /// The data directory.
     pub data_dir: PathBuf,
     /// The address to listen on for other nodes, `host:port`.
     pub raft_addr: String,
     /// The address to listen on for HTTP, `host:port`.
     pub server_addr: String,
+    /// Further addresses that serve the same as `server_addr`.
+    pub extra_server_addrs: Vec<String>,
+    /// Addresses that serve only metrics and probes, without TLS and authentication.
+    pub metrics_addrs: Vec<String>,
     /// The address that other nodes connect to, `host:port`. `None` for `raft_addr`.
     pub raft_advertise_addr: Option<String>,
     /// The address that clients connect to, `host:port`. `None` for `server_addr`.
@@ -170,93 +184,6 @@ pub struct Config {
     pub snapshots: SnapshotPolicy,
     /// Limits for requests.
     pub limits: RequestLimits,
-}
-
-/// An error in the configuration.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ConfigError {
-    /// The node id is 0.
-    #[error("--id 0 is not a node id: use 1, 2, 3 ...")]
-    NodeId,
-    /// The heartbeat interval is too close to the election timeout.
-    #[error(
-        "--heartbeat-ms {heartbeat} is more than a fifth of --election-timeout-min-ms \
-         {election_timeout_min}: one lost heartbeat would start an election"
-    )]
-    Heartbeat {
-        /// Milliseconds.
-        heartbeat: u128,
-        /// Milliseconds.
-        election_timeout_min: u128,
-    },
-    /// The range of election timeouts is empty.
-    #[error(
-        "--election-timeout-max-ms {max} is not above --election-timeout-min-ms {min}: nodes would \
-         always time out together"
-    )]
-    ElectionTimeout {
-        /// Milliseconds.
-        min: u128,
-        /// Milliseconds.
-        max: u128,
-    },
-    /// The maximum value does not fit into a body.
-    #[error("--max-value-bytes {value} is above --max-body-bytes {body}")]
-    ValueOverBody {
-        /// Bytes.
-        value: usize,
-        /// Bytes.
-        body: usize,
-    },
-    /// The maximum body does not fit into a log entry.
-    #[error("--max-body-bytes {0} is above {MAX_BODY_BYTES}, the maximum for a log entry")]
-    Body(usize),
-    /// The maximum module is too large.
-    #[error("--max-module-bytes {0} is above the maximum of {MAX_MODULE_BYTES}")]
-    Module(usize),
-    /// A number is 0.
-    #[error("{0} must be at least 1")]
-    Zero(&'static str),
-    /// An address is not `host:port`.
-    #[error("{flag} {addr} is not HOST:PORT")]
-    Address {
-        /// The flag.
-        flag: &'static str,
-        /// The flag's value.
-        addr: String,
-    },
-    /// A certificate without its key, or the other way round.
-    #[error("--tls-cert and --tls-key belong together: set both, or none")]
-    HalfCertificate,
-    /// Client certificates are required, but there is no CA to verify them.
-    #[error(
-        "--tls-clients certified needs --tls-ca, with the CA that signs the certificates of clients"
-    )]
-    NoClientCa,
-    /// `--join` is neither an address nor an invitation.
-    #[error(
-        "--join takes HOST:PORT, https://HOST:PORT, or the whole text that `rkv node invite` prints"
-    )]
-    Invitation,
-    /// A host name is invalid.
-    #[error(
-        "--allowed-host {0} is not a host name: use one without a scheme and a port, such as \
-         rkv.example.com"
-    )]
-    Host(String),
-    /// An address cannot be advertised.
-    #[error(
-        "{flag} {addr} means all addresses of this machine, or any port, so others cannot \
-         connect to it: set the address of this node with {advertise}"
-    )]
-    Unreachable {
-        /// The flag with the address.
-        flag: &'static str,
-        /// The flag's value.
-        addr: String,
-        /// The flag to use instead.
-        advertise: &'static str,
-    },
 }
 
 /// Whether a text is `host:port`. The host can be a name or an address.
@@ -295,6 +222,7 @@ impl Config {
     /// The host names that browsers may use.
     pub fn browser_hosts(&self) -> Vec<String> {
         let addresses = self.server_advertise_addr.iter().chain([&self.server_addr]);
+        let addresses = addresses.chain(&self.extra_server_addrs);
         let known = addresses.filter_map(|addr| Some(addr.rsplit_once(':')?.0.to_owned()));
         known.chain(self.allowed_hosts.iter().cloned()).collect()
     }
@@ -325,7 +253,7 @@ impl Config {
 
     /// Checks the configuration.
     pub fn validate(self) -> Result<Self, ConfigError> {
-        if self.id == 0 {
+        if self.id == Some(0) {
             return Err(ConfigError::NodeId);
         }
         let timing = &self.timing;
@@ -381,8 +309,38 @@ impl Config {
         if demands_certificates && self.tls.client_ca.is_none() && !self.secure {
             return Err(ConfigError::NoClientCa);
         }
+        self.validate_membership()?;
         self.validate_addresses()?;
         Ok(self)
+    }
+
+    fn validate_membership(&self) -> Result<(), ConfigError> {
+        use ConfigError::{Excludes, Needs};
+
+        let (has_id, has_name) = (self.id.is_some(), self.initial_cluster.is_some());
+        let has_proof = self.join_proof.is_some();
+        let rules = [
+            (!has_id && !has_name, Needs("a node", "--id or --name")),
+            (has_id && has_name, Excludes("--name", "--id")),
+            (
+                has_name && self.joins(),
+                Excludes("--name", "--join or --join-token-file"),
+            ),
+            (
+                has_proof && !has_name,
+                Needs("--cluster-secret-file or --join-cert", "--name"),
+            ),
+            (
+                has_name && self.secure && !has_proof,
+                Needs("--secure with --name", "--cluster-secret-file"),
+            ),
+            (
+                self.root_password_file.is_some() && !self.secure,
+                Needs("--root-password-file", "--secure or --cluster-secret-file"),
+            ),
+        ];
+        let broken = rules.into_iter().find(|(is_broken, _)| *is_broken);
+        broken.map_or(Ok(()), |(_, error)| Err(error))
     }
 
     fn validate_addresses(&self) -> Result<(), ConfigError> {
@@ -396,6 +354,14 @@ impl Config {
         for addr in &self.join {
             if !is_host_port(addr.strip_prefix("https://").unwrap_or(addr)) {
                 return Err(refuse("--join", addr));
+            }
+        }
+        for (flag, addrs) in [
+            ("--extra-server-addr", &self.extra_server_addrs),
+            ("--metrics-addr", &self.metrics_addrs),
+        ] {
+            if let Some(addr) = addrs.iter().find(|addr| !is_host_port(addr)) {
+                return Err(refuse(flag, addr));
             }
         }
         let addresses = [

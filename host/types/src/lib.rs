@@ -58,8 +58,28 @@ pub struct NodeInfo {
     pub http_addr: String,
     /// The data directory with which the node joined.
     pub instance: InstanceId,
+    /// The node's `--name`. Empty if the node was started with `--id`.
+    pub name: Box<str>,
+    /// Whether the node stays a learner until an operator promotes it.
+    pub awaits_promotion: bool,
     /// Fields that this build does not know.
     pub unknown: UnknownFields,
+}
+
+impl NodeInfo {
+    /// Whether an operator has added this member by its address, and no node has taken its place yet.
+    pub fn is_unstarted(&self) -> bool {
+        self.instance == InstanceId::default() && self.http_addr.is_empty()
+    }
+
+    /// Whether this entry of the membership has all that a node reports about itself.
+    pub fn describes(&self, reported: &Self) -> bool {
+        let own = Self {
+            awaits_promotion: reported.awaits_promotion,
+            ..self.clone()
+        };
+        own == *reported
+    }
 }
 
 /// The limits of a module. They are part of the activation in the log, because nodes with different

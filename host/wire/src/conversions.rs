@@ -55,6 +55,9 @@ impl From<&Proposal> for schema::Proposal {
             }),
             Proposal::AddMachine { machine } => Kind::AddMachine(machine.to_string()),
             Proposal::RemoveMachine { machine } => Kind::RemoveMachine(machine.to_string()),
+            &Proposal::Alarm { member, is_raised } => {
+                Kind::Alarm(schema::Alarm { member, is_raised })
+            }
             Proposal::Unknown => return Self::default(),
         };
         Self { kind: Some(kind) }
@@ -104,6 +107,7 @@ impl TryFrom<schema::Proposal> for Proposal {
             Kind::AddMachine(name) => Self::AddMachine {
                 machine: machine(&name)?,
             },
+            Kind::Alarm(schema::Alarm { member, is_raised }) => Self::Alarm { member, is_raised },
             Kind::RemoveMachine(name) => Self::RemoveMachine {
                 machine: machine(&name)?,
             },

@@ -143,6 +143,8 @@ impl Wire for NodeInfo {
             raft_addr: self.raft_addr.clone(),
             http_addr: self.http_addr.clone(),
             instance: Bytes::copy_from_slice(&self.instance.0),
+            name: self.name.to_string(),
+            awaits_promotion: self.awaits_promotion,
         };
         // Do not use `put`: `unknown` already contains the simulated next
         // release's field, which `put` would add again.
@@ -156,6 +158,8 @@ impl Wire for NodeInfo {
             raft_addr: node.raft_addr,
             http_addr: node.http_addr,
             instance: InstanceId(array(&node.instance, "an instance id")?),
+            name: node.name.into(),
+            awaits_promotion: node.awaits_promotion,
             unknown: unknown_fields(bytes, schema::Node::LAST_FIELD)?,
         })
     }

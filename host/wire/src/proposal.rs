@@ -132,6 +132,13 @@ pub enum Proposal {
         /// The machine's name.
         machine: MachineName,
     },
+    /// Raises or disarms etcd's alarm `NOSPACE`. Needs log version 10.
+    Alarm {
+        /// The member that the alarm names. As in etcd, it can be any number.
+        member: u64,
+        /// Whether the alarm is raised.
+        is_raised: bool,
+    },
 }
 
 /// What an entry asks for. `None` for blank and membership entries.
@@ -255,6 +262,7 @@ impl fmt::Debug for Proposal {
             Self::Machine { machine, content } => write!(f, "{machine}: {content:?}"),
             Self::AddMachine { machine } => write!(f, "AddMachine({machine})"),
             Self::RemoveMachine { machine } => write!(f, "RemoveMachine({machine})"),
+            Self::Alarm { member, is_raised } => write!(f, "Alarm({member}, {is_raised})"),
             Self::Unknown => f.write_str("an entry of a newer rkvd"),
         }
     }

@@ -91,10 +91,14 @@ pub struct Node {
     pub http_addr: String,
     #[prost(bytes = "bytes", tag = "3")]
     pub instance: Bytes,
+    #[prost(string, tag = "4")]
+    pub name: String,
+    #[prost(bool, tag = "5")]
+    pub awaits_promotion: bool,
 }
 
 impl Node {
-    pub const LAST_FIELD: u32 = 3;
+    pub const LAST_FIELD: u32 = 5;
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -115,7 +119,10 @@ pub struct Mark {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Proposal {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
+    #[prost(
+        oneof = "Kind",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
+    )]
     pub kind: Option<Kind>,
 }
 
@@ -150,6 +157,17 @@ pub enum Kind {
     AddMachine(String),
     #[prost(string, tag = "14")]
     RemoveMachine(String),
+    #[prost(message, tag = "15")]
+    Alarm(Alarm),
+}
+
+/// Raises or disarms etcd's alarm `NOSPACE` for a member.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct Alarm {
+    #[prost(uint64, tag = "1")]
+    pub member: u64,
+    #[prost(bool, tag = "2")]
+    pub is_raised: bool,
 }
 
 /// A proposal for a state machine other than `main`.

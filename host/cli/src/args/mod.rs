@@ -262,6 +262,9 @@ pub(crate) enum Command {
     Backup {
         /// The file, which is replaced once the backup is complete. `-` is standard output
         file: PathBuf,
+        /// Treat FILE as a folder: add a backup named by its time, then delete all but so many of the newest
+        #[arg(long, value_name = "NUMBER")]
+        keep: Option<std::num::NonZeroUsize>,
     },
     /// Finish an upgrade of the nodes
     #[command(subcommand)]
@@ -377,6 +380,15 @@ pub(crate) enum Node {
     Rm {
         /// The id of the node, as shown by `rkv node ls`
         id: u64,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Remove all nodes that have a name other than these, before you scale down
+    Keep {
+        /// The --name of each node that stays
+        #[arg(required = true)]
+        names: Vec<String>,
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,

@@ -15,6 +15,9 @@ const MAX_UPLOADS: usize = 4;
 /// every snapshot.
 const MAX_MACHINES: usize = 100;
 
+/// The maximum number of raised alarms. Each is part of every snapshot.
+const MAX_ALARMS: usize = 100;
+
 /// The `since` index of the main state machine, which no entry has added.
 pub(crate) const MAIN: LogIndex = 0;
 
@@ -30,6 +33,8 @@ pub struct ClusterState {
     pub membership: StoredMembership,
     /// Ids of removed nodes. They must not be used again.
     pub retired: Arc<BTreeSet<NodeId>>,
+    /// The members for which a client has raised etcd's alarm `NOSPACE`.
+    pub alarms: Arc<BTreeSet<u64>>,
     /// The log version in use, see `rkv_wire::versions`.
     pub log_version: u32,
     /// Uploaded modules with their sizes in bytes.
@@ -50,6 +55,7 @@ impl Default for ClusterState {
             applied: None,
             membership: StoredMembership::default(),
             retired: Arc::default(),
+            alarms: Arc::default(),
             log_version: versions::FIRST_LOG,
             modules: Arc::default(),
             auth: Arc::default(),
@@ -71,6 +77,19 @@ impl ClusterState {
             .filter(|id| !stays(id));
         Arc::make_mut(&mut self.retired).extend(gone);
         self.membership = membership;
+    }
+
+    /// Raises or disarms an alarm. An error is the same on every node.
+    pub(crate) fn set_alarm(&mut self, member: u64, is_raised: bool) -> Result<(), String> {
+        let alarms = Arc::make_mut(&mut self.alarms);
+        if !is_raised {
+            alarms.remove(&member);
+        } else if alarms.len() < MAX_ALARMS {
+            alarms.insert(member);
+        } else if !alarms.contains(&member) {
+            return Err(format!("{MAX_ALARMS} alarms are raised: disarm them first"));
+        }
+        Ok(())
     }
 
     /// Adds a state machine, unless there is one of that name. An error is the same on every node.
@@ -176,6 +195,16 @@ mod tests {
         state.set_membership(membership(&[1, 3]));
         state.set_membership(membership(&[1, 3, 4]));
         assert_eq!(*state.retired, BTreeSet::from([2]));
+    }
+
+    #[test]
+    fn the_number_of_alarms_is_limited() {
+        let (mut state, limit) = (ClusterState::default(), MAX_ALARMS as u64);
+        (0..limit).for_each(|member| state.set_alarm(member, true).unwrap());
+        assert!(state.set_alarm(limit, true).is_err());
+        assert_eq!(state.set_alarm(0, true), Ok(()));
+        state.set_alarm(0, false).unwrap();
+        assert_eq!(state.set_alarm(limit, true), Ok(()));
     }
 
     #[test]

@@ -151,6 +151,9 @@ impl Router {
             Proposal::AddMachine { machine } => {
                 (To::One(MAIN), done(cluster.add_machine(&machine, id.index)))
             }
+            Proposal::Alarm { member, is_raised } => {
+                (To::One(MAIN), done(cluster.set_alarm(member, is_raised)))
+            }
             Proposal::RemoveMachine { machine } => {
                 Arc::make_mut(&mut cluster.machines).remove(&machine);
                 (To::One(MAIN), Reply::Done)

@@ -38,6 +38,8 @@ pub struct Cluster {
     pub modules: Arc<BTreeMap<ModuleId, u64>>,
     /// Ids of removed nodes.
     pub retired: Arc<BTreeSet<NodeId>>,
+    /// The members for which a client has raised etcd's alarm `NOSPACE`.
+    pub alarms: Arc<BTreeSet<u64>>,
     /// Users, roles and tokens.
     pub auth: Arc<Auth>,
     /// The log version in use.
@@ -252,6 +254,7 @@ impl Dispatch {
         Arc::new(Cluster {
             modules: Arc::clone(&cluster.modules),
             retired: Arc::clone(&cluster.retired),
+            alarms: Arc::clone(&cluster.alarms),
             auth: Arc::clone(&cluster.auth),
             log_version: cluster.log_version,
             machines: self.machines.values().map(by_name).collect(),

@@ -68,10 +68,12 @@ struct MetaMessage {
     ticks: u64,
     #[prost(message, optional, tag = "20")]
     kept_replies: Option<KeptRepliesMessage>,
+    #[prost(uint64, repeated, tag = "21")]
+    alarms: Vec<u64>,
 }
 
 impl MetaMessage {
-    const LAST_FIELD: u32 = 20;
+    const LAST_FIELD: u32 = 21;
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -157,6 +159,7 @@ impl Wire for Header {
         };
         let message = MetaMessage {
             retired: cluster.retired.iter().copied().collect(),
+            alarms: cluster.alarms.iter().copied().collect(),
             modules: cluster.modules.iter().map(module).collect(),
             log_version: cluster.log_version,
             auth: (*cluster.auth != Auth::default()).then(|| Auth::clone(&cluster.auth)),
@@ -181,6 +184,7 @@ impl Wire for Header {
         }
         let cluster = ClusterState {
             retired: Arc::new(message.retired.iter().copied().collect()),
+            alarms: Arc::new(message.alarms.iter().copied().collect()),
             modules: Arc::new(modules),
             log_version: message.log_version.max(versions::FIRST_LOG),
             auth: Arc::new(message.auth.take().unwrap_or_default()),

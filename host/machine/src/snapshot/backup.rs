@@ -305,6 +305,7 @@ impl Backup {
         cluster.membership = StoredMembership::new(*cluster.membership.log_id(), alone);
         // The new cluster has not used any id yet.
         cluster.retired = Arc::default();
+        cluster.alarms = Arc::default();
         self.rewrite(snapshots, cluster, Founding { last, fingerprint }, on_read)
     }
 

@@ -68,6 +68,7 @@ pub(crate) fn settled(
 ) -> Checked {
     let state = &record.states[at(index)];
     same_machines(node, state)?;
+    equal("the list of alarms", &node.alarms(), &state.alarms)?;
     for (name, machine) in &state.machines {
         let status = node.status(name)?;
         if machine.is_quarantined {

@@ -38,7 +38,7 @@ pub(crate) const KINDS_WITH_MAPS: &[&str] = &[
 #[rustfmt::skip]
 pub(crate) const KINDS_WITH_DISKS: &[&str] = &[
     "due checkpoint", "due snapshot", "short disk", "full disk", "full install", "flipped bit",
-    "set back", "refused copy", "disk pressure",
+    "set back", "refused copy", "disk pressure", "alarm",
     #[cfg(feature = "failpoints")]
     "halt for memory",
 ];

@@ -170,6 +170,7 @@ pub(crate) struct State {
     pub(crate) machines: BTreeMap<Name, Machine>,
     /// Whether the log version was raised to the newest.
     pub(crate) has_new_rules: bool,
+    pub(crate) alarms: BTreeSet<u64>,
 }
 
 impl State {
@@ -196,6 +197,7 @@ impl Model {
             state: State {
                 machines: BTreeMap::new(),
                 has_new_rules: false,
+                alarms: BTreeSet::new(),
             },
             modules: BTreeSet::new(),
             removed: BTreeSet::new(),

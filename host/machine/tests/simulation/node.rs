@@ -355,6 +355,10 @@ impl Node {
     }
 
     /// The names of all machines.
+    pub(crate) fn alarms(&self) -> std::collections::BTreeSet<u64> {
+        (*self.machines.cluster().alarms).clone()
+    }
+
     pub(crate) fn names(&self) -> Vec<String> {
         let all = self.machines.all();
         all.iter().map(|handle| handle.name().to_string()).collect()

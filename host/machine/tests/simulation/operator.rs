@@ -60,6 +60,9 @@ impl World<'_> {
             58..62 if self.troubles.foreign_engines => self.activate_for_foreign_engine(name),
             62..74 if self.troubles.removed_modules => self.remove_module(),
             74..86 if self.troubles.rights => self.change_rights(),
+            92..97 if self.troubles.faulty_disks && self.model.state.has_new_rules => {
+                self.switch_alarm();
+            }
             86..92 => return self.checkpoint_with_snapshot(),
             _ => {
                 let checkpoint = Proposal::Checkpoint(self.lead()?.checkpoint(name)?);
@@ -90,6 +93,13 @@ impl World<'_> {
             Proposal::Auth(Change { kind }),
             Expected::DONE,
         );
+    }
+
+    fn switch_alarm(&mut self) {
+        let (member, alarms) = (self.record.end() % 3, &mut self.model.state.alarms);
+        let is_raised = !alarms.remove(&member) && alarms.insert(member);
+        let alarm = Proposal::Alarm { member, is_raised };
+        self.propose("alarm", member, alarm, Expected::DONE);
     }
 
     pub(crate) fn checkpoint_with_snapshot(&mut self) -> Checked {

@@ -1,6 +1,7 @@
 //! Reads the files with certificates, keys and revocation lists.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -15,6 +16,28 @@ use super::TlsError;
 /// Decodes text and removes all byte-order marks. Files that were joined with `cat` also have them in the middle.
 pub fn without_marks(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).replace('\u{feff}', "")
+}
+
+/// Reads a file with one line of text, without a byte-order mark and the line ending.
+///
+/// # Errors
+/// If the file cannot be read, is not one line of UTF-8, or the line has fewer than `least` bytes.
+pub fn read_secret(path: &Path, least: usize) -> Result<String, TlsError> {
+    const MAX_BYTES: usize = 4_096;
+    let mut bytes = Vec::new();
+    let read =
+        File::open(path).and_then(|file| file.take(2 * MAX_BYTES as u64).read_to_end(&mut bytes));
+    let path = path.to_owned();
+    if let Err(source) = read {
+        return Err(TlsError::Read { path, source });
+    }
+    let text = String::from_utf8(bytes).unwrap_or_default();
+    let line = text.trim_start_matches('\u{feff}');
+    let line = line.trim_end_matches(['\r', '\n']);
+    match (least..=MAX_BYTES).contains(&line.len()) && !line.contains(char::is_control) {
+        true => Ok(line.to_owned()),
+        false => Err(TlsError::Secret { path, least }),
+    }
 }
 
 /// The contents of the files. Does not implement `Debug`, because it includes the private key.

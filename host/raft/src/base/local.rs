@@ -5,8 +5,10 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 use rkv_auth::{Authorities, NewUser};
+use rkv_metrics::PeerTraffic;
 use rkv_net::node_tls::NodeTls;
 use rkv_storage::{Database, Identity, Origin, StorageError, random_bytes};
+use rkv_types::config::InitialCluster;
 use rkv_types::{ClusterId, InstanceId, NodeId, NodeInfo, UnknownFields};
 use rkv_wire::{next_field, versions};
 
@@ -32,8 +34,11 @@ pub struct Local {
     pub http_addr: String,
     /// How the node came into its cluster.
     pub origin: Origin,
+    /// The name of this node and the listed addresses of all nodes, if it has a name.
+    pub listed: Option<InitialCluster>,
     /// The certificate that this node presents to its peers.
     pub(crate) tls: NodeTls,
+    pub(crate) traffic: PeerTraffic,
     /// Updated by the daemon's task `certificates`.
     pub security: Mutex<Security>,
     /// A warning for each file that was deleted while in use. Updated by the daemon's task `files`.
@@ -60,13 +65,44 @@ impl Local {
             raft_addr,
             http_addr,
             origin: identity.origin,
+            listed: None,
             tls: NodeTls::default(),
+            traffic: PeerTraffic::default(),
             security: Mutex::default(),
             lost_files: Mutex::default(),
             founded_at: OnceLock::new(),
             cluster,
             database,
         }
+    }
+
+    /// Gives the node its name, and `tls` for the joins of other nodes.
+    #[must_use]
+    pub fn named(self, listed: Option<InitialCluster>, tls: NodeTls) -> Self {
+        Self {
+            listed,
+            tls,
+            ..self
+        }
+    }
+
+    /// The name of this node. Empty if it has none.
+    pub fn name(&self) -> &str {
+        self.listed.as_ref().map_or("", |listed| &listed.name)
+    }
+
+    /// The message for the operator of this node after its removal.
+    pub(crate) fn removal_advice(&self) -> String {
+        let new_id = self.listed.as_ref().map_or("a new --id and ", |_| "");
+        format!(
+            "node {} was removed from its cluster: to add this machine again, start it with {new_id}an empty --data-dir",
+            self.id
+        )
+    }
+
+    /// The address that this node's `--initial-cluster` has for the node with this name.
+    pub(crate) fn listed_addr(&self, name: &str) -> Option<&String> {
+        self.listed.as_ref()?.nodes.get(name)
     }
 
     /// The certificate authorities that this node has stored.
@@ -132,6 +168,8 @@ impl Local {
             raft_addr: self.raft_addr.clone(),
             http_addr: self.http_addr.clone(),
             instance: self.instance,
+            name: self.name().into(),
+            awaits_promotion: false,
             unknown: if versions::is_next() {
                 UnknownFields(next_field())
             } else {

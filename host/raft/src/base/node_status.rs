@@ -198,6 +198,9 @@ pub struct ClusterStatus {
 pub struct ServerStatus {
     /// The member.
     pub id: NodeId,
+    /// The member's `--name`, if it has one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
     /// The member's Raft address.
     pub addr: String,
     /// The member's address for clients.

@@ -290,6 +290,12 @@ impl Commands {
 
     /// Refuses a command that may grow the state if the machine or the disks are too full.
     fn expect_room(&self, view: &View, command: &ClientCommand) -> Result<(), ProposeError> {
+        if self.handle.name().is_main() && !self.node.cluster().alarms.is_empty() {
+            return Err(ProposeError::NoRoom(
+                "a client has raised the alarm NOSPACE: end it with `etcdctl alarm disarm`"
+                    .to_owned(),
+            ));
+        }
         let (used, limit) = (view.room().0, view.soft_limit());
         let reason = match (view.is_stored(), view.is_full()) {
             (false, true) => return Err(ProposeError::Full { used, limit }),

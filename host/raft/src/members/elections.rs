@@ -133,7 +133,8 @@ impl Failures {
             "a quorum agreed to an election, but its votes come too late: look for slow disks, or raise \
              --election-timeout-min-ms"
         } else {
-            "no quorum answers that would vote for this node"
+            "no quorum answers that would vote for this node: start the other voters, or run `rkvd recover` if a \
+             majority of them is lost for good"
         };
         let without_leader_ms = contact_age.as_millis() as u64;
         let elections = self.count;

@@ -1,6 +1,7 @@
 //! Adding and removing members. This happens on the leader, one change at a time.
 
 mod certificates;
+mod changes;
 mod elections;
 mod leadership;
 pub(crate) mod promotion;
@@ -22,6 +23,7 @@ use crate::peers::{DialError, HandshakeError, Lane, Refusal, Target, dial};
 use rkv_types::{NodeId, NodeInfo};
 use rkv_wire::{StoredMembership, TypeConfig};
 
+pub(crate) use changes::CHANGE_DEADLINE;
 pub use elections::Elections;
 pub use leadership::LeadershipTransfer;
 use promotion::{Promotion, stays_learner};
@@ -48,10 +50,15 @@ impl Members {
     /// Makes the node at `raft_addr` a voter: first a learner, then promoted once it has stored the state.
     /// Succeeds if it votes already. The node is called first, and must answer as `id`.
     pub async fn add(&self, id: NodeId, raft_addr: String) -> Result<(), MembershipError> {
-        if self.add_learner(id, raft_addr).await? {
-            return Ok(());
+        match self.add_learner(id, raft_addr).await? {
+            true => Ok(()),
+            false => self.promote(id, CATCH_UP_DEADLINE).await,
         }
-        self.wait_caught_up(id).await?;
+    }
+
+    /// Makes a learner a voter, if it catches up within `patience`.
+    async fn promote(&self, id: NodeId, patience: Duration) -> Result<(), MembershipError> {
+        self.wait_caught_up(id, patience).await?;
         let _guard = self.node.begin_change().await?;
         let before = self.settled_membership().await?;
         let voters = before.voter_ids().chain([id]).collect();
@@ -62,22 +69,29 @@ impl Members {
     async fn add_learner(&self, id: NodeId, raft_addr: String) -> Result<bool, MembershipError> {
         let _guard = self.node.begin_change().await?;
         let before = self.settled_membership().await?;
-        let main = self.node.machines.main();
-        if main.active().is_none() && main.quarantine().is_none() {
-            // Only the founder activates the first module, and only while it leads. With a second
-            // voter, the founder could lose leadership before that activation.
-            return Err(ProposeError::NoModule.into());
-        }
+        self.expect_first_module()?;
         if self.node.is_retired(id) {
             return Err(MembershipError::Conflict(format!(
                 "node {id} was removed from this cluster, and an id is never used twice: start the \
                  node with a new --id and an empty data directory"
             )));
         }
-        let info = self.probe(id, raft_addr).await?;
+        let known = before.get_node(&id);
+        let info = NodeInfo {
+            awaits_promotion: known.is_some_and(|known| known.awaits_promotion),
+            ..self.probe(id, raft_addr).await?
+        };
+        let mut others = before.nodes().filter(|(other, _)| **other != id);
+        if let Some((other, _)) = others.find(|(_, it)| it.name == info.name && !it.name.is_empty())
+        {
+            return Err(MembershipError::Conflict(format!(
+                "node {other} has the name {}: remove that node, or give node {id} another name",
+                info.name
+            )));
+        }
         let nodes = BTreeMap::from([(id, info.clone())]);
-        match before.get_node(&id) {
-            Some(known) if known.instance != info.instance => {
+        match known {
+            Some(known) if known.instance != info.instance && !known.is_unstarted() => {
                 return Err(MembershipError::Conflict(format!(
                     "node {id} is a member with another data directory, whose votes and log are \
                      gone if that was wiped: remove node {id}, then start this one with a new --id"
@@ -88,6 +102,16 @@ impl Members {
             None => self.change(&before, ChangeMembers::AddNodes(nodes)).await?,
         }
         Ok(before.voter_ids().any(|voter| voter == id))
+    }
+
+    /// Only the founder activates the first module, and only while it leads. With a second voter, the founder could lose
+    /// leadership before that activation.
+    fn expect_first_module(&self) -> Result<(), ProposeError> {
+        let main = self.node.machines.main();
+        match main.active().is_none() && main.quarantine().is_none() {
+            true => Err(ProposeError::NoModule),
+            false => Ok(()),
+        }
     }
 
     /// Removes a member. Its id is retired and cannot be used again. A leader that is to be removed transfers
@@ -120,7 +144,7 @@ impl Members {
         }
         let rest: BTreeSet<NodeId> = voters.difference(&ids).copied().collect();
         if !force {
-            self.expect_quorum_without(id, &rest).await?;
+            self.expect_quorum_without(id, &rest, rest.len()).await?;
         }
         if id == self.node.local.id {
             let targets = self.node.view().transfer_targets();
@@ -139,16 +163,18 @@ impl Members {
         self.change_voters(&before, rest).await
     }
 
+    /// Fails unless the nodes in `rest` that answer are a majority of so many `voters`.
     async fn expect_quorum_without(
         &self,
         id: NodeId,
         rest: &BTreeSet<NodeId>,
+        voters: usize,
     ) -> Result<(), MembershipError> {
         let own = BTreeSet::from([self.node.local.id]);
         let peers: BTreeSet<NodeId> = rest.difference(&own).copied().collect();
         let answering = self.leadership.answering(&peers).await;
         let silent: Vec<NodeId> = peers.difference(&answering).copied().collect();
-        if (rest.len() - silent.len()) * 2 > rest.len() {
+        if (rest.len() - silent.len()) * 2 > voters {
             return Ok(());
         }
         Err(MembershipError::CostsQuorum { id, silent })
@@ -167,7 +193,7 @@ impl Members {
         let target = Target {
             id,
             addr: raft_addr.clone(),
-            instance: None,
+            ..Target::default()
         };
         let dialled = dial(local, &target, Lane::Invite).await;
         let (_, welcome) = dialled.map_err(|error| match error {
@@ -196,8 +222,8 @@ impl Members {
         })
     }
 
-    async fn wait_caught_up(&self, id: NodeId) -> Result<(), MembershipError> {
-        let deadline = Instant::now() + CATCH_UP_DEADLINE;
+    async fn wait_caught_up(&self, id: NodeId, patience: Duration) -> Result<(), MembershipError> {
+        let deadline = Instant::now() + patience;
         // The learner cannot be expected to have a state that the leader lacks.
         let machines = self.node.machines.all().into_iter();
         let machines = machines.filter(|handle| handle.quarantine().is_none());

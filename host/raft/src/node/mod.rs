@@ -353,12 +353,7 @@ impl RaftNode {
         let id = self.local.id;
         let is_refused = self.is_refused.load(Ordering::Relaxed)
             && self.leader_contact_age() > self.quorum_deadline;
-        (self.is_retired(id) || is_refused).then(|| {
-            format!(
-                "node {id} was removed from its cluster: to add this machine again, start it with a new --id \
-                 and an empty --data-dir"
-            )
-        })
+        (self.is_retired(id) || is_refused).then(|| self.local.removal_advice())
     }
 
     /// Asks another node for its status.

@@ -78,7 +78,7 @@ impl RaftNode {
     ) -> Result<(LogIndex, Reply), ProposeError> {
         match tokio::time::timeout(timeout, proposed).await {
             Ok(Ok(written)) => Ok((written.log_id.index, written.data)),
-            Ok(Err(error)) => Err(self.write_error(error)),
+            Ok(Err(error)) => Err(self.write_error(*error)),
             Err(_) => Err(ProposeError::Unknown(format!(
                 "not applied within {timeout:?}"
             ))),

@@ -20,8 +20,10 @@ const MAX_BATCH: usize = 256;
 type Queued = (Content, WriteResponderOf<TypeConfig>);
 
 /// The result of a proposal.
-pub(super) type Written =
-    Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
+pub(super) type Written = Result<
+    ClientWriteResponse<TypeConfig>,
+    Box<RaftError<TypeConfig, ClientWriteError<TypeConfig>>>,
+>;
 
 /// Proposes entries.
 #[derive(Debug)]
@@ -64,10 +66,10 @@ impl Proposer {
     /// sending a result.
     fn written<E>(&self, sent: Result<ClientWriteResult<TypeConfig>, E>) -> Written {
         match sent {
-            Ok(result) => result.map_err(RaftError::APIError),
+            Ok(result) => result.map_err(|error| RaftError::APIError(error).into()),
             Err(_) => {
                 let state = self.raft.metrics().borrow_watched().running_state.clone();
-                Err(RaftError::Fatal(state.err().unwrap_or(Fatal::Stopped)))
+                Err(RaftError::Fatal(state.err().unwrap_or(Fatal::Stopped)).into())
             }
         }
     }

@@ -24,12 +24,12 @@ type Started = Result<Raft<TypeConfig, StateMachine>, Box<dyn Error + Send + Syn
 /// The future is boxed, because openraft is generic: without a box, each program that awaits this
 /// function would compile openraft again.
 pub fn start(
+    id: NodeId,
     config: &Config,
     network: Network,
     log: LogStore,
     state_machine: StateMachine,
 ) -> BoxFuture<'static, Started> {
-    let id = config.id;
     let config = raft_config(id, &config.timing, config.snapshots.keep_entries);
     async move {
         let config = Arc::new(config.validate()?);

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use openraft::raft::AppendEntriesResponse;
 use parking_lot::Mutex;
 use tokio::time::error::Elapsed;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::dial::{DialError, Target, dial};
 use super::frame::{Connection, decode_message, invalid_data, send};
@@ -198,6 +198,23 @@ impl ControlLane {
                 Err(set_back())
             }
             Ok(answer) => answer,
+        }
+    }
+
+    /// Sends a request that must not be repeated, on a new connection. After [`CallError::Dial`], nothing was sent.
+    pub(crate) async fn call_once(
+        &self,
+        request: ControlRequest,
+        deadline: Duration,
+    ) -> Result<ControlResponse, CallError> {
+        let target = self.target();
+        let connection = self.dial(&target).0.await?;
+        let answer = timeout(deadline, self.exchange(connection, &target, &request)).await;
+        let addr = target.addr;
+        match answer {
+            Ok(Ok(answer)) => Ok(answer),
+            Ok(Err(source)) => Err(CallError::Io { addr, source }),
+            Err(_) => Err(CallError::Deadline { addr, deadline }),
         }
     }
 

@@ -27,13 +27,15 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEPALIVE_RETRIES: u32 = 3;
 
 /// The node to call.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Target {
     pub(crate) id: NodeId,
     /// `host:port`, resolved at each dial.
     pub(crate) addr: String,
     /// The data directory that the node must have; `None` if it is not known yet.
     pub(crate) instance: Option<InstanceId>,
+    /// Empty if the node has no name.
+    pub(crate) name: Box<str>,
 }
 
 impl Target {
@@ -45,6 +47,7 @@ impl Target {
             id,
             addr: node.raft_addr.clone(),
             instance,
+            name: node.name.clone(),
         }
     }
 }
@@ -69,7 +72,33 @@ pub(crate) enum DialError {
 }
 
 /// Connects to `target` on `lane` and does the handshake.
+///
+/// If that fails, and `--initial-cluster` has another address for the node, tries that address. When most nodes return
+/// with new addresses, they need a leader before the membership can be updated.
 pub(crate) async fn dial(
+    local: &Arc<Local>,
+    target: &Target,
+    lane: Lane,
+) -> Result<(Connection<NetStream>, Welcome), DialError> {
+    let dialled = dial_once(local, target, lane).await;
+    match (dialled, local.listed_addr(&target.name)) {
+        (Err(error), Some(addr)) if *addr != target.addr => {
+            let listed = Target {
+                addr: addr.clone(),
+                ..target.clone()
+            };
+            let again = dial_once(local, &listed, lane).await;
+            // A refusal tells more than a failed connection.
+            again.map_err(|later| match later {
+                DialError::Connect(_) => error,
+                later => later,
+            })
+        }
+        (dialled, _) => dialled,
+    }
+}
+
+async fn dial_once(
     local: &Arc<Local>,
     target: &Target,
     lane: Lane,
@@ -86,18 +115,19 @@ pub(crate) async fn dial(
         lane,
     };
     let welcome = greet(&mut connection, hello, &target.addr).await?;
+    connection.codec_mut().count_in(local.traffic.of(target.id));
     Ok((connection, welcome))
 }
 
 /// Connects to `target`, by TLS if this node has a certificate.
 async fn open(local: &Local, target: &Target, cluster: ClusterId) -> Result<NetStream, DialError> {
     if !local.tls.is_ready() {
-        return Ok(NetStream::Right(open_plain(target).await?));
+        return Ok(NetStream::Right(open_plain(&target.addr).await?));
     }
     match open_secure(local, target, cluster).await {
         // The peer may have no certificate yet.
         Err(DialError::Tls { .. }) if !local.tls.is_required() => {
-            Ok(NetStream::Right(open_plain(target).await?))
+            Ok(NetStream::Right(open_plain(&target.addr).await?))
         }
         opened => opened,
     }
@@ -109,7 +139,7 @@ pub(crate) async fn open_secure(
     target: &Target,
     cluster: ClusterId,
 ) -> Result<NetStream, DialError> {
-    let stream = open_plain(target).await?;
+    let stream = open_plain(&target.addr).await?;
     let secured = timeout(TLS_DEADLINE, local.tls.connect(stream, target.id, cluster)).await;
     let secured = secured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     secured.map_err(|source| DialError::Tls {
@@ -119,10 +149,10 @@ pub(crate) async fn open_secure(
     })
 }
 
-async fn open_plain(target: &Target) -> Result<TcpStream, DialError> {
-    let stream = connect(&target.addr, CONNECT_DEADLINE).await?;
+pub(super) async fn open_plain(addr: &str) -> Result<TcpStream, DialError> {
+    let stream = connect(addr, CONNECT_DEADLINE).await?;
     tune(&stream).map_err(|source| DialError::Socket {
-        addr: target.addr.clone(),
+        addr: addr.to_owned(),
         source,
     })?;
     Ok(stream)

@@ -195,7 +195,7 @@ mod tests {
             let target = Target {
                 id: 2,
                 addr,
-                instance: None,
+                ..Target::default()
             };
             (Self(listener), target)
         }

@@ -1,12 +1,15 @@
 //! Length-delimited frames: a four-byte big-endian length, then one protobuf message.
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::{Sink, SinkExt};
 use tokio_util::codec::{Decoder, Encoder, Framed};
 
 use super::message::Envelope;
+use rkv_metrics::PeerCounters;
 use rkv_wire::{Wire, WireError};
 
 /// The largest handshake frame, in bytes. An unauthenticated peer cannot make this node buffer more.
@@ -34,11 +37,20 @@ where
 #[derive(Debug)]
 pub(crate) struct FrameCodec {
     max_bytes: usize,
+    counters: Arc<PeerCounters>,
 }
 
 impl FrameCodec {
     pub(super) fn new(max_bytes: usize) -> Self {
-        Self { max_bytes }
+        Self {
+            max_bytes,
+            counters: Arc::default(),
+        }
+    }
+
+    /// Adds the sizes of further frames to the counters of a peer.
+    pub(crate) fn count_in(&mut self, counters: Arc<PeerCounters>) {
+        self.counters = counters;
     }
 
     /// Sets the length limit of frames in both directions.
@@ -68,6 +80,7 @@ impl Decoder for FrameCodec {
             return Ok(None);
         }
         buffer.advance(HEAD_BYTES);
+        (self.counters.received).fetch_add(length as u64, Ordering::Relaxed);
         Ok(Some(buffer.split_to(length)))
     }
 }
@@ -85,6 +98,7 @@ impl Encoder<Bytes> for FrameCodec {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         };
         buffer.reserve(HEAD_BYTES + message.len());
+        (self.counters.sent).fetch_add(length.into(), Ordering::Relaxed);
         buffer.put_u32(length);
         buffer.put(message);
         Ok(())

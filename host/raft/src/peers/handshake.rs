@@ -201,7 +201,17 @@ where
 #[derive(Debug)]
 pub(crate) struct Answer(pub(crate) Result<Welcome, Refusal>);
 
-/// Reads a hello and answers with the decision of `decide`.
+/// Reads the first frame of an accepted connection.
+pub(crate) async fn first_frame<S>(connection: &mut Connection<S>) -> io::Result<Bytes>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let frame = tokio::time::timeout(HELLO_DEADLINE, connection.next()).await;
+    let frame = frame.map_err(|_| overdue("no handshake", HELLO_DEADLINE))?;
+    Ok(frame.ok_or(io::ErrorKind::UnexpectedEof)??.freeze())
+}
+
+#[cfg(test)]
 pub(crate) async fn receive<S, F>(
     connection: &mut Connection<S>,
     decide: F,
@@ -210,12 +220,22 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
     F: AsyncFnOnce(&Hello) -> Result<Welcome, Refusal>,
 {
+    let frame = first_frame(connection).await?;
+    answer_hello(connection, frame, decide).await
+}
+
+/// Answers the hello in `frame` with the decision of `decide`.
+pub(crate) async fn answer_hello<S, F>(
+    connection: &mut Connection<S>,
+    frame: Bytes,
+    decide: F,
+) -> io::Result<Result<Hello, Refusal>>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+    F: AsyncFnOnce(&Hello) -> Result<Welcome, Refusal>,
+{
     let exchange = async {
-        let hello = read_greeting::<S, Hello>(connection);
-        let hello = tokio::time::timeout(HELLO_DEADLINE, hello)
-            .await
-            .map_err(|_| overdue("no handshake", HELLO_DEADLINE))?;
-        let hello = hello?;
+        let hello: Hello = decode_greeting(frame)?;
         let own = Support::own();
         let decision = if own.overlaps(&hello.support) {
             decide(&hello).await.map(|welcome| (hello, welcome))

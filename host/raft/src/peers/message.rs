@@ -9,7 +9,7 @@ use openraft::raft::{
 };
 
 use super::witness::Durable;
-use crate::base::{NodeStatus, SetBack};
+use crate::base::{ChangeError, MemberChange, NodeStatus, SetBack};
 use rkv_machine::Subject;
 use rkv_storage::SnapshotId;
 use rkv_types::{LogIndex, MachineName, NodeId, StateDigest};
@@ -62,6 +62,8 @@ pub(crate) enum ControlRequest {
         durable: Durable,
         set_back: Option<SetBack>,
     },
+    /// Asks the leader for a change. Not repeatable: see [`ControlLane::call_once`](super::ControlLane::call_once).
+    Change(MemberChange),
     /// A request of a newer build.
     Unknown,
 }
@@ -108,6 +110,8 @@ pub(crate) enum ControlResponse {
     Messages(Bytes),
     /// The highest term and index that the peer has seen the sender of the report store.
     Seen(Durable),
+    /// The member that a change concerned.
+    Changed(Result<NodeId, ChangeError>),
 }
 
 /// A replication request. `session` groups the requests of one openraft stream: a stream that ends in a conflict

@@ -14,6 +14,7 @@ pub(crate) mod frame;
 pub mod fuzz;
 pub(crate) mod handshake;
 mod history;
+pub(crate) mod inquiry;
 pub(crate) mod message;
 mod peer;
 mod snapshot_copies;

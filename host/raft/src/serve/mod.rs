@@ -3,6 +3,7 @@
 mod admission;
 mod appends;
 mod forwards;
+mod inquiries;
 mod log_throttle;
 mod snapshots;
 
@@ -22,7 +23,8 @@ use crate::base::SetBack;
 use crate::consensus::Consensus;
 use crate::peers::dial::tune;
 use crate::peers::frame::{self, Connection, decode_message};
-use crate::peers::handshake::{Hello, Lane, Refusal, Support, Welcome, receive};
+use crate::peers::handshake::{Hello, Lane, Refusal, Support, Welcome, answer_hello, first_frame};
+use crate::peers::inquiry;
 use crate::peers::message::{ControlRequest, ControlResponse, Envelope};
 use admission::{PeerSlot, Peers};
 use appends::serve_appends;
@@ -117,7 +119,15 @@ impl PeerServer {
                 io::Error::new(io::ErrorKind::TimedOut, text)
             })??;
             let mut connection = frame::connection(stream);
-            let received = receive(&mut connection, async |hello: &Hello| {
+            let first = first_frame(&mut connection).await?;
+            // An inquiry keeps the slot of its handshake, which limits how many are served at once.
+            if let Some(asked) = inquiry::decode(&first) {
+                let response = inquiries::answer(asked?, &proof, &self.consensus).await;
+                return inquiry::respond(&mut connection, response)
+                    .await
+                    .map(|()| None);
+            }
+            let received = answer_hello(&mut connection, first, async |hello: &Hello| {
                 if hello.lane != Lane::Invite {
                     node.note_call(hello.to, hello.cluster, true);
                 }
@@ -127,9 +137,9 @@ impl PeerServer {
                 Ok(welcome)
             });
             let received = received.await?;
-            Ok::<_, io::Error>((connection, received))
+            Ok::<_, io::Error>(Some((connection, received)))
         };
-        let (mut connection, received) = tokio::select! {
+        let greeted = tokio::select! {
             greeted = greeted => greeted?,
             () = handshake.evicted() => {
                 let text = "it made room for newer connections before its handshake was done";
@@ -137,6 +147,9 @@ impl PeerServer {
             }
         };
         drop(handshake);
+        let Some((mut connection, received)) = greeted else {
+            return Ok(());
+        };
         let hello = match received {
             Ok(hello) => hello,
             Err(refusal) => {
@@ -145,6 +158,8 @@ impl PeerServer {
             }
         };
         let consensus = &self.consensus;
+        let counters = consensus.node.local.traffic.of(hello.from);
+        connection.codec_mut().count_in(counters);
         match hello.lane {
             Lane::Control => serve_control(connection, hello.from, consensus).await,
             Lane::Append => {
@@ -348,6 +363,9 @@ async fn answer(
         )),
         ControlRequest::Report { durable, set_back } => Ok(ControlResponse::Seen(
             node.answer_report(from, durable, set_back),
+        )),
+        ControlRequest::Change(change) => Ok(ControlResponse::Changed(
+            consensus.members.carry_out(change).await,
         )),
         ControlRequest::Unknown => Err("this node's build does not know the question".to_owned()),
         ControlRequest::Status => Ok(ControlResponse::Status(Box::new(consensus.status.node()))),

@@ -1,6 +1,7 @@
 //! The status and health of this node and of the cluster.
 
 mod contacts;
+mod etcd_metrics;
 mod health;
 mod metrics;
 
@@ -119,6 +120,9 @@ impl Status {
         );
         warnings.extend(self.node.disk_warnings());
         warnings.extend(self.node.set_back_warnings());
+        if !self.node.cluster().alarms.is_empty() {
+            warnings.push("alarm: a client has raised NOSPACE, so puts are refused until `etcdctl alarm disarm`".to_owned());
+        }
         let learner = self.why_learner(&self.node.view());
         warnings.extend(learner.map(|reason| format!("members: {reason}")));
         warnings
@@ -206,6 +210,7 @@ impl Status {
             let is_voter = voters.contains(id);
             ServerStatus {
                 id: *id,
+                name: node.name.to_string(),
                 addr: node.raft_addr.clone(),
                 http_addr: node.http_addr.clone(),
                 role: if is_voter { "voter" } else { "learner" }.to_owned(),
@@ -222,7 +227,9 @@ impl Status {
     /// Writes the metrics of this node, except those of its HTTP server. Reads the sizes of the
     /// snapshots from disk.
     pub fn write_metrics(&self, page: &mut Page) {
-        metrics::write(&self.node, self.main(), &self.node(), page);
+        let status = self.node();
+        metrics::write(&self.node, self.main(), &status, page);
+        etcd_metrics::write(&self.node, self.main(), &status, page);
     }
 
     /// Checks a condition. It uses only what this node knows already, neither the disk nor a peer, because

@@ -10,7 +10,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use clap::{Arg, ArgAction, Command, CommandFactory};
+use clap::builder::Resettable;
+use clap::{Arg, ArgAction, Command, CommandFactory, Id};
 use toml::{Spanned, Value};
 
 use super::Flags;
@@ -77,7 +78,15 @@ impl ConfigFile {
     /// Makes the values of the file the defaults of a command and its subcommands. Flags and
     /// environment variables take precedence over defaults.
     pub(super) fn apply(&self, command: Command) -> Command {
+        // clap does not count a default as present.
+        let identifies = ["id", "name"]
+            .iter()
+            .any(|key| self.settings.contains_key(*key));
         command
+            .mut_args(|arg| match identifies && arg.get_id() == "id" {
+                true => arg.required_unless_present(Resettable::<Id>::Reset),
+                false => arg,
+            })
             .mut_args(|arg| match self.setting(&arg) {
                 Some(setting) => arg.required(false).default_values(&setting.values),
                 None => arg,

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use clap::{ArgAction, Parser, ValueEnum};
 
+use super::name_flags::NameFlags;
 use crate::memory;
 use crate::telemetry::{self, LogFormat};
 use rkv_types::NodeId;
 use rkv_types::config::{
-    self, ClientTls, Config, ConfigError, Invitation, MAX_KEY_BYTES, MAX_VALUE_BYTES, RaftTiming,
-    RequestLimits, SnapshotPolicy, TlsClients, TlsFiles,
+    self, ClientTls, Config, ConfigError, Invitation, JoinProof, MAX_KEY_BYTES, MAX_VALUE_BYTES,
+    RaftTiming, RequestLimits, SnapshotPolicy, TlsClients, TlsFiles,
 };
 
 /// A Raft-replicated store whose state machine is a WebAssembly component.
@@ -24,20 +25,41 @@ use rkv_types::config::{
 #[command(name = "rkvd", version)]
 pub struct Flags {
     /// Id of this node, 1 or higher. Never reuse the id of a removed node
-    #[arg(long, env = "RKV_ID")]
-    id: NodeId,
+    #[arg(long, env = "RKV_ID", required_unless_present = "name")]
+    id: Option<NodeId>,
 
-    /// Directory for the log, snapshots and modules [default: rkv-data/{id}]
+    #[command(flatten)]
+    names: NameFlags,
+
+    /// Directory for the log, snapshots and modules [default: rkv-data/{id or name}]
     #[arg(long, env = "RKV_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
 
-    /// Address to listen on for other nodes
-    #[arg(long, env = "RKV_RAFT_ADDR", value_name = "HOST:PORT", default_value = config::RAFT_ADDR)]
-    raft_addr: String,
+    /// Address to listen on for other nodes [default: 127.0.0.1:10001, or the address in --initial-cluster]
+    #[arg(long, env = "RKV_RAFT_ADDR", value_name = "HOST:PORT")]
+    raft_addr: Option<String>,
 
     /// Address to listen on for clients (HTTP)
     #[arg(long, env = "RKV_SERVER_ADDR", value_name = "HOST:PORT", default_value = config::SERVER_ADDR)]
     server_addr: String,
+
+    /// Further address to listen on for clients. Can be repeated
+    #[arg(
+        long,
+        env = "RKV_EXTRA_SERVER_ADDR",
+        value_name = "HOST:PORT",
+        value_delimiter = ','
+    )]
+    extra_server_addr: Vec<String>,
+
+    /// Address that serves only metrics and probes, without TLS and authentication. Can be repeated
+    #[arg(
+        long,
+        env = "RKV_METRICS_ADDR",
+        value_name = "HOST:PORT",
+        value_delimiter = ','
+    )]
+    metrics_addr: Vec<String>,
 
     /// Address at which other nodes reach this node. Needed behind NAT, or if --raft-addr is 0.0.0.0
     #[arg(long, env = "RKV_RAFT_ADVERTISE_ADDR", value_name = "HOST:PORT")]
@@ -83,6 +105,10 @@ pub struct Flags {
         default_missing_value = "true"
     )]
     secure: bool,
+
+    /// File with the first password of root, for a new secure cluster [default: a random password]
+    #[arg(long, env = "RKV_ROOT_PASSWORD_FILE", value_name = "FILE")]
+    root_password_file: Option<PathBuf>,
 
     /// Join a cluster, with an invitation from `rkv node invite` or with the HTTP address of a member (prefixed with
     /// https:// for TLS). Ignored if the node is a member already. Can be repeated
@@ -324,8 +350,11 @@ impl Flags {
             .partition(|join| Invitation::is_meant(join));
         let invitations = invitations.iter().map(|text| Invitation::parse(text));
         let invitation = invitations.collect::<Result<Vec<_>, _>>()?.pop();
+        let initial_cluster = self.names.initial_cluster()?;
+        let join_proof = self.names.join_proof()?;
         // Only secure clusters issue invitations.
-        let secure = self.secure || invitation.is_some();
+        let secure =
+            self.secure || invitation.is_some() || matches!(join_proof, Some(JoinProof::Secret(_)));
         let tls = ClientTls {
             files,
             client_ca: self.tls_ca,
@@ -335,14 +364,26 @@ impl Flags {
                 Clients::Certified => TlsClients::Certified,
             },
         };
-        let default_dir = PathBuf::from("rkv-data").join(self.id.to_string());
+        let listed = initial_cluster.as_ref();
+        let folder = listed.map(|listed| listed.name.clone());
+        let folder = folder.unwrap_or_else(|| self.id.unwrap_or_default().to_string());
+        let listed_addr = listed.map(|listed| listed.own_addr().to_owned());
+        let listed_server_addr = listed.and_then(|listed| listed.client_addr(&self.server_addr));
+        let raft_addr = self.raft_addr.or_else(|| listed_addr.clone());
         Config {
             id: self.id,
-            data_dir: self.data_dir.unwrap_or(default_dir),
-            raft_addr: self.raft_addr,
+            initial_cluster,
+            join_proof,
+            root_password_file: self.root_password_file,
+            data_dir: self
+                .data_dir
+                .unwrap_or_else(|| PathBuf::from("rkv-data").join(folder)),
+            raft_addr: raft_addr.unwrap_or_else(|| config::RAFT_ADDR.to_owned()),
             server_addr: self.server_addr,
-            raft_advertise_addr: self.raft_advertise_addr,
-            server_advertise_addr: self.server_advertise_addr,
+            extra_server_addrs: self.extra_server_addr,
+            metrics_addrs: self.metrics_addr,
+            raft_advertise_addr: self.raft_advertise_addr.or(listed_addr),
+            server_advertise_addr: self.server_advertise_addr.or(listed_server_addr),
             allowed_hosts: self.allowed_hosts,
             has_console: !self.no_console,
             join,

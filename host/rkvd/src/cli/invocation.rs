@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, Subcommand};
 
 use super::config_file::{ConfigFile, FileError};
+use super::etcd_flags::{EtcdFlagError, translate};
 use super::{Flags, Settings};
 use crate::probe::Probe;
 use crate::recovery::{
@@ -42,6 +43,19 @@ enum Subcommands {
     /// Exits with 0, or with 2 if a node would not start with these settings.
     #[command(disable_version_flag = true)]
     Config(Box<Flags>),
+    /// Run a node with the flags and the ETCD_* variables of etcd
+    ///
+    /// For manifests and units that were written for etcd. A flag that rkv cannot honour is refused, unless ignoring it is
+    /// harmless. Other settings of rkvd can be given as RKV_* variables.
+    Etcd {
+        /// Flags of etcd, such as --name=a --listen-client-urls=http://127.0.0.1:2379
+        #[arg(
+            value_name = "FLAG",
+            trailing_var_arg = true,
+            allow_hyphen_values = true
+        )]
+        flags: Vec<String>,
+    },
     #[command(flatten)]
     Tool(Tool),
     /// Write the manual pages into a folder, for packages
@@ -65,7 +79,7 @@ pub enum Tool {
     /// Checks all of FILE before it writes anything. The new cluster has one node and a new cluster
     /// id. After a backup of rkv, its log indexes, event ids and fencing tokens start far above those
     /// that the old cluster can have used since. Keys from etcd keep their revisions. Start the node
-    /// with the same --id and --data-dir; other nodes join with new directories. If the command is
+    /// with the same --data-dir, and with the same --id or a --name; other nodes join with new directories. If the command is
     /// interrupted, run it again.
     ///
     /// Exits with 0 if the cluster was created, otherwise with 2.
@@ -144,6 +158,9 @@ pub enum UsageError {
     /// The configuration file is wrong.
     #[error(transparent)]
     File(#[from] FileError),
+    /// A flag of etcd cannot be honoured.
+    #[error(transparent)]
+    Etcd(#[from] EtcdFlagError),
 }
 
 impl Invocation {
@@ -176,6 +193,17 @@ impl Invocation {
             Subcommands::Config(flags) => {
                 let settings = Settings::new(*flags, tool_matches.clone(), file);
                 Self::Config(Box::new(settings))
+            }
+            Subcommands::Etcd { flags } => {
+                let text = |it: OsString| it.to_string_lossy().into_owned();
+                let variables = env::vars_os().map(|(name, value)| (text(name), text(value)));
+                let (own, ignored) = translate(&flags, variables)?;
+                let own = ["rkvd".to_owned()].into_iter().chain(own);
+                let mut invocation = Self::read_from(own.map(OsString::from).collect())?;
+                if let Self::Node(settings) = &mut invocation {
+                    settings.ignored = ignored;
+                }
+                invocation
             }
             Subcommands::Tool(tool) => Self::Tool(tool),
             Subcommands::Man { folder } => Self::Manual(folder),
@@ -255,7 +283,7 @@ mod tests {
         match Invocation::read_from(arguments.collect()) {
             Ok(invocation) => Ok(invocation),
             Err(UsageError::CommandLine(error)) => Err(error.kind()),
-            Err(UsageError::File(error)) => panic!("{error}"),
+            Err(error) => panic!("{error}"),
         }
     }
 

@@ -5,11 +5,14 @@
 //! a node gets.
 
 mod config_file;
+mod etcd_flags;
 mod flags;
 mod invocation;
+mod name_flags;
 mod settings;
 
 pub use config_file::FileError;
+pub use etcd_flags::EtcdFlagError;
 pub use flags::Flags;
 pub use invocation::{FsmTool, Invocation, Tool, UsageError, write_manual};
 pub use settings::{Settings, SettingsError};

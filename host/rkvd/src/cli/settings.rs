@@ -18,6 +18,8 @@ pub struct Settings {
     /// The parsed arguments from which `flags` was built.
     matches: ArgMatches,
     file: Option<ConfigFile>,
+    /// The flags of `rkvd etcd` that have no effect.
+    pub ignored: Vec<String>,
 }
 
 /// Why a node cannot use its settings.
@@ -45,6 +47,7 @@ impl Settings {
             flags,
             matches,
             file,
+            ignored: Vec::new(),
         }
     }
 
@@ -91,7 +94,7 @@ impl Settings {
             && let Some((value, source)) = derived_default(key, config)
         {
             values.push(value);
-            origin = format!("default, from {source}");
+            origin = source.map_or("default".to_owned(), |it| format!("default, from {it}"));
         }
         let values = values.into_iter().map(|value| match value.into_string() {
             Ok(bare) if is_number(arg) || is_switch(arg) => Ok(bare),
@@ -136,15 +139,28 @@ impl Settings {
     }
 }
 
-/// The default of a setting that is derived from another setting, and the name of
-/// that other setting.
-fn derived_default(key: &str, config: &Config) -> Option<(OsString, &'static str)> {
-    // If the system chooses the port, it is not known yet.
-    let advertised = |addr: &str| (!addr.ends_with(":0")).then(|| OsString::from(addr));
+/// The default of a setting that depends on other settings, and the name of the setting that it is derived from.
+fn derived_default(key: &str, config: &Config) -> Option<(OsString, Option<&'static str>)> {
+    let list = config.initial_cluster.as_ref().map(|_| "initial-cluster");
+    let advertised = |derived: &Option<String>, bound: &str, flag| match derived {
+        Some(addr) => Some((addr.into(), list)),
+        // If the system chooses the port, it is not known yet.
+        None => (!bound.ends_with(":0")).then(|| (bound.into(), Some(flag))),
+    };
     match key {
-        "data-dir" => Some((config.data_dir.clone().into(), "id")),
-        "raft-advertise-addr" => Some((advertised(&config.raft_addr)?, "raft-addr")),
-        "server-advertise-addr" => Some((advertised(&config.server_addr)?, "server-addr")),
+        "data-dir" => Some((
+            config.data_dir.clone().into(),
+            Some(list.map_or("id", |_| "name")),
+        )),
+        "raft-addr" => Some((config.raft_addr.clone().into(), list)),
+        "raft-advertise-addr" => {
+            advertised(&config.raft_advertise_addr, &config.raft_addr, "raft-addr")
+        }
+        "server-advertise-addr" => advertised(
+            &config.server_advertise_addr,
+            &config.server_addr,
+            "server-addr",
+        ),
         _ => None,
     }
 }
@@ -245,6 +261,15 @@ mod tests {
         let config = settings(&["--config", &path]).config().unwrap();
         assert_eq!(config.data_dir, Path::new(odd));
         assert_eq!(config.join, ["a:1", "b:2"]);
+    }
+
+    #[test]
+    fn a_name_in_the_file_takes_the_place_of_an_id() {
+        let arguments = ["--name", "a", "--initial-cluster", "a=one:7,b=two:7"];
+        let (_folder, path) = file(&settings(&arguments).describe().unwrap());
+        let config = settings(&["--config", &path]).config().unwrap();
+        assert_eq!((config.id, &*config.raft_addr), (None, "one:7"));
+        assert_eq!(config.initial_cluster.unwrap().nodes.len(), 2);
     }
 
     #[test]

@@ -9,14 +9,17 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
-use super::lost_files;
+use super::identity::{self, Addresses};
+use super::{Secrets, lost_files};
 use crate::memory;
 use rkv_machine::{Machines, Mismatch, Pace, Registry, StateMachine, Stores};
 use rkv_map::{Flushing, Maps, OsFolder};
+use rkv_net::node_tls::NodeTls;
 use rkv_net::stream::NetStream;
 use rkv_net::tasks::Tasks;
 use rkv_net::tls::TlsError;
 use rkv_raft::{self, Consensus, Local, Network, NodeParts};
+use rkv_server::Sockets;
 use rkv_storage::{
     DataDir, Database, LogFile, LogLimits, LogStore, MachineFolders, ModuleStore, Origin,
     SnapshotStore, StorageError,
@@ -87,6 +90,17 @@ pub enum StartError {
     /// This data directory has founded a second cluster, although its node belongs to another.
     #[error("{0}")]
     SecondCluster(String),
+    /// The data directory has the data of etcd, and none of rkv.
+    #[error(
+        "{0} has the data of etcd, which this node would not serve. On one node, import it with `rkvd restore SNAPSHOT \
+         --data-dir {0}`. On the other nodes, move the folder `member` out of that directory"
+    )]
+    DataOfEtcd(String),
+    /// The data directory belongs to a node with another name.
+    #[error(
+        "the data directory belongs to the member {0}: start the node with that --name, or with its own or an empty --data-dir"
+    )]
+    OtherName(String),
     /// The data directory was set back to an earlier copy.
     #[error("{0}")]
     SetBack(String),
@@ -102,13 +116,13 @@ pub(super) struct Parts {
     pub(super) log: LogStore,
     pub(super) machines: Machines,
     pub(super) raft_listener: TcpListener,
-    pub(super) http_listener: TcpListener,
+    pub(super) sockets: Sockets,
     /// Holds the lock on the directory, so it must be dropped last.
     pub(super) data_dir: DataDir,
 }
 
 /// Opens the data directory, listens on the addresses, and starts the state machine and Raft.
-pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
+pub(super) async fn assemble(config: &Config, secrets: &Secrets) -> Result<Parts, StartError> {
     let data_dir = DataDir::open(&config.data_dir)?;
     // Older versions left the permissions of these files to the umask. The folders next to them
     // have always been private.
@@ -119,32 +133,23 @@ pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
             tracing::warn!(file = %file.display(), %error, "cannot keep other users from reading a file");
         }
     }
-    let (raft_listener, raft_addr) = bind("--raft-addr", &config.raft_addr).await?;
-    let (http_listener, http_addr) = bind("--server-addr", &config.server_addr).await?;
+    let addresses = listen(config).await?;
 
     let database = Database::open(data_dir.database())?;
     let log_file = LogFile::open(&data_dir, &database)?;
-    let origin = if config.joins() {
-        Origin::Join
-    } else {
-        Origin::Bootstrap
+    let tls = NodeTls::new(secrets.join.clone());
+    let identity = match &config.initial_cluster {
+        Some(listed) => identity::by_name(config, listed, &database, &addresses, &tls).await?,
+        None => identity::by_id(config, config.id.unwrap_or_default(), &database)?,
     };
-    let identity = database
-        .identity_of(config.id)
-        .and_then(|identity| match identity {
-            Some(identity) => Ok(identity),
-            None => database.create_identity(config.id, origin),
-        });
-    let identity = identity.map_err(|source| StartError::Identity {
-        dir: config.data_dir.display().to_string(),
-        source,
-    })?;
-    let local = Arc::new(Local::new(
-        database.clone(),
-        &identity,
-        config.raft_advertise_addr.clone().unwrap_or(raft_addr),
-        config.server_advertise_addr.clone().unwrap_or(http_addr),
-    ));
+    let Addresses {
+        raft_listener,
+        sockets,
+        raft_addr,
+        http_addr,
+    } = addresses;
+    let local = Local::new(database.clone(), &identity, raft_addr, http_addr);
+    let local = Arc::new(local.named(config.initial_cluster.clone(), tls));
     if identity.origin == Origin::Bootstrap && local.cluster().is_none() {
         local.found_cluster().await?;
     }
@@ -172,7 +177,14 @@ pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
     let tasks = Tasks::default();
     let network = Network::new(Arc::clone(&local), machines.clone(), history);
     let state_machine = StateMachine(machines.clone());
-    let raft = rkv_raft::start(config, network.clone(), log.clone(), state_machine).await;
+    let raft = rkv_raft::start(
+        local.id,
+        config,
+        network.clone(),
+        log.clone(),
+        state_machine,
+    )
+    .await;
     let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
     // openraft has passed on the snapshot and the committed log. Only `main` is awaited: the other
     // machines load while the node serves.
@@ -204,7 +216,7 @@ pub(super) async fn assemble(config: &Config) -> Result<Parts, StartError> {
         log,
         machines,
         raft_listener,
-        http_listener,
+        sockets,
         data_dir,
     })
 }
@@ -215,6 +227,27 @@ async fn check_files(config: &Config, stores: Stores) -> Result<(), StartError> 
     checked.map_err(|source| StartError::Files {
         dir: config.data_dir.display().to_string(),
         source,
+    })
+}
+
+async fn listen(config: &Config) -> Result<Addresses, StartError> {
+    let (raft_listener, raft_addr) = bind("--raft-addr", &config.raft_addr).await?;
+    let (http_listener, http_addr) = bind("--server-addr", &config.server_addr).await?;
+    let mut sockets = Sockets::default();
+    sockets.clients.push(http_listener);
+    for addr in &config.extra_server_addrs {
+        sockets
+            .clients
+            .push(bind("--extra-server-addr", addr).await?.0);
+    }
+    for addr in &config.metrics_addrs {
+        sockets.metrics.push(bind("--metrics-addr", addr).await?.0);
+    }
+    Ok(Addresses {
+        raft_listener,
+        sockets,
+        raft_addr: config.raft_advertise_addr.clone().unwrap_or(raft_addr),
+        http_addr: config.server_advertise_addr.clone().unwrap_or(http_addr),
     })
 }
 

@@ -33,6 +33,9 @@ pub enum JoinError {
          USER needs the right `members`"
     )]
     NoToken,
+    /// The cluster has removed this node, which has a name.
+    #[error("{0}")]
+    Removed(String),
     /// The invitation file does not contain a valid invitation.
     #[error("--join-token-file: {0}")]
     Invitation(#[from] ConfigError),
@@ -174,14 +177,24 @@ pub(super) fn standing(consensus: &Consensus) -> Standing {
     let local = &consensus.node.local;
     match membership.get_node(&local.id) {
         Some(node) if node.instance != local.instance => Standing::NotMember,
-        Some(node) if *node == local.info() && voters.any(|id| id == local.id) => Standing::Voter,
+        Some(node) if node.describes(&local.info()) && voters.any(|id| id == local.id) => {
+            Standing::Voter
+        }
         Some(_) => {
             // Without the old address of this node, which another cluster may use now.
             let others = membership.nodes().filter(|(id, _)| **id != local.id);
+            let others = others.filter(|(_, node)| !node.is_unstarted());
             Standing::Pending(others.map(|(_, node)| node.clone()).collect())
         }
         None => Standing::NotMember,
     }
+}
+
+/// The name that the membership has for this node, if the node was started with another one.
+pub(super) fn other_name(consensus: &Consensus) -> Option<String> {
+    let (local, view) = (&consensus.node.local, consensus.node.view());
+    let known = &*view.membership().get_node(&local.id)?.name;
+    (![known, local.name()].contains(&"") && known != local.name()).then(|| known.to_owned())
 }
 
 /// Asks the members at these HTTP addresses until one adds this node.

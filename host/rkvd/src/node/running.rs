@@ -7,9 +7,9 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::assemble::{Parts, StartError, assemble, serve_raft};
-use super::join::{Credentials, JoinError, Standing, announce_alone, join, standing};
+use super::join::{Credentials, JoinError, Standing, announce_alone, join, other_name, standing};
 use super::secure::{Founder, Keeper};
-use super::{descriptors, found, second_cluster, secure, set_back, upkeep};
+use super::{Secrets, descriptors, found, second_cluster, secure, set_back, upkeep};
 use rkv_machine::Machines;
 use rkv_net::tasks::Tasks;
 use rkv_net::tls::Certificate;
@@ -92,21 +92,27 @@ impl Node {
             Audit::open(path.clone()).map(Arc::new).map_err(failed)
         });
         let audit = audit.transpose()?;
+        let secrets = Secrets::read(&config)?;
         let Parts {
             consensus,
             tasks,
             log,
             machines,
             raft_listener,
-            http_listener,
+            sockets,
             data_dir,
-        } = assemble(&config).await?;
+        } = assemble(&config, &secrets).await?;
+        if let Some(name) = other_name(&consensus) {
+            return Err(StartError::OtherName(name));
+        }
         let mut credentials = Credentials::of(&config);
         let is_new = consensus.node.local.origin == Origin::Join
             && matches!(standing(&consensus), Standing::NotMember);
         let is_invited = is_new && credentials.settle()?;
         if certificate.is_none()
-            && (is_invited || secure::newest_authorities(&consensus)?.is_some())
+            && (is_invited
+                || secrets.join.is_some()
+                || secure::newest_authorities(&consensus)?.is_some())
         {
             tracing::info!(
                 "the cluster has certificates, so this node uses TLS also without --secure"
@@ -156,7 +162,7 @@ impl Node {
             clippy::disallowed_methods,
             reason = "the shutdown awaits it before it stops the tasks"
         )]
-        let http = tokio::spawn(server.serve(http_listener, relayed, DRAIN_TIMEOUT));
+        let http = tokio::spawn(server.serve(sockets, relayed, DRAIN_TIMEOUT));
         let snapshots = upkeep::take_snapshots(Arc::clone(&consensus), config.snapshots.clone());
         tasks.spawn("snapshots", snapshots);
         tasks.spawn("maps", upkeep::delete_unused_maps(Arc::clone(&consensus)));
@@ -189,15 +195,28 @@ impl Node {
             let module = found::first_module(&config, &consensus).await?;
             found::initialize(&consensus).await?;
             let founder = Arc::clone(&consensus);
-            let security = Founder::of(&config, &consensus);
+            let security = Founder::of(&config, &consensus, secrets.root_password);
             tasks.spawn("first-module", async move {
                 found::activate_first(&founder, module, security).await;
             });
         }
         consensus.elections.elect_if_alone().await;
+        let has_name = config.initial_cluster.is_some();
         match standing(&consensus) {
             Standing::Voter => {}
             Standing::NotMember if consensus.node.local.origin == Origin::Bootstrap => {}
+            Standing::NotMember if has_name => tokio::select! {
+                announced = consensus.members.announce() => announced.map_err(JoinError::Removed)?,
+                _ = node.wait_set_back() => {}
+            },
+            Standing::Pending(_) if has_name => {
+                let members = consensus.members.clone();
+                tasks.spawn("announce", async move {
+                    if let Err(reason) = members.announce().await {
+                        let _ = fail.send(Failed::Refused(JoinError::Removed(reason)));
+                    }
+                });
+            }
             Standing::NotMember => tokio::select! {
                 joined = join(&consensus, &config.join, &credentials) => joined?,
                 // The task above reports it.

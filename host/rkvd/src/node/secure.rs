@@ -35,6 +35,8 @@ pub(super) enum SecureError {
 /// Gives a new cluster its certificates and the user root.
 pub(super) struct Founder {
     files: ClientFiles,
+    /// From `--root-password-file`.
+    password: Option<String>,
     /// Created only once: after an attempt with an unknown outcome, the files already written must
     /// still match.
     founding: Option<Founding>,
@@ -42,9 +44,14 @@ pub(super) struct Founder {
 
 impl Founder {
     /// `None` unless the cluster is to be secure.
-    pub(super) fn of(config: &Config, consensus: &Consensus) -> Option<Self> {
+    pub(super) fn of(
+        config: &Config,
+        consensus: &Consensus,
+        password: Option<String>,
+    ) -> Option<Self> {
         config.secure.then(|| Self {
             files: ClientFiles::of(&config.data_dir, &consensus.node.local.http_addr),
+            password,
             founding: None,
         })
     }
@@ -68,8 +75,13 @@ impl Founder {
 
     async fn prepare(&self, consensus: &Consensus) -> Result<Founding, SecureError> {
         let authorities = new_authorities(consensus)?;
-        let (password, hash) = rkv_server::new_password().await?;
-        self.files.create(&authorities, 0, Some(&password))?;
+        let (random, hash) = match &self.password {
+            Some(given) => (None, rkv_server::hash_password(given.clone()).await?),
+            None => rkv_server::new_password()
+                .await
+                .map(|(new, hash)| (Some(new), hash))?,
+        };
+        self.files.create(&authorities, 0, random.as_deref())?;
         Ok(Founding {
             authorities,
             root_password: Some(hash),
@@ -79,6 +91,11 @@ impl Founder {
     /// Prints how to use the cluster and how to add a node. An invitation is a secret, so it is
     /// printed only to a terminal: any other output may end up in a log.
     pub(super) async fn explain(&self, consensus: &Consensus) {
+        if consensus.node.local.listed.is_some() {
+            let file = self.files.environment();
+            tracing::info!(file = %file.display(), "the cluster has the user root: source this file to use it");
+            return;
+        }
         let invitation = match io::stdout().is_terminal() {
             true => rkv_server::invite(consensus).await,
             false => None,
@@ -174,7 +191,7 @@ pub(super) struct Keeper {
     consensus: Arc<Consensus>,
     certificate: Option<Arc<Certificate>>,
     files: ClientFiles,
-    /// Whether a cluster without certificates should get them (`--secure`).
+    /// Whether a cluster without certificates should get them.
     is_wanted: bool,
     /// The authorities that this node has stored, and uses for connections to other nodes.
     used: Option<Authorities>,
@@ -192,7 +209,7 @@ impl Keeper {
             consensus: Arc::clone(consensus),
             certificate,
             files: ClientFiles::of(&config.data_dir, &consensus.node.local.http_addr),
-            is_wanted: config.secure,
+            is_wanted: config.secure || config.join_proof.is_some(),
             used: None,
             logged: Vec::new(),
         }

@@ -30,7 +30,7 @@ pub struct RestoreOptions {
     pub data_dir: PathBuf,
 
     /// Id of the new node
-    #[arg(long, env = "RKV_ID", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, env = "RKV_ID", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     pub id: NodeId,
 }
 

@@ -333,8 +333,16 @@ impl Access {
 /// If the system has no random numbers, or the hash cannot be computed.
 pub async fn new_password() -> Result<(String, String), ProposeError> {
     let password = new_secret::<16>()?;
-    let hash = Passwords::new().hash(password.clone()).await?;
+    let hash = hash_password(password.clone()).await?;
     Ok((password, hash))
+}
+
+/// The hash with which a password is stored.
+///
+/// # Errors
+/// If the system has no random numbers.
+pub async fn hash_password(password: String) -> Result<String, ProposeError> {
+    Passwords::new().hash(password).await
 }
 
 /// A warning if authentication is off and the node's HTTP address is not a loopback address.

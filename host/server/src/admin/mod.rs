@@ -11,7 +11,10 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use rkv_auth::Stage;
-use rkv_raft::{BackupError, BackupFile, Consensus, DryRun, Leadership, ProposeError, RaftMachine};
+use rkv_raft::{
+    BackupError, BackupFile, ChangeError, Consensus, DryRun, Leadership, MemberChange,
+    ProposeError, RaftMachine,
+};
 use rkv_types::{ModuleId, NodeId};
 
 use download::Download;
@@ -27,6 +30,9 @@ const MAX_DRY_RUNS: usize = 1;
 /// The maximum number of concurrent requests for the status of all nodes. Each uses a connection to every peer. Peers
 /// limit the connections from this node, and heartbeats need some of them.
 const MAX_CLUSTER_REQUESTS: usize = 32;
+
+/// How long a node waits until it has applied a change that it has asked the leader for.
+const OWN_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Wraps [`Consensus`] with concurrency limits, and keeps operations running when their client disconnects.
 #[derive(Debug)]
@@ -67,6 +73,14 @@ impl Service {
         let leadership = self.consensus.leadership.clone();
         let work = async move { leadership.transfer_to(to).await };
         self.finish("transfer-leadership", work).await
+    }
+
+    /// Has the leader carry out a change, and returns the member that it concerned.
+    pub(crate) async fn change_member(&self, change: MemberChange) -> Result<NodeId, ChangeError> {
+        let id = self.consensus.members.request(change).await?;
+        // The change is committed, even if this node does not learn of it in time: the leader may no longer call it.
+        let _ = tokio::time::timeout(OWN_CHANGE_TIMEOUT, self.catch_up()).await;
+        Ok(id)
     }
 
     /// Raises the log version to the newest that this build supports, and returns that version.

@@ -1,9 +1,11 @@
 //! The status of this node and of its cluster.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 
 use rkv_metrics::Page;
-use rkv_types::NodeId;
+use rkv_types::{NodeId, NodeInfo};
 
 use rkv_raft::{
     Check, ClusterStatus, MachineHandle, NodeStatus, ProposeError, ReadError, Role, ServerStatus,
@@ -32,8 +34,7 @@ pub(crate) struct Identity {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) id: NodeId,
-    pub(crate) raft_addr: String,
-    pub(crate) http_addr: String,
+    pub(crate) node: NodeInfo,
     pub(crate) is_voter: bool,
 }
 
@@ -62,8 +63,7 @@ impl Service {
         let voters = view.voters();
         let members = view.membership().nodes().map(|(id, node)| Member {
             id: *id,
-            raft_addr: node.raft_addr.clone(),
-            http_addr: node.http_addr.clone(),
+            node: node.clone(),
             is_voter: voters.contains(id),
         });
         members.collect()
@@ -143,6 +143,16 @@ impl Service {
     /// Whether writes that grow the store are refused, because the store or a disk is full.
     pub(crate) fn is_full(&self) -> bool {
         self.consensus.main.handle.view().is_full() || self.consensus.node.is_disk_short()
+    }
+
+    /// The size of the store above which writes that grow it are refused, in bytes.
+    pub(crate) fn quota(&self) -> u64 {
+        self.consensus.main.handle.view().soft_limit()
+    }
+
+    /// The members for which a client has raised etcd's alarm `NOSPACE`.
+    pub(crate) fn raised_alarms(&self) -> BTreeSet<u64> {
+        BTreeSet::clone(&self.consensus.node.cluster().alarms)
     }
 
     /// Fails with the reason if a condition does not hold.

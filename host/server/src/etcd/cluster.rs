@@ -1,5 +1,4 @@
-//! etcd's Cluster service. It only lists members: nodes join and are promoted automatically, and other membership
-//! changes use REST.
+//! etcd's Cluster service. A new member is always a learner at first, and votes once it has caught up.
 
 use rkv_etcd_api::server::cluster_server::Cluster;
 use rkv_etcd_api::server::{
@@ -7,14 +6,58 @@ use rkv_etcd_api::server::{
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse,
 };
+use rkv_raft::MemberChange;
+use rkv_types::config::peer_address;
 use tonic::{Request, Response, Status};
 
 use super::Etcd;
-use super::errors::admin_status;
+use super::errors::{admin_status, change_status};
 use crate::request::tls::Tls;
 
-fn not_here(instead: &str) -> Status {
-    Status::unimplemented(format!("rkv: {instead}"))
+/// The Raft address in a member's list of peer URLs.
+fn raft_addr(urls: &[String]) -> Result<String, Status> {
+    let is_url = |url: &&String| url.contains("://");
+    let addr = match urls {
+        [] | [_] => urls
+            .first()
+            .filter(is_url)
+            .and_then(|url| peer_address(url)),
+        _ => return Err(Status::invalid_argument("rkv: a member has one peer URL")),
+    };
+    let invalid = || Status::invalid_argument("etcdserver: given member URLs are invalid");
+    addr.map(str::to_owned).ok_or_else(invalid)
+}
+
+impl Etcd {
+    /// The members, with URLs that suit the sender of `request`.
+    fn members<T>(&self, request: &Request<T>) -> Vec<Member> {
+        let scheme = request.extensions().get::<Tls>();
+        let scheme = scheme.map_or("http", |tls| tls.scheme());
+        let has_certificates = self.shared.access.auth().authorities.is_some();
+        let peer_scheme = if has_certificates { "https" } else { "http" };
+        let members = self.shared.admin.members().into_iter().map(|member| {
+            let (id, node) = (member.id, member.node);
+            // As in etcd, a member that has not started has neither a name nor client URLs.
+            let client_url =
+                (!node.is_unstarted()).then(|| format!("{scheme}://{}", node.http_addr));
+            Member {
+                id,
+                name: match (&*node.name, &client_url) {
+                    ("", Some(_)) => format!("node-{id}"),
+                    (name, _) => name.to_owned(),
+                },
+                peer_ur_ls: vec![format!("{peer_scheme}://{}", node.raft_addr)],
+                client_ur_ls: client_url.into_iter().collect(),
+                is_learner: !member.is_voter,
+            }
+        });
+        members.collect()
+    }
+
+    /// Carries out a change, and returns the member that it concerned.
+    pub(super) async fn change_member(&self, change: MemberChange) -> Result<u64, Status> {
+        (self.shared.admin.change_member(change).await).map_err(change_status)
+    }
 }
 
 #[tonic::async_trait]
@@ -24,56 +67,80 @@ impl Cluster for Etcd {
         request: Request<MemberListRequest>,
     ) -> Result<Response<MemberListResponse>, Status> {
         self.client(&request)?;
-        let scheme = request.extensions().get::<Tls>();
-        let scheme = scheme.map_or("http", |tls| tls.scheme());
-        let status = &self.shared.admin;
-        if request.into_inner().linearizable {
-            status.catch_up().await.map_err(admin_status)?;
+        if request.get_ref().linearizable {
+            self.shared.admin.catch_up().await.map_err(admin_status)?;
         }
-        let has_certificates = self.shared.access.auth().authorities.is_some();
-        let peer_scheme = if has_certificates { "https" } else { "http" };
-        let members = status.members().into_iter().map(|member| Member {
-            id: member.id,
-            name: format!("node-{}", member.id),
-            peer_ur_ls: vec![format!("{peer_scheme}://{}", member.raft_addr)],
-            client_ur_ls: vec![format!("{scheme}://{}", member.http_addr)],
-            is_learner: !member.is_voter,
-        });
         Ok(Response::new(MemberListResponse {
             header: self.header(0),
-            members: members.collect(),
+            members: self.members(&request),
         }))
     }
 
     async fn member_add(
         &self,
-        _: Request<MemberAddRequest>,
+        request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
-        Err(not_here(
-            "a node adds itself when it is started with `rkvd --join`",
-        ))
+        let add = request.get_ref();
+        let reserve = MemberChange::Reserve {
+            raft_addr: raft_addr(&add.peer_ur_ls)?,
+            awaits_promotion: add.is_learner,
+        };
+        let member = Member {
+            id: self.change_member(reserve).await?,
+            peer_ur_ls: add.peer_ur_ls.clone(),
+            is_learner: true,
+            ..Member::default()
+        };
+        // Tools find the new member by the URL that they have sent, whatever its scheme.
+        let mut members = self.members(&request);
+        members.retain(|it| it.id != member.id);
+        members.push(member.clone());
+        Ok(Response::new(MemberAddResponse {
+            header: self.header(0),
+            member: Some(member),
+            members,
+        }))
     }
 
     async fn member_remove(
         &self,
-        _: Request<MemberRemoveRequest>,
+        request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
-        Err(not_here(
-            "remove a node with DELETE /nodes/{id}?addr={raft address}",
-        ))
+        let id = self
+            .change_member(MemberChange::Remove(request.get_ref().id))
+            .await?;
+        let mut members = self.members(&request);
+        // A node may never receive the entry that removes it.
+        members.retain(|it| it.id != id);
+        Ok(Response::new(MemberRemoveResponse {
+            header: self.header(0),
+            members,
+        }))
     }
 
     async fn member_update(
         &self,
-        _: Request<MemberUpdateRequest>,
+        request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
-        Err(not_here("a node tells its new addresses when it starts"))
+        let update = request.get_ref();
+        let (id, raft_addr) = (update.id, raft_addr(&update.peer_ur_ls)?);
+        self.change_member(MemberChange::Move { id, raft_addr })
+            .await?;
+        Ok(Response::new(MemberUpdateResponse {
+            header: self.header(0),
+            members: self.members(&request),
+        }))
     }
 
     async fn member_promote(
         &self,
-        _: Request<MemberPromoteRequest>,
+        request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
-        Err(not_here("a node is promoted once it has caught up"))
+        self.change_member(MemberChange::Promote(request.get_ref().id))
+            .await?;
+        Ok(Response::new(MemberPromoteResponse {
+            header: self.header(0),
+            members: self.members(&request),
+        }))
     }
 }

@@ -1,7 +1,7 @@
 //! The codes and texts of etcd's errors. Clients compare both.
 
 use rkv_kv_api::Refusal;
-use rkv_raft::{MembershipError, ProposeError, ReadError};
+use rkv_raft::{ChangeError, Declined, MembershipError, ProposeError, ReadError};
 use tonic::{Code, Status};
 
 use crate::access::{AccessError, Refused};
@@ -49,6 +49,25 @@ pub(super) fn admin_status(error: admin::Error) -> Status {
         | admin::Error::Propose(error) => write(error),
         admin::Error::Read(error) => read(error),
         _ => Status::unavailable(text),
+    }
+}
+
+/// The status of a failed change of a member.
+pub(super) fn change_status(error: ChangeError) -> Status {
+    let refused = |text| Status::failed_precondition(format!("etcdserver: {text}"));
+    match error.kind {
+        Declined::NoLeader => Status::unavailable(NO_LEADER),
+        Declined::Unknown => Status::unavailable(TIMED_OUT),
+        Declined::CostsQuorum => Status::unavailable(UNHEALTHY),
+        Declined::NoMember => Status::not_found("etcdserver: member not found"),
+        Declined::AddressInUse => refused("Peer URLs already exists"),
+        Declined::TooManyLearners => refused("too many learner members in cluster"),
+        Declined::NoLearner => refused("can only promote a learner member"),
+        Declined::CatchingUp => {
+            refused("can only promote a learner member which is in sync with leader")
+        }
+        Declined::Conflict => Status::failed_precondition(format!("rkv: {error}")),
+        Declined::Later => Status::unavailable(format!("rkv: {error}")),
     }
 }
 

@@ -25,7 +25,7 @@ use tokio::sync::Semaphore;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
-use super::{ETCD_VERSION, Etcd, MAX_REQUEST_BYTES};
+use super::{ETCD_SERIES, ETCD_VERSION, Etcd, MAX_REQUEST_BYTES};
 use crate::request::content::{UNBUFFERED, without_mark};
 use routes::ROUTES;
 
@@ -65,7 +65,7 @@ pub(super) fn router(etcd: &Etcd, services: Router) -> Router {
 async fn version() -> Json<Version> {
     Json(Version {
         etcdserver: ETCD_VERSION,
-        etcdcluster: "3.5.0",
+        etcdcluster: ETCD_SERIES,
     })
 }
 

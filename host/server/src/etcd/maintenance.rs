@@ -9,54 +9,88 @@ use rkv_etcd_api::server::{
     MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, SnapshotResponse, StatusRequest,
     StatusResponse,
 };
-use rkv_raft::{Check, Role};
+use rkv_raft::{Check, MemberChange, Role};
 use tonic::{Request, Response, Status};
 
-use super::errors::{admin_status, refused_access};
-use super::{ETCD_VERSION, Etcd, status};
+use super::errors::{NO_LEADER, admin_status, refused_access};
+use super::{ETCD_SERIES, ETCD_VERSION, Etcd, status};
 use crate::access::Needs;
 use crate::admin;
 use crate::machines::Consistency;
 
+impl Etcd {
+    /// The alarms that clients have raised, and those whose cause this node has now.
+    fn alarms(&self) -> Vec<AlarmMember> {
+        let status = &self.shared.admin;
+        let own = status.identity().node;
+        let mut full = status.raised_alarms();
+        full.extend(status.is_full().then_some(own));
+        let full = full.into_iter().map(|member| (member, AlarmType::Nospace));
+        let corrupt = status.check(Check::Digest).is_err();
+        let all = full.chain(corrupt.then_some((own, AlarmType::Corrupt)));
+        let alarm = |(member_id, kind): (u64, AlarmType)| AlarmMember {
+            member_id,
+            alarm: kind.into(),
+        };
+        all.map(alarm).collect()
+    }
+
+    /// Raises or disarms an alarm. Returns whether it is raised now, or was raised before.
+    async fn set_alarm(&self, alarm: AlarmMember, is_raised: bool) -> Result<bool, Status> {
+        let admitted = self.shared.access.admit(self.kv.caller(), Needs::Root);
+        admitted.await.map_err(refused_access)?;
+        let (status, member) = (&self.shared.admin, alarm.member_id);
+        match (AlarmType::try_from(alarm.alarm), is_raised) {
+            (Ok(AlarmType::None), _) => return Ok(false),
+            (Ok(AlarmType::Nospace), true) => {}
+            (_, true) => return Err(Status::unimplemented("rkv: only NOSPACE can be raised")),
+            (_, false) => status.catch_up().await.map_err(admin_status)?,
+        }
+        let is_stored =
+            alarm.alarm() == AlarmType::Nospace && status.raised_alarms().contains(&member);
+        if is_raised || is_stored {
+            self.change_member(MemberChange::Alarm { member, is_raised })
+                .await?;
+            return Ok(true);
+        }
+        let is_member = status.members().iter().any(|it| it.id == member);
+        match is_member && self.alarms().iter().any(|it| it.alarm == alarm.alarm) {
+            true => Err(Status::failed_precondition(
+                "rkv: this alarm ends by itself when its cause is gone. `rkv status` names the cause",
+            )),
+            false => Ok(false),
+        }
+    }
+}
+
 #[tonic::async_trait]
 impl Maintenance for Etcd {
-    /// An alarm reflects this node's current condition. Clients cannot raise or disarm one.
     async fn alarm(
         &self,
         request: Request<AlarmRequest>,
     ) -> Result<Response<AlarmResponse>, Status> {
-        let AlarmRequest { action, alarm, .. } = request.into_inner();
-        if action != i32::from(AlarmAction::Get) {
-            let admitted = self
-                .shared
-                .access
-                .admit(self.kv.caller(), Needs::Root)
-                .await;
-            admitted.map_err(refused_access)?;
-        }
-        if action == i32::from(AlarmAction::Activate) {
-            let reason = "rkv: an alarm lasts as long as its cause, and cannot be raised";
-            return Err(Status::unimplemented(reason));
-        }
-        let header = self.header(0);
-        let member_id = header.as_ref().map_or(0, |header| header.member_id);
-        let status = &self.shared.admin;
-        let raised = [
-            (AlarmType::Nospace, status.is_full()),
-            (AlarmType::Corrupt, status.check(Check::Digest).is_err()),
-        ];
-        let asked =
-            |kind: AlarmType| alarm == i32::from(AlarmType::None) || alarm == i32::from(kind);
-        let alarms = raised.into_iter();
-        let alarms = alarms.filter(|(kind, is_raised)| *is_raised && asked(*kind));
-        let alarms = alarms.map(|(kind, _)| AlarmMember {
+        let AlarmRequest {
+            action,
             member_id,
-            alarm: kind.into(),
-        });
-        Ok(Response::new(AlarmResponse {
-            header,
-            alarms: alarms.collect(),
-        }))
+            alarm,
+        } = request.into_inner();
+        let asked = AlarmMember { member_id, alarm };
+        let alarms = match AlarmAction::try_from(action) {
+            Ok(AlarmAction::Get) => {
+                let mut alarms = self.alarms();
+                alarms.retain(|it| alarm == i32::from(AlarmType::None) || it.alarm == alarm);
+                alarms
+            }
+            Ok(action) => {
+                let is_set = self
+                    .set_alarm(asked, action == AlarmAction::Activate)
+                    .await?;
+                is_set.then_some(asked).into_iter().collect()
+            }
+            Err(_) => return Err(Status::invalid_argument("rkv: the action is unknown")),
+        };
+        let header = self.header(0);
+        Ok(Response::new(AlarmResponse { header, alarms }))
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
@@ -67,8 +101,18 @@ impl Maintenance for Etcd {
             .map
             .map(|map| [map.file_bytes.max(map.used_bytes), map.used_bytes]);
         let sizes = sizes.unwrap_or([node.fsm.memory_bytes; 2]);
-        let [db_size, db_size_in_use] = sizes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
-        let errors = [node.stopped, node.fsm.quarantine];
+        let signed = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
+        let [db_size, db_size_in_use] = sizes.map(signed);
+        let no_leader = node.leader.is_none().then(|| NO_LEADER.to_owned());
+        let errors = [no_leader, node.stopped, node.fsm.quarantine];
+        let alarms = self.alarms().into_iter();
+        let alarms = alarms.map(|it| {
+            format!(
+                "memberID:{} alarm:{} ",
+                it.member_id,
+                it.alarm().as_str_name()
+            )
+        });
         Ok(Response::new(StatusResponse {
             header: self.header(revision),
             version: ETCD_VERSION.to_owned(),
@@ -78,8 +122,10 @@ impl Maintenance for Etcd {
             raft_index: node.committed_index.unwrap_or_default(),
             raft_term: node.term,
             raft_applied_index: node.applied_index.unwrap_or_default(),
-            errors: errors.into_iter().flatten().collect(),
+            errors: errors.into_iter().flatten().chain(alarms).collect(),
             is_learner: node.state == Role::Learner,
+            storage_version: ETCD_SERIES.to_owned(),
+            db_size_quota: signed(self.shared.admin.quota()),
         }))
     }
 

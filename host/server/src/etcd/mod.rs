@@ -11,6 +11,7 @@ mod lease;
 mod line;
 mod lock;
 mod maintenance;
+mod measure;
 mod rights;
 mod watch;
 mod watch_feed;
@@ -49,11 +50,15 @@ use crate::services::Services;
 use crate::streams::{BRIEF, End, Streams};
 use crate::{admin, kv as store};
 use errors::{NO_LEADER, SERVER_STOPPED, admin_status, status};
+use rkv_metrics::GrpcMetrics;
 use rkv_raft::ClientCommand;
 use rkv_types::config::RequestLimits;
 
 /// The etcd version that rkv reports. Clients enable features based on it.
 const ETCD_VERSION: &str = "3.5.13";
+
+/// The first version of that series, which etcd reports for its cluster and its storage.
+const ETCD_SERIES: &str = "3.5.0";
 
 /// The maximum size of a request, as in etcd.
 const MAX_REQUEST_BYTES: usize = 2 << 20;
@@ -74,11 +79,16 @@ struct Parts {
     admin: Arc<admin::Service>,
     bodies: Arc<BodyReader>,
     limits: RequestLimits,
+    metrics: Arc<GrpcMetrics>,
     streams: Streams,
 }
 
 impl Etcd {
-    pub(crate) fn new(services: Services, limits: RequestLimits) -> Self {
+    pub(crate) fn new(
+        services: Services,
+        limits: RequestLimits,
+        metrics: Arc<GrpcMetrics>,
+    ) -> Self {
         let Services {
             kv,
             access,
@@ -92,6 +102,7 @@ impl Etcd {
             admin,
             bodies,
             limits,
+            metrics,
             streams,
         };
         Self {
@@ -147,11 +158,13 @@ impl Etcd {
                 shared: Arc::clone(&etcd.shared),
             };
             let make = make.clone();
+            let (request, call) = measure::begin(&etcd.shared.metrics, request);
             async move {
-                match etcd.shared.access.admit(etcd.kv.caller(), needs).await {
-                    Ok(()) => make(etcd).oneshot(request).await,
-                    Err(refused) => Ok(errors::refused_access(refused).into_http()),
-                }
+                let response = match etcd.shared.access.admit(etcd.kv.caller(), needs).await {
+                    Ok(()) => make(etcd).oneshot(request).await?,
+                    Err(refused) => errors::refused_access(refused).into_http(),
+                };
+                Ok::<_, Infallible>(measure::until_end(call, response))
             }
         });
         router.route_service(&format!("/{}/{{*method}}", S::NAME), service)

@@ -17,6 +17,7 @@ pub(super) fn of_method(path: &str) -> Needs {
         // The handlers check that the caller asks about its own user or role.
         Some(("etcdserverpb.Auth", "UserGet" | "RoleGet")) => Needs::User,
         Some(("etcdserverpb.Cluster", "MemberList")) => Needs::User,
+        Some(("etcdserverpb.Cluster", _)) => Needs::Right(Right::Members),
         // The handler requires root for every alarm action except `Get`.
         Some(("etcdserverpb.Maintenance", "Status" | "Alarm")) => Needs::User,
         Some(("etcdserverpb.Maintenance", "MoveLeader")) => Needs::Right(Right::Members),

@@ -16,7 +16,7 @@ use crate::access::{Access, Needs};
 use crate::admin;
 use crate::audit::{self, Notes};
 use crate::request::tls::Tls;
-use crate::request::{Problem, Relayed, RequestId, body, content};
+use crate::request::{Monitoring, Problem, Relayed, RequestId, body, content};
 use rkv_metrics::HttpMetrics;
 use rkv_raft::RaftNode;
 
@@ -92,12 +92,18 @@ pub(super) async fn pass(
     };
     let checked = checked.and_then(|()| content::check(request.method(), request.headers()));
     let checked = checked.and_then(|()| route.map_or(Ok(()), |route| route.check(&request)));
-    let is_private = tls.map_or(Ok(()), |tls| tls.check(path));
+    let is_monitoring = request.extensions().get::<Monitoring>().is_some();
+    let is_private = match is_monitoring {
+        true => Monitoring::check(path),
+        false => tls.map_or(Ok(()), |tls| tls.check(path)),
+    };
     let checked = match gate.access.as_ref().filter(|access| access.has_users()) {
         // Boxed to keep the future of the common path small.
-        Some(access) if is_private.is_ok() => Box::pin(identify(access, &mut request, route))
-            .await
-            .and(checked),
+        Some(access) if is_private.is_ok() && !is_monitoring => {
+            Box::pin(identify(access, &mut request, route))
+                .await
+                .and(checked)
+        }
         _ => checked,
     };
     let checked = is_private.and(checked);

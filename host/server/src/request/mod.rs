@@ -14,6 +14,6 @@ pub(crate) mod tls;
 pub(crate) use body::BodyReader;
 pub(crate) use listeners::{Listeners, TooManyListeners};
 pub(crate) use method::wrong_method;
-pub(crate) use origin::{Relayed, RequestId, client_command};
+pub(crate) use origin::{Monitoring, Relayed, RequestId, client_command};
 pub(crate) use problem::Problem;
 pub(crate) use remedy::{Action, Remedy};

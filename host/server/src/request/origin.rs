@@ -3,9 +3,28 @@
 use axum::http::Extensions;
 use rkv_raft::ClientCommand;
 
+use super::Problem;
+
 /// Marks a request that another node has forwarded.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Relayed;
+
+/// Marks a request on an address that serves only metrics and probes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Monitoring;
+
+impl Monitoring {
+    /// Fails unless such an address serves this route.
+    pub(crate) fn check(path: &str) -> Result<(), Problem> {
+        let probe = path.strip_suffix("/{check}").unwrap_or(path);
+        if ["/metrics", "/livez", "/readyz", "/health"].contains(&probe) {
+            return Ok(());
+        }
+        let detail =
+            "this is a --metrics-addr, which serves only /metrics, /livez, /readyz and /health";
+        Err(Problem::bad_request(detail).not_applied())
+    }
+}
 
 /// The id that identifies a request in the logs of all nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]

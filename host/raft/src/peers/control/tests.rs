@@ -20,7 +20,7 @@ async fn lane_and_listener(dir: &std::path::Path) -> (ControlLane, TcpListener) 
     let target = Target {
         id: 2,
         addr: listener.local_addr().unwrap().to_string(),
-        instance: None,
+        ..Target::default()
     };
     let local = Arc::new(Local::for_test(dir));
     (ControlLane::new(local, target), listener)

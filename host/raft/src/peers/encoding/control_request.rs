@@ -20,7 +20,7 @@ impl_wire! {
 
 #[derive(Clone, PartialEq, Message)]
 struct ControlRequestMessage {
-    #[prost(oneof = "Question", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "Question", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     question: Option<Question>,
 }
 
@@ -48,6 +48,9 @@ enum Question {
     Messages(MessagesMessage),
     #[prost(message, tag = "11")]
     Report(ReportMessage),
+    /// A `MemberChange` as JSON.
+    #[prost(bytes = "vec", tag = "12")]
+    Change(Vec<u8>),
 }
 
 /// A report. Also used for the answer to a report, without `set_back`.
@@ -165,6 +168,10 @@ impl From<&ControlRequest> for ControlRequestMessage {
             ControlRequest::Report { durable, set_back } => {
                 Question::Report(ReportMessage::new(*durable, *set_back))
             }
+            // Plain data: encoding it cannot fail.
+            ControlRequest::Change(change) => {
+                Question::Change(serde_json::to_vec(change).unwrap_or_default())
+            }
             ControlRequest::IsLatest(vote) => Question::IsLatest(vote.into()),
             ControlRequest::Messages { machine, after } => Question::Messages(MessagesMessage {
                 machine: machine.to_string(),
@@ -221,6 +228,9 @@ impl TryFrom<ControlRequestMessage> for ControlRequest {
                     _ => return Err(WireError::UnknownKind("what was set back")),
                 },
             },
+            Question::Change(json) => {
+                serde_json::from_slice(&json).map_or(Self::Unknown, Self::Change)
+            }
             Question::IsLatest(vote) => Self::IsLatest(vote.into()),
             Question::Messages(MessagesMessage { machine, after }) => Self::Messages {
                 machine: match &machine[..] {

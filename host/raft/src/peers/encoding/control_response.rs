@@ -17,7 +17,7 @@ impl_wire! {
 
 #[derive(Clone, PartialEq, Message)]
 struct ControlResponseMessage {
-    #[prost(oneof = "Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     answer: Option<Answer>,
 }
 
@@ -47,6 +47,9 @@ enum Answer {
     Messages(Bytes),
     #[prost(message, tag = "11")]
     Seen(ReportMessage),
+    /// The outcome of a `MemberChange` as JSON.
+    #[prost(bytes = "vec", tag = "12")]
+    Changed(Vec<u8>),
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -148,6 +151,9 @@ impl From<&ControlResponse> for ControlResponseMessage {
                 let bytes = digest.map(|digest| Bytes::copy_from_slice(&digest.0));
                 Answer::Digest(bytes.unwrap_or_default())
             }
+            ControlResponse::Changed(outcome) => {
+                Answer::Changed(serde_json::to_vec(outcome).unwrap_or_default())
+            }
             ControlResponse::Donating => Answer::Donating(Nothing {}),
             ControlResponse::IsLatest(is_latest) => Answer::IsLatest(*is_latest),
             ControlResponse::Messages(json) => Answer::Messages(json.clone()),
@@ -189,6 +195,10 @@ impl TryFrom<ControlResponseMessage> for ControlResponse {
             Answer::Status(json) => {
                 let status = serde_json::from_slice(&json);
                 Self::Status(status.map_err(|_| WireError::Malformed("a node's status"))?)
+            }
+            Answer::Changed(json) => {
+                let outcome = serde_json::from_slice(&json);
+                Self::Changed(outcome.map_err(|_| WireError::Malformed("the outcome of a change"))?)
             }
             Answer::Failed(reason) => Self::Failed(reason),
             Answer::Digest(digest) if digest.is_empty() => Self::Digest(None),

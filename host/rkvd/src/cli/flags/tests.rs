@@ -102,6 +102,51 @@ fn an_unreachable_address_is_not_advertised() {
     }
 }
 
+fn named(flags: &[&str]) -> Result<Config, ConfigError> {
+    let common = [
+        "rkvd",
+        "--name",
+        "b",
+        "--initial-cluster",
+        "a=one:7,b=http://two:7",
+    ];
+    Flags::parse_from(common.iter().chain(flags)).into_config()
+}
+
+#[test]
+fn a_node_with_a_name_takes_its_addresses_from_the_list() {
+    let config = named(&["--server-addr", "0.0.0.0:8"]).unwrap();
+    assert_eq!((config.id, &*config.raft_addr), (None, "two:7"));
+    assert_eq!(config.data_dir, PathBuf::from("rkv-data/b"));
+    assert_eq!(config.server_advertise_addr.as_deref(), Some("two:8"));
+    let config = named(&["--raft-addr", "[::]:9", "--cluster-secret-file", "s"]).unwrap();
+    assert_eq!(config.raft_advertise_addr.as_deref(), Some("two:7"));
+    assert!(config.secure);
+}
+
+#[test]
+fn flags_that_would_be_ignored_with_or_without_a_name_are_refused() {
+    for (refused, cause) in [
+        (named(&["--id", "1"]), "cannot be combined with --id"),
+        (
+            named(&["--join", "one:8"]),
+            "cannot be combined with --join",
+        ),
+        (named(&["--secure"]), "needs --cluster-secret-file"),
+        (
+            named(&["--initial-cluster", "c=https://three:7"]),
+            "https://",
+        ),
+        (named(&["--join-cert", "c"]), "the other two"),
+        (named(&["--root-password-file", "p"]), "needs --secure"),
+        (config(&["--initial-cluster", "a=one:7"]), "needs --name"),
+        (config(&["--cluster-secret-file", "s"]), "needs --name"),
+    ] {
+        let error = refused.unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
 #[test]
 fn every_flag_has_an_environment_variable() {
     let mut without = Vec::new();

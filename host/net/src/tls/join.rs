@@ -1,0 +1,194 @@
+//! TLS between nodes that are not in one cluster yet.
+//!
+//! Both sides present a certificate. It is either the operator's, or from a CA that each node derives from the shared
+//! secret. The secret itself is never sent.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Instant;
+
+use parking_lot::Mutex;
+use rkv_types::config::{ClientTls, JoinProof, TlsClients};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::ServerName;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use super::files::{Texts, Trusted, read_secret};
+use super::settings::verifier;
+use super::{INTERVAL, TlsError};
+use crate::authority::{Purpose, derive, issue};
+use crate::node_tls::mutual_configs;
+use crate::stream::{NetStream, Secured};
+
+/// The host name in the certificates that are derived from a secret.
+const NAME: &str = "join.rkv.internal";
+
+/// The minimum length of a secret in bytes. Whoever can connect to a node gets a signature, and can try secrets offline.
+const MIN_SECRET_BYTES: usize = 32;
+
+/// Authenticates nodes that found or join a cluster.
+#[derive(Debug)]
+pub struct JoinTls {
+    proof: JoinProof,
+    /// With the time at which the files were read.
+    configs: Mutex<(Instant, Configs)>,
+}
+
+type Configs = (Arc<ServerConfig>, Arc<ClientConfig>);
+
+impl JoinTls {
+    /// The protocol name (ALPN) by which a node tells these connections from those of members.
+    pub(crate) const PROTOCOL: &[u8] = b"rkv-join";
+
+    /// Reads the files. They are read again when they are used later, so they can be replaced.
+    ///
+    /// # Errors
+    /// If a file cannot be used.
+    pub fn open(proof: JoinProof) -> Result<Self, TlsError> {
+        let configs = Mutex::new((Instant::now(), load(&proof)?));
+        Ok(Self { proof, configs })
+    }
+
+    fn configs(&self) -> Configs {
+        let (read_at, configs) = &mut *self.configs.lock();
+        if read_at.elapsed() >= INTERVAL {
+            *read_at = Instant::now();
+            match load(&self.proof) {
+                Ok(newer) => *configs = newer,
+                Err(error) => tracing::warn!(%error, "joins still use the earlier files"),
+            }
+        }
+        configs.clone()
+    }
+
+    pub(crate) fn server(&self) -> Arc<ServerConfig> {
+        self.configs().0
+    }
+
+    /// Performs the client side of the handshake with the node at `addr`.
+    ///
+    /// # Errors
+    /// If the node has another secret, or no trusted certificate for that address.
+    pub async fn connect(&self, stream: TcpStream, addr: &str) -> io::Result<NetStream> {
+        let (host, advice) = match self.proof {
+            JoinProof::Secret(_) => (NAME, "the same --cluster-secret-file"),
+            JoinProof::Certificate { .. } => (
+                addr.rsplit_once(':').map_or(addr, |(host, _)| host),
+                "a --join-cert for its address, from a CA in --join-ca",
+            ),
+        };
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+        let connector = TlsConnector::from(self.configs().1);
+        match connector
+            .connect(name.map_err(io::Error::other)?, stream)
+            .await
+        {
+            Ok(stream) => Ok(Secured::brief(stream.into())),
+            Err(error) => Err(io::Error::other(format!(
+                "{error}; every node needs {advice}"
+            ))),
+        }
+    }
+}
+
+fn load(proof: &JoinProof) -> Result<Configs, TlsError> {
+    let (JoinProof::Secret(path) | JoinProof::Certificate { ca: path, .. }) = proof;
+    let unusable = |reason: String| TlsError::Authorities {
+        path: path.clone(),
+        reason,
+    };
+    let (pair, trusted) = match proof {
+        JoinProof::Secret(path) => {
+            let authority = derive(read_secret(path, MIN_SECRET_BYTES)?.as_bytes())?;
+            let issued = issue(&authority, Purpose::Node, NAME, &[NAME.to_owned()])?;
+            let mut roots = RootCertStore::empty();
+            let root = CertificateDer::from_pem_slice(authority.certificate.as_bytes());
+            roots.add_parsable_certificates(root);
+            let (roots, revoked) = (Arc::new(roots), Vec::new());
+            (Some(issued.into_der()), Trusted { roots, revoked })
+        }
+        JoinProof::Certificate { files, ca } => {
+            let settings = ClientTls {
+                files: Some(files.clone()),
+                client_ca: Some(ca.clone()),
+                clients: TlsClients::Certified,
+            };
+            let texts = Texts::read(&settings)?;
+            (texts.pair(&settings)?, texts.trusted(&settings, "")?)
+        }
+    };
+    let verifier = verifier(&trusted, true).map_err(|error| unusable(error.to_string()))?;
+    let Some((pair, verifier)) = pair.zip(verifier) else {
+        return Err(unusable("there are none".to_owned()));
+    };
+    let (mut server, mut client) =
+        mutual_configs(pair, trusted.roots, verifier).map_err(|source| match proof {
+            JoinProof::Secret(_) => unusable(source.to_string()),
+            JoinProof::Certificate { files, .. } => TlsError::Unusable {
+                certificate: files.certificate.clone(),
+                key: files.key.clone(),
+                source,
+            },
+        })?;
+    server.alpn_protocols = vec![JoinTls::PROTOCOL.to_vec()];
+    client.alpn_protocols = vec![JoinTls::PROTOCOL.to_vec()];
+    Ok((Arc::new(server), Arc::new(client)))
+}
+
+#[cfg(test)]
+mod tests {
+    use rkv_types::ClusterId;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::node_tls::{NodeTls, Proof};
+
+    const SECRET: &str = "0123456789abcdef0123456789abcdef";
+
+    fn with_secret(text: impl AsRef<[u8]>) -> Result<JoinTls, TlsError> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), text).unwrap();
+        JoinTls::open(JoinProof::Secret(file.path().to_owned()))
+    }
+
+    /// The proof that the accepting node sees, if both sides complete the handshake.
+    async fn meet(from: &str, to: Option<&str>) -> Option<Proof> {
+        let from = with_secret(from).unwrap();
+        let to = NodeTls::new(to.map(|secret| Arc::new(with_secret(secret).unwrap())));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap());
+        let (stream, accepted) = tokio::join!(stream, listener.accept());
+        let (dialled, accepted) = tokio::join!(
+            from.connect(stream.unwrap(), "anywhere:1"),
+            to.accept(accepted.unwrap().0, |_, _| {})
+        );
+        assert_eq!(dialled.is_ok(), accepted.is_ok());
+        Some(accepted.ok()?.1)
+    }
+
+    #[tokio::test]
+    async fn only_the_same_secret_is_accepted_and_it_does_not_prove_a_membership() {
+        let saved_on_windows = format!("\u{feff}{SECRET}\r\n");
+        let proof = meet(SECRET, Some(&saved_on_windows)).await.unwrap();
+        assert_eq!(proof, Proof::Joiner);
+        assert!(!proof.allows(1, ClusterId([0; 16])));
+        assert_eq!(meet(SECRET, Some(&SECRET.to_uppercase())).await, None);
+        assert_eq!(meet(SECRET, None).await, None);
+    }
+
+    #[test]
+    fn a_secret_that_is_short_or_not_one_line_is_refused() {
+        let two_lines = format!("{SECRET}\n{SECRET}");
+        for text in [
+            &b"short"[..],
+            &[0xff; 64],
+            two_lines.as_bytes(),
+            &[b'x'; 9_000],
+        ] {
+            assert!(matches!(with_secret(text), Err(TlsError::Secret { .. })));
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! The files with secrets that a node reads before it starts anything.
+
+use std::fmt;
+use std::sync::Arc;
+
+use rkv_net::tls::{JoinTls, TlsError, read_secret};
+use rkv_types::config::Config;
+
+/// The secrets in a node's configuration.
+pub struct Secrets {
+    pub(super) join: Option<Arc<JoinTls>>,
+    pub(super) root_password: Option<String>,
+}
+
+impl Secrets {
+    /// Reads the files. Every node checks all of them, because any node can be the founder.
+    ///
+    /// # Errors
+    /// If a file cannot be used.
+    pub fn read(config: &Config) -> Result<Self, TlsError> {
+        let join = config.join_proof.clone().map(JoinTls::open).transpose()?;
+        let password = config.root_password_file.as_deref();
+        Ok(Self {
+            join: join.map(Arc::new),
+            root_password: password.map(|path| read_secret(path, 1)).transpose()?,
+        })
+    }
+}
+
+impl fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secrets").finish_non_exhaustive()
+    }
+}

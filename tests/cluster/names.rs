@@ -1,0 +1,205 @@
+//! Nodes that all have the same configuration, as an orchestrator runs them.
+
+use std::fs;
+
+use reqwest::Method;
+use rkv_tests::command_line::said;
+use rkv_tests::wait::{TIMEOUT, until};
+use rkv_tests::{Credentials, Loopback, NamedNodes, NodeSpec, assert_exit, run_program};
+use serde_json::json;
+
+const SECRET: &str = "8f7d1c0e5b2a4936a1d0c7e4b3f29586\n";
+
+async fn has_value(nodes: &NamedNodes, position: u64) {
+    let value = nodes.client(position).value("kept").await;
+    assert_eq!(value.expect("the data of the cluster"), "value");
+}
+
+#[tokio::test]
+async fn a_cluster_is_founded_only_when_every_listed_node_is_empty() {
+    let mut nodes = NamedNodes::new(3, &[]);
+    nodes.start_node(2);
+    nodes.start_node(1);
+    nodes.logs(1, "n3 cannot be asked").await;
+    // Otherwise an orchestrator would restart the nodes that wait.
+    nodes.client(1).get("/livez").await.expect(200);
+    let waiting = nodes.client(1).get("/readyz").await.expect(503);
+    assert!(waiting.text().contains("cannot be asked"), "{waiting:?}");
+    nodes.client(1).post("/keys/early", "x").await.expect(503);
+    nodes.start_node(3);
+    assert_eq!(nodes.voters(3).await["n1"].id, 1);
+}
+
+#[tokio::test]
+async fn a_wiped_first_node_replaces_its_former_self() {
+    let mut nodes = NamedNodes::start(3).await;
+    nodes.client(1).put("kept", "value").await;
+    nodes.wipe(1);
+    nodes.start_node(1);
+    assert_eq!(nodes.voters(3).await["n1"].id, 4);
+    has_value(&nodes, 1).await;
+}
+
+#[tokio::test]
+async fn a_crash_after_the_cluster_has_given_an_id_leaves_no_member_behind() {
+    let mut nodes = NamedNodes::start(1).await;
+    let second = nodes.prepare();
+    nodes.node(second).spec_mut().failpoints = Some("enrolled-before-identity=return".to_owned());
+    nodes.start_node(second);
+    nodes.node(second).exit(TIMEOUT).await;
+    assert_eq!(nodes.client(1).servers().await[1].role, "learner");
+    nodes.node(second).spec_mut().failpoints = None;
+    nodes.start_node(second);
+    assert_eq!(nodes.voters(2).await["n2"].id, 3);
+}
+
+#[tokio::test]
+async fn after_a_lost_majority_nothing_happens_until_the_operator_recovers() {
+    let mut nodes = NamedNodes::start(3).await;
+    nodes.client(1).put("kept", "value").await;
+    has_value(&nodes, 3).await;
+    [1, 2].into_iter().for_each(|it| nodes.wipe(it));
+    [1, 2].into_iter().for_each(|it| nodes.start_node(it));
+    for position in 1..=3 {
+        nodes.logs(position, "rkvd recover").await;
+    }
+    nodes.node(3).kill9();
+    let mut recover = NodeSpec::bare_command();
+    recover
+        .args(["recover", "--yes", "--data-dir"])
+        .arg(nodes.cluster.data_dir(3));
+    run_program(recover).await;
+    nodes.start_node(3);
+    nodes.voters(3).await;
+    has_value(&nodes, 1).await;
+}
+
+#[tokio::test]
+async fn all_nodes_return_with_new_addresses() {
+    let mut nodes = NamedNodes::start(3).await;
+    nodes.client(1).put("kept", "value").await;
+    let before = nodes.voters(3).await;
+    let mut elsewhere = Loopback::random();
+    for position in 1..=3 {
+        nodes.node(position).kill9();
+        let spec = nodes.node(position).spec_mut();
+        spec.raft_addr = elsewhere.free().expect("a port");
+        spec.http_addr = elsewhere.free().expect("a port");
+    }
+    (1..=3).for_each(|position| nodes.start_node(position));
+    let after = nodes.voters(3).await;
+    assert!(before.iter().all(|(name, it)| after[name].id == it.id));
+    has_value(&nodes, 2).await;
+}
+
+#[tokio::test]
+async fn a_name_is_not_taken_from_a_member_that_still_answers() {
+    let mut nodes = NamedNodes::start(2).await;
+    let (first, third) = (nodes.node(1).spec().raft_addr, nodes.prepare());
+    let spec = nodes.node(third).spec_mut();
+    let list = format!("n1={first},n2={}", spec.raft_addr);
+    spec.flags = ["--name", "n2", "--initial-cluster", &list]
+        .map(str::to_owned)
+        .into();
+    nodes.node(third).start();
+    nodes.logs(third, "n2 is node 2, which still answers").await;
+    assert_eq!(nodes.voters(2).await["n2"].id, 2);
+}
+
+#[tokio::test]
+async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
+    let mut nodes = NamedNodes::start(1).await;
+    nodes.node(1).kill9();
+    let second = nodes.prepare();
+    let own = nodes.cluster.data_dir(second);
+    nodes.node(second).spec_mut().data_dir = nodes.cluster.data_dir(1);
+    nodes.start_node(second);
+    assert_exit(
+        &nodes.node(second).exit(TIMEOUT).await,
+        1,
+        &["belongs to the member n1"],
+    );
+
+    fs::create_dir_all(own.join("member/snap")).expect("a folder");
+    fs::write(own.join("member/snap/db"), "").expect("a file");
+    nodes.node(second).spec_mut().data_dir = own;
+    nodes.start_node(second);
+    assert_exit(
+        &nodes.node(second).exit(TIMEOUT).await,
+        1,
+        &["data of etcd", "rkvd restore"],
+    );
+}
+
+#[tokio::test]
+async fn scaling_down_removes_the_members_and_their_old_data_does_not_return() {
+    let mut nodes = NamedNodes::start(3).await;
+    nodes.client(1).put("kept", "value").await;
+    nodes.node(3).kill9();
+    let first = [nodes.node(1).spec().http_addr];
+    said(&first, &["node", "keep", "typo", "--yes"], 1).await;
+    let removed = said(&first, &["node", "keep", "n1", "--yes"], 0).await;
+    assert_eq!(removed, "removed n3\nremoved n2\n");
+    assert!(
+        said(&first, &["node", "ls"], 0)
+            .await
+            .ends_with("leader\tn1\n")
+    );
+    nodes.start_node(3);
+    nodes.logs(3, "start it with an empty --data-dir").await;
+    [2, 3].into_iter().for_each(|it| nodes.wipe(it));
+    [2, 3].into_iter().for_each(|it| nodes.start_node(it));
+    nodes.voters(3).await;
+    has_value(&nodes, 3).await;
+}
+
+#[tokio::test]
+async fn a_shared_secret_makes_a_cluster_secure_and_keeps_other_nodes_out() {
+    let files = tempfile::tempdir().expect("a folder");
+    let file = |name: &str, text: &str| {
+        fs::write(files.path().join(name), text).expect("a file");
+        files.path().join(name).display().to_string()
+    };
+    let (secret, password) = (file("secret", SECRET), file("password", "of root\n"));
+    let flags = [
+        "--cluster-secret-file",
+        &secret,
+        "--root-password-file",
+        &password,
+    ];
+    let mut nodes = NamedNodes::new(2, &flags);
+    (1..=2).for_each(|position| nodes.start_node(position));
+    let dir = nodes.cluster.data_dir(1);
+    let read = async || Credentials::of_root(&dir).map_err(|error| error.to_string());
+    nodes.root = Some(until("root has files", TIMEOUT, read).await);
+    nodes.voters(2).await;
+    assert!(!dir.join("client/root.password").exists());
+    let login = json!({ "name": "root", "password": "of root" }).to_string();
+    nodes
+        .client(2)
+        .post("/v3/auth/authenticate", login)
+        .await
+        .expect(200);
+    let plain = nodes.node(2).client();
+    plain.send(Method::GET, "/keys", "").await.expect(400);
+
+    let third = nodes.prepare();
+    let wrong = file("wrong", &SECRET.to_uppercase());
+    for (flags, refusal) in [
+        (&[][..], "give this node the same"),
+        (
+            &["--cluster-secret-file", &wrong],
+            "the same --cluster-secret-file",
+        ),
+    ] {
+        let flags = flags.iter().chain(&["--name", "n3"]);
+        nodes.node(third).spec_mut().flags = flags.map(|it| (*it).to_owned()).collect();
+        nodes.start_node(third);
+        nodes.logs(third, refusal).await;
+        nodes.voters(2).await;
+        nodes.node(third).kill9();
+    }
+    file("wrong", SECRET);
+    nodes.start_node(third);
+    nodes.voters(3).await;
+}
