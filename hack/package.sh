@@ -20,10 +20,12 @@ trap 'rm -rf "$root"' EXIT
 chmod 755 "$root"
 umask 022
 
-# The newest version of glibc whose symbols the programs use.
-needed_glibc() {
-    objdump --dynamic-syms "$root/usr/bin/rkvd" "$root/usr/bin/rkv" | grep --only-matching 'GLIBC_[0-9.]*' |
-        sort --version-sort | tail -n 1 | cut -d _ -f 2
+# The field Depends, with the newest version of glibc whose symbols the programs use. Nothing for static programs.
+depends() {
+    local glibc
+    glibc=$(readelf --dyn-syms --wide "$root/usr/bin/rkvd" "$root/usr/bin/rkv" | sed -n 's/.*@GLIBC_\([0-9.]*\).*/\1/p' |
+        sort --version-sort | tail -n 1)
+    [[ -z $glibc ]] || printf '\nDepends: libc6 (>= %s), libgcc-s1' "$glibc"
 }
 
 for program in rkvd rkv; do
@@ -43,6 +45,7 @@ completion zsh zsh/vendor-completions/_rkv
 completion fish fish/vendor_completions.d/rkv.fish
 
 install -D -m 644 LICENSE "$root/usr/share/doc/rkv/copyright"
+[[ ! -e $programs/THIRD-PARTY-LICENCES.txt ]] || install -m 644 "$programs/THIRD-PARTY-LICENCES.txt" "$root/usr/share/doc/rkv"
 install -D -m 644 hack/systemd/rkvd.toml "$root/etc/rkv/rkvd.toml"
 # The steps at the top of the unit are those for an installation by hand.
 sed -e '/^#$/,/^$/{/^$/!d}' -e 's|/usr/local/bin/|/usr/bin/|' hack/systemd/rkvd.service |
@@ -56,8 +59,7 @@ Package: rkv
 Version: $version
 Architecture: $(dpkg --print-architecture)
 Maintainer: The rkv maintainers <maintainers@example.com>
-Installed-Size: $size
-Depends: libc6 (>= $(needed_glibc)), libgcc-s1
+Installed-Size: $size$(depends)
 Section: database
 Priority: optional
 Description: replicated store whose logic is a replaceable WebAssembly module

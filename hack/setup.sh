@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs missing tools for building rkv. Prints nothing if there is nothing to do.
-# Usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --nginx | --lint | --console | --kubernetes | --bench]
+# Usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --nginx | --lint | --console | --kubernetes | --helm | --bench]
 # --all installs what `hack/test.sh --all` needs, and lists it first.
 # --guests installs tools for hack/guests.sh: state machines in C and Python.
 # --metrics installs Prometheus for tests, without starting it.
@@ -10,6 +10,7 @@
 # --lint installs what .ci/run needs: the checkers of scripts and of Go, and a C++ compiler for hack/fuzz.
 # --console installs what hack/console.sh needs: a browser with Playwright, TypeScript and biome.
 # --kubernetes installs what hack/kubernetes.sh needs: Go and tools for source packages.
+# --helm installs helm, kubeadm and the servers of Kubernetes, for hack/release.sh and tests/kubernetes.
 # --bench installs what hack/bench.sh needs: the load generators, etcd 3.5 and PostgreSQL.
 set -euo pipefail
 
@@ -204,6 +205,7 @@ install_all() {
 '"$missing"
   fi
   install_console
+  install_helm
   docker info >/dev/null 2>&1 || fail "no Docker engine answers. Install and start one yourself: it is a service"
   [[ $EUID -eq 0 ]] || fail "tests that fill a disk, limit memory or read packets need root"
 }
@@ -271,6 +273,17 @@ unpack_newer_etcd() {
   rm -rf "$work"
 }
 
+install_helm() {
+  local tools=${XDG_DATA_HOME:-$HOME/.local/share}/rkv
+  has ip || apt_install "network namespaces" iproute2
+  [[ -x $tools/bench/etcd ]] || unpack_newer_etcd "$tools/bench/etcd"
+  [[ ! -x $tools/kubernetes/bin/helm ]] || return 0
+  has micromamba || fail "helm and Kubernetes: install micromamba, or put their programs into $tools/kubernetes/bin"
+  say "helm and Kubernetes: installing from conda-forge"
+  micromamba create --quiet --yes --prefix "$tools/kubernetes" --override-channels --channel conda-forge \
+    kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm
+}
+
 install_bench() {
   local place=${XDG_DATA_HOME:-$HOME/.local/share}/rkv/bench
   has wrk || apt_install "load generator" wrk
@@ -295,9 +308,10 @@ case "$*" in
 --lint) install_lint ;;
 --console) install_console ;;
 --kubernetes) install_kubernetes ;;
+--helm) install_helm ;;
 --bench) install_bench ;;
 *)
-  echo "usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --nginx | --lint | --console | --kubernetes | --bench]" >&2
+  echo "usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --nginx | --lint | --console | --kubernetes | --helm | --bench]" >&2
   exit 2
   ;;
 esac

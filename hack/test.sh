@@ -108,7 +108,7 @@ left_to_all() {
     grep -rhoP --include='*.rs' '^\s*#\[ignore = "needs \K[^"]+' tests host fsm-guest hack | sort | uniq -c |
         sed -E 's/^ *1 /      1 test that needs /; t; s/([0-9]) /\1 tests that need /'
     printf '        %s\n' "the console in a browser" "three minutes of faults, with a full disk" "the deliberate bugs" "etcd's own tests" \
-        "upgrades from ${RELEASED[*]}"
+        "the Helm chart" "moving Kubernetes and Patroni from etcd" "upgrades from ${RELEASED[*]}"
 }
 
 # Prints the report, and exits with 1 if a phase has failed.
@@ -142,6 +142,9 @@ if $all; then
     phase Faults faults --minutes 3
     phase "Deliberate bugs" faults --mutations
     phase "etcd's own tests" hack/etcd_tests.py "$target/debug/rkvd"
+    phase "Helm chart" tests/kubernetes/chart.py "$target/debug/rkvd"
+    phase "Moving Kubernetes" tests/kubernetes/move.py "$target/debug/rkvd"
+    phase "Moving Patroni" tests/etcd/patroni_move.py "$target/debug/rkvd"
     for commit in "${RELEASED[@]}"; do
         phase "Upgrade from $commit" hack/upgrade.sh "$commit"
     done

@@ -20,6 +20,10 @@ prepare_context() {
         strip "$root/usr/bin/$(basename "$program")" 2>/dev/null || true
     done
 
+    local licences
+    licences=$(dirname "$daemon")/THIRD-PARTY-LICENCES.txt
+    [[ ! -e $licences ]] || install -D -m 644 -t "$root/usr/share/doc/rkv" LICENSE "$licences"
+
     # The loader expects the libraries at the paths that ldd prints.
     while read -r lib; do
         install -D "$lib" "$root$lib"

@@ -1,0 +1,77 @@
+{{- $name := include "rkv.name" . }}
+{{- if .Values.removeMembers }}
+# Runs while the surplus pods still run, so that the cluster has a majority for removing them.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-members
+  labels: {{- include "rkv.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 2
+  # A job that outlasts the upgrade could remove members later.
+  activeDeadlineSeconds: 240
+  template:
+    spec:
+      {{- include "rkv.pod" . | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: members
+          {{- include "rkv.container" . | nindent 10 }}
+          command: [/usr/bin/rkv]
+          args: {{ concat (list "node" "keep" "--yes") (splitList " " (include "rkv.nodes" .)) | toJson }}
+          env: {{- include "rkv.jobEnv" . | nindent 12 }}
+          volumeMounts:
+            - { name: tls, mountPath: /etc/rkv/tls, readOnly: true }
+      volumes: {{- include "rkv.caVolume" . | nindent 8 }}
+{{- end }}
+{{- if or .Values.restore.claim .Values.restore.file }}
+---
+# The claim of the first node, which the StatefulSet adopts by its name.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: data-{{ $name }}-0
+  labels: {{- include "rkv.selector" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-install
+    helm.sh/hook-weight: "-1"
+    # Without a policy, helm would delete an existing claim of this name, with its data.
+    helm.sh/hook-delete-policy: hook-failed
+spec: {{- include "rkv.claim" .Values.storage | nindent 2 }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-restore
+  labels: {{- include "rkv.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-install
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 1
+  template:
+    spec:
+      {{- include "rkv.pod" . | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: restore
+          {{- include "rkv.container" . | nindent 10 }}
+          command: [/usr/bin/rkvd]
+          args:
+            - restore
+            - {{ printf "/backups/%s" (required "restore.claim needs restore.file" .Values.restore.file) | quote }}
+            - --data-dir=/data/rkv
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            - { name: backups, mountPath: /backups, readOnly: true }
+      volumes:
+        - name: data
+          persistentVolumeClaim:
+            claimName: data-{{ $name }}-0
+        - name: backups
+          persistentVolumeClaim:
+            claimName: {{ required "restore.file needs restore.claim" .Values.restore.claim }}
+{{- end }}

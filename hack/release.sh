@@ -1,0 +1,89 @@
+#!/usr/bin/env bash
+# Builds all files of a release from a clean checkout.
+# Usage: hack/release.sh FOLDER [PROGRAMS]
+# FOLDER must be empty or missing. PROGRAMS is a folder with a static rkvd and rkv; without it, both are built with
+# optimisations. Needs Debian, Docker and helm.
+set -euo pipefail
+
+if (($# < 1 || $# > 2)); then
+    echo "usage: hack/release.sh FOLDER [PROGRAMS]" >&2
+    exit 2
+fi
+out=$(realpath -m "$1")
+programs=${2:+$(realpath "$2")}
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+# shellcheck source=lib/image.sh
+source hack/lib/image.sh
+PATH=$PATH:${XDG_DATA_HOME:-$HOME/.local/share}/rkv/kubernetes/bin
+umask 022
+
+fail() {
+    echo "release: $*" >&2
+    exit 1
+}
+
+# Only the last step links statically, so the libraries are those of any release build.
+build() {
+    local target=${CARGO_TARGET_DIR:-target} program
+    hack/setup.sh
+    cc -O2 -fPIC -c hack/release/name_services.c -o "$work/name_services.o"
+    for program in rkvd rkv; do
+        cargo rustc --release --locked -p "$program" --bin "$program" -- \
+            -C target-feature=+crt-static -C "link-arg=$work/name_services.o"
+    done
+    programs=$(realpath "$target/release")
+}
+
+# Copies the programs without their debug information, which goes into files that gdb finds beside them.
+split_programs() {
+    local program
+    mkdir -p "$work/$name" "$work/debug/$name"
+    for program in rkvd rkv; do
+        [[ -z $(linked_to "$programs/$program") ]] || fail "$programs/$program needs shared libraries"
+        [[ $("$programs/$program" --version) == "$program $version" ]] || fail "$programs/$program is not version $version"
+        objcopy --only-keep-debug "$programs/$program" "$work/debug/$name/$program.debug"
+        objcopy --strip-all --add-gnu-debuglink="$work/debug/$name/$program.debug" "$programs/$program" "$work/$name/$program"
+    done
+}
+
+# archive FOLDER FILE: packs the folder $name in FOLDER, with the time of the commit.
+archive() {
+    tar --create --directory "$1" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" "$name" |
+        gzip --no-name >"$out/$2"
+}
+
+images() {
+    build_image "$work/$name/rkvd" "rkv:$version"
+    # kubeadm's manifest for etcd names no user, and only root can read its keys.
+    printf 'FROM %s\nUSER 0:0\n' "rkv:$version" | docker build --quiet --tag "rkv:$version-root" - >/dev/null
+    docker save "rkv:$version" "rkv:$version-root" | gzip --no-name >"$out/rkv-$version-image-$machine.tar.gz"
+}
+
+version=$(sed -n '/^\[workspace.package\]/,/^$/s/^version = "\(.*\)"/\1/p' Cargo.toml)
+machine=$(uname -m)
+name=rkv-$version-linux-$machine
+SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+export SOURCE_DATE_EPOCH
+
+[[ -z $(git status --porcelain) ]] || fail "the checkout has changes: commit or remove them"
+[[ ! -e $out || -z $(ls -A "$out") ]] || fail "$out is not empty"
+(($(grep -cxE "(version|appVersion): $version" hack/helm/rkv/Chart.yaml) == 2)) ||
+    fail "hack/helm/rkv/Chart.yaml does not have the version $version"
+command -v helm >/dev/null || fail "helm is missing: run hack/setup.sh --helm"
+docker info >/dev/null 2>&1 || fail "no Docker engine answers: start one"
+
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+[[ -n $programs ]] || build
+split_programs
+mkdir -p "$out"
+hack/release/licences.py | tee "$out/THIRD-PARTY-LICENCES.txt" >"$work/$name/THIRD-PARTY-LICENCES.txt"
+git archive HEAD LICENSE README.md CHANGELOG.md docs hack/systemd | tar --extract --no-same-permissions --directory "$work/$name"
+archive "$work" "$name.tar.gz"
+archive "$work/debug" "$name-debug.tar.gz"
+hack/package.sh "$out" "$work/$name" >/dev/null
+images
+helm package hack/helm/rkv --destination "$out" >/dev/null
+mv "$out/rkv-$version.tgz" "$out/rkv-$version-chart.tgz"
+(cd "$out" && sha256sum -- * >"$work/SHA256SUMS" && cp "$work/SHA256SUMS" .)
+ls -l "$out"
