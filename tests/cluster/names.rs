@@ -1,6 +1,7 @@
 //! Nodes that all have the same configuration, as an orchestrator runs them.
 
 use std::fs;
+use std::path::Path;
 
 use reqwest::Method;
 use rkv_tests::command_line::said;
@@ -102,8 +103,26 @@ async fn a_name_is_not_taken_from_a_member_that_still_answers() {
         .map(str::to_owned)
         .into();
     nodes.node(third).start();
-    nodes.logs(third, "n2 is node 2, which still answers").await;
-    assert_eq!(nodes.voters(2).await["n2"].id, 2);
+    let exit = nodes.node(third).exit(TIMEOUT).await;
+    assert_exit(&exit, 1, &["n2 is node 2, which still answers"]);
+
+    // A copy of the configuration of n2 on another host, while n2 restarts.
+    let list = format!("n1={first},n2={}", nodes.node(2).spec().raft_addr);
+    let flags = nodes.node(2).spec().flags.clone().into_iter();
+    nodes.node(third).spec_mut().flags = flags
+        .map(|it| if it == "n2" { "n3".to_owned() } else { it })
+        .collect();
+    nodes.start_node(third);
+    nodes.voters(3).await;
+    nodes.node(2).kill9();
+    let copy = nodes.prepare();
+    nodes.node(copy).spec_mut().flags = ["--name", "n2", "--initial-cluster", &list]
+        .map(str::to_owned)
+        .into();
+    nodes.node(copy).start();
+    nodes.logs(copy, "the leader cannot call this node").await;
+    nodes.start_node(2);
+    assert_eq!(nodes.voters(3).await["n2"].id, 2);
 }
 
 #[tokio::test]
@@ -129,6 +148,16 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
         1,
         &["data of etcd", "rkvd restore"],
     );
+    let snapshots = Path::new(env!("CARGO_MANIFEST_DIR")).join("etcd/snapshots");
+    let mut restore = NodeSpec::bare_command();
+    restore
+        .arg("restore")
+        .arg(snapshots.join("etcd-3.5.16.db"))
+        .arg("--data-dir");
+    restore.arg(nodes.cluster.data_dir(second));
+    run_program(restore).await;
+    nodes.start_node(second);
+    nodes.logs(second, "\"ready\"").await;
 }
 
 #[tokio::test]
@@ -137,7 +166,7 @@ async fn scaling_down_removes_the_members_and_their_old_data_does_not_return() {
     nodes.client(1).put("kept", "value").await;
     nodes.node(3).kill9();
     let first = [nodes.node(1).spec().http_addr];
-    said(&first, &["node", "keep", "typo", "--yes"], 1).await;
+    said(&first, &["node", "keep", "n1", "typo"], 1).await;
     let removed = said(&first, &["node", "keep", "n1", "--yes"], 0).await;
     assert_eq!(removed, "removed n3\nremoved n2\n");
     assert!(

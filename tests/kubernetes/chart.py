@@ -22,7 +22,8 @@ class Release:
 
     def hook(self, name, *values):
         """The job of a hook, once the API server has accepted all hooks."""
-        hooks = run("helm", "template", self.name, CHART, *self.values, *values, "--show-only=templates/hooks.yaml")
+        flags = [*self.values, *values, "--dry-run=server", "--show-only=templates/hooks.yaml"]
+        hooks = run("helm", "template", self.name, CHART, *flags)
         listed = run("kubectl", "create", "--dry-run=server", "--filename=-", "--output=jsonpath={@}{'\\n'}", input=hooks)
         return next(it for it in map(json.loads, listed.splitlines()) if it["metadata"]["name"] == f"{self.name}-{name}")
 
@@ -105,18 +106,17 @@ def check(containers, image):
         release.expect_data(f"db-{number} is upgraded", 3)
 
     backups = containers.claim("db-backup")
-    for year in (2001, 2002):
-        (backups / f"backup-{year}0101T000000Z.rkv").touch()
-    containers.run_job(get("cronjob", "db-backup")["spec"]["jobTemplate"])
-    older, newest = sorted(file.name for file in backups.glob("*.rkv"))
-    assert older.startswith("backup-2002")
+    of_another_cluster = backups / "backup-20010101T000000Z-0000000000000001.rkv"
+    of_another_cluster.touch()
+    for _ in range(3):
+        containers.run_job(get("cronjob", "db-backup")["spec"]["jobTemplate"])
+    oldest, _, newest = sorted(file.name for file in backups.glob("*.rkv"))
+    assert oldest == of_another_cluster.name
 
     run("helm", "uninstall", "db")
     for number in range(3):
         containers.remove(f"db-{number}")
         containers.delete_claim(f"data-db-{number}")
-    run("kubectl", "delete", "pvc", "--wait=false", "--selector=app.kubernetes.io/component=node")
-    run("kubectl", "patch", "pvc", "data-db-0", "--type=merge", '--patch={"metadata":{"finalizers":null}}')
     containers.run_job(release.hook("restore", "--set=restore.claim=db-backup", f"--set=restore.file={newest}"))
     release.apply()
     release.start(1, 2, 0)

@@ -29,7 +29,8 @@ backup:
   schedule: "17 3 * * *"
   # The number of backups that stay on the volume.
   keep: 7
-  size: 8Gi
+  # Room for one more backup than `keep`, each as large as the data.
+  size: 32Gi
   className: ""
   # A claim of yours, instead of a new one.
   existingClaim: ""

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use rkv_client::Client;
-use serde_json::json;
+use serde_json::{Value, json};
 use time::OffsetDateTime;
 
 use crate::output::Output;
@@ -44,23 +44,40 @@ pub(crate) async fn rotate(
     if !folder.is_dir() {
         bail!(Misuse("with --keep, name a folder that exists"));
     }
-    let newest = name_at(OffsetDateTime::now_utc());
+    let newest = name_at(cluster_id(client).await?, OffsetDateTime::now_utc());
     let outcome = write(client, output, &folder.join(&newest)).await?;
     let deleted = delete_oldest(folder, &newest, keep);
     deleted.context("the backup is written, but older ones cannot be deleted")?;
     Ok(outcome)
 }
 
-/// Names sort by their time.
-fn name_at(time: OffsetDateTime) -> String {
-    let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
-    let (hour, minute, second) = time.to_hms();
-    format!("backup-{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z.rkv")
+async fn cluster_id(client: &Client) -> anyhow::Result<u64> {
+    let answer = client.api("POST", "/v3/cluster/member/list", "{}").await?;
+    let members: Value = serde_json::from_slice(&answer.body)?;
+    let id = members["header"]["cluster_id"].as_str();
+    id.and_then(|id| id.parse().ok())
+        .context("the node has not named its cluster")
 }
 
-/// Keeps `newest` even if the clock was ahead when other backups were named.
+/// The names of one cluster sort by their time.
+fn name_at(cluster: u64, time: OffsetDateTime) -> String {
+    let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
+    let (hour, minute, second) = time.to_hms();
+    format!(
+        "backup-{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z-{cluster:016x}.rkv"
+    )
+}
+
+/// Keeps `newest` even if the clock was ahead when other backups were named. Never deletes the backups of another cluster:
+/// if all disks are lost, an orchestrator starts an empty cluster, whose backups must not displace the real ones.
 fn delete_oldest(folder: &Path, newest: &str, keep: NonZeroUsize) -> io::Result<()> {
-    let pattern = |name: &str| name.replace(|c: char| c.is_ascii_digit(), "0");
+    let pattern = |name: &str| {
+        let (time, cluster) = name.rsplit_once('-')?;
+        Some((
+            time.replace(|c: char| c.is_ascii_digit(), "0"),
+            cluster.to_owned(),
+        ))
+    };
     let mut others = Vec::new();
     for entry in fs::read_dir(folder)? {
         let name = entry?.file_name().into_string().ok();
@@ -76,20 +93,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_oldest_backups_with_such_names_are_deleted() {
+    fn only_the_oldest_backups_of_the_same_cluster_are_deleted() {
         let folder = tempfile::tempdir().expect("a folder");
-        let name = |day: i64| name_at(OffsetDateTime::from_unix_timestamp(day * 86_400).unwrap());
-        let names = [
-            name(1),
-            name(40),
-            name(400),
-            name(4_000),
-            "backup-1.rkv".to_owned(),
-        ];
+        let name = |(cluster, day): (u64, i64)| {
+            name_at(
+                cluster,
+                OffsetDateTime::from_unix_timestamp(day * 86_400).unwrap(),
+            )
+        };
+        let names = [(7, 1), (7, 40), (7, 400), (7, 4_000), (8, 0)].map(name);
         for name in &names {
             fs::write(folder.path().join(name), "").unwrap();
         }
-        assert_eq!(names[1], "backup-19700210T000000Z.rkv");
+        assert_eq!(names[1], "backup-19700210T000000Z-0000000000000007.rkv");
         delete_oldest(folder.path(), &names[1], NonZeroUsize::new(2).unwrap()).unwrap();
         let left = names.map(|name| folder.path().join(name).exists());
         assert_eq!(left, [false, true, false, true, true]);

@@ -172,16 +172,26 @@ async fn keep(client: &Client, output: Output, names: &[String], yes: bool) -> a
     let members = list(client).await?;
     let (kept, mut others): (Vec<_>, Vec<_>) =
         members.into_iter().partition(|it| names.contains(&it.name));
-    if !kept.iter().any(|it| it.node.role == "voter") {
-        bail!("no voter has one of these names: `rkv node ls` lists the names");
-    }
     others.retain(|it| !it.name.is_empty());
     if !others.is_empty() {
+        let unknown = names
+            .iter()
+            .find(|name| kept.iter().all(|it| it.name != **name));
+        if let Some(name) = unknown {
+            bail!(
+                "no member has the name {name:?}, so nothing was removed: `rkv node ls` lists the names"
+            );
+        }
         let names: Vec<&str> = others.iter().map(|it| &*it.name).collect();
         ask_on_terminal(&format!("Remove {}?", names.join(", ")), yes)?;
     }
-    // Silent nodes first, so that every step keeps a majority.
-    others.sort_by_key(|it| (it.node.reachable, it.node.leader));
+    // Silent nodes first, so that every step keeps a majority. `/servers` still counts a node that has just failed.
+    let stats: Value = client.get_json("/stats?scope=cluster").await?;
+    let answers = |id: u64| {
+        let mut nodes = stats["nodes"].as_array().into_iter().flatten();
+        nodes.any(|it| it["id"] == id && it["reachable"] == true)
+    };
+    others.sort_by_key(|it| (answers(it.node.id), it.node.leader));
     for Member { node, name } in &others {
         client.remove_node(node.id, &node.addr).await?;
         output.print(&json!({ "removed": name }), |_| format!("removed {name}"))?;

@@ -27,7 +27,12 @@ spec:
             - { name: tls, mountPath: /etc/rkv/tls, readOnly: true }
       volumes: {{- include "rkv.caVolume" . | nindent 8 }}
 {{- end }}
-{{- if or .Values.restore.claim .Values.restore.file }}
+{{- if and .Release.IsInstall (or .Values.restore.claim .Values.restore.file) }}
+{{- /* This also stops tools that only render the chart. They run these hooks at every sync, and delete them on failure. */}}
+{{- if not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (required "restore.file needs restore.claim" .Values.restore.claim)) }}
+{{- fail "restore.claim was not found. A restore needs `helm install` with access to the cluster" }}
+{{- end }}
+{{- if not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name)) }}
 ---
 # The claim of the first node, which the StatefulSet adopts by its name.
 apiVersion: v1
@@ -41,6 +46,7 @@ metadata:
     # Without a policy, helm would delete an existing claim of this name, with its data.
     helm.sh/hook-delete-policy: hook-failed
 spec: {{- include "rkv.claim" .Values.storage | nindent 2 }}
+{{- end }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -73,5 +79,5 @@ spec:
             claimName: data-{{ $name }}-0
         - name: backups
           persistentVolumeClaim:
-            claimName: {{ required "restore.file needs restore.claim" .Values.restore.claim }}
+            claimName: {{ .Values.restore.claim }}
 {{- end }}

@@ -262,7 +262,7 @@ pub(crate) enum Command {
     Backup {
         /// The file, which is replaced once the backup is complete. `-` is standard output
         file: PathBuf,
-        /// Treat FILE as a folder: add a backup named by its time, then delete all but so many of the newest
+        /// Treat FILE as a folder: add a backup named by its time, then keep only so many backups of this cluster
         #[arg(long, value_name = "NUMBER")]
         keep: Option<std::num::NonZeroUsize>,
     },

@@ -78,6 +78,8 @@ pub enum Declined {
     NoMember,
     /// Another member has the address.
     AddressInUse,
+    /// A member with the newcomer's name still runs.
+    NameInUse,
     /// The cluster has the maximum number of learners.
     TooManyLearners,
     /// The member votes already.

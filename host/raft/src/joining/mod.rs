@@ -15,19 +15,16 @@ use prost::Message;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use crate::base::{Declined, Newcomer};
+use crate::base::{ChangeError, Declined, Newcomer};
 use crate::members::CHANGE_DEADLINE;
 use crate::peers::frame::connection;
 use crate::peers::handshake::first_frame;
-use crate::peers::inquiry::{self, Inquiry, Report, Response, inquire};
+use crate::peers::inquiry::{self, Inquiry, REPORT_DEADLINE, Report, Response, inquire, report_of};
 use rkv_auth::Authorities;
 use rkv_net::node_tls::NodeTls;
 use rkv_storage::{Identity, Origin};
 use rkv_types::config::InitialCluster;
 use rule::{Rule, Step};
-
-/// How long a node may take to report whether it has data.
-const REPORT_DEADLINE: Duration = Duration::from_secs(3);
 
 /// The pause between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
@@ -63,11 +60,14 @@ pub struct Search<'a> {
 
 impl Search<'_> {
     /// Asks the listed nodes, and answers them on `listener`, until this node can found or join a cluster.
-    pub async fn run(&self, listener: &TcpListener) -> Entrance {
+    ///
+    /// # Errors
+    /// If a member with this node's name still runs. Waiting would replace that member at its next restart.
+    pub async fn run(&self, listener: &TcpListener) -> Result<Entrance, ChangeError> {
         let rule = Rule::new(self.listed.clone(), self.newcomer.instance);
         let (idle, is_joining) = (rule.idle_report(), AtomicBool::new(false));
         let report = || match is_joining.load(Ordering::Relaxed) {
-            true => Report::Joining,
+            true => Report::Enrolling(self.newcomer.instance),
             false => idle.clone(),
         };
         let callers = stream::repeat(()).then(|()| listener.accept());
@@ -97,22 +97,26 @@ impl Search<'_> {
         inquiry::respond(&mut connection, response).await
     }
 
-    async fn ask(&self, mut rule: Rule, is_joining: &AtomicBool) -> Entrance {
+    async fn ask(&self, mut rule: Rule, is_joining: &AtomicBool) -> Result<Entrance, ChangeError> {
         let mut complaints = Complaints::default();
         loop {
-            let round = self.listed.nodes.values().map(|addr| self.report_of(addr));
+            let round = self
+                .listed
+                .nodes
+                .values()
+                .map(|addr| report_of(self.tls, addr));
             let reason = match rule.decide(&join_all(round).await) {
-                Step::Found => return Entrance::Found,
+                Step::Found => return Ok(Entrance::Found),
                 Step::Confirm => continue,
                 Step::Wait(reason) => reason,
                 Step::Join(members) => {
                     is_joining.store(true, Ordering::Relaxed);
                     match self.enrol(&members).await {
-                        Ok(entrance) => return entrance,
-                        Err(reason) => {
+                        Err(error) if error.kind != Declined::NameInUse => {
                             is_joining.store(false, Ordering::Relaxed);
-                            reason
+                            error.reason
                         }
+                        outcome => return outcome,
                     }
                 }
             };
@@ -122,16 +126,8 @@ impl Search<'_> {
         }
     }
 
-    async fn report_of(&self, addr: &str) -> Result<Report, String> {
-        match inquire(self.tls, addr, &Inquiry::Report, REPORT_DEADLINE).await {
-            Ok(Response::Report(report)) => Ok(report),
-            Ok(_) => Err(format!("{addr} sent an answer of the wrong kind")),
-            Err(error) => Err(error.reason),
-        }
-    }
-
     /// Asks each of these members for an id, until one succeeds. The error is the most telling reason.
-    async fn enrol(&self, members: &[String]) -> Result<Entrance, String> {
+    async fn enrol(&self, members: &[String]) -> Result<Entrance, ChangeError> {
         let inquiry = Inquiry::Enrol(self.newcomer.clone());
         let mut reason = "the cluster has no leader: start its other nodes. If a majority of them has lost its data, stop \
                           the node with the newest data, and run `rkvd recover` there"
@@ -146,7 +142,7 @@ impl Search<'_> {
                     let authorities = authorities.map(|bytes| Authorities::decode(&bytes[..]));
                     let authorities = authorities
                         .transpose()
-                        .map_err(|error| format!("{addr}: {error}"))?;
+                        .map_err(|error| Declined::Later.because(format!("{addr}: {error}")))?;
                     let identity = Identity {
                         node_id: id,
                         instance: self.newcomer.instance,
@@ -157,10 +153,11 @@ impl Search<'_> {
                 }
                 Ok(_) => reason = format!("{addr} has lost its data"),
                 Err(error) if error.kind == Declined::NoLeader => {}
+                Err(error) if error.kind == Declined::NameInUse => return Err(error),
                 Err(error) => reason = error.reason,
             }
         }
-        Err(reason)
+        Err(Declined::Later.because(reason))
     }
 }
 

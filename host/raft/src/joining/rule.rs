@@ -64,8 +64,9 @@ impl Rule {
         if let Some((first, _, cluster)) = members.first() {
             return match members.iter().find(|(_, _, other)| other != cluster) {
                 None => Step::Join(members.iter().map(|(_, addr, _)| (*addr).clone()).collect()),
-                Some((other, ..)) => Step::Wait(format!(
-                    "{first} and {other} belong to different clusters: stop the nodes whose data is outdated"
+                Some((other, _, its)) => Step::Wait(format!(
+                    "{first} and {other} belong to different clusters, {cluster} and {its}. If `rkvd recover` or `rkvd \
+                     restore` has printed one of these ids, delete the data of the nodes of the other cluster"
                 )),
             };
         }

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::Members;
 use crate::base::{ChangeError, Declined, MemberChange, MembershipError, Newcomer, ProposeError};
+use crate::peers::inquiry::{Report, report_of};
 use crate::peers::{CallError, ControlRequest, ControlResponse};
 use rkv_types::{NodeId, NodeInfo};
 use rkv_wire::{Proposal, Reply, StoredMembership};
@@ -160,8 +161,19 @@ impl Members {
     /// Gives an empty node an id. Repeating the request gives the same id.
     async fn enrol(&self, newcomer: Newcomer) -> Result<NodeId, ChangeError> {
         let members = self.settled_membership().await?;
-        if let Some((id, former)) = former_self(&members, &newcomer) {
-            self.remove_former(id, former, &newcomer.name).await?;
+        let former = former_self(&members, &newcomer);
+        if let Some((id, former)) = former {
+            self.expect_gone(id, former, &newcomer.name).await?;
+        }
+        self.expect_at_its_address(&newcomer).await?;
+        if let Some((id, former)) = former {
+            self.remove(id, &former.raft_addr, false).await?;
+            let name = &newcomer.name;
+            tracing::warn!(
+                id,
+                name,
+                "removed a member that has returned without its data"
+            );
         }
         let _guard = self.node.begin_change().await?;
         let before = self.settled_membership().await?;
@@ -179,6 +191,9 @@ impl Members {
             http_addr: newcomer.http_addr,
             instance: newcomer.instance,
             name: newcomer.name.into(),
+            awaits_promotion: former.is_some_and(|(id, it)| {
+                it.awaits_promotion && members.voter_ids().all(|voter| voter != id)
+            }),
             ..NodeInfo::default()
         };
         let is_reserved = |it: &NodeInfo| it.is_unstarted() && it.raft_addr == node.raft_addr;
@@ -191,27 +206,33 @@ impl Members {
         Ok(*id)
     }
 
-    async fn remove_former(
+    /// Fails while the member that a newcomer would replace still runs.
+    async fn expect_gone(
         &self,
         id: NodeId,
         former: &NodeInfo,
         name: &str,
     ) -> Result<(), ChangeError> {
-        if id == self.node.local.id
-            || self.node.view().is_reachable(id)
-            || self.node.peer_status(id, former).await.is_ok()
-        {
-            return Err(Declined::Conflict.because(format!(
+        if id == self.node.local.id || self.node.peer_status(id, former).await.is_ok() {
+            return Err(Declined::NameInUse.because(format!(
                 "{name} is node {id}, which still answers: stop that node, or give this one another --name"
             )));
         }
-        self.remove(id, &former.raft_addr, false).await?;
-        tracing::warn!(
-            id,
-            name,
-            "removed a member that has returned without its data"
-        );
-        Ok(())
+        match self.node.view().is_reachable(id) {
+            true => Err(Declined::Later.because(format!("node {id} has answered a moment ago"))),
+            false => Ok(()),
+        }
+    }
+
+    /// Fails unless the newcomer itself answers at its address. A copy of another node's configuration must not replace
+    /// that node while it restarts.
+    async fn expect_at_its_address(&self, newcomer: &Newcomer) -> Result<(), ChangeError> {
+        let reason = match report_of(&self.node.local.tls, &newcomer.raft_addr).await {
+            Ok(Report::Enrolling(instance)) if instance == newcomer.instance => return Ok(()),
+            Ok(_) => format!("another node answers at {}", newcomer.raft_addr),
+            Err(reason) => reason,
+        };
+        Err(Declined::Later.because(format!("the leader cannot call this node: {reason}")))
     }
 
     async fn move_to(&self, id: NodeId, raft_addr: String) -> Result<(), ChangeError> {

@@ -20,6 +20,9 @@ use rkv_types::{ClusterId, InstanceId, NodeId};
 /// The prefix of an inquiry.
 const MAGIC: &[u8] = b"rkvI";
 
+/// How long a node may take to report whether it has data.
+pub(crate) const REPORT_DEADLINE: Duration = Duration::from_secs(3);
+
 /// The longest response, in bytes. It fits the CAs during a rotation, and the longest list of names.
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
 
@@ -68,6 +71,8 @@ pub(crate) enum Report {
     },
     /// The node has no data yet, and expects to get it from an existing cluster.
     Joining,
+    /// The node has asked a member for an id, and this request is in flight.
+    Enrolling(InstanceId),
     /// The node belongs to this cluster.
     Member(ClusterId),
 }
@@ -95,6 +100,15 @@ pub(crate) async fn respond(
     let json = serde_json::to_vec(&response.unwrap_or_else(Response::Declined))?;
     connection.codec_mut().set_max_bytes(MAX_RESPONSE_BYTES);
     connection.send(Bytes::from(json)).await
+}
+
+/// Asks the node at `addr` whether it has data.
+pub(crate) async fn report_of(tls: &NodeTls, addr: &str) -> Result<Report, String> {
+    match inquire(tls, addr, &Inquiry::Report, REPORT_DEADLINE).await {
+        Ok(Response::Report(report)) => Ok(report),
+        Ok(_) => Err(format!("{addr} sent an answer of the wrong kind")),
+        Err(error) => Err(error.reason),
+    }
 }
 
 /// Sends an inquiry to the node at `addr`. The error's reason contains that address.

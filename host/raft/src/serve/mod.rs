@@ -131,7 +131,11 @@ impl PeerServer {
                 if hello.lane != Lane::Invite {
                     node.note_call(hello.to, hello.cluster, true);
                 }
-                expect_proof(&proof, hello)?;
+                // A cluster requires certificates a moment after its founder has started, which may have restored data.
+                let is_early = proof == Proof::Unneeded
+                    && node.local.tls.join().is_some()
+                    && node.view().membership().nodes().count() == 1;
+                expect_proof(if is_early { &Proof::Missing } else { &proof }, hello)?;
                 let welcome = admit(hello, &self.consensus).await?;
                 slot = Some(self.slot_for(hello)?);
                 Ok(welcome)

@@ -79,16 +79,14 @@ impl ConfigFile {
     /// environment variables take precedence over defaults.
     pub(super) fn apply(&self, command: Command) -> Command {
         // clap does not count a default as present.
-        let identifies = ["id", "name"]
-            .iter()
-            .any(|key| self.settings.contains_key(*key));
+        let has_name = self.settings.contains_key("name");
         command
-            .mut_args(|arg| match identifies && arg.get_id() == "id" {
-                true => arg.required_unless_present(Resettable::<Id>::Reset),
+            .mut_args(|arg| match has_name && arg.get_id() == "id" {
+                true => optional(arg),
                 false => arg,
             })
             .mut_args(|arg| match self.setting(&arg) {
-                Some(setting) => arg.required(false).default_values(&setting.values),
+                Some(setting) => optional(arg).default_values(&setting.values),
                 None => arg,
             })
             .mut_subcommands(|tool| self.apply(tool))
@@ -104,6 +102,11 @@ impl ConfigFile {
     fn setting(&self, arg: &Arg) -> Option<&FileSetting> {
         self.settings.get(arg.get_long()?)
     }
+}
+
+fn optional(arg: Arg) -> Arg {
+    arg.required(false)
+        .required_unless_present(Resettable::<Id>::Reset)
 }
 
 /// Whether a flag takes a number, which TOML writes without quotes.
@@ -180,7 +183,7 @@ fn flag_values(key: &str, value: Value) -> Result<Vec<String>, String> {
     let texts = texts.collect::<Result<Vec<String>, String>>()?;
     let arguments = texts.iter().map(|text| format!("--{key}={text}"));
     // Without the environment, so that an error is about this value.
-    node.mut_args(|arg| arg.required(false).env(None::<&str>))
+    node.mut_args(|arg| optional(arg).env(None::<&str>))
         .try_get_matches_from(["rkvd".to_owned()].into_iter().chain(arguments))
         .map_err(|error| summary(&error))?;
     Ok(texts)

@@ -5,6 +5,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use rkv_types::config::is_loopback;
+
 /// Flags with a value that [`Given::into_flags`] translates or checks.
 const HONOURED: &str = "name data-dir listen-client-urls advertise-client-urls listen-peer-urls \
     initial-advertise-peer-urls initial-cluster initial-cluster-state listen-metrics-urls cert-file key-file \
@@ -104,6 +106,7 @@ pub(super) fn translate(
 ) -> Result<(Vec<String>, Vec<String>), EtcdFlagError> {
     let mut given = Given::default();
     for (variable, value) in variables.filter(|(_, value)| !value.is_empty()) {
+        given.has_secret |= variable == "RKV_CLUSTER_SECRET_FILE";
         if let Some(flag) = flag_of(&variable) {
             given.set(&flag, value).map_err(|error| EtcdFlagError {
                 reason: format!(
@@ -140,6 +143,8 @@ pub(super) fn translate(
 struct Given {
     values: BTreeMap<String, String>,
     ignored: Vec<String>,
+    /// Whether the cluster issues the certificates that are not given.
+    has_secret: bool,
 }
 
 /// The addresses in a list of URLs.
@@ -264,6 +269,13 @@ impl Given {
             [addr] => flags.push(format!("--raft-advertise-addr={addr}")),
             _ => return refuse(ADVERTISE, "a node has one peer URL"),
         }
+        // etcd needs the list only at its first start, so a member of a larger cluster may lack it.
+        if self.get("initial-cluster").is_none() && !is_loopback(addr) {
+            return refuse(
+                "initial-cluster",
+                "it is missing. List all nodes, or an empty node would found a cluster of its own",
+            );
+        }
         let alone = || format!("{name}={}", self.get(ADVERTISE).unwrap_or(DEFAULT));
         let list = self
             .get("initial-cluster")
@@ -273,7 +285,7 @@ impl Given {
             self.get("initial-cluster-state")
                 .map(|it| format!("--initial-cluster-state={it}")),
         );
-        if listen.has_tls {
+        if listen.has_tls && !self.has_secret {
             let names = [
                 ("peer-cert-file", "join-cert"),
                 ("peer-key-file", "join-key"),
@@ -297,9 +309,7 @@ impl Given {
         }
         let advertised = self.urls("advertise-client-urls", "")?.addrs;
         // The membership has one address for clients, which should be one that other hosts can reach.
-        let advertised = advertised
-            .iter()
-            .min_by_key(|addr| rkv_types::config::is_loopback(addr));
+        let advertised = advertised.iter().min_by_key(|addr| is_loopback(addr));
         flags.extend(advertised.map(|addr| format!("--server-advertise-addr={addr}")));
         let metrics = self.urls("listen-metrics-urls", "")?;
         if metrics.has_tls {
@@ -312,11 +322,13 @@ impl Given {
                 .map(|addr| format!("--metrics-addr={addr}")),
         );
         if listen.has_tls {
-            self.require(
-                flags,
-                LISTEN,
-                &[("cert-file", "tls-cert"), ("key-file", "tls-key")],
-            )?;
+            if !self.has_secret || self.get("cert-file").is_some() {
+                self.require(
+                    flags,
+                    LISTEN,
+                    &[("cert-file", "tls-cert"), ("key-file", "tls-key")],
+                )?;
+            }
             // etcd requires a client certificate if either flag is given.
             if self
                 .get("client-cert-auth")

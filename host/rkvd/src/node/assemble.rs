@@ -93,9 +93,13 @@ pub enum StartError {
     /// The data directory has the data of etcd, and none of rkv.
     #[error(
         "{0} has the data of etcd, which this node would not serve. On one node, import it with `rkvd restore SNAPSHOT \
-         --data-dir {0}`. On the other nodes, move the folder `member` out of that directory"
+         --data-dir {0}`. On the other nodes, list all nodes in --initial-cluster, and then move the folder `member` out \
+         of that directory"
     )]
     DataOfEtcd(String),
+    /// A running member has this node's name.
+    #[error(transparent)]
+    NameInUse(rkv_raft::ChangeError),
     /// The data directory belongs to a node with another name.
     #[error(
         "the data directory belongs to the member {0}: start the node with that --name, or with its own or an empty --data-dir"
@@ -135,12 +139,22 @@ pub(super) async fn assemble(config: &Config, secrets: &Secrets) -> Result<Parts
     }
     let addresses = listen(config).await?;
 
+    let tls = NodeTls::new(secrets.join.clone());
+    let search = |listed| identity::search(config, listed, &addresses, &tls);
+    // A node that waits creates no database, so `rkvd restore` can still use its directory.
+    let entrance = match &config.initial_cluster {
+        Some(listed) if !data_dir.database().exists() => Some(search(listed).await?),
+        _ => None,
+    };
     let database = Database::open(data_dir.database())?;
     let log_file = LogFile::open(&data_dir, &database)?;
-    let tls = NodeTls::new(secrets.join.clone());
-    let identity = match &config.initial_cluster {
-        Some(listed) => identity::by_name(config, listed, &database, &addresses, &tls).await?,
-        None => identity::by_id(config, config.id.unwrap_or_default(), &database)?,
+    let identity = match (&config.initial_cluster, entrance) {
+        (None, _) => identity::by_id(config, config.id.unwrap_or_default(), &database)?,
+        (_, Some(entrance)) => identity::by_name(entrance, &database)?,
+        (Some(listed), None) => match database.identity()? {
+            Some(identity) => identity,
+            None => identity::by_name(search(listed).await?, &database)?,
+        },
     };
     let Addresses {
         raft_listener,

@@ -56,17 +56,13 @@ fn expect_no_etcd_data(config: &Config) -> Result<(), StartError> {
     }
 }
 
-/// The identity of a node with `--name`. An empty node waits until it can found or join a cluster.
-pub(super) async fn by_name(
+/// Waits until an empty node with a name can found or join a cluster.
+pub(super) async fn search(
     config: &Config,
     listed: &InitialCluster,
-    database: &Database,
     addresses: &Addresses,
     tls: &NodeTls,
-) -> Result<Identity, StartError> {
-    if let Some(identity) = database.identity()? {
-        return Ok(identity);
-    }
+) -> Result<Entrance, StartError> {
     expect_no_etcd_data(config)?;
     let (progress, reason) =
         watch::channel("this node is empty, and asks the other nodes".to_owned());
@@ -81,10 +77,14 @@ pub(super) async fn by_name(
         tls,
         progress,
     };
-    let entrance = tokio::select! {
-        entrance = search.run(&addresses.raft_listener) => entrance,
+    tokio::select! {
+        entrance = search.run(&addresses.raft_listener) => entrance.map_err(StartError::NameInUse),
         never = addresses.sockets.serve_while_waiting(&reason) => match never {},
-    };
+    }
+}
+
+/// Stores the result of [`search`].
+pub(super) fn by_name(entrance: Entrance, database: &Database) -> Result<Identity, StartError> {
     match entrance {
         Entrance::Found => Ok(database.create_identity(FOUNDER, Origin::Bootstrap)?),
         Entrance::Join(identity, authorities) => {

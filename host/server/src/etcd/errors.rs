@@ -66,7 +66,9 @@ pub(super) fn change_status(error: ChangeError) -> Status {
         Declined::CatchingUp => {
             refused("can only promote a learner member which is in sync with leader")
         }
-        Declined::Conflict => Status::failed_precondition(format!("rkv: {error}")),
+        Declined::Conflict | Declined::NameInUse => {
+            Status::failed_precondition(format!("rkv: {error}"))
+        }
         Declined::Later => Status::unavailable(format!("rkv: {error}")),
     }
 }

@@ -103,7 +103,7 @@ impl Maintenance for Etcd {
         let sizes = sizes.unwrap_or([node.fsm.memory_bytes; 2]);
         let signed = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
         let [db_size, db_size_in_use] = sizes.map(signed);
-        let no_leader = node.leader.is_none().then(|| NO_LEADER.to_owned());
+        let no_leader = (!self.shared.admin.has_leader()).then(|| NO_LEADER.to_owned());
         let errors = [no_leader, node.stopped, node.fsm.quarantine];
         let alarms = self.alarms().into_iter();
         let alarms = alarms.map(|it| {

@@ -79,7 +79,8 @@ fn a_flag_that_cannot_be_honoured_is_refused_by_name() {
         "--listen-client-urls=https://a:1,http://127.0.0.1:1",
         "--listen-client-urls=unix://a:1",
         "--listen-client-urls=https://a:1",
-        "--listen-peer-urls=https://a:1",
+        "--listen-peer-urls=https://localhost:1",
+        "--initial-cluster= --listen-peer-urls=http://a:1",
         "--client-cert-auth=yes",
         "--watch-progress-notify-interval=5",
         "--name",
@@ -93,6 +94,17 @@ fn a_flag_that_cannot_be_honoured_is_refused_by_name() {
             "{flags}: {error}"
         );
     }
+}
+
+#[test]
+fn a_secret_takes_the_place_of_automatic_certificates() {
+    let flags = [
+        "listen-client-urls=https://a:1",
+        "listen-peer-urls=https://a:2",
+        "initial-cluster=default=https://a:2",
+    ];
+    let secret = [("RKV_CLUSTER_SECRET_FILE".to_owned(), "file".to_owned())];
+    assert!(translate(&flags.map(|it| format!("--{it}")), secret.into_iter()).is_ok());
 }
 
 #[test]
