@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use reqwest::Method;
 use rkv_tests::command_line::said;
@@ -158,6 +159,55 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
     run_program(restore).await;
     nodes.start_node(second);
     nodes.logs(second, "\"ready\"").await;
+
+    // The move was given up, and etcd has run again.
+    nodes.node(second).kill9();
+    let of_etcd = fs::File::create(nodes.cluster.data_dir(second).join("member/snap/db"));
+    let written = nodes.cluster.data_dir(second).join("log.wal").metadata();
+    let later = written.and_then(|it| it.modified()).expect("a log") + Duration::from_secs(1);
+    of_etcd
+        .and_then(|file| file.set_modified(later))
+        .expect("a file");
+    nodes.start_node(second);
+    assert_exit(&nodes.node(second).exit(TIMEOUT).await, 1, &["is outdated"]);
+}
+
+#[tokio::test]
+async fn nodes_that_were_each_restored_refuse_writes_until_one_cluster_is_left() {
+    let mut nodes = NamedNodes::start(2).await;
+    nodes.client(1).put("kept", "value").await;
+    let backup = nodes.cluster.folder().join("backup.rkv");
+    let first = [nodes.node(1).spec().http_addr];
+    said(&first, &["backup", backup.to_str().expect("a path")], 0).await;
+    for position in 1..=2 {
+        nodes.wipe(position);
+        let mut restore = NodeSpec::bare_command();
+        restore.arg("restore").arg(&backup).arg("--data-dir");
+        restore.arg(nodes.cluster.data_dir(position));
+        run_program(restore).await;
+    }
+    (1..=2).for_each(|position| nodes.start_node(position));
+    for position in 1..=2 {
+        nodes
+            .logs(position, "Clients would get different data")
+            .await;
+        nodes.logs(position, "\"ready\"").await;
+        nodes
+            .client(position)
+            .get("/readyz/voter")
+            .await
+            .expect(503);
+        let refused = nodes.client(position).post("/keys/lock", "mine").await;
+        assert!(
+            refused.text().contains("an empty --data-dir"),
+            "{refused:?}"
+        );
+    }
+    nodes.wipe(2);
+    nodes.start_node(2);
+    nodes.voters(2).await;
+    has_value(&nodes, 2).await;
+    nodes.client(2).put("lock", "mine").await;
 }
 
 #[tokio::test]

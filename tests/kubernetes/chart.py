@@ -117,6 +117,9 @@ def check(containers, image):
     for number in range(3):
         containers.remove(f"db-{number}")
         containers.delete_claim(f"data-db-{number}")
+        # The controller that would release the claim does not run.
+        run("kubectl", "patch", "pvc", f"data-db-{number}", "--type=merge", '--patch={"metadata":{"finalizers":null}}')
+        run("kubectl", "delete", "pvc", f"data-db-{number}")
     containers.run_job(release.hook("restore", "--set=restore.claim=db-backup", f"--set=restore.file={newest}"))
     release.apply()
     release.start(1, 2, 0)

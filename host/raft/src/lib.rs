@@ -33,7 +33,7 @@ pub use base::{
     ServerStatus, Serving, SetBack,
 };
 pub use consensus::Consensus;
-pub use joining::{Entrance, Search};
+pub use joining::{Entrance, Search, watch_for_rivals};
 pub use machines::{
     ActivateRequest, Activations, Commands, DigestChecker, ModuleCallError, ModuleInfo, Modules,
     RaftMachine, Reads, StartWith, Switched, quota_for_memory,

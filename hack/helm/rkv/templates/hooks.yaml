@@ -32,6 +32,12 @@ spec:
 {{- if not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (required "restore.file needs restore.claim" .Values.restore.claim)) }}
 {{- fail "restore.claim was not found. A restore needs `helm install` with access to the cluster" }}
 {{- end }}
+{{- range $number := untilStep 1 (int .Values.replicas) 1 }}
+{{- $claim := printf "data-%s-%d" $name $number }}
+{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
+{{- fail (printf "the claim %s may have data of the old cluster: delete all claims data-%s-* before a restore" $claim $name) }}
+{{- end }}
+{{- end }}
 {{- if not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name)) }}
 ---
 # The claim of the first node, which the StatefulSet adopts by its name.

@@ -88,7 +88,7 @@ impl JoinTls {
         {
             Ok(stream) => Ok(Secured::brief(stream.into())),
             Err(error) => Err(io::Error::other(format!(
-                "{error}; every node needs {advice}"
+                "{error}; every node must run rkvd, and needs {advice}"
             ))),
         }
     }

@@ -93,10 +93,13 @@ impl Local {
 
     /// The message for the operator of this node after its removal.
     pub(crate) fn removal_advice(&self) -> String {
-        let new_id = self.listed.as_ref().map_or("a new --id and ", |_| "");
+        let flags = match self.listed {
+            None => "a new --id and an empty --data-dir",
+            Some(_) => "an empty --data-dir, and with all members in --initial-cluster",
+        };
+        let id = self.id;
         format!(
-            "node {} was removed from its cluster: to add this machine again, start it with {new_id}an empty --data-dir",
-            self.id
+            "node {id} was removed from its cluster: to add this machine again, start it with {flags}"
         )
     }
 

@@ -1,6 +1,7 @@
 //! How a node with a name finds its cluster: `rule` decides, and this module asks and answers.
 
 mod announce;
+mod rivals;
 mod rule;
 #[cfg(test)]
 mod simulation;
@@ -20,6 +21,7 @@ use crate::members::CHANGE_DEADLINE;
 use crate::peers::frame::connection;
 use crate::peers::handshake::first_frame;
 use crate::peers::inquiry::{self, Inquiry, REPORT_DEADLINE, Report, Response, inquire, report_of};
+pub use rivals::watch_for_rivals;
 use rkv_auth::Authorities;
 use rkv_net::node_tls::NodeTls;
 use rkv_storage::{Identity, Origin};

@@ -103,6 +103,10 @@ impl Commands {
                     tokio::time::sleep(ELECTION_PAUSE).await;
                 }
                 Err(ProposeError::NotLeader { .. }) => return Err(ProposeError::NoLeader),
+                Err(ProposeError::NoQuorum) => {
+                    self.node.recorder.failed_proposals.inc();
+                    return Err(ProposeError::NoQuorum);
+                }
                 outcome => return outcome,
             }
         }
@@ -133,6 +137,9 @@ impl Commands {
         command: &ClientCommand,
     ) -> Result<Bytes, ProposeError> {
         self.node.expect_leader()?;
+        self.node
+            .expect_no_rival()
+            .map_err(ProposeError::Rejected)?;
         self.expect_current_caller(command).await?;
         let mut disk_limit = None;
         let (proposal, admitted) = match &command.change {

@@ -107,6 +107,8 @@ pub struct RaftNode {
     /// [`crate::members::removal`].
     pub(crate) is_refused: AtomicBool,
     foreign_calls: ForeignCalls,
+    /// A message while a node of `--initial-cluster` belongs to another cluster.
+    pub(crate) rival: watch::Sender<Option<String>>,
     /// See [`set_back`].
     directory: watch::Sender<Directory>,
     pub(crate) absences: Absences,
@@ -141,6 +143,7 @@ impl RaftNode {
             quorum_deadline: parts.quorum_deadline,
             is_refused: AtomicBool::default(),
             foreign_calls: ForeignCalls::default(),
+            rival: watch::Sender::default(),
             directory: watch::Sender::default(),
             absences: Absences::default(),
             disks: Disks::default(),

@@ -38,8 +38,12 @@ impl RaftNode {
             Box::pin(self.raise_log_version(version)).await?;
         }
         let proposed = self.write(content, timeout).await;
+        // A command is tried again after these errors, and counted when it is given up.
         if let Err(error) = &proposed
-            && !matches!(error, ProposeError::NotLeader { .. })
+            && !matches!(
+                error,
+                ProposeError::NotLeader { .. } | ProposeError::NoQuorum
+            )
         {
             self.recorder.failed_proposals.inc();
         }

@@ -123,8 +123,15 @@ impl Status {
         if !self.node.cluster().alarms.is_empty() {
             warnings.push("alarm: a client has raised NOSPACE, so puts are refused until `etcdctl alarm disarm`".to_owned());
         }
-        let learner = self.why_learner(&self.node.view());
-        warnings.extend(learner.map(|reason| format!("members: {reason}")));
+        let view = self.node.view();
+        let rival = self.node.rival.borrow().clone();
+        let of_members = [self.why_learner(&view), shared_address(&view), rival];
+        warnings.extend(
+            of_members
+                .iter()
+                .flatten()
+                .map(|reason| format!("members: {reason}")),
+        );
         warnings
     }
 
@@ -349,8 +356,19 @@ impl Status {
             return Err(set_back_reason(self.node.local.id));
         }
         if view.voters().contains(&self.node.local.id) {
-            return Ok(());
+            return self.node.expect_no_rival();
         }
         Err("this node does not vote: it was not promoted yet, or is no member".to_owned())
     }
+}
+
+/// A warning if a node has taken over the address of another member, which then counts as a voter but cannot answer.
+fn shared_address(view: &ClusterView) -> Option<String> {
+    let mut seen = std::collections::BTreeMap::new();
+    view.membership().nodes().find_map(|(id, node)| {
+        let other = seen.insert(&node.raft_addr, id)?;
+        Some(format!(
+            "nodes {other} and {id} have the same address: if one of them is gone for good, remove it with `rkv node rm`"
+        ))
+    })
 }

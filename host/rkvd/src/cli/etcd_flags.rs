@@ -23,7 +23,10 @@ const HARMLESS_SWITCHES: &str = "pre-vote strict-reconfig-check initial-corrupt-
     initial-election-tick-advance enable-grpc-gateway enable-pprof";
 
 /// Flags that are harmless if each item of their value is one of these, and the advice for other values.
-const LIMITED: [(&str, &str, &str); 4] = [
+const LIMITED: [(&str, &str, &str); 7] = [
+    ("proxy", "off", "rkv has no proxy mode"),
+    ("discovery-fallback", "exit proxy", "rkv has no discovery"),
+    ("max-txn-ops", "128", "that limit is fixed"),
     (
         "log-outputs",
         "default stderr stdout",
@@ -43,7 +46,8 @@ const LIMITED: [(&str, &str, &str); 4] = [
 ];
 
 /// Switches that must be off, and the advice if they are on.
-const REFUSED_SWITCHES: [(&str, &str); 5] = [
+const REFUSED_SWITCHES: [(&str, &str); 6] = [
+    ("debug", "use --log-level=debug"),
     (
         "auto-tls",
         "give --cert-file, or set RKV_CLUSTER_SECRET_FILE",

@@ -97,6 +97,12 @@ pub enum StartError {
          of that directory"
     )]
     DataOfEtcd(String),
+    /// etcd has used the data directory after this node.
+    #[error(
+        "etcd has written to {0} after rkv, so the data of this node is outdated. On every node, delete all in that directory \
+         except the folder `member`, and move in again. To keep the data of rkv instead, move `member` out"
+    )]
+    OlderThanEtcd(String),
     /// A running member has this node's name.
     #[error(transparent)]
     NameInUse(rkv_raft::ChangeError),
@@ -128,6 +134,9 @@ pub(super) struct Parts {
 /// Opens the data directory, listens on the addresses, and starts the state machine and Raft.
 pub(super) async fn assemble(config: &Config, secrets: &Secrets) -> Result<Parts, StartError> {
     let data_dir = DataDir::open(&config.data_dir)?;
+    if config.initial_cluster.is_some() {
+        identity::expect_no_etcd_data(&data_dir)?;
+    }
     // Older versions left the permissions of these files to the umask. The folders next to them
     // have always been private.
     for file in [data_dir.database(), data_dir.log()] {
@@ -140,7 +149,7 @@ pub(super) async fn assemble(config: &Config, secrets: &Secrets) -> Result<Parts
     let addresses = listen(config).await?;
 
     let tls = NodeTls::new(secrets.join.clone());
-    let search = |listed| identity::search(config, listed, &addresses, &tls);
+    let search = |listed| identity::search(listed, &addresses, &tls);
     // A node that waits creates no database, so `rkvd restore` can still use its directory.
     let entrance = match &config.initial_cluster {
         Some(listed) if !data_dir.database().exists() => Some(search(listed).await?),

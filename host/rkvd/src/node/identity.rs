@@ -1,5 +1,7 @@
 //! Gives a data directory its node: by `--id`, or by asking the nodes of `--initial-cluster`.
 
+use std::path::PathBuf;
+
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -7,7 +9,7 @@ use super::assemble::StartError;
 use rkv_net::node_tls::NodeTls;
 use rkv_raft::{Entrance, Newcomer, Search};
 use rkv_server::Sockets;
-use rkv_storage::{Database, Identity, Origin, random_bytes};
+use rkv_storage::{DataDir, Database, Identity, Origin, random_bytes};
 use rkv_types::config::{Config, InitialCluster};
 use rkv_types::{InstanceId, NodeId};
 
@@ -45,25 +47,27 @@ pub(super) fn by_id(
     })
 }
 
-/// Fails if a node with a name would start empty beside the data of etcd. Kubernetes would delete all that it does not find
-/// in its store.
-fn expect_no_etcd_data(config: &Config) -> Result<(), StartError> {
-    match config.data_dir.join("member/snap/db").exists() {
-        true => Err(StartError::DataOfEtcd(
-            config.data_dir.display().to_string(),
-        )),
-        false => Ok(()),
+/// Fails if the directory has data of etcd that is newer than any of this node: the import was forgotten, or etcd ran again
+/// after a trial. Kubernetes would delete all that it does not find in its store.
+pub(super) fn expect_no_etcd_data(dir: &DataDir) -> Result<(), StartError> {
+    let written = |path: PathBuf| path.metadata().and_then(|it| it.modified()).ok();
+    let path = dir.path().display().to_string();
+    match (
+        written(dir.path().join("member/snap/db")),
+        written(dir.log()),
+    ) {
+        (Some(_), None) => Err(StartError::DataOfEtcd(path)),
+        (Some(of_etcd), Some(own)) if of_etcd > own => Err(StartError::OlderThanEtcd(path)),
+        _ => Ok(()),
     }
 }
 
 /// Waits until an empty node with a name can found or join a cluster.
 pub(super) async fn search(
-    config: &Config,
     listed: &InitialCluster,
     addresses: &Addresses,
     tls: &NodeTls,
 ) -> Result<Entrance, StartError> {
-    expect_no_etcd_data(config)?;
     let (progress, reason) =
         watch::channel("this node is empty, and asks the other nodes".to_owned());
     let search = Search {

@@ -13,7 +13,7 @@ use super::{Secrets, descriptors, found, second_cluster, secure, set_back, upkee
 use rkv_machine::Machines;
 use rkv_net::tasks::Tasks;
 use rkv_net::tls::Certificate;
-use rkv_raft::{Consensus, watch_for_removal};
+use rkv_raft::{Consensus, watch_for_removal, watch_for_rivals};
 use rkv_server::{Audit, Server, Settings};
 use rkv_storage::{DataDir, LogStore, Origin};
 use rkv_types::config::{Config, TlsClients};
@@ -133,6 +133,7 @@ impl Node {
         }
         let relayed = serve_raft(raft_listener, &consensus, &tasks);
         tasks.spawn("directory", Arc::clone(node).watch_directory());
+        tasks.spawn("rivals", watch_for_rivals(Arc::clone(node)));
         if !node.may_take_part().await {
             let reason = set_back::watch(node, &config.data_dir).await;
             return Err(StartError::SetBack(reason));

@@ -22,10 +22,22 @@ pub(super) async fn watch(consensus: &Consensus, data_dir: &Path, stop: impl FnO
     let cluster = consensus.node.wait_claimed().await;
     stop();
     let (id, mark) = (consensus.node.local.id, data_dir.join(MARK));
+    let (cause, remedy) = match consensus.node.local.listed {
+        None => (
+            "without --join",
+            format!(
+                "Remove node {id} from cluster {cluster}, then join that with a new --id and an empty --data-dir"
+            ),
+        ),
+        Some(_) => (
+            "with an --initial-cluster that lacks the other members",
+            "List all members there, then start this node with an empty --data-dir".to_owned(),
+        ),
+    };
     let reason = format!(
         "cluster {cluster} calls this node as its member {id}, but this data directory has founded another cluster: it \
-         was empty at a start without --join. Remove node {id} from cluster {cluster}, then join that with a new --id and \
-         an empty --data-dir. To keep the new cluster instead, stop the nodes of the other one and delete {}",
+         was empty at a start {cause}. {remedy}. To keep the new cluster instead, stop the nodes of the other one and \
+         delete {}",
         mark.display()
     );
     let written = File::create(&mark).and_then(|mut file| {

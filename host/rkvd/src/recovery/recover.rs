@@ -83,8 +83,8 @@ pub fn recover(options: &RecoverOptions, out: &mut impl Write) -> Result<Outcome
         format_args!("continues after entry {last}, {reuse}"),
     )?;
     let next = format!(
-        "rkvd --id {id} --data-dir {}, with its other flags; then new nodes can join, with new ids and empty \
-         directories",
+        "rkvd --id {id} --data-dir {}, with its other flags (or --name instead of --id); then new nodes can join, \
+         with new ids and empty directories",
         options.data_dir.display()
     );
     line(out, "next", next)?;

@@ -49,7 +49,9 @@ pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome
     line(
         out,
         "next",
-        format_args!("rkvd --id {id} --data-dir {dir}, with its other flags"),
+        format_args!(
+            "rkvd --id {id} --data-dir {dir}, with its other flags (or --name instead of --id)"
+        ),
     )?;
     Ok(Outcome::Good)
 }

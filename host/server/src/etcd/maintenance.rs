@@ -104,6 +104,10 @@ impl Maintenance for Etcd {
         let signed = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
         let [db_size, db_size_in_use] = sizes.map(signed);
         let no_leader = (!self.shared.admin.has_leader()).then(|| NO_LEADER.to_owned());
+        // A leader of etcd steps down when it loses its majority.
+        let leader = node
+            .leader
+            .filter(|id| *id != node.id || no_leader.is_none());
         let errors = [no_leader, node.stopped, node.fsm.quarantine];
         let alarms = self.alarms().into_iter();
         let alarms = alarms.map(|it| {
@@ -118,7 +122,7 @@ impl Maintenance for Etcd {
             version: ETCD_VERSION.to_owned(),
             db_size,
             db_size_in_use,
-            leader: node.leader.unwrap_or_default(),
+            leader: leader.unwrap_or_default(),
             raft_index: node.committed_index.unwrap_or_default(),
             raft_term: node.term,
             raft_applied_index: node.applied_index.unwrap_or_default(),

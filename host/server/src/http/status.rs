@@ -1,26 +1,29 @@
 //! `/health`, `/servers`, `/stats` and `/state`.
 
-use axum::Json;
 use axum::http::header::ACCEPT;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use serde::Serialize;
 use serde_json::json;
 
 use super::Api;
 use super::parameters::Parameters;
-use crate::request::Problem;
+use crate::request::{Monitoring, Problem};
 use rkv_raft::{Check, ClusterStatus, ServerStatus};
 
-/// Responds in etcd's format if the request asks for JSON or has etcd's parameters, as kubeadm's probes do.
+/// Responds in etcd's format if the request asks for JSON or has etcd's parameters, as kubeadm's probes do, and on an
+/// address for metrics.
 pub(super) async fn health(
     api: Api,
     parameters: Parameters,
     headers: HeaderMap,
+    monitoring: Option<Extension<Monitoring>>,
 ) -> Result<Response, Problem> {
     let is_serializable = parameters.text("serializable")?;
     let accepts = headers.get(ACCEPT).map_or(&b""[..], HeaderValue::as_bytes);
     if is_serializable.is_none()
+        && monitoring.is_none()
         && parameters.text("exclude")?.is_none()
         && !accepts.starts_with(b"application/json")
     {

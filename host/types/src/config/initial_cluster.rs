@@ -59,7 +59,9 @@ impl InitialCluster {
         let refuse = |reason: String| Err(ConfigError::InitialCluster(reason));
         let mut nodes = BTreeMap::new();
         let entries = entries.iter().map(|entry| entry.trim());
-        for entry in entries.filter(|entry| !entry.is_empty()) {
+        // `etcdctl member add` prints members that have not started without a name.
+        let is_skipped = |entry: &str| entry.is_empty() || exists && entry.starts_with('=');
+        for entry in entries.filter(|entry| !is_skipped(entry)) {
             let parts = entry.split_once('=');
             let parts = parts.and_then(|(name, addr)| Some((name, peer_address(addr)?)));
             let Some((name, addr)) = parts.filter(|(name, _)| is_node_name(name)) else {
@@ -72,7 +74,9 @@ impl InitialCluster {
                 return refuse(format!("has the address {addr} twice"));
             }
             if nodes.insert(name.to_owned(), addr.to_owned()).is_some() {
-                return refuse(format!("has the name {name} twice: a node has one address"));
+                return refuse(format!(
+                    "has the name {name} twice: keep only its present address"
+                ));
             }
             if nodes.len() > MAX_NODES {
                 return refuse(format!("has more than {MAX_NODES} nodes"));
@@ -116,6 +120,14 @@ mod tests {
         assert_eq!(cluster.own_addr(), "one:1");
         let addresses: Vec<_> = cluster.nodes.values().collect();
         assert_eq!(addresses, ["one:1", "two:2", "[::1]:3"]);
+    }
+
+    #[test]
+    fn an_entry_without_a_name_is_skipped_only_where_no_cluster_can_be_founded() {
+        let entries = ["a=one:1", "=http://two:2"].map(str::to_owned);
+        let parse = |exists| InitialCluster::parse("a".to_owned(), &entries, exists);
+        assert_eq!(parse(true).unwrap().nodes.len(), 1);
+        assert!(parse(false).is_err());
     }
 
     #[test]
