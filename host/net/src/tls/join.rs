@@ -26,7 +26,7 @@ use crate::stream::{NetStream, Secured};
 /// The host name in the certificates that are derived from a secret.
 const NAME: &str = "join.rkv.internal";
 
-/// The minimum length of a secret in bytes. Whoever can connect to a node gets a signature, and can try secrets offline.
+/// The minimum length of a secret in bytes. A node sends its certificate to every client, which allows offline guessing.
 const MIN_SECRET_BYTES: usize = 32;
 
 /// Authenticates nodes that found or join a cluster.

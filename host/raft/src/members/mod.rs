@@ -56,7 +56,7 @@ impl Members {
         }
     }
 
-    /// Makes a learner a voter, if it catches up within `patience`.
+    /// Promotes a learner to a voter. Fails if the learner has not caught up within the timeout `patience`.
     async fn promote(&self, id: NodeId, patience: Duration) -> Result<(), MembershipError> {
         self.wait_caught_up(id, patience).await?;
         let _guard = self.node.begin_change().await?;
