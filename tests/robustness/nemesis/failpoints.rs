@@ -82,6 +82,9 @@ mod tests {
         "restore-before-snapshot",
     ];
 
+    /// Tested by `cluster/names.rs`: reached once by a node with a name.
+    const JOINING: [&str; 1] = ["enrolled-before-identity"];
+
     /// Tested by `modules/deadly.rs`: ends every node.
     const DEADLY: [&str; 1] = ["poisoned-command"];
 
@@ -112,7 +115,7 @@ mod tests {
             .iter()
             .chain(&SWITCH_FAILPOINTS)
             .chain(&UPLOADING);
-        let tried = tried.chain(&RECOVERING).chain(&DEADLY);
+        let tried = tried.chain(&RECOVERING).chain(&JOINING).chain(&DEADLY);
         for name in tried {
             names.remove(*name);
         }
