@@ -1,6 +1,7 @@
 //! TLS for client connections. The certificate is either loaded from files, which are reloaded when they change, or
 //! issued by the cluster's authority.
 
+mod error;
 mod files;
 mod join;
 mod settings;
@@ -18,13 +19,13 @@ use rkv_types::config::{ClientTls, TlsClients, TlsFiles};
 use rustls::ServerConfig;
 use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
 use crate::authority::{Contents, DAY, Purpose, issue, now};
 use crate::stream::{NetStream, Secured, Verifier};
+pub use error::TlsError;
 use files::Texts;
 pub use files::{read_secret, without_marks};
 pub use join::JoinTls;
@@ -60,67 +61,6 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     // The default list begins with P-384, for which ring has no optimised code.
     provider.kx_groups = vec![X25519, SECP256R1, SECP384R1];
     Arc::new(provider)
-}
-
-/// Why a certificate cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum TlsError {
-    /// A file cannot be read.
-    #[error("cannot read {}: {source}", .path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
-    /// A file does not contain the expected PEM item.
-    #[error("{} has no {what} in PEM format: {source}", .path.display())]
-    Pem {
-        /// The file.
-        path: PathBuf,
-        /// The expected kind of item.
-        what: &'static str,
-        /// The cause.
-        source: pem::Error,
-    },
-    /// The key needs a passphrase.
-    #[error(
-        "the private key in {} is encrypted, and a daemon cannot ask for its passphrase: `openssl pkey -in FILE -out \
-         NEW` writes it without one", .0.display()
-    )]
-    Encrypted(PathBuf),
-    /// The certificate is invalid, or does not match the key.
-    #[error(
-        "cannot use the certificate {} with the key {}: {source}. docs/operating/tls.md shows how to make one that every client \
-         accepts", .certificate.display(), .key.display()
-    )]
-    Unusable {
-        /// The file with the certificate.
-        certificate: PathBuf,
-        /// The file with the key.
-        key: PathBuf,
-        /// The cause.
-        source: rustls::Error,
-    },
-    /// A file with CA certificates cannot be used.
-    #[error("cannot use the CA certificates in {}: {reason}", .path.display())]
-    Authorities {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        reason: String,
-    },
-    /// A file with a secret or a password cannot be used.
-    #[error("{} must contain one line of {least} to 4096 bytes: `openssl rand -hex 32` prints one", .path.display())]
-    Secret {
-        /// The file.
-        path: PathBuf,
-        /// The minimum length in bytes.
-        least: usize,
-    },
-    /// No certificate can be made for this node.
-    #[error("the cluster's authority cannot make a certificate: {0}")]
-    Issue(#[from] rcgen::Error),
 }
 
 /// The certificate that a node presents to its clients.

@@ -29,6 +29,7 @@ mod replica;
 mod rows;
 mod scenes;
 mod store;
+mod uploads;
 mod world;
 
 use std::cell::LazyCell;
@@ -83,7 +84,12 @@ fn run(seeds: impl Iterator<Item = u64>) -> BTreeSet<&'static str> {
 
 /// Runs all `seeds`, and then `spare` seeds until every kind of event has occurred.
 fn reach(seeds: Range<u64>, mut spare: Range<u64>, kinds: &[&str]) {
-    let (seen, modules) = (run(seeds), LazyCell::new(Modules::new));
+    // In two halves, since this is the longest test of the gate.
+    let middle = seeds.start.midpoint(seeds.end);
+    let later = std::thread::spawn(move || run(middle..seeds.end));
+    let mut seen = run(seeds.start..middle);
+    seen.extend(later.join().expect("the later seeds pass"));
+    let modules = LazyCell::new(Modules::new);
     let mut missing: Vec<_> = kinds.iter().filter(|kind| !seen.contains(*kind)).collect();
     while !missing.is_empty() {
         let seed = spare
