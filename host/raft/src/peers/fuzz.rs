@@ -6,6 +6,7 @@ use tokio_util::codec::Decoder;
 use super::forward::ForwardedOutcome;
 use super::frame::{FrameCodec, Framing, MAX_HANDSHAKE_BYTES, decode_message};
 use super::handshake::{Answer, Hello, Lane, Refusal, Support, Welcome, decode_greeting, greeting};
+use super::inquiry::{self, Inquiry, Report, Response};
 use super::message::{
     Append, AppendResponse, ControlRequest, ControlResponse, Envelope, SnapshotOffer, SnapshotPart,
     SnapshotReply,
@@ -24,6 +25,8 @@ pub fn frames(data: &[u8]) {
     let (max_bytes, check): (usize, fn(Bytes)) = match kind {
         b'h' => (MAX_HANDSHAKE_BYTES, check_greeting::<Hello>),
         b'w' => (MAX_HANDSHAKE_BYTES, check_greeting::<Answer>),
+        b'i' => (MAX_HANDSHAKE_BYTES, check_inquiry),
+        b'I' => (inquiry::MAX_RESPONSE_BYTES, check_response),
         b'c' => (
             bytes_of(Lane::Control),
             check_message::<Envelope<ControlRequest>>,
@@ -73,6 +76,26 @@ fn check_greeting<M: Wire>(frame: Bytes) {
     }
 }
 
+fn check_inquiry(frame: Bytes) {
+    if let Some(Ok(message)) = inquiry::decode(&frame) {
+        let encoded = inquiry::encode(&message);
+        let again = inquiry::decode(&encoded).and_then(Result::ok);
+        assert_eq!(again.as_ref().map(inquiry::encode), Some(encoded));
+    }
+}
+
+fn check_response(frame: Bytes) {
+    if let Ok(message) = serde_json::from_slice::<Response>(&frame) {
+        let encoded = json(&message);
+        let again = serde_json::from_slice(&encoded).expect("what was written can be read");
+        assert_eq!(json(&again), encoded);
+    }
+}
+
+fn json(response: &Response) -> Bytes {
+    serde_json::to_vec(response).expect("plain data").into()
+}
+
 fn check_message<M: Framing>(frame: Bytes) {
     if let Ok(message) = decode_message::<M>(frame) {
         let encoded = message.to_frame();
@@ -92,7 +115,7 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     use openraft::{EntryPayload, Membership};
 
     use super::message::Purpose;
-    use crate::base::ProposeError;
+    use crate::base::{Declined, Newcomer, ProposeError};
     use rkv_storage::SnapshotId;
     use rkv_types::{ClusterId, InstanceId, Mark, ModuleId, NodeInfo, StateDigest};
     use rkv_wire::{Checkpoint, Command, Entry, LogId, Proposal, Vote};
@@ -240,7 +263,30 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         SnapshotReply::Installed(SnapshotResponse::new(vote)),
         SnapshotReply::Failed("no".to_owned()),
     ];
+    let inquiries = [
+        Inquiry::Report,
+        Inquiry::Enrol(Newcomer {
+            name: "rkv-1".to_owned(),
+            instance: InstanceId([2; 16]),
+            raft_addr: "a.example:1".to_owned(),
+            http_addr: "a.example:2".to_owned(),
+        }),
+    ];
+    let responses = [
+        Response::Report(Report::Member(ClusterId([1; 16]))),
+        Response::Enrolled {
+            id: 4,
+            cluster: ClusterId([1; 16]),
+            authorities: Some(vec![1, 2]),
+        },
+        Response::Declined(Declined::Later.because("no")),
+    ];
     vec![
+        (
+            "inquiries",
+            framed(b'i', inquiries.iter().map(inquiry::encode)),
+        ),
+        ("inquiry-answers", framed(b'I', responses.iter().map(json))),
         ("hello", framed(b'h', [greeting(&hello)])),
         ("welcome", framed(b'w', greetings.iter().map(greeting))),
         ("control", stream(b'c', &control.map(enveloped))),

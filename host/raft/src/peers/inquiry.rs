@@ -24,7 +24,7 @@ const MAGIC: &[u8] = b"rkvI";
 pub(crate) const REPORT_DEADLINE: Duration = Duration::from_secs(3);
 
 /// The longest response, in bytes. It fits the CAs during a rotation, and the longest list of names.
-const MAX_RESPONSE_BYTES: usize = 64 << 10;
+pub(super) const MAX_RESPONSE_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -77,6 +77,11 @@ pub(crate) enum Report {
     Member(ClusterId),
 }
 
+pub(super) fn encode(inquiry: &Inquiry) -> Bytes {
+    let json = serde_json::to_vec(inquiry).expect("an inquiry has only texts and numbers");
+    [MAGIC, &json].concat().into()
+}
+
 /// Decodes the first frame of a connection. `None` if it is not an inquiry.
 pub(crate) fn decode(frame: &[u8]) -> Option<io::Result<Inquiry>> {
     let inquiry = serde_json::from_slice(frame.strip_prefix(MAGIC)?);
@@ -124,8 +129,7 @@ pub(crate) async fn inquire(
             Some(join) => join.connect(stream, addr).await?,
             None => NetStream::Right(stream),
         });
-        let frame = [MAGIC, &serde_json::to_vec(inquiry)?].concat();
-        connection.send(Bytes::from(frame)).await?;
+        connection.send(encode(inquiry)).await?;
         connection.codec_mut().set_max_bytes(MAX_RESPONSE_BYTES);
         let closed = || {
             io::Error::other(
