@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use rkv_tests::command_line::said;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{
     Answer, Ca, Client, Cluster, Credentials, Loopback, NamedNodes, NodeSpec, Process, node_files,
@@ -58,6 +59,9 @@ async fn a_learner_is_added_before_it_starts_and_votes_only_after_its_promotion(
         (learner.name.as_deref(), &*learner.role),
         (Some("n3"), "learner")
     );
+    let first = [nodes.node(1).spec().http_addr];
+    said(&first, &["node", "keep", "n3", "--yes"], 1).await;
+    assert_eq!(follower.servers().await.len(), 3);
     until("the learner is promoted", TIMEOUT, async || {
         let answer = promote(3).await;
         check(answer.status == 200, || answer.text().to_owned())

@@ -114,13 +114,20 @@ def check(containers, image):
     assert oldest == of_another_cluster.name
 
     run("helm", "uninstall", "db")
+    restore = ["--set=restore.claim=db-backup", f"--set=restore.file={newest}"]
+    try:
+        release.hook("restore", *restore, "--set=replicas=1")
+    except OSError as error:
+        assert "may have data of the old cluster" in str(error)
+    else:
+        raise AssertionError("a restore was accepted beside the old claims")
     for number in range(3):
         containers.remove(f"db-{number}")
         containers.delete_claim(f"data-db-{number}")
         # The controller that would release the claim does not run.
         run("kubectl", "patch", "pvc", f"data-db-{number}", "--type=merge", '--patch={"metadata":{"finalizers":null}}')
         run("kubectl", "delete", "pvc", f"data-db-{number}")
-    containers.run_job(release.hook("restore", "--set=restore.claim=db-backup", f"--set=restore.file={newest}"))
+    containers.run_job(release.hook("restore", *restore))
     release.apply()
     release.start(1, 2, 0)
     release.expect_data("restored", 3)

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use rkv_client::Client;
-use serde_json::{Value, json};
+use serde_json::json;
 use time::OffsetDateTime;
 
 use crate::output::Output;
@@ -44,19 +44,13 @@ pub(crate) async fn rotate(
     if !folder.is_dir() {
         bail!(Misuse("with --keep, name a folder that exists"));
     }
-    let newest = name_at(cluster_id(client).await?, OffsetDateTime::now_utc());
+    let cluster = client.cluster_id().await?;
+    let cluster = cluster.context("the node has not joined a cluster: name a member")?;
+    let newest = name_at(cluster, OffsetDateTime::now_utc());
     let outcome = write(client, output, &folder.join(&newest)).await?;
     let deleted = delete_oldest(folder, &newest, keep);
     deleted.context("the backup is written, but older ones cannot be deleted")?;
     Ok(outcome)
-}
-
-async fn cluster_id(client: &Client) -> anyhow::Result<u64> {
-    let answer = client.api("POST", "/v3/cluster/member/list", "{}").await?;
-    let members: Value = serde_json::from_slice(&answer.body)?;
-    let id = members["header"]["cluster_id"].as_str();
-    id.and_then(|id| id.parse().ok())
-        .context("the node has not named its cluster")
 }
 
 /// The names of one cluster sort by their time.

@@ -173,24 +173,25 @@ async fn keep(client: &Client, output: Output, names: &[String], yes: bool) -> a
     let (kept, mut others): (Vec<_>, Vec<_>) =
         members.into_iter().partition(|it| names.contains(&it.name));
     others.retain(|it| !it.name.is_empty());
-    if !others.is_empty() {
-        let unknown = names
-            .iter()
-            .find(|name| kept.iter().all(|it| it.name != **name));
-        if let Some(name) = unknown {
-            bail!(
-                "no member has the name {name:?}, so nothing was removed: `rkv node ls` lists the names"
-            );
-        }
-        let names: Vec<&str> = others.iter().map(|it| &*it.name).collect();
-        ask_on_terminal(&format!("Remove {}?", names.join(", ")), yes)?;
+    if others.is_empty() {
+        return Ok(());
     }
+    let unknown = names
+        .iter()
+        .find(|name| kept.iter().all(|it| it.name != **name));
+    if let Some(name) = unknown {
+        bail!(
+            "no member has the name {name:?}, so nothing was removed: `rkv node ls` lists the names"
+        );
+    }
+    if !kept.iter().any(|it| it.node.role == "voter") {
+        bail!("none of these nodes votes, so nothing was removed: name a voter, too");
+    }
+    let leaving: Vec<&str> = others.iter().map(|it| &*it.name).collect();
+    ask_on_terminal(&format!("Remove {}?", leaving.join(", ")), yes)?;
     // Silent nodes first, so that every step keeps a majority. `/servers` still counts a node that has just failed.
-    let stats: Value = client.get_json("/stats?scope=cluster").await?;
-    let answers = |id: u64| {
-        let mut nodes = stats["nodes"].as_array().into_iter().flatten();
-        nodes.any(|it| it["id"] == id && it["reachable"] == true)
-    };
+    let stats = Cluster::ask(client).await?;
+    let answers = |id: u64| stats.answering().any(|(other, _)| other == id);
     others.sort_by_key(|it| (answers(it.node.id), it.node.leader));
     for Member { node, name } in &others {
         client.remove_node(node.id, &node.addr).await?;

@@ -108,7 +108,7 @@ impl Cluster {
         client.get_json("/stats?scope=cluster").await
     }
 
-    fn answering(&self) -> impl Iterator<Item = (u64, &Stats)> {
+    pub(crate) fn answering(&self) -> impl Iterator<Item = (u64, &Stats)> {
         let nodes = self.nodes.iter();
         nodes.filter_map(|node| Some((node.id, node.stats.as_ref()?)))
     }

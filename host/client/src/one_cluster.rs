@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout_at;
 
 use crate::answer::{Answer, Limit};
+use crate::call::Repeat;
 use crate::transport::{Call, Node};
 use crate::{Client, Error};
 
@@ -27,7 +28,19 @@ const STRAGGLERS: Duration = Duration::from_millis(100);
 /// The maximum number of remembered connections. Closed connections are only evicted at this limit.
 const MAX_CONNECTIONS: usize = 4_096;
 
-/// What a client knows of the cluster of its nodes.
+/// Every response of etcd's API has the cluster id, and this route needs no authentication.
+fn status_call() -> Call {
+    Call::post("/v3/auth/status", "{}")
+}
+
+fn cluster_in(answer: &Answer) -> Option<u64> {
+    let status: Value = answer.json().ok()?;
+    let id = status["header"]["cluster_id"].as_str()?.parse().ok();
+    // A node that has not joined yet has none.
+    id.filter(|id| *id != 0)
+}
+
+/// The cluster of a client's nodes, as far as the client knows it.
 #[derive(Debug, Default)]
 pub(crate) struct Known(Mutex<State>);
 
@@ -144,23 +157,24 @@ impl Client {
         all
     }
 
+    /// The id of the cluster, as etcd's API reports it. `None` if the node that answers has not joined a cluster.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn cluster_id(&self) -> Result<Option<u64>, Error> {
+        Ok(cluster_in(&self.call(status_call(), Repeat::Read).await?))
+    }
+
     async fn ask_cluster(&self, node: Node, limit: Limit) -> Told {
-        // Every response of etcd's API has the cluster id, and this route needs no authentication.
-        let call = Call::post("/v3/auth/status", "{}");
+        let call = status_call();
         let transport = &self.shared.transport;
         let answer = transport
             .send(&node, &call, limit.at_most(PROBE_TIMEOUT))
             .await;
-        let id = |answer: &Answer| {
-            let status: Value = answer.json().ok()?;
-            let id = status["header"]["cluster_id"].as_str()?.parse().ok();
-            // A node that has not joined yet has none.
-            id.filter(|id| *id != 0)
-        };
         Told {
             node,
             was_reached: !matches!(&answer, Err(silence) if silence.was_not_sent),
-            cluster: answer.as_ref().ok().and_then(id),
+            cluster: answer.as_ref().ok().and_then(cluster_in),
             connection: answer.ok().and_then(|answer| answer.connection),
         }
     }

@@ -32,9 +32,10 @@ spec:
 {{- if not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (required "restore.file needs restore.claim" .Values.restore.claim)) }}
 {{- fail "restore.claim was not found. A restore needs `helm install` with access to the cluster" }}
 {{- end }}
-{{- range $number := untilStep 1 (int .Values.replicas) 1 }}
-{{- $claim := printf "data-%s-%d" $name $number }}
-{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
+{{- /* Also the claims above `replicas`, whose nodes would revive the old cluster after scaling up. */}}
+{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
+{{- $claim := .metadata.name }}
+{{- if regexMatch (printf "^data-%s-[1-9][0-9]*$" (regexQuoteMeta $name)) $claim }}
 {{- fail (printf "the claim %s may have data of the old cluster: delete all claims data-%s-* before a restore" $claim $name) }}
 {{- end }}
 {{- end }}
