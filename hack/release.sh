@@ -78,7 +78,8 @@ trap 'rm -rf "$work"' EXIT
 split_programs
 mkdir -p "$out"
 hack/release/licences.py | tee "$out/THIRD-PARTY-LICENCES.txt" >"$work/$name/THIRD-PARTY-LICENCES.txt"
-git archive HEAD LICENSE README.md CHANGELOG.md docs hack/systemd | tar --extract --no-same-permissions --directory "$work/$name"
+git archive HEAD LICENSE {README,CHANGELOG,ARCHITECTURE,BENCHMARKS}.md docs wit fsm-guest/examples hack/{systemd,prometheus,grafana} |
+    tar --extract --no-same-permissions --directory "$work/$name"
 archive "$work" "$name.tar.gz"
 archive "$work/debug" "$name-debug.tar.gz"
 hack/package.sh "$out" "$work/$name" >/dev/null
