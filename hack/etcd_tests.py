@@ -21,7 +21,6 @@ RKVD = "RKVD_FOR_ETCD_TESTS"
 DEFAULT = "TestCtlV3(Auth|User|Role)|TestCtlV3(Put|Get|Del|Lease|Watch).*TLS"
 # What rkv does in another way, or not at all.
 DIFFERENT = {
-    "Member": "nodes join by themselves",
     "AutoTLS": "--secure takes its place",
     "Peer": "nodes make their own certificates",
     "WithConcurrentOperation": "its certificate is that of a CA, which rustls refuses",

@@ -149,6 +149,14 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
         1,
         &["data of etcd", "rkvd restore"],
     );
+    let named = std::mem::take(&mut nodes.node(second).spec_mut().flags);
+    nodes.node(second).start();
+    assert_exit(
+        &nodes.node(second).exit(TIMEOUT).await,
+        1,
+        &["data of etcd"],
+    );
+    nodes.node(second).spec_mut().flags = named;
     let snapshots = Path::new(env!("CARGO_MANIFEST_DIR")).join("etcd/snapshots");
     let mut restore = NodeSpec::bare_command();
     restore
@@ -169,7 +177,19 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
         .and_then(|file| file.set_modified(later))
         .expect("a file");
     nodes.start_node(second);
-    assert_exit(&nodes.node(second).exit(TIMEOUT).await, 1, &["is outdated"]);
+    assert_exit(
+        &nodes.node(second).exit(TIMEOUT).await,
+        1,
+        &["may be outdated"],
+    );
+    let spec = nodes.node(second).spec_mut();
+    (spec.id, spec.flags) = (1, Vec::new());
+    nodes.node(second).start();
+    assert_exit(
+        &nodes.node(second).exit(TIMEOUT).await,
+        1,
+        &["may be outdated"],
+    );
 }
 
 #[tokio::test]
@@ -187,11 +207,17 @@ async fn nodes_that_were_each_restored_refuse_writes_until_one_cluster_is_left()
         run_program(restore).await;
     }
     (1..=2).for_each(|position| nodes.start_node(position));
+    let mut accepted = 0;
+    for position in 1..=2 {
+        nodes.logs(position, "\"ready\"").await;
+        let first_write = nodes.client(position).post("/keys/early", "mine").await;
+        accepted += u8::from(!first_write.text().contains("an empty --data-dir"));
+    }
+    assert!(accepted < 2, "both clusters have accepted a write");
     for position in 1..=2 {
         nodes
             .logs(position, "Clients would get different data")
             .await;
-        nodes.logs(position, "\"ready\"").await;
         nodes
             .client(position)
             .get("/readyz/voter")
@@ -203,11 +229,32 @@ async fn nodes_that_were_each_restored_refuse_writes_until_one_cluster_is_left()
             "{refused:?}"
         );
     }
+    // A node that no longer answers may only be cut off.
+    nodes.node(2).kill9();
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    nodes.client(1).get("/readyz/voter").await.expect(503);
     nodes.wipe(2);
     nodes.start_node(2);
     nodes.voters(2).await;
     has_value(&nodes, 2).await;
     nodes.client(2).put("lock", "mine").await;
+}
+
+#[tokio::test]
+async fn an_old_majority_warns_of_a_member_that_was_restored() {
+    let mut nodes = NamedNodes::start(3).await;
+    let backup = nodes.cluster.folder().join("backup.rkv");
+    let first = [nodes.node(1).spec().http_addr];
+    said(&first, &["backup", backup.to_str().expect("a path")], 0).await;
+    nodes.wipe(3);
+    let mut restore = NodeSpec::bare_command();
+    restore.arg("restore").arg(&backup).arg("--data-dir");
+    restore.arg(nodes.cluster.data_dir(3));
+    run_program(restore).await;
+    nodes.start_node(3);
+    said(&first, &["leader", "1"], 0).await;
+    nodes.logs(1, "the listed node n3 belongs to cluster").await;
+    nodes.client(1).put("still", "writable").await;
 }
 
 #[tokio::test]

@@ -6,9 +6,12 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use reqwest::Method;
+use rkv_etcd_api::server::SnapshotRequest;
+use rkv_etcd_api::server::maintenance_client::MaintenanceClient;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Cluster, Exit, NodeSpec, Process, assert_exit, guest, require_program};
 use serde_json::{Value, json};
+use tonic::transport::Endpoint;
 
 use crate::etcdctl::Etcdctl;
 use crate::side_by_side::start_etcd;
@@ -197,6 +200,74 @@ async fn a_snapshot_for_etcd_is_a_backup_of_all_machines() {
     let (_cluster, node) = restored(&snapshot).await;
     assert_eq!(node.value("key").await.unwrap(), "value");
     node.get("/machines/rows").await.expect(200);
+    until("the revision jumps without a write", TIMEOUT, async || {
+        let read = json!({ "key": key("key") });
+        let answer: Value = call(&node, "", "kv/range", &read).await.json();
+        let revision = answer["header"]["revision"].as_str();
+        let revision = revision.and_then(|it| it.parse::<u64>().ok());
+        check(revision > Some(1_000_000_000_000), || answer.to_string())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_wrong_file_is_refused_with_advice_for_its_kind() {
+    let cluster = unstarted();
+    let (folder, packed) = (cluster.folder(), cluster.folder().join("packed"));
+    fs::write(&packed, b"\x1f\x8b\x08\0\0\0\0\0").unwrap();
+    for (path, advice) in [
+        (&*packed, "unpack it"),
+        (folder, "member/snap/db"),
+        (&folder.join("typo"), "check its path"),
+    ] {
+        assert_exit(&restore(&cluster, path, None).await, 2, &[advice]);
+    }
+}
+
+#[tokio::test]
+async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
+    let (cluster, newer) = (unstarted(), Cluster::start(1).await);
+    for _ in 0..10 {
+        newer.client(1).put("key", "value").await;
+    }
+    let database = cluster.data_dir(1).join("member/snap/db");
+    fs::create_dir_all(database.parent().unwrap()).unwrap();
+    save(&newer.client(1), "", &database).await;
+    let older = snapshot_of("3.5.16");
+    let exit = restore(&cluster, &older, None).await;
+    assert_exit(
+        &exit,
+        2,
+        &["revision 8", "revision 11", "nothing was written"],
+    );
+    fs::copy(&older, &database).unwrap();
+    assert_exit(&restore(&cluster, &older, None).await, 0, &["4 keys"]);
+}
+
+#[tokio::test]
+async fn a_stalled_client_gets_an_error_and_does_not_block_the_next_snapshot() {
+    let cluster = Cluster::start_with(1, &["--body-timeout-ms", "1000"]).await;
+    let node = cluster.client(1);
+    for number in 0..4 {
+        node.put(&number.to_string(), "v".repeat(1 << 20)).await;
+    }
+    let endpoint = Endpoint::from_shared(node.base().to_owned()).unwrap();
+    let channel = endpoint.initial_stream_window_size(1 << 16).connect_lazy();
+    let mut client = MaintenanceClient::new(channel);
+    let stalled = client.snapshot(SnapshotRequest {}).await;
+    let mut stalled = stalled.expect("a stream").into_inner();
+    until("another backup is possible", TIMEOUT, async || {
+        let status = node.get("/backup").await.status;
+        check(status == 200, || status.to_string())
+    })
+    .await;
+    let end = loop {
+        match stalled.message().await {
+            Ok(Some(_)) => {}
+            end => break end,
+        }
+    };
+    assert!(end.unwrap_err().message().contains("paused for too long"));
 }
 
 #[tokio::test]

@@ -123,11 +123,9 @@ async fn an_interrupted_restore_can_be_repeated() {
         let failpoints = format!("{failpoint}=return");
         let exit = restore_with(&file, &data_dir, id, Some(&failpoints)).await;
         assert_eq!(exit.status.code(), None, "{failpoint}: {}", exit.log);
-        if failpoint != "restore-before-snapshot" {
-            let spec = cluster.node(id).spec().arguments();
-            let arguments: Vec<_> = spec.iter().map(AsRef::as_ref).collect();
-            assert_exit(&run(&arguments).await, 1, &["not finished", "once more"]);
-        }
+        let spec = cluster.node(id).spec().arguments();
+        let arguments: Vec<_> = spec.iter().map(AsRef::as_ref).collect();
+        assert_exit(&run(&arguments).await, 1, &["not finished", "once more"]);
         assert_exit(&restore(&file, &data_dir, id).await, 0, &["next"]);
         cluster.restart(id).await;
         assert_eq!(cluster.client(id).keys().await.len(), 500, "{failpoint}");

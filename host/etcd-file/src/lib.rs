@@ -31,3 +31,6 @@ pub use export::{Export, Now};
 pub use file::{Checked, EtcdFile};
 pub use import::{Counts, Import};
 pub use users::without_bcrypt;
+
+/// The path of the database in a data directory of etcd.
+pub const ETCD_DATABASE: &str = "member/snap/db";

@@ -98,8 +98,10 @@ impl Backups {
         }
         let (machines, provenance) = (&self.node.machines, self.provenance()?);
         let (cluster, size) = (provenance.cluster, FOR_ETCD_FACTOR * machines.copy_bytes());
-        let reserved = machines.budget().reserve(Operation::Backup { size });
-        let _reserved = reserved.map_err(BackupError::NoRoom)?;
+        let reserve = |size| machines.budget().reserve(Operation::Backup { size });
+        // The backup reserves its own space later. Ask for both first, so that a refusal names all that is needed.
+        drop(reserve(size + machines.copy_bytes()).map_err(BackupError::NoRoom)?);
+        let _reserved = reserve(size).map_err(BackupError::NoRoom)?;
         let (backup, main) = machines.write_backup_with_main(provenance).await?;
         let users: Vec<&str> = without_bcrypt(&main.auth).take(NAMED_USERS).collect();
         if !users.is_empty() {

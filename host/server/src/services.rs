@@ -34,7 +34,10 @@ impl Services {
     ) -> Self {
         let (limits, audit) = (&settings.limits, settings.audit.clone());
         let listeners = Listeners::new(limits.max_event_listeners);
-        let admin = Arc::new(admin::Service::new(Arc::clone(consensus)));
+        let admin = Arc::new(admin::Service::new(
+            Arc::clone(consensus),
+            limits.body_timeout,
+        ));
         let timeout = limits.request_timeout;
         let machines = machines::Service::new(Arc::clone(consensus), timeout, listeners.clone());
         Self {

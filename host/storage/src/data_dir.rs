@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::StorageError;
-use super::files::{Files, OsFiles};
+use super::files::{Files, OsFiles, remove};
 use super::own_files::Place;
 
 /// Why a node whose log is missing must not start, and what to do.
@@ -14,6 +14,9 @@ pub(super) const LOST_VOTES: &str = "the node has forgotten its votes: remove th
     cluster and start it anew, with a new --id and an empty --data-dir";
 
 pub(super) const LOCK: &str = "LOCK";
+
+/// Marks a restore. A temporary database cannot do that, because the first start of a node also has one.
+pub(super) const RESTORING: &str = "RESTORING";
 
 /// The file name of a crash record.
 pub(super) const CRASHES: &str = "crashes";
@@ -26,6 +29,7 @@ pub(super) const CRASHES: &str = "crashes";
 ///   node.redb          identity, trapped commands (schema.rs)
 ///   log.wal            log entries, vote, committed and purged index (rkv-wal)
 ///   crashes            log entries at which the process died (crash_record.rs)
+///   RESTORING          empty; no node starts until the restore has created node.redb
 ///   *.tmp              a file that is being created
 ///   snapshots/         the newest snapshots (snapshot/store.rs)
 ///   modules/           modules, named by their sha256 (module_store.rs)
@@ -54,6 +58,9 @@ impl DataDir {
         let dir = Self::lock(files, path)?;
         dir.create_folders()?;
         dir.check_complete()?;
+        if dir.restore_mark().exists() {
+            remove(&*dir.files, &dir.restore_mark())?;
+        }
         Ok(dir)
     }
 
@@ -101,12 +108,13 @@ impl DataDir {
         let database = self.database();
         let new = || {
             let new = !self.log().exists()
+                && !self.restore_mark().exists()
                 && Place::Snapshots.list(&self.snapshots())?.is_empty()
                 && Place::Modules.list(&self.modules())?.is_empty();
             Ok::<_, StorageError>(new)
         };
         if !database.exists() && !new()? {
-            if self.unfinished_database().exists() {
+            if self.restore_mark().exists() || self.unfinished_database().exists() {
                 let dir = self.path.clone();
                 return Err(StorageError::Unfinished { dir });
             }
@@ -129,6 +137,10 @@ impl DataDir {
     /// The database while it is being created.
     pub(super) fn unfinished_database(&self) -> PathBuf {
         self.database().with_extension("tmp")
+    }
+
+    pub(super) fn restore_mark(&self) -> PathBuf {
+        self.path.join(RESTORING)
     }
 
     /// The log.

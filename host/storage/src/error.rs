@@ -29,7 +29,7 @@ pub enum StorageError {
         dir: PathBuf,
     },
     /// A new node needs an empty directory.
-    #[error("{} is not empty, it has {found}: choose an empty or a new --data-dir", dir.display())]
+    #[error("{} is not empty (it contains `{found}`): choose an empty or a new --data-dir, also for every other node of the new cluster", dir.display())]
     NotEmpty {
         /// The directory.
         dir: PathBuf,
@@ -37,7 +37,7 @@ pub enum StorageError {
         found: String,
     },
     /// A restore into the directory was interrupted.
-    #[error("the restore into {} was not finished: run `rkvd restore` once more", dir.display())]
+    #[error("the restore into {} was not finished: run `rkvd restore` once more, or choose an empty --data-dir", dir.display())]
     Unfinished {
         /// The directory.
         dir: PathBuf,

@@ -30,6 +30,7 @@ impl Place {
                 "log.wal",
                 "log.tmp",
                 "crashes",
+                "RESTORING",
                 "SECOND_CLUSTER",
                 "SET_BACK",
             ],

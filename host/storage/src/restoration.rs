@@ -1,13 +1,13 @@
 //! Creates the data directory of a new cluster from a backup.
 //!
-//! The database gets its final name last, and a node does not start without it. Its temporary name
-//! marks the other files as safe to delete.
+//! A mark is written first, and the database gets its final name last. In between, no node starts
+//! from the directory, and another restore may delete its files.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::data_dir::LOCK;
+use super::data_dir::{LOCK, RESTORING};
 use super::files::{Files, OsFiles, remove, sync_dir};
 use super::log::{create_log, to_wal_id, to_wal_vote};
 use super::new_database::NewDatabase;
@@ -46,7 +46,11 @@ impl Restoration {
         leftovers(path)?;
         let dir = DataDir::lock(Arc::clone(&files), path)?;
         // Checked again now that the directory is locked.
-        for path in leftovers(path)? {
+        let found = leftovers(path)?;
+        let mark = dir.restore_mark();
+        (files.append(&mark)).map_err(StorageError::io("create", &mark))?;
+        sync_dir(&*files, dir.path())?;
+        for path in found {
             remove(&*files, &path)?;
         }
         dir.create_folders()?;
@@ -54,7 +58,6 @@ impl Restoration {
         database.create_identity(node_id, Origin::Bootstrap)?;
         let identity = database.adopt_cluster(ClusterId(random_bytes()?))?;
         drop(database);
-        // The temporary name must be durable before a snapshot is.
         sync_dir(&*files, dir.path())?;
         Ok(Self {
             snapshots: SnapshotStore::open(&dir)?,
@@ -110,12 +113,12 @@ fn leftovers(path: &Path) -> Result<Vec<PathBuf>, StorageError> {
             .iter()
             .any(|path| path.file_name() == Some(OsStr::new(name)))
     };
-    let unfinished = has("node.tmp") && !has("node.redb");
+    let unfinished = (has(RESTORING) || has("node.tmp")) && !has("node.redb");
     let mut found = Vec::new();
     for entry in &names {
         match entry.file_name().and_then(OsStr::to_str) {
             Some(LOCK) => {}
-            Some("node.tmp") if unfinished => {}
+            Some(RESTORING | "node.tmp") if unfinished => {}
             Some("snapshots") => found.extend(Place::Snapshots.list(entry)?),
             Some("modules") => found.extend(Place::Modules.list(entry)?),
             Some("maps") => found.extend(Place::Maps.list(entry)?),
@@ -256,14 +259,7 @@ mod tests {
     #[test]
     fn a_node_does_not_start_from_an_unfinished_restore() {
         let temp = tempfile::tempdir().unwrap();
-        let restoration = Restoration::begin(temp.path(), 1).unwrap();
-        let meta = SnapshotMeta {
-            last_log_id: Some(covered()),
-            ..SnapshotMeta::default()
-        };
-        let writer = restoration.snapshots().begin(meta, Vec::new()).unwrap();
-        writer.finish().unwrap();
-        drop(restoration);
+        drop(Restoration::begin(temp.path(), 1).unwrap());
         let error = DataDir::open(temp.path()).unwrap_err();
         assert!(matches!(error, StorageError::Unfinished { .. }), "{error}");
     }

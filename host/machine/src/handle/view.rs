@@ -51,6 +51,8 @@ pub struct View {
     pub has_previous: bool,
     /// The last activation that did not migrate the state.
     pub state_since: LogIndex,
+    /// The last rollback, reset or restore.
+    pub set_back_at: LogIndex,
     /// The number of commands that this machine has received since it was added.
     pub commands: u64,
     /// The number of commands of clients that the rollback state lacks.
@@ -117,6 +119,7 @@ impl View {
             previous: meta.previous.clone(),
             has_previous: machine.has_previous(),
             state_since: meta.state_since,
+            set_back_at: meta.set_back_at,
             commands: meta.commands,
             commands_since_previous: meta.commands_since_previous(),
             calls: machine.calls(),

@@ -11,33 +11,52 @@ use crate::peers::inquiry::{Report, report_of};
 /// The pause between two rounds.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Keeps asking the listed nodes that are no members. Returns at once if this node has no name.
-pub async fn watch_for_rivals(node: Arc<RaftNode>) {
-    let (local, own) = (&node.local, node.local.cluster());
-    let Some((listed, own)) = local.listed.as_ref().zip(own) else {
+/// Asks the listed nodes that do not follow this cluster, and returns the task that keeps asking them. Does nothing if this node has no
+/// name.
+///
+/// Call this after the node has begun to answer its peers, and before it serves clients. Then, of two nodes that start at the
+/// same time, at least one finds the other before its first write.
+pub async fn watch_for_rivals(node: Arc<RaftNode>) -> impl Future<Output = ()> {
+    look(&node).await;
+    async move {
+        while node.local.listed.is_some() {
+            tokio::time::sleep(INTERVAL).await;
+            look(&node).await;
+        }
+    }
+}
+
+async fn look(node: &RaftNode) {
+    let local = &node.local;
+    let Some((listed, own)) = local.listed.as_ref().zip(local.cluster()) else {
         return;
     };
-    loop {
-        let view = node.view();
-        let is_member = |name: &str| {
-            name == listed.name || view.membership().nodes().any(|(_, it)| *it.name == *name)
-        };
-        let others = listed.nodes.iter().filter(|(name, _)| !is_member(name));
-        let rivals = others.map(async |(name, addr)| match report_of(&local.tls, addr).await {
-            Ok(Report::Member(cluster)) if cluster != own => Some(format!(
+    let view = node.view();
+    let follows = |name: &str| {
+        let mut named = view
+            .membership()
+            .nodes()
+            .filter(|(_, it)| *it.name == *name);
+        // A member that was restored keeps its name, but no longer answers its former leader.
+        name == listed.name || named.any(|(id, _)| !view.is_leader() || view.is_reachable(*id))
+    };
+    node.rivals.lock().retain(|name, _| !follows(name));
+    let others = listed.nodes.iter().filter(|(name, _)| !follows(name));
+    let asked = others.map(async |(name, addr)| match report_of(&local.tls, addr).await {
+        Ok(Report::Member(cluster)) if cluster != own => {
+            let reason = format!(
                 "the listed node {name} belongs to cluster {cluster}, and {} to cluster {own}. Clients would get different \
-                 data: keep the cluster with the right data, and restart the nodes of the other one with an empty --data-dir",
+                 data: keep the cluster with the right data, and restart the nodes of the other one with an empty --data-dir. \
+                 If you stop those nodes for good instead, restart this node",
                 listed.name
-            )),
-            _ => None,
-        });
-        let rival = join_all(rivals).await.into_iter().flatten().next();
-        node.rival.send_if_modified(|known| {
-            if let Some(reason) = rival.as_ref().filter(|_| *known != rival) {
+            );
+            if node.rivals.lock().insert(name.clone(), reason.clone()).is_none() {
                 tracing::error!("{reason}");
             }
-            std::mem::replace(known, rival) != *known
-        });
-        tokio::time::sleep(INTERVAL).await;
-    }
+        }
+        Ok(_) => drop(node.rivals.lock().remove(name)),
+        // A silent node may still serve its clients.
+        Err(_) => {}
+    });
+    join_all(asked).await;
 }

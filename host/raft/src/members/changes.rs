@@ -175,6 +175,18 @@ impl Members {
                 "removed a member that has returned without its data"
             );
         }
+        let awaits_promotion = former.is_some_and(|(id, it)| {
+            it.awaits_promotion && members.voter_ids().all(|voter| voter != id)
+        });
+        self.add_newcomer(newcomer, awaits_promotion).await
+    }
+
+    /// Adds a learner, or gives it the place that was reserved for its address.
+    async fn add_newcomer(
+        &self,
+        newcomer: Newcomer,
+        awaits_promotion: bool,
+    ) -> Result<NodeId, ChangeError> {
         let _guard = self.node.begin_change().await?;
         let before = self.settled_membership().await?;
         if let Some((id, _)) = before
@@ -191,9 +203,7 @@ impl Members {
             http_addr: newcomer.http_addr,
             instance: newcomer.instance,
             name: newcomer.name.into(),
-            awaits_promotion: former.is_some_and(|(id, it)| {
-                it.awaits_promotion && members.voter_ids().all(|voter| voter != id)
-            }),
+            awaits_promotion,
             ..NodeInfo::default()
         };
         let is_reserved = |it: &NodeInfo| it.is_unstarted() && it.raft_addr == node.raft_addr;

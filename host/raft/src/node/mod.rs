@@ -17,6 +17,7 @@ mod relay;
 mod set_back;
 mod start;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -107,8 +108,8 @@ pub struct RaftNode {
     /// [`crate::members::removal`].
     pub(crate) is_refused: AtomicBool,
     foreign_calls: ForeignCalls,
-    /// A message while a node of `--initial-cluster` belongs to another cluster.
-    pub(crate) rival: watch::Sender<Option<String>>,
+    /// A message for each node of `--initial-cluster` that belongs to another cluster, by name.
+    pub(crate) rivals: Mutex<BTreeMap<String, String>>,
     /// See [`set_back`].
     directory: watch::Sender<Directory>,
     pub(crate) absences: Absences,
@@ -143,7 +144,7 @@ impl RaftNode {
             quorum_deadline: parts.quorum_deadline,
             is_refused: AtomicBool::default(),
             foreign_calls: ForeignCalls::default(),
-            rival: watch::Sender::default(),
+            rivals: Mutex::default(),
             directory: watch::Sender::default(),
             absences: Absences::default(),
             disks: Disks::default(),

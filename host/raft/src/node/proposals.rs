@@ -15,6 +15,9 @@ impl RaftNode {
     /// Proposes an entry and waits until it is applied on this node.
     pub(crate) async fn propose(&self, content: impl Into<Content>) -> Result<Reply, ProposeError> {
         let proposed = self.propose_within(content, self.request_timeout).await;
+        if matches!(proposed, Err(ProposeError::NoQuorum)) {
+            self.recorder.failed_proposals.inc();
+        }
         proposed.map(|(_, reply)| reply)
     }
 
@@ -38,7 +41,7 @@ impl RaftNode {
             Box::pin(self.raise_log_version(version)).await?;
         }
         let proposed = self.write(content, timeout).await;
-        // A command is tried again after these errors, and counted when it is given up.
+        // The caller may try again after these errors, so it counts the failure when it gives up.
         if let Err(error) = &proposed
             && !matches!(
                 error,

@@ -124,7 +124,7 @@ impl Status {
             warnings.push("alarm: a client has raised NOSPACE, so puts are refused until `etcdctl alarm disarm`".to_owned());
         }
         let view = self.node.view();
-        let rival = self.node.rival.borrow().clone();
+        let rival = self.node.rival_warning();
         let of_members = [self.why_learner(&view), shared_address(&view), rival];
         warnings.extend(
             of_members

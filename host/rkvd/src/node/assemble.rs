@@ -99,8 +99,9 @@ pub enum StartError {
     DataOfEtcd(String),
     /// etcd has used the data directory after this node.
     #[error(
-        "etcd has written to {0} after rkv, so the data of this node is outdated. On every node, delete all in that directory \
-         except the folder `member`, and move in again. To keep the data of rkv instead, move `member` out"
+        "the file member/snap/db of etcd in {0} is newer than the log of rkv, so the data of this node may be outdated. If no \
+         client has written to etcd since the move, move the folder `member` out of that directory. Otherwise, move all other \
+         files out of the data directory of every node, and import a new snapshot"
     )]
     OlderThanEtcd(String),
     /// A running member has this node's name.
@@ -134,9 +135,8 @@ pub(super) struct Parts {
 /// Opens the data directory, listens on the addresses, and starts the state machine and Raft.
 pub(super) async fn assemble(config: &Config, secrets: &Secrets) -> Result<Parts, StartError> {
     let data_dir = DataDir::open(&config.data_dir)?;
-    if config.initial_cluster.is_some() {
-        identity::expect_no_etcd_data(&data_dir)?;
-    }
+    let may_found = config.initial_cluster.is_some() || !config.joins();
+    identity::expect_no_etcd_data(&data_dir, may_found)?;
     // Older versions left the permissions of these files to the umask. The folders next to them
     // have always been private.
     for file in [data_dir.database(), data_dir.log()] {

@@ -48,15 +48,16 @@ pub(super) fn by_id(
 }
 
 /// Fails if the directory has data of etcd that is newer than any of this node: the import was forgotten, or etcd ran again
-/// after a trial. Kubernetes would delete all that it does not find in its store.
-pub(super) fn expect_no_etcd_data(dir: &DataDir) -> Result<(), StartError> {
+/// after a trial. Kubernetes would delete all that it does not find in its store. An empty node may
+/// start if it cannot found a cluster.
+pub(super) fn expect_no_etcd_data(dir: &DataDir, may_found: bool) -> Result<(), StartError> {
     let written = |path: PathBuf| path.metadata().and_then(|it| it.modified()).ok();
     let path = dir.path().display().to_string();
     match (
-        written(dir.path().join("member/snap/db")),
+        written(dir.path().join(rkv_etcd_file::ETCD_DATABASE)),
         written(dir.log()),
     ) {
-        (Some(_), None) => Err(StartError::DataOfEtcd(path)),
+        (Some(_), None) if may_found => Err(StartError::DataOfEtcd(path)),
         (Some(of_etcd), Some(own)) if of_etcd > own => Err(StartError::OlderThanEtcd(path)),
         _ => Ok(()),
     }

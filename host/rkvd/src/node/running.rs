@@ -133,11 +133,11 @@ impl Node {
         }
         let relayed = serve_raft(raft_listener, &consensus, &tasks);
         tasks.spawn("directory", Arc::clone(node).watch_directory());
-        tasks.spawn("rivals", watch_for_rivals(Arc::clone(node)));
         if !node.may_take_part().await {
             let reason = set_back::watch(node, &config.data_dir).await;
             return Err(StartError::SetBack(reason));
         }
+        tasks.spawn("rivals", watch_for_rivals(Arc::clone(node)).await);
         if let Some(certificate) = &certificate {
             tasks.spawn("certificate", Arc::clone(certificate).follow());
         }

@@ -1,6 +1,8 @@
 //! Recognises the files that the tools accept as a backup.
 
 use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use rkv_etcd_file::EtcdFile;
@@ -8,6 +10,14 @@ use rkv_machine::BackupError;
 use rkv_storage::SnapshotFile;
 
 use super::error::RecoveryError;
+
+/// The first bytes of gzip, zip, zstd and xz.
+const PACKED: [&[u8]; 4] = [
+    b"\x1f\x8b\x08",
+    b"PK\x03\x04",
+    b"\x28\xb5\x2f\xfd",
+    b"\xfd7zX",
+];
 
 /// A file whose header was read.
 #[derive(Debug)]
@@ -27,17 +37,39 @@ impl AnyBackup {
             let file = SnapshotFile::open_part(path, part);
             file.map_err(|error| RecoveryError::Backup(BackupError::from(error)))
         };
-        // If the file cannot be opened, `SnapshotFile` says why.
-        let database = File::open(path).ok().filter(|_| path.is_file());
-        let Some(file) = database
-            .map_or(Ok(None), EtcdFile::open)
-            .map_err(&unusable)?
-        else {
+        let file = open_unpacked(path).map_err(|advice| RecoveryError::NoBackup {
+            path: path.to_owned(),
+            advice,
+        })?;
+        let Some(file) = EtcdFile::open(file).map_err(&unusable)? else {
             return backup_at(0..u64::MAX).map(Self::OfRkv);
         };
         Ok(match file.backup().map_err(unusable)? {
             Some(part) => Self::ForEtcd(file, backup_at(part)?),
             None => Self::OfEtcd(file),
         })
+    }
+}
+
+/// Opens a regular file that is not compressed. The error has the cause and the way out.
+fn open_unpacked(path: &Path) -> Result<File, String> {
+    let unreadable = |error: io::Error| format!("{error}: check its path and its permissions");
+    // Before opening it, which would wait for the writer of a pipe.
+    let kind = path.metadata().map_err(unreadable)?.file_type();
+    if kind.is_dir() {
+        return Err("it is a folder: name a backup, or etcd's file member/snap/db".to_owned());
+    }
+    if !kind.is_file() {
+        return Err(
+            "it is not a regular file, and must be read several times: save it to a file"
+                .to_owned(),
+        );
+    }
+    let file = File::open(path).map_err(unreadable)?;
+    let mut first = [0; 4];
+    let is_whole = file.read_exact_at(&mut first, 0).is_ok();
+    match is_whole && PACKED.iter().any(|it| first.starts_with(it)) {
+        true => Err("it is compressed: unpack it first".to_owned()),
+        false => Ok(file),
     }
 }

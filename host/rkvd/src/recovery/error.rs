@@ -20,6 +20,28 @@ pub enum RecoveryError {
     /// The file is not a valid backup.
     #[error("{0}; nothing was written: try another copy of the backup")]
     Backup(BackupError),
+    /// The path does not name a file that could be a backup.
+    #[error("cannot use {}: {advice}; nothing was written", path.display())]
+    NoBackup {
+        /// The path.
+        path: PathBuf,
+        /// The cause, and the way out.
+        advice: String,
+    },
+    /// The data directory has data of etcd that the snapshot lacks.
+    #[error(
+        "the snapshot ends at revision {restored}, but {} has revision {found}; nothing was written: stop etcd and restore \
+         that file, or move the folder `member` away to give up the newer writes",
+        path.display()
+    )]
+    OlderThanEtcd {
+        /// The database of etcd.
+        path: PathBuf,
+        /// Its revision.
+        found: u64,
+        /// The revision of the snapshot.
+        restored: u64,
+    },
     /// The file is in etcd's format, but cannot be used.
     #[error(
         "cannot use {}: {error}; nothing was written: take a new file with `etcdctl snapshot save`",
@@ -28,7 +50,7 @@ pub enum RecoveryError {
     Etcd {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         error: rkv_etcd_file::Error,
     },
     /// A file of etcd was not imported completely.

@@ -1,11 +1,12 @@
 //! `rkvd restore` with a file of etcd: creates a cluster with the bundled store, and with etcd's keys and users.
 
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rkv_etcd_file::{Checked, Counts, EtcdFile, Import};
+use rkv_etcd_file::{Checked, Counts, ETCD_DATABASE, EtcdFile, Import};
 use rkv_kv_api::snapshot::REVISIONS_PER_ENTRY;
 use rkv_machine::FirstSnapshot;
 use rkv_map::{Flushing, Maps, OsFolder};
@@ -41,12 +42,35 @@ pub(super) fn restore(
     let checked = checked.map_err(RecoveryError::etcd(path))?;
     drop(progress);
     line(out, "etcd", describe(&checked))?;
+    expect_nothing_newer(data_dir, path, checked.revision)?;
 
     let size = checked.bytes + checked.versions * BYTES_PER_VERSION;
     let cluster = NewCluster::begin(data_dir, id, size)?;
     let (snapshot, counts, quota_bytes) = import(&checked, cluster.node(), &cluster.restoration)?;
     report(&checked, counts, quota_bytes, out)?;
     cluster.finish(&snapshot, rkv_wire::versions::FOUNDING_LOG, out)
+}
+
+/// Fails if etcd has written to `data_dir` after the revision `restored` of the file `snapshot`. Ignores a damaged database,
+/// since that is a reason to restore.
+fn expect_nothing_newer(
+    data_dir: &Path,
+    snapshot: &Path,
+    restored: u64,
+) -> Result<(), RecoveryError> {
+    let path = data_dir.join(ETCD_DATABASE);
+    let revision = || {
+        let file = EtcdFile::open(File::open(&path).ok()?).ok()??;
+        Some(file.check(|_| {}).ok()?.revision)
+    };
+    match (path != snapshot).then(revision).flatten() {
+        Some(found) if found > restored => Err(RecoveryError::OlderThanEtcd {
+            path,
+            found,
+            restored,
+        }),
+        _ => Ok(()),
+    }
 }
 
 /// The content of a file, on one line.
@@ -151,7 +175,8 @@ fn report(checked: &Checked, counts: Counts, quota: u64, out: &mut impl Write) -
     ] {
         if longest > limit {
             let note = format!(
-                "a {what} has {longest} bytes: to write such a {what}, raise --max-{what}-bytes"
+                "a {what} has {longest} bytes: to write such a {what}, raise --max-{what}-bytes. Requests of etcd's API \
+                 are limited to 2 MiB in any case"
             );
             line(out, "note", note)?;
         }

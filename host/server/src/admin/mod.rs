@@ -41,15 +41,18 @@ pub(crate) struct Service {
     backups: Arc<Semaphore>,
     dry_runs: Arc<Semaphore>,
     cluster_requests: Semaphore,
+    /// How long a client may pause while it reads a backup.
+    body_timeout: Duration,
 }
 
 impl Service {
-    pub(crate) fn new(consensus: Arc<Consensus>) -> Self {
+    pub(crate) fn new(consensus: Arc<Consensus>, body_timeout: Duration) -> Self {
         Self {
             consensus,
             backups: Arc::new(Semaphore::new(MAX_BACKUPS)),
             dry_runs: Arc::new(Semaphore::new(MAX_DRY_RUNS)),
             cluster_requests: Semaphore::new(MAX_CLUSTER_REQUESTS),
+            body_timeout,
         }
     }
 

@@ -176,7 +176,7 @@ impl Maintenance for Etcd {
         let allowed = (self.kv.caller()).expect(&self.shared.access.auth(), Needs::Root);
         allowed.map_err(refused_access)?;
         let mut remaining_bytes = download.file.size();
-        let responses = download.pieces().map(move |piece| {
+        let responses = self.shared.admin.pieces(download).map(move |piece| {
             let piece = piece.map_err(|error| Status::internal(format!("rkv: {error}")))?;
             remaining_bytes -= piece.len() as u64;
             Ok(SnapshotResponse {

@@ -25,7 +25,7 @@ pub(super) async fn backup(api: Api, parameters: Parameters) -> Result<Response,
             format!("attachment; filename=\"{}\"", file_name(backup)),
         ),
     ];
-    let body = Body::from_stream(download.pieces());
+    let body = Body::from_stream(api.admin.pieces(download));
     Ok((headers, body).into_response())
 }
 

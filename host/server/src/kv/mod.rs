@@ -13,6 +13,7 @@ mod leases;
 mod live;
 mod parts;
 mod range;
+mod restored;
 mod rights;
 mod scans;
 mod sizes;
@@ -90,11 +91,14 @@ impl Service {
             listeners,
             audit,
         };
-        Self {
+        let service = Self {
             parts: Arc::new(parts),
             // An anonymous caller has no rights while authentication is on.
             caller: Caller::Nobody,
-        }
+        };
+        let tasks = &service.consensus.node.tasks;
+        tasks.spawn("restores", service.clone().follow_restores());
+        service
     }
 
     /// Returns this service as seen by another caller.
