@@ -227,6 +227,8 @@ async fn a_wrong_file_is_refused_with_advice_for_its_kind() {
 #[tokio::test]
 async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     let (cluster, newer) = (unstarted(), Cluster::start(1).await);
+    let of_rkv = cluster.folder().join("of-rkv");
+    save(&newer.client(1), "", &of_rkv).await;
     for _ in 0..10 {
         newer.client(1).put("key", "value").await;
     }
@@ -240,6 +242,7 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
         2,
         &["revision 8", "revision 11", "nothing was written"],
     );
+    assert_exit(&restore(&cluster, &of_rkv, None).await, 2, &["revision 11"]);
     fs::copy(&older, &database).unwrap();
     assert_exit(&restore(&cluster, &older, None).await, 0, &["4 keys"]);
 }

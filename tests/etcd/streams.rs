@@ -12,9 +12,12 @@ use rkv_etcd_api::server::watch_request::RequestUnion;
 use rkv_etcd_api::server::{WatchCreateRequest, WatchRequest, WatchResponse};
 use rkv_etcd_api::store::RangeRequest;
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster};
+use rkv_tests::{Client, Cluster, guest};
+use serde_json::{Value, json};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Streaming};
+
+use crate::strangers::{call, key};
 
 /// More than any default limit of calls on a connection.
 const WATCHES: usize = 5_000;
@@ -191,4 +194,25 @@ async fn streams_of_a_removed_node_end() {
         check(status == Some(503), || format!("{status:?}"))
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_jump_of_the_revision_ends_a_watch_although_no_key_changes() {
+    let cluster = Cluster::start(1).await;
+    let node = cluster.client(1);
+    node.put("key", "lost").await;
+    let uploaded = node.post_until_final("/fsm/modules", guest("rkv-kv")).await;
+    let uploaded: Value = uploaded.json();
+    let store = uploaded["module"].as_str().expect("an id");
+    let reset = format!("/fsm/activate?module={store}&state=reset");
+    node.post_until_final(&reset, "").await.expect(200);
+    let channel = connect(cluster.node(1).spec().http_addr).await;
+    let mut watch = watch(&channel, "key").await;
+    let missing = json!({ "key": key("missing") });
+    call(&node, "", "kv/deleterange", &missing)
+        .await
+        .expect(200);
+    let response = tokio::time::timeout(TIMEOUT, watch.message()).await;
+    let response = response.expect("a response").expect("no error");
+    assert!(response.is_some_and(|it| it.canceled && it.compact_revision > 0));
 }

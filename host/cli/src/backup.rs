@@ -21,6 +21,8 @@ pub(crate) async fn write(client: &Client, output: Output, path: &Path) -> anyho
         ));
     }
     let mut file = SecretFile::create(path)?;
+    // A backup may take very long, so its request never gives up on a node that hangs. This one finds a node that answers.
+    client.members().await?;
     let mut backup = client.backup().await?;
     let mut bytes = 0;
     while let Some(piece) = backup.next().await? {

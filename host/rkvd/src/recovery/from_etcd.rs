@@ -42,7 +42,7 @@ pub(super) fn restore(
     let checked = checked.map_err(RecoveryError::etcd(path))?;
     drop(progress);
     line(out, "etcd", describe(&checked))?;
-    expect_nothing_newer(data_dir, path, checked.revision)?;
+    expect_nothing_newer(data_dir, path, || Ok(checked.revision))?;
 
     let size = checked.bytes + checked.versions * BYTES_PER_VERSION;
     let cluster = NewCluster::begin(data_dir, id, size)?;
@@ -51,20 +51,23 @@ pub(super) fn restore(
     cluster.finish(&snapshot, rkv_wire::versions::FOUNDING_LOG, out)
 }
 
-/// Fails if etcd has written to `data_dir` after the revision `restored` of the file `snapshot`. Ignores a damaged database,
-/// since that is a reason to restore.
-fn expect_nothing_newer(
+/// Fails if etcd has written keys to `data_dir` after the `revision` of the file `snapshot`. Ignores a damaged database, since
+/// that is a reason to restore.
+pub(super) fn expect_nothing_newer(
     data_dir: &Path,
     snapshot: &Path,
-    restored: u64,
+    revision: impl FnOnce() -> Result<u64, RecoveryError>,
 ) -> Result<(), RecoveryError> {
     let path = data_dir.join(ETCD_DATABASE);
-    let revision = || {
+    let of_etcd = || {
         let file = EtcdFile::open(File::open(&path).ok()?).ok()??;
         Some(file.check(|_| {}).ok()?.revision)
     };
-    match (path != snapshot).then(revision).flatten() {
-        Some(found) if found > restored => Err(RecoveryError::OlderThanEtcd {
+    let Some(found) = (path != snapshot).then(of_etcd).flatten() else {
+        return Ok(());
+    };
+    match revision()? {
+        restored if restored < found => Err(RecoveryError::OlderThanEtcd {
             path,
             found,
             restored,

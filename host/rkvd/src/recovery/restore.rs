@@ -40,7 +40,16 @@ pub struct RestoreOptions {
 /// If the backup is damaged, or the directory cannot be used.
 pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
     match AnyBackup::open(&options.file)? {
-        AnyBackup::OfRkv(file) | AnyBackup::ForEtcd(_, file) => from_backup(file, options, out)?,
+        AnyBackup::OfRkv(file) => from_backup(file, options, out)?,
+        AnyBackup::ForEtcd(for_etcd, file) => {
+            from_etcd::expect_nothing_newer(&options.data_dir, &options.file, || {
+                let checked = for_etcd.check(|_| {});
+                Ok(checked
+                    .map_err(RecoveryError::etcd(&options.file))?
+                    .revision)
+            })?;
+            from_backup(file, options, out)?;
+        }
         AnyBackup::OfEtcd(file) => {
             from_etcd::restore(&file, &options.file, (&options.data_dir, options.id), out)?;
         }
