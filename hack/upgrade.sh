@@ -36,6 +36,8 @@ if [[ ! -x $old ]]; then
     [[ ! -d $source/host/cli ]] || targets+=(--bin rkv --bin rkv-guest-tools --examples)
     (cd "$source" && CARGO_TARGET_DIR=$target CARGO_PROFILE_DEV_DEBUG=limited cargo build --locked --workspace "${targets[@]}")
     cp "$target/debug/rkvd" "$old"
+    # The libraries of state machines have no hash in their names, so the old ones have replaced the present ones.
+    find "$target/debug/deps" -name 'librkv*' ! -name '*-*' -newer "$source/Cargo.toml" -delete
     rm -rf "$source"
 fi
 
