@@ -200,14 +200,6 @@ async fn a_snapshot_for_etcd_is_a_backup_of_all_machines() {
     let (_cluster, node) = restored(&snapshot).await;
     assert_eq!(node.value("key").await.unwrap(), "value");
     node.get("/machines/rows").await.expect(200);
-    until("the revision jumps without a write", TIMEOUT, async || {
-        let read = json!({ "key": key("key") });
-        let answer: Value = call(&node, "", "kv/range", &read).await.json();
-        let revision = answer["header"]["revision"].as_str();
-        let revision = revision.and_then(|it| it.parse::<u64>().ok());
-        check(revision > Some(1_000_000_000_000), || answer.to_string())
-    })
-    .await;
 }
 
 #[tokio::test]

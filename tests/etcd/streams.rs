@@ -13,11 +13,9 @@ use rkv_etcd_api::server::{WatchCreateRequest, WatchRequest, WatchResponse};
 use rkv_etcd_api::store::RangeRequest;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Cluster, guest};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Streaming};
-
-use crate::strangers::{call, key};
 
 /// More than any default limit of calls on a connection.
 const WATCHES: usize = 5_000;
@@ -30,8 +28,13 @@ async fn connect(node: SocketAddr) -> Channel {
 
 /// A watch of one key that ends when there is no leader, as those of Kubernetes.
 async fn watch(channel: &Channel, key: &str) -> Streaming<WatchResponse> {
+    watch_from(channel, key, 0).await
+}
+
+async fn watch_from(channel: &Channel, key: &str, start_revision: i64) -> Streaming<WatchResponse> {
     let create = WatchCreateRequest {
         key: key.into(),
+        start_revision,
         ..WatchCreateRequest::default()
     };
     let create = WatchRequest {
@@ -197,7 +200,7 @@ async fn streams_of_a_removed_node_end() {
 }
 
 #[tokio::test]
-async fn a_jump_of_the_revision_ends_a_watch_although_no_key_changes() {
+async fn a_watch_from_a_lost_revision_ends_although_nobody_writes() {
     let cluster = Cluster::start(1).await;
     let node = cluster.client(1);
     node.put("key", "lost").await;
@@ -207,11 +210,7 @@ async fn a_jump_of_the_revision_ends_a_watch_although_no_key_changes() {
     let reset = format!("/fsm/activate?module={store}&state=reset");
     node.post_until_final(&reset, "").await.expect(200);
     let channel = connect(cluster.node(1).spec().http_addr).await;
-    let mut watch = watch(&channel, "key").await;
-    let missing = json!({ "key": key("missing") });
-    call(&node, "", "kv/deleterange", &missing)
-        .await
-        .expect(200);
+    let mut watch = watch_from(&channel, "key", 3).await;
     let response = tokio::time::timeout(TIMEOUT, watch.message()).await;
     let response = response.expect("a response").expect("no error");
     assert!(response.is_some_and(|it| it.canceled && it.compact_revision > 0));

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use rkv_kv_api::etcd::CompactionRequest;
+use rkv_kv_api::etcd::{CompactionRequest, TxnRequest};
+use rkv_kv_api::snapshot::revision_after_loss;
 use rkv_kv_api::{
-    Changes, HistoryLimits, StatusAnswer, StatusQuery, answer, command, prefix_end, query,
+    Changes, Command, HistoryLimits, Message, PROTOCOL, StatusAnswer, StatusQuery, answer, command,
+    prefix_end, query,
 };
 use rkv_raft::{ClientCommand, KeyRange};
 use rkv_types::failpoint;
@@ -153,12 +155,34 @@ impl Service {
         let answer::Kind::Changes(changes) = answer else {
             return Err(Error::BrokenModule);
         };
+        if watch.request.from_revision > revision + 1 {
+            // Boxed to keep the future of the common path small.
+            Box::pin(self.skip_lost_revisions(revision.cast_unsigned())).await?;
+        }
         watch.request.from_revision = changes.next_revision;
         if changes.revisions.is_empty() {
             let subscriber = self.live.join(&watch.range, &watch.request, revision + 1);
             watch.follow(subscriber);
         }
         Ok(changes.revisions.into_iter().map(Revision::from).collect())
+    }
+
+    /// After a restore, a rollback or a reset, the store skips the lost revisions at its next command, and so ends all
+    /// watches. A watcher that is ahead of the store may have lost values, and must not wait for another client's write.
+    async fn skip_lost_revisions(&self, revision: u64) -> Result<(), Error> {
+        let set_back_at = self.consensus.main.handle.view().set_back_at;
+        if revision < revision_after_loss(revision, set_back_at) {
+            let nothing = Command::from(command::Kind::Txn(TxnRequest::default()));
+            let command = ClientCommand {
+                is_small: true,
+                bytes: nothing.encode_to_vec().into(),
+                protocol: Some(PROTOCOL.to_owned()),
+                auth_revision: self.consensus.auth().checked_revision(),
+                ..ClientCommand::default()
+            };
+            self.write(command).await?;
+        }
+        Ok(())
     }
 
     /// The store's revision on this node. Requires no rights.

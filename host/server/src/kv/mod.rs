@@ -13,7 +13,6 @@ mod leases;
 mod live;
 mod parts;
 mod range;
-mod restored;
 mod rights;
 mod scans;
 mod sizes;
@@ -91,14 +90,11 @@ impl Service {
             listeners,
             audit,
         };
-        let service = Self {
+        Self {
             parts: Arc::new(parts),
             // An anonymous caller has no rights while authentication is on.
             caller: Caller::Nobody,
-        };
-        let tasks = &service.consensus.node.tasks;
-        tasks.spawn("restores", service.clone().follow_restores());
-        service
+        }
     }
 
     /// Returns this service as seen by another caller.
