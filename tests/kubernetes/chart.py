@@ -124,6 +124,8 @@ def check(containers, image):
     for number in range(3):
         containers.remove(f"db-{number}")
         containers.delete_claim(f"data-db-{number}")
+    # Also the claims that scaling down has left.
+    for number in range(5):
         # The controller that would release the claim does not run.
         run("kubectl", "patch", "pvc", f"data-db-{number}", "--type=merge", '--patch={"metadata":{"finalizers":null}}')
         run("kubectl", "delete", "pvc", f"data-db-{number}")
