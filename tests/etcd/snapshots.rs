@@ -235,6 +235,11 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
         &["revision 8", "revision 11", "nothing was written"],
     );
     assert_exit(&restore(&cluster, &of_rkv, None).await, 2, &["revision 11"]);
+    // A link to itself cannot be opened, not even by root.
+    fs::remove_file(&database).unwrap();
+    std::os::unix::fs::symlink(&database, &database).unwrap();
+    assert_exit(&restore(&cluster, &older, None).await, 2, &["may be newer"]);
+    fs::remove_file(&database).unwrap();
     fs::copy(&older, &database).unwrap();
     assert_exit(&restore(&cluster, &older, None).await, 0, &["4 keys"]);
 }

@@ -28,6 +28,18 @@ pub enum RecoveryError {
         /// The cause, and the way out.
         advice: String,
     },
+    /// The data directory has a database of etcd that cannot be compared with the snapshot.
+    #[error(
+        "cannot open {}, which may be newer than the snapshot: {source}; nothing was written: restore as its owner, or move \
+         the folder `member` away",
+        path.display()
+    )]
+    UnreadableEtcd {
+        /// The database of etcd.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
     /// The data directory has data of etcd that the snapshot lacks.
     #[error(
         "the snapshot ends at revision {restored}, but {} has revision {found}; nothing was written: stop etcd and restore \

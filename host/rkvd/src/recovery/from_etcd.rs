@@ -59,11 +59,15 @@ pub(super) fn expect_nothing_newer(
     revision: impl FnOnce() -> Result<u64, RecoveryError>,
 ) -> Result<(), RecoveryError> {
     let path = data_dir.join(ETCD_DATABASE);
-    let of_etcd = || {
-        let file = EtcdFile::open(File::open(&path).ok()?).ok()??;
-        Some(file.check(|_| {}).ok()?.revision)
+    if path == snapshot || !data_dir.join("member").is_dir() {
+        return Ok(());
+    }
+    let file = match File::open(&path) {
+        Ok(file) => EtcdFile::open(file).ok().flatten(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(source) => return Err(RecoveryError::UnreadableEtcd { path, source }),
     };
-    let Some(found) = (path != snapshot).then(of_etcd).flatten() else {
+    let Some(found) = file.and_then(|it| Some(it.check(|_| {}).ok()?.revision)) else {
         return Ok(());
     };
     match revision()? {
