@@ -142,14 +142,16 @@ async fn a_snapshot_of_etcd_becomes_a_cluster() {
         let (mut cluster, node) = restored(&snapshot_of(version)).await;
         expect_content(&node).await;
         let root = log_in(&node, "root").await;
-        until("the node has recorded its address", TIMEOUT, async || {
-            let members = call(&node, &root, "cluster/member/list", &json!({})).await;
-            check(members.text().contains(node.base()), || members.to_string())
-        })
-        .await;
+        let members = call(&node, &root, "cluster/member/list", &json!({})).await;
+        assert!(members.text().contains(node.base()), "{members}");
         call(&node, &root, "auth/disable", &json!({}))
             .await
             .expect(200);
+        until("the node has recorded its address", TIMEOUT, async || {
+            let status = node.get("/status").await.expect(200);
+            check(!status.text().contains(":10002"), || status.to_string())
+        })
+        .await;
         node.put("app/b", "new").await;
         cluster.grow_to(2).await;
         cluster.node_mut(1).kill9();
@@ -207,7 +209,10 @@ async fn a_wrong_file_is_refused_with_advice_for_its_kind() {
     let cluster = unstarted();
     let (folder, packed) = (cluster.folder(), cluster.folder().join("packed"));
     fs::write(&packed, b"\x1f\x8b\x08\0\0\0\0\0").unwrap();
+    let in_use = tempfile::NamedTempFile::new().unwrap();
+    in_use.as_file().lock().unwrap();
     for (path, advice) in [
+        (in_use.path(), "stop etcd"),
         (&*packed, "unpack it"),
         (folder, "member/snap/db"),
         (&folder.join("typo"), "check its path"),
@@ -235,6 +240,17 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
         &["revision 8", "revision 11", "nothing was written"],
     );
     assert_exit(&restore(&cluster, &of_rkv, None).await, 2, &["revision 11"]);
+    save(&newer.client(1), "", &of_rkv).await;
+    let role = json!({"name": "late"});
+    call(&newer.client(1), "", "auth/role/add", &role)
+        .await
+        .expect(200);
+    save(&newer.client(1), "", &database).await;
+    assert_exit(
+        &restore(&cluster, &of_rkv, None).await,
+        2,
+        &["auth revision 2"],
+    );
     // A link to itself cannot be opened, not even by root.
     fs::remove_file(&database).unwrap();
     std::os::unix::fs::symlink(&database, &database).unwrap();

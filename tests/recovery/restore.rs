@@ -111,6 +111,7 @@ async fn an_interrupted_restore_can_be_repeated() {
     let folder = TempDir::new().expect("a folder");
     let (file, _) = backup(folder.path(), 500).await;
     for failpoint in [
+        "restore-before-check",
         "restore-before-snapshot",
         "snapshot-before-publish",
         "snapshot-after-publish",

@@ -139,7 +139,7 @@ impl DataDir {
         self.database().with_extension("tmp")
     }
 
-    pub(super) fn restore_mark(&self) -> PathBuf {
+    fn restore_mark(&self) -> PathBuf {
         self.path.join(RESTORING)
     }
 

@@ -4,10 +4,11 @@
 //! from the directory, and another restore may delete its files.
 
 use std::ffi::OsStr;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::data_dir::{LOCK, RESTORING};
+use super::data_dir::{LOCK, RESTORING, create_private};
 use super::files::{Files, OsFiles, remove, sync_dir};
 use super::log::{create_log, to_wal_id, to_wal_vote};
 use super::new_database::NewDatabase;
@@ -29,6 +30,29 @@ pub struct Restoration {
 }
 
 impl Restoration {
+    /// Runs `restore`, and marks `path` first, so that no node starts empty there if the process ends while it checks a
+    /// backup. If `restore` fails before [`Self::begin`], the directory is left as it was.
+    ///
+    /// # Errors
+    /// The error of `restore`, or as [`Self::begin`].
+    pub fn announced<T, E: From<StorageError>>(
+        path: &Path,
+        restore: impl FnOnce() -> Result<T, E>,
+    ) -> Result<T, E> {
+        leftovers(path)?;
+        let new_folders: Vec<&Path> = path.ancestors().take_while(|it| !it.exists()).collect();
+        let was_marked = path.join(RESTORING).exists();
+        create_private(&OsFiles, path)?;
+        mark(&OsFiles, path)?;
+        let result = restore();
+        if result.is_err() && !was_marked && !path.join("node.tmp").exists() {
+            remove(&OsFiles, &path.join(RESTORING))?;
+            // Fails only for a folder that somebody else has begun to use.
+            let _ = new_folders.into_iter().try_for_each(fs::remove_dir);
+        }
+        result
+    }
+
     /// Creates the data directory of node `node_id` at `path`, with a new cluster id.
     ///
     /// # Errors
@@ -47,9 +71,7 @@ impl Restoration {
         let dir = DataDir::lock(Arc::clone(&files), path)?;
         // Checked again now that the directory is locked.
         let found = leftovers(path)?;
-        let mark = dir.restore_mark();
-        (files.append(&mark)).map_err(StorageError::io("create", &mark))?;
-        sync_dir(&*files, dir.path())?;
+        mark(&*files, path)?;
         for path in found {
             remove(&*files, &path)?;
         }
@@ -105,6 +127,12 @@ impl Restoration {
     }
 }
 
+fn mark(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
+    let mark = dir.join(RESTORING);
+    (files.append(&mark)).map_err(StorageError::io("create", &mark))?;
+    sync_dir(files, dir)
+}
+
 /// The files that an interrupted restore into `path` has left.
 fn leftovers(path: &Path) -> Result<Vec<PathBuf>, StorageError> {
     let names = Place::Top.list(path)?;
@@ -144,8 +172,6 @@ fn not_empty(dir: &Path, found: &Path) -> StorageError {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use fastrand::Rng;
 
     use super::super::testing::{Fault, TestFiles, seeds};
@@ -261,6 +287,32 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         drop(Restoration::begin(temp.path(), 1).unwrap());
         let error = DataDir::open(temp.path()).unwrap_err();
+        assert!(matches!(error, StorageError::Unfinished { .. }), "{error}");
+        // Earlier releases wrote no mark.
+        fs::remove_file(temp.path().join(RESTORING)).unwrap();
+        let snapshot = "snapshots/00000000000000000001-00000000000000000001.snap";
+        fs::write(temp.path().join(snapshot), b"part").unwrap();
+        let error = DataDir::open(temp.path()).unwrap_err();
+        assert!(matches!(error, StorageError::Unfinished { .. }), "{error}");
+    }
+
+    #[test]
+    fn a_refused_restore_removes_only_its_own_mark() {
+        let temp = tempfile::tempdir().unwrap();
+        let path = temp.path().join("nodes/3");
+        let refuse = || {
+            let refused = Restoration::announced(&path, || {
+                assert!(path.join(RESTORING).exists());
+                Err::<(), _>(StorageError::Refused("the file is damaged".into()))
+            });
+            refused.unwrap_err();
+        };
+        refuse();
+        assert_eq!(fs::read_dir(temp.path()).unwrap().count(), 0);
+        fs::create_dir_all(&path).unwrap();
+        mark(&OsFiles, &path).unwrap();
+        refuse();
+        let error = DataDir::open(&path).unwrap_err();
         assert!(matches!(error, StorageError::Unfinished { .. }), "{error}");
     }
 }

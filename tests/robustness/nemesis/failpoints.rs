@@ -72,11 +72,12 @@ mod tests {
     const UPLOADING: [&str; 3] = ["module-chunk", "module-before-store", "module-after-store"];
 
     /// Tested by `recovery/`: reached by tools that run while the node is stopped.
-    const RECOVERING: [&str; 7] = [
+    const RECOVERING: [&str; 8] = [
         "recover-after-log",
         "recover-before-log",
         "recover-before-purge",
         "recover-before-vote",
+        "restore-before-check",
         "restore-before-log",
         "restore-before-name",
         "restore-before-snapshot",

@@ -1,6 +1,6 @@
 //! Recognises the files that the tools accept as a backup.
 
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -51,7 +51,7 @@ impl AnyBackup {
     }
 }
 
-/// Opens a regular file that is not compressed. The error has the cause and the way out.
+/// Opens a regular file that is neither in use nor compressed. The error has the cause and the way out.
 fn open_unpacked(path: &Path) -> Result<File, String> {
     let unreadable = |error: io::Error| format!("{error}: check its path and its permissions");
     // Before opening it, which would wait for the writer of a pipe.
@@ -66,6 +66,13 @@ fn open_unpacked(path: &Path) -> Result<File, String> {
         );
     }
     let file = File::open(path).map_err(unreadable)?;
+    // etcd locks its database. Its pages change while they are read, and its later writes would be lost.
+    if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
+        return Err(
+            "a running program has locked it: stop etcd first, or use `etcdctl snapshot save`"
+                .to_owned(),
+        );
+    }
     let mut first = [0; 4];
     let is_whole = file.read_exact_at(&mut first, 0).is_ok();
     match is_whole && PACKED.iter().any(|it| first.starts_with(it)) {

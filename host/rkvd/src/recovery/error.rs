@@ -42,13 +42,15 @@ pub enum RecoveryError {
     },
     /// The data directory has data of etcd that the snapshot lacks.
     #[error(
-        "the snapshot ends at revision {restored}, but {} has revision {found}; nothing was written: stop etcd and restore \
+        "the snapshot ends at {counter} {restored}, but {} has {counter} {found}; nothing was written: stop etcd and restore \
          that file, or move the folder `member` away to give up the newer writes",
         path.display()
     )]
     OlderThanEtcd {
         /// The database of etcd.
         path: PathBuf,
+        /// The name of the revision that differs: that of the keys, or that of the users.
+        counter: &'static str,
         /// Its revision.
         found: u64,
         /// The revision of the snapshot.

@@ -42,7 +42,7 @@ pub(super) fn restore(
     let checked = checked.map_err(RecoveryError::etcd(path))?;
     drop(progress);
     line(out, "etcd", describe(&checked))?;
-    expect_nothing_newer(data_dir, path, || Ok(checked.revision))?;
+    expect_nothing_newer(data_dir, path, || Ok(revisions(&checked)))?;
 
     let size = checked.bytes + checked.versions * BYTES_PER_VERSION;
     let cluster = NewCluster::begin(data_dir, id, size)?;
@@ -51,12 +51,22 @@ pub(super) fn restore(
     cluster.finish(&snapshot, rkv_wire::versions::FOUNDING_LOG, out)
 }
 
-/// Fails if etcd has written keys to `data_dir` after the `revision` of the file `snapshot`. Ignores a damaged database, since
-/// that is a reason to restore.
+/// The counters of a file's changes, with their names. A change of users does not raise the revision of the keys.
+type Revisions = [(&'static str, u64); 2];
+
+pub(super) fn revisions(checked: &Checked) -> Revisions {
+    [
+        ("revision", checked.revision),
+        ("auth revision", checked.auth.revision()),
+    ]
+}
+
+/// Fails if etcd has changed keys or users in `data_dir` after the file `snapshot` was taken. Ignores a damaged database,
+/// since that is a reason to restore.
 pub(super) fn expect_nothing_newer(
     data_dir: &Path,
     snapshot: &Path,
-    revision: impl FnOnce() -> Result<u64, RecoveryError>,
+    of_snapshot: impl FnOnce() -> Result<Revisions, RecoveryError>,
 ) -> Result<(), RecoveryError> {
     let path = data_dir.join(ETCD_DATABASE);
     if path == snapshot || !data_dir.join("member").is_dir() {
@@ -67,16 +77,18 @@ pub(super) fn expect_nothing_newer(
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(source) => return Err(RecoveryError::UnreadableEtcd { path, source }),
     };
-    let Some(found) = file.and_then(|it| Some(it.check(|_| {}).ok()?.revision)) else {
+    let Some(found) = file.and_then(|it| Some(revisions(&it.check(|_| {}).ok()?))) else {
         return Ok(());
     };
-    match revision()? {
-        restored if restored < found => Err(RecoveryError::OlderThanEtcd {
+    let mut both = of_snapshot()?.into_iter().zip(found);
+    match both.find(|(restored, found)| restored.1 < found.1) {
+        Some(((counter, restored), (_, found))) => Err(RecoveryError::OlderThanEtcd {
             path,
+            counter,
             found,
             restored,
         }),
-        _ => Ok(()),
+        None => Ok(()),
     }
 }
 

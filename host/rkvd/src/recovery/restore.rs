@@ -12,9 +12,9 @@ use super::report::line;
 use super::{Outcome, from_etcd};
 use crate::progress::Progress;
 use rkv_machine::Backup;
-use rkv_storage::SnapshotFile;
-use rkv_types::NodeId;
+use rkv_storage::{Restoration, SnapshotFile};
 use rkv_types::clock::now_ms;
+use rkv_types::{NodeId, failpoint};
 use rkv_wasm::Engine;
 use rkv_wire::LogId;
 
@@ -39,21 +39,7 @@ pub struct RestoreOptions {
 /// # Errors
 /// If the backup is damaged, or the directory cannot be used.
 pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
-    match AnyBackup::open(&options.file)? {
-        AnyBackup::OfRkv(file) => from_backup(file, options, out)?,
-        AnyBackup::ForEtcd(for_etcd, file) => {
-            from_etcd::expect_nothing_newer(&options.data_dir, &options.file, || {
-                let checked = for_etcd.check(|_| {});
-                Ok(checked
-                    .map_err(RecoveryError::etcd(&options.file))?
-                    .revision)
-            })?;
-            from_backup(file, options, out)?;
-        }
-        AnyBackup::OfEtcd(file) => {
-            from_etcd::restore(&file, &options.file, (&options.data_dir, options.id), out)?;
-        }
-    }
+    Restoration::announced(&options.data_dir, || from_file(options, out))?;
     let (id, dir) = (options.id, options.data_dir.display());
     line(
         out,
@@ -63,6 +49,22 @@ pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome
         ),
     )?;
     Ok(Outcome::Good)
+}
+
+fn from_file(options: &RestoreOptions, out: &mut impl Write) -> Result<(), RecoveryError> {
+    let (path, data_dir) = (&options.file, &options.data_dir);
+    failpoint::crash_at("restore-before-check");
+    match AnyBackup::open(path)? {
+        AnyBackup::OfRkv(file) => from_backup(file, options, out),
+        AnyBackup::ForEtcd(for_etcd, file) => {
+            from_etcd::expect_nothing_newer(data_dir, path, || {
+                let checked = for_etcd.check(|_| {}).map_err(RecoveryError::etcd(path))?;
+                Ok(from_etcd::revisions(&checked))
+            })?;
+            from_backup(file, options, out)
+        }
+        AnyBackup::OfEtcd(file) => from_etcd::restore(&file, path, (data_dir, options.id), out),
+    }
 }
 
 fn from_backup(

@@ -66,7 +66,15 @@ impl Service {
             node: node.clone(),
             is_voter: voters.contains(id),
         });
-        members.collect()
+        let (mut members, local) = (Vec::from_iter(members), &self.consensus.node.local);
+        // A restored node has the default addresses until it has recorded its own, and clients would switch to them.
+        if let [Member { id, node, .. }] = &mut members[..]
+            && *id == local.id
+        {
+            node.raft_addr.clone_from(&local.raft_addr);
+            node.http_addr.clone_from(&local.http_addr);
+        }
+        members
     }
 
     /// Waits until this node has applied every change that was acknowledged before.
