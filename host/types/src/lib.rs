@@ -131,6 +131,11 @@ pub struct Description {
 }
 
 impl Description {
+    /// Whether the module is an interpreter with a script, such as a service in TypeScript.
+    pub fn has_script(&self) -> bool {
+        self.speaks("rkv:script@1")
+    }
+
     /// Whether the module supports a protocol.
     pub fn speaks(&self, protocol: &str) -> bool {
         self.protocols.iter().any(|it| it == protocol)

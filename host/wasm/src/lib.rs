@@ -19,6 +19,7 @@ mod instance;
 mod limits;
 mod messages;
 mod module;
+mod script;
 mod stored;
 mod thread;
 mod trap;

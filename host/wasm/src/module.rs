@@ -10,6 +10,7 @@ use super::engine::Engine;
 use super::instance::Instance;
 use super::limits::{MEMORIES, TABLES};
 use super::messages::Messages;
+use super::script;
 use super::stored::{Halt, STORED_INTERFACE, StoredInstance};
 use super::thread::with_guest_stack;
 use super::trap::{Fault, shorten};
@@ -60,7 +61,8 @@ struct Shared {
 /// A component with its imports resolved. There is one variant for each kind of machine.
 enum Pre {
     Memory(FsmPre<StoreData>),
-    Stored(InstancePre<StoreData>),
+    /// With its script, which is empty unless the component is an interpreter.
+    Stored(InstancePre<StoreData>, Arc<[u8]>),
 }
 
 /// Why a module was refused. The messages tell the author how to fix it.
@@ -156,13 +158,16 @@ impl Module {
             names(wasm, Side::Exports).any(|name| name.starts_with("rkv:stored/machine@"));
         check_imports(wasm, is_stored)?;
         let id = ModuleId(Sha256::digest(wasm).into());
+        // Compiling an interpreter takes seconds, so all its scripts share one entry of the cache.
+        let (code, script) = script::split_script(wasm);
         let component = engine
-            .compile(id, wasm)
+            .compile(ModuleId(Sha256::digest(code).into()), code)
             .map_err(|error| ModuleError::Invalid(explain(&error)))?;
         check_resources(&component)?;
         let pre = engine.linker().instantiate_pre(&component);
         let pre = if is_stored {
-            Pre::Stored(pre.map_err(|error| ModuleError::WrongStoredTypes(explain(&error)))?)
+            let pre = pre.map_err(|error| ModuleError::WrongStoredTypes(explain(&error)))?;
+            Pre::Stored(pre, script.into())
         } else {
             check_exports(engine, &component)?;
             let pre = pre.and_then(FsmPre::new);
@@ -171,6 +176,13 @@ impl Module {
         let messages = engine.messages().clone();
         let description = describe(&pre, id, &messages)?;
         check_description(&description)?;
+        // The leader knows by the protocol that older nodes cannot run the module.
+        let reads_script = names(wasm, Side::Imports).any(|it| it.starts_with(script::IMPORT));
+        if reads_script && !description.has_script() {
+            return Err(ModuleError::BadDescription(
+                "it reads a script, so it must list the protocol rkv:script@1",
+            ));
+        }
         Ok(Self {
             shared: Arc::new(Shared {
                 id,
@@ -211,16 +223,16 @@ impl Module {
     pub fn instantiate(&self, limits: &Limits) -> Result<Instance, Fault> {
         match &self.shared.pre {
             Pre::Memory(pre) => Ok(Instance::new(pre, self.id(), &self.messages, limits)?),
-            Pre::Stored(_) => Err(Fault::Node("it is a stored machine".to_owned())),
+            Pre::Stored(..) => Err(Fault::Node("it is a stored machine".to_owned())),
         }
     }
 
     /// Creates an instance of a stored machine. Needs the same stack as `instantiate`.
     pub fn instantiate_stored(&self, limits: &Limits) -> Result<StoredInstance, Halt> {
-        let Pre::Stored(pre) = &self.shared.pre else {
+        let Pre::Stored(pre, script) = &self.shared.pre else {
             return Err(Halt::Node("it is a memory machine".to_owned()));
         };
-        let instance = StoredInstance::new(pre, self.id(), &self.messages, limits);
+        let instance = StoredInstance::new((pre, script), self.id(), &self.messages, limits);
         Ok(instance.map_err(Fault::from)?)
     }
 }
@@ -261,7 +273,7 @@ fn check_header(wasm: &[u8]) -> Result<(), ModuleError> {
 fn check_imports(wasm: &[u8], is_stored: bool) -> Result<(), ModuleError> {
     let is_ours = |name: &str| match name.split_once('@') {
         Some(("rkv:fsm/types" | "rkv:fsm/log", _)) => true,
-        Some(("rkv:stored/state", _)) => is_stored,
+        Some(("rkv:stored/state" | script::IMPORT, _)) => is_stored,
         _ => false,
     };
     let foreign = names(wasm, Side::Imports).filter(|name| !is_ours(name));
@@ -367,8 +379,8 @@ fn describe(pre: &Pre, id: ModuleId, messages: &Messages) -> Result<Description,
             let mut instance = instance.map_err(|it| failed(it, ModuleError::WrongTypes))?;
             Ok(instance.describe()?)
         }
-        Pre::Stored(pre) => {
-            let instance = StoredInstance::new(pre, id, messages, &Limits::DEFAULT);
+        Pre::Stored(pre, script) => {
+            let instance = StoredInstance::new((pre, script), id, messages, &Limits::DEFAULT);
             let mut instance = instance.map_err(|it| failed(it, ModuleError::WrongStoredTypes))?;
             instance.describe().map_err(|halt| match halt {
                 Halt::Trap(kind) => ModuleError::Describe(Fault::Trap(kind)),

@@ -56,8 +56,8 @@ pub const HAS_MAPS: u32 = 8;
 /// raised to it automatically.
 pub const HAS_COMMAND_RIGHTS: u32 = 9;
 
-/// The log version that bounds the host's memory and work for each call of a module, and that has bcrypt hashes and
-/// alarms. Its rules change results, so only `rkv upgrade finish` raises a cluster to it.
+/// The log version that bounds the host's memory and work for each call of a module, and that has bcrypt hashes,
+/// alarms and scripts. Its rules change results, so only `rkv upgrade finish` raises a cluster to it.
 pub const HAS_BOUNDS: u32 = 10;
 
 /// The log version with which a cluster is founded.

@@ -72,10 +72,11 @@ impl Activations {
         let earlier = history.iter().rev().map(|it| &it.limits);
         let mut quotas = once(known).chain(earlier).map(|it| it.quota_bytes);
         let last = quotas.find(|bytes| *bytes > 0);
-        match (
-            description.ok_or_else(not_ready)?.stored,
-            request.quota_bytes,
-        ) {
+        let description = description.ok_or_else(not_ready)?;
+        match (description.stored, request.quota_bytes) {
+            _ if description.has_script() && !self.node.allows_scripts() => refuse(
+                "a service in TypeScript needs log version 10: update all nodes, and run `rkv upgrade finish`",
+            ),
             (false, None) => Ok(0),
             (false, Some(_)) => {
                 refuse("quota_mb is for stored machines, and this module keeps its state in memory")

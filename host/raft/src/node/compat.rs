@@ -40,6 +40,11 @@ impl RaftNode {
         self.log_version() >= versions::HAS_MAPS
     }
 
+    /// Whether a module with a script can be activated.
+    pub(crate) fn allows_scripts(&self) -> bool {
+        self.log_version() >= versions::HAS_BOUNDS
+    }
+
     /// Whether every member knows [`rkv_wire::Activation::user`].
     pub(crate) fn records_users(&self) -> bool {
         self.log_version() >= versions::HAS_BOUNDS

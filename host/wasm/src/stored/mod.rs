@@ -3,6 +3,7 @@
 mod imports;
 
 use std::fmt;
+use std::sync::Arc;
 
 use rkv_map::MapError;
 use rkv_types::{Description, Failure, Limits, ModuleId, TrapKind};
@@ -162,12 +163,13 @@ pub struct Transferring(ResourceAny);
 
 impl StoredInstance {
     pub(crate) fn new(
-        pre: &InstancePre<StoreData>,
+        (pre, script): (&InstancePre<StoreData>, &Arc<[u8]>),
         module: ModuleId,
         messages: &Messages,
         limits: &Limits,
     ) -> Result<Self, StartError> {
         let (mut store, instance) = start(pre, module, messages, limits)?;
+        store.data_mut().script = Arc::clone(script);
         let machine = Exports::of(&mut store, instance, "machine").map(Exports::machine);
         let machine = machine.unwrap_or_else(|| Err(wasmtime::format_err!("another version")));
         let transfer = Exports::of(&mut store, instance, "transfer").map(Exports::transfer);

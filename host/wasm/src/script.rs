@@ -1,0 +1,71 @@
+//! `rkv:script/source`: a module that consists of an interpreter and a script.
+
+use std::sync::Arc;
+
+use wasmparser::BinaryReader;
+use wasmtime::component::Linker;
+use wasmtime::{StoreContextMut, Trap};
+
+use crate::access::BYTE_FUEL;
+use crate::bindings::StoreData;
+
+/// The name of the import, without its version.
+pub(crate) const IMPORT: &str = "rkv:script/source";
+
+const SECTION: &str = "rkv:script";
+const HEADER_BYTES: usize = 8;
+const CUSTOM_SECTION: u8 = 0;
+
+/// Splits a component into the part that is compiled, and its script. The script is empty if the component has none.
+pub(crate) fn split_script(wasm: &[u8]) -> (&[u8], &[u8]) {
+    find(wasm).unwrap_or((wasm, &[]))
+}
+
+fn find(wasm: &[u8]) -> Option<(&[u8], &[u8])> {
+    let mut sections = BinaryReader::new(wasm, 0);
+    sections.read_bytes(HEADER_BYTES).ok()?;
+    loop {
+        let (start, id) = (sections.current_position(), sections.read_u8().ok()?);
+        let mut content = sections.read_reader().ok()?;
+        if sections.eof() {
+            let is_script = id == CUSTOM_SECTION && content.read_string().ok()? == SECTION;
+            return is_script.then(|| {
+                (
+                    &wasm[..start],
+                    &wasm[wasm.len() - content.bytes_remaining()..],
+                )
+            });
+        }
+    }
+}
+
+pub(crate) fn add_imports(linker: &mut Linker<StoreData>) -> wasmtime::Result<()> {
+    let read = |mut store: StoreContextMut<'_, StoreData>, (): ()| {
+        let script: Arc<[u8]> = Arc::clone(&store.data().script);
+        let left = store
+            .get_fuel()?
+            .checked_sub(BYTE_FUEL * script.len() as u64);
+        store.set_fuel(left.ok_or(Trap::OutOfFuel)?)?;
+        Ok((script,))
+    };
+    linker
+        .instance(&format!("{IMPORT}@0.1.0"))?
+        .func_wrap("read", read)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_section_is_a_script_and_only_if_it_is_whole() {
+        let (code, section) = (b"\0asm\x0d\0\x01\0\0\x02\x01a", b"\0\x0d\x0arkv:scriptab");
+        let module = [&code[..], section].concat();
+        assert_eq!(split_script(&module), (&code[..], &b"ab"[..]));
+        let followed = [&module[..], b"\0\x02\x01a"].concat();
+        let cut = (0..module.len()).map(|end| &module[..end]);
+        for other in cut.chain([&followed[..]]) {
+            assert_eq!(split_script(other), (other, &[][..]));
+        }
+    }
+}
