@@ -6,18 +6,13 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-tools=${XDG_DATA_HOME:-$HOME/.local/share}/rkv
-# conda-forge's tsc finds its files by this variable.
-export CONDA_PREFIX=$tools/web PATH=$tools/web/bin:$PATH
+# shellcheck source=lib/web.sh
+source hack/lib/web.sh
 
 case ${1:-} in
 lint)
     tsc --project host/console
-    if command -v biome >/dev/null; then
-        (cd host/console && biome ci --error-on-warnings --colors=off)
-    else
-        echo "console: biome is missing, so only the types were checked. It comes from conda-forge, with micromamba" >&2
-    fi
+    cd host/console && with_biome ci --error-on-warnings --colors=off
     ;;
 format) cd host/console && biome check --write ;;
 test) "$tools/console/bin/python" -B -m pytest tests/console "${@:2}" ;;

@@ -26,6 +26,7 @@ fail() {
 build() {
     local target=${CARGO_TARGET_DIR:-target} program
     hack/setup.sh
+    command -v clang-19 >/dev/null || command -v clang >/dev/null || fail "clang is missing: install clang-19"
     cc -O2 -fPIC -c hack/release/name_services.c -o "$work/name_services.o"
     for program in rkvd rkv; do
         cargo rustc --release --locked -p "$program" --bin "$program" -- \

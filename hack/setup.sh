@@ -86,6 +86,16 @@ install_tools() {
   [[ ${#packages[@]} -eq 0 ]] || apt_install "C linker and curl" "${packages[@]}"
 }
 
+# For QuickJS in the interpreter for TypeScript. rkv can be built without it.
+install_clang() {
+  if has clang-19 || has clang; then
+    return
+  elif has apt-get && { [[ $EUID -eq 0 ]] || has sudo; }; then
+    (apt_install "C compiler for WebAssembly" clang-19) && return
+  fi
+  say "clang is missing, so rkv will not be able to build services in TypeScript"
+}
+
 target_installed() {
   [[ -d "$(rustc --print sysroot)/lib/rustlib/$TARGET/lib" ]]
 }
@@ -297,6 +307,7 @@ case "$*" in
 '')
   check_cargo
   install_tools
+  install_clang
   install_target
   ;;
 --all) install_all ;;

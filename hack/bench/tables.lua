@@ -1,9 +1,9 @@
--- The requests of tables.py: wrk -s tables.lua URL -- transfer ACCOUNTS PAYEES, or -- hold SHOW
-local kind, first, second
+-- The requests of tables.py: wrk -s tables.lua URL -- transfer ACCOUNTS PAYEES MACHINE, or -- hold SHOW
+local kind, first, second, machine
 local sent = 0
 
 function init(args)
-  kind, first, second = args[1], tonumber(args[2]), tonumber(args[3])
+  kind, first, second, machine = args[1], tonumber(args[2]), tonumber(args[3]), args[4]
   math.randomseed(os.time())
 end
 
@@ -16,7 +16,7 @@ function request()
   local to = math.random(second)
   local from = (to + math.random(first - 1) - 1) % first + 1
   local body = string.format('{"from":"%d","to":"%d","amount":1}', from, to)
-  return wrk.format("POST", "/machines/ledger/commands/transfer", nil, body)
+  return wrk.format("POST", "/machines/" .. machine .. "/commands/transfer", nil, body)
 end
 
 function done(summary, latency)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures services with tables on three nodes.
 
-Usage: hack/bench/tables.py FOLDER ledger [ROUNDS] [SECONDS]   transfers, beside PostgreSQL with two standbys
+Usage: hack/bench/tables.py FOLDER ledger [ROUNDS] [SECONDS]   transfers in Rust and TypeScript, beside PostgreSQL with two standbys
        hack/bench/tables.py FOLDER index [ROWS]                how long commands wait while an index is added
 FOLDER has release builds of rkvd and rkv, for example target/release. Needs `hack/setup.sh --bench`. The data is in TMPDIR.
 """
@@ -96,22 +96,24 @@ def summary(turns: list[dict[str, float]]) -> str:
 
 
 def ledger(cluster: Cluster, stack: ExitStack, rounds: int = 5, seconds: int = 5) -> None:
-    cluster.rkv("machine", "add", "ledger", module(cluster, "fsm-guest/examples/ledger"))
+    sources = {"rust": "fsm-guest/examples/ledger", "typescript": "fsm-guest/examples/ledger/ledger.ts"}
 
-    def open_accounts(first: int) -> None:
+    def open_accounts(machine: str, first: int) -> None:
         names = [str(number + 1) for number in range(first, ACCOUNTS, 16)]
-        send(cluster, "ledger/commands/open", ({"account": name} for name in names))
-        send(cluster, "ledger/commands/deposit", ({"account": name, "amount": BALANCE} for name in names))
+        send(cluster, f"{machine}/commands/open", ({"account": name} for name in names))
+        send(cluster, f"{machine}/commands/deposit", ({"account": name, "amount": BALANCE} for name in names))
 
-    with ThreadPoolExecutor(16) as pool:
-        list(pool.map(open_accounts, range(16)))
+    for machine, source in sources.items():
+        cluster.rkv("machine", "add", machine, module(cluster, source), "--unchecked")
+        with ThreadPoolExecutor(16) as pool:
+            list(pool.map(partial(open_accounts, machine), range(16)))
     postgres = Postgres(stack.enter_context(tempfile.TemporaryDirectory(prefix="rkv-postgres-")))
     stack.callback(postgres.stop)
     postgres.start(ACCOUNTS, BALANCE)
 
-    def of_rkv(payees: int) -> dict[str, float]:
+    def of_rkv(machine: str, payees: int) -> dict[str, float]:
         return with_costs(
-            lambda: load(cluster, CLIENTS, seconds, "transfer", ACCOUNTS, payees)(),
+            lambda: load(cluster, CLIENTS, seconds, "transfer", ACCOUNTS, payees, machine)(),
             cpu=lambda: [cpu_seconds(node.pid) for node in cluster.nodes],
             allocations=partial(allocations, cluster),
         )
@@ -120,15 +122,17 @@ def ledger(cluster: Cluster, stack: ExitStack, rounds: int = 5, seconds: int = 5
         return with_costs(partial(postgres.transfers, ACCOUNTS, payees, CLIENTS, seconds), cpu=postgres.cpu_seconds)
 
     for name, payees in [("spread", ACCOUNTS), ("into ten", 10)]:
-        figures = [(of_rkv(payees), of_postgres(payees)) for _ in range(rounds)]
-        for at, system in enumerate(["rkv", "PostgreSQL"]):
-            print(f"{name:<9} {system:<11} {summary([turn[at] for turn in figures])}")
-        ratios = sorted(ours["rate"] / theirs["rate"] for ours, theirs in figures)
-        print(f"{name:<9} ratio {statistics.median(ratios):.2f}, from {ratios[0]:.2f} to {ratios[-1]:.2f}", flush=True)
-    total, after = 0, ""
-    while page := send(cluster, "ledger/queries/accounts", [{"after": after}]):
-        total, after = total + sum(page.values()), max(page)
-    assert total == int(postgres.sql("SELECT sum(balance) FROM accounts")) == ACCOUNTS * BALANCE
+        turns = [{it: of_rkv(it, payees) for it in sources} | {"PostgreSQL": of_postgres(payees)} for _ in range(rounds)]
+        for system in turns[0]:
+            print(f"{name:<9} {system:<11} {summary([turn[system] for turn in turns])}")
+        for machine in sources:
+            ratios = sorted(turn[machine]["rate"] / turn["PostgreSQL"]["rate"] for turn in turns)
+            print(f"{name:<9} {machine:<11} ratio {statistics.median(ratios):.2f}, from {ratios[0]:.2f} to {ratios[-1]:.2f}")
+    for machine in sources:
+        total, after = 0, ""
+        while page := send(cluster, f"{machine}/queries/accounts", [{"after": after}]):
+            total, after = total + sum(page.values()), max(page)
+        assert total == int(postgres.sql("SELECT sum(balance) FROM accounts")) == ACCOUNTS * BALANCE
 
 
 def index(cluster: Cluster, _: ExitStack, rows: int = 1_000_000) -> None:

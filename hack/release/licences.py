@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Prints the licences of all third-party code in rkvd, rkv and the bundled store. Run it in the repository."""
+"""Prints the licences of all third-party code in rkvd, rkv and the modules in them. Run it in the repository."""
 
 import json
 import subprocess
@@ -7,7 +7,8 @@ from collections import defaultdict
 from pathlib import Path
 
 # The packages whose dependencies are shipped, each with the target that it is built for.
-SHIPPED = {"rkvd": [], "rkv": [], "rkv-kv-stored": ["--target", "wasm32-unknown-unknown"]}
+WASM = ["--target", "wasm32-unknown-unknown"]
+SHIPPED = {"rkvd": [], "rkv": [], "rkv-kv-stored": WASM, "rkv-script": WASM}
 NOTICES = ("licen", "copying", "copyright", "notice", "unlicense")
 RULE = "=" * 100
 

@@ -111,29 +111,27 @@ async fn the_examples_of_the_library_run() {
 }
 
 #[test]
-fn the_readme_shows_the_whole_example_of_seats() {
+fn the_manual_shows_the_whole_example_of_seats() {
+    let script = include_str!("../../fsm-guest/examples/seats/seats.ts");
     let example = include_str!("../../fsm-guest/examples/seats/src/lib.rs");
-    assert!(example.lines().count() <= 40);
-    assert!(include_str!("../../README.md").contains(&example.replace("#[rustfmt::skip]\n", "")));
+    assert!(script.lines().count() <= 40 && example.lines().count() <= 40);
+    assert!(include_str!("../../README.md").contains(script));
+    assert!(
+        include_str!("../../docs/services/tables.md")
+            .contains(&example.replace("#[rustfmt::skip]\n", ""))
+    );
 }
 
-#[tokio::test]
-#[ignore = "needs a minute to compile"]
-async fn the_tutorial_goes_from_an_empty_folder_to_a_second_version_and_back() {
+/// Runs the commands of a tutorial from its section "Ship it" on, in a folder that has the new service.
+async fn follow_tutorial(page: &str, folder: &std::path::Path) {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
-    let folder = TempDir::new().expect("a folder");
-    let page = include_str!("../../docs/services/tutorial.md");
     let (_, shipping) = page.split_once("## Ship it").expect("a section");
-    run_program(shell(&nodes, "rkv module new todo", folder.path())).await;
-    // The versions of this workspace need no download.
-    let lock = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.lock");
-    fs::copy(lock, folder.path().join("todo/Cargo.lock")).expect("a copy");
     for (command, shown) in transcript(shipping) {
         let command = command.replace(PORTS[0], &nodes[0].to_string());
         // A debug build on a busy machine compiles a module for longer than the default timeout.
         let command = command.replace("rkv machine ", "rkv --timeout 2m machine ");
-        let printed = run_program(shell(&nodes, &command, folder.path())).await;
+        let printed = run_program(shell(&nodes, &command, folder)).await;
         // Ids and times differ.
         let plain = |text: &str| text.trim().replace(|it: char| it.is_ascii_digit(), "");
         match shown.contains(" is active") {
@@ -141,7 +139,34 @@ async fn the_tutorial_goes_from_an_empty_folder_to_a_second_version_and_back() {
             false => assert_eq!(plain(&printed), plain(&shown), "$ {command}"),
         }
     }
-    let test = "cd todo && CARGO_TARGET_DIR=target cargo test --quiet --lib";
-    let tested = run_program(shell(&nodes, test, folder.path())).await;
+}
+
+#[tokio::test]
+#[ignore = "needs a minute to compile"]
+async fn the_tutorial_goes_from_an_empty_folder_to_a_second_version_and_back() {
+    let folder = TempDir::new().expect("a folder");
+    run_program(shell(&[], "rkv module new --ts todo", folder.path())).await;
+    follow_tutorial(
+        include_str!("../../docs/services/tutorial.md"),
+        folder.path(),
+    )
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs a minute to compile"]
+async fn so_does_the_tutorial_for_rust() {
+    let folder = TempDir::new().expect("a folder");
+    run_program(shell(&[], "rkv module new todo", folder.path())).await;
+    // The versions of this workspace need no download.
+    let lock = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.lock");
+    fs::copy(lock, folder.path().join("todo/Cargo.lock")).expect("a copy");
+    follow_tutorial(
+        include_str!("../../docs/services/tutorial-rust.md"),
+        folder.path(),
+    )
+    .await;
+    let test = "CARGO_TARGET_DIR=target rkv module test todo";
+    let tested = run_program(shell(&[], test, folder.path())).await;
     assert!(tested.contains("1 passed"), "{tested}");
 }

@@ -9,9 +9,11 @@ use bytes::Bytes;
 use clap::Parser;
 use reqwest::Method;
 use rkv_guest_tools::{compiled, components};
+use rkv_packer::INTERPRETER;
 use rkv_tests::wait::{check, until};
 use rkv_tests::{Cluster, guest_target, next_version};
 use serde::Deserialize;
+use sha2::{Digest, Sha256};
 
 const PACKAGES: [&str; 18] = [
     "rkv-example-billing",
@@ -33,6 +35,9 @@ const PACKAGES: [&str; 18] = [
     "rkv-seats-2",
     "rkv-seats-3",
 ];
+
+/// The examples that have a version in TypeScript. Its component has the name of the example, and `-ts`.
+const SCRIPTS: [&str; 3] = ["billing", "ledger", "seats"];
 
 /// The module in Python has 18 MB, and takes a debug build longer than a request may.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -66,6 +71,13 @@ async fn main() {
     for package in PACKAGES {
         keep(package, &build(package));
     }
+    for name in SCRIPTS {
+        let entry = workspace().join(format!("fsm-guest/examples/{name}/{name}.ts"));
+        keep(
+            &format!("{name}-ts"),
+            &rkv_packer::pack(&entry).unwrap_or_else(|error| panic!("{error}")),
+        );
+    }
     // The bundled store with another sha256, by a custom section.
     let store = build("rkv-kv-stored");
     keep("next-store", &next_version(&store));
@@ -82,22 +94,38 @@ async fn main() {
     for file in files(&components()) {
         let component = Bytes::from(fs::read(&file).expect("a component"));
         let what = format!("{} is compiled", file.display());
-        let uploaded: Module = until(&what, COMPILE_TIMEOUT, async || {
+        until(&what, COMPILE_TIMEOUT, async || {
             let sent = client.try_send(Method::POST, "/fsm/modules", component.clone());
             let answer = sent.await.map_err(|error| error.to_string())?;
             check(answer.status < 500, || answer.to_string())?;
             assert!(answer.status < 300, "{}: {answer}", file.display());
-            Ok(answer.json())
+            Ok(())
         })
         .await;
-        ids.insert(uploaded.module);
+        // All scripts share the native code of their interpreter.
+        let code = if component.starts_with(INTERPRETER) {
+            INTERPRETER
+        } else {
+            &component
+        };
+        ids.insert(
+            Sha256::digest(code)
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect(),
+        );
     }
     keep_compiled(&cluster.data_dir(1).join("cache"), &ids);
 }
 
+fn workspace() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("the workspace")
+}
+
 fn build(package: &str) -> Vec<u8> {
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent();
-    let built = rkv_guest_build::build(workspace.expect("the workspace"), package, &guest_target());
+    let built = rkv_guest_build::build(workspace(), package, &guest_target());
     built.unwrap_or_else(|error| panic!("{error}"))
 }
 

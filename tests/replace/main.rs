@@ -9,11 +9,14 @@ use std::path::PathBuf;
 
 use clap::Parser;
 use reqwest::Method;
-use rkv_tests::Cluster;
 use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Cluster, guest};
 use serde::Deserialize;
 
 use crate::trial::Trial;
+
+/// The log version from which a cluster can run services.
+const HAS_MAPS: u32 = 8;
 
 /// Replaces the nodes of a cluster one by one with another build of rkvd, and back. Then upgrades it for good
 #[derive(Debug, Parser)]
@@ -64,6 +67,9 @@ async fn main() {
     trial.replace(others, &flags.to).await;
     trial.end_phase("again").await;
 
+    if (HAS_MAPS..newer).contains(&older) {
+        trial.step(refuses_scripts).await;
+    }
     trial.log_version = newer;
     trial.step(async |it| finish(it, newer).await).await;
     trial.step(take_backups).await;
@@ -94,6 +100,27 @@ async fn finish_too_early(cluster: &mut Cluster, upgraded: u64) {
         let answer = cluster.client(upgraded).post("/upgrade", "").await;
         assert_ne!(answer.status, 200, "with older members: {answer}");
         check(answer.status == 409, || answer.to_string())
+    })
+    .await;
+}
+
+/// Until the upgrade is finished, a node may go back to a build that cannot run a script.
+async fn refuses_scripts(cluster: &mut Cluster) {
+    let leader = cluster.leader().await;
+    let client = cluster.client(leader);
+    let uploaded = client
+        .post_until_final("/fsm/modules", guest("seats-ts"))
+        .await;
+    let module = uploaded.json::<serde_json::Value>()["module"].take();
+    let path = format!(
+        "/machines/script?module={}",
+        module.as_str().expect("an id")
+    );
+    until("a script is refused", TIMEOUT, async || {
+        let answer = cluster.insist(Method::PUT, &path, &[409]).await;
+        check(answer.text().contains("rkv upgrade finish"), || {
+            answer.to_string()
+        })
     })
     .await;
 }

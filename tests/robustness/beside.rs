@@ -1,4 +1,4 @@
-//! The machines that run beside the store: a ledger and a queue, both with clients, and a machine
+//! The machines that run beside the store: a ledger in TypeScript and a queue, both with clients, and a machine
 //! whose commands trap.
 
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(crate) struct Beside {
 impl Beside {
     /// Adds the machines. Must be called before the first fault.
     pub(crate) async fn add(cluster: &mut Cluster) -> Self {
-        add(cluster, "books", guests::ledger(), "").await;
+        add(cluster, "books", guests::script_ledger(), "").await;
         add(cluster, "jobs", guests::queue(), "").await;
         add(cluster, TROUBLED, guests::faulty(), LIMITS).await;
         Self {

@@ -14,6 +14,11 @@ pub(crate) fn ledger() -> Bytes {
     guest("rkv-example-ledger")
 }
 
+/// The same ledger in TypeScript.
+pub(crate) fn script_ledger() -> Bytes {
+    guest("ledger-ts")
+}
+
 /// `fsm-guest/examples/queue`: jobs that workers take until they are done.
 pub(crate) fn queue() -> Bytes {
     guest("rkv-example-queue")

@@ -6,6 +6,7 @@ mod operator;
 mod routes;
 mod switches;
 mod tools;
+mod typescript;
 mod versions;
 
 use rkv_tests::{Answer, Client, Cluster, guest};

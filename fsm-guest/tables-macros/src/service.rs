@@ -107,6 +107,7 @@ pub(crate) fn expand(options: TokenStream, block: &mut ItemImpl) -> Result<Token
                     const { &::rkv_tables::untyped::Definition {
                         name: #name,
                         version: env!("CARGO_PKG_VERSION"),
+                        language: ::rkv_tables::untyped::Language::Rust,
                         protocols: &[#(#protocols),*],
                         tables: &[#(::rkv_tables::generated::table_of::<#tables>()),*],
                         dropped: &[#(#dropped),*],

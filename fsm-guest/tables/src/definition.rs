@@ -7,6 +7,7 @@ use std::fmt;
 use schemars::{Schema, SchemaGenerator};
 use serde::Serialize;
 
+use crate::language::Language;
 use crate::{Db, Result, Tx};
 
 /// Returns the JSON Schema of a type. It may refer to definitions that it adds to the generator.
@@ -180,6 +181,8 @@ pub struct Definition {
     pub name: &'static str,
     /// The version of the service.
     pub version: &'static str,
+    /// The language for messages to its author.
+    pub language: Language,
     /// The protocols that the service supports in addition to the protocols of tables.
     pub protocols: &'static [&'static str],
     /// The tables that it uses.

@@ -44,6 +44,7 @@ mod db;
 mod definition;
 mod jobs;
 mod key;
+mod language;
 mod layout;
 mod machine;
 mod map_keys;
@@ -101,6 +102,8 @@ pub mod untyped {
         Call, Command, Definition, Describe, FieldInfo, IndexInfo, Layout, Query, Row, RowType,
         TableInfo,
     };
+    pub use crate::language::Language;
+    pub use crate::machine::description;
     pub use crate::scan::{Found, Scan};
 }
 
@@ -108,6 +111,8 @@ pub mod untyped {
 pub mod failure {
     pub use rkv_fsm::failure::{FIRST_OWN, FOREIGN_SNAPSHOT, MALFORMED};
 
+    /// A function in TypeScript has thrown an exception.
+    pub const EXCEPTION: u32 = 2;
     /// Another row has this key, or this value of a unique index.
     pub const DUPLICATE: u32 = 6;
     /// There is no row with this key.

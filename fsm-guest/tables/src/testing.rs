@@ -35,12 +35,21 @@ impl<S: Service> Test<S> {
     /// If the service refuses the activation.
     #[must_use]
     pub fn new() -> Self {
+        Self::try_new().expect("an empty map is adopted")
+    }
+
+    /// Like [`new`](Self::new), without the panic.
+    ///
+    /// # Errors
+    ///
+    /// If the service refuses the activation.
+    pub fn try_new() -> Result<Self> {
         let now = Context {
             steady_ms: 0,
             ..context(0)
         };
-        let (host, events) = (Host::new(), Vec::new());
-        Self { host, now, events }
+        let (host, events) = (Host::try_new()?, Vec::new());
+        Ok(Self { host, now, events })
     }
 
     /// Makes this user the caller from now on.

@@ -20,7 +20,7 @@ struct Template {
     place: &'static str,
 }
 
-/// The service of `docs/services/tutorial.md`.
+/// The service of `docs/services/tutorial-rust.md`.
 const TABLES: Template = Template {
     manifest: include_str!("../template/tables/manifest.toml"),
     source: include_str!("../template/tables/lib.rs"),
@@ -42,9 +42,8 @@ const SDK_FOLDER: &str = "sdk";
 
 const OWN_WORKSPACE: &str = "\n# Not a member of the workspace around this folder.\n[workspace]\n";
 
-/// Creates a folder with the source of a module.
-pub(crate) fn new(folder: &Path, sdk: Option<&str>, in_memory: bool) -> anyhow::Result<()> {
-    let template = if in_memory { MEMORY } else { TABLES };
+/// The name of the service or package in a folder that is to be created.
+pub(crate) fn name_of_new(folder: &Path) -> anyhow::Result<&str> {
     let name = folder
         .file_name()
         .and_then(|name| name.to_str())
@@ -56,6 +55,15 @@ pub(crate) fn new(folder: &Path, sdk: Option<&str>, in_memory: bool) -> anyhow::
     if folder.exists() {
         bail!("{} exists already", folder.display());
     }
+    Ok(name)
+}
+
+/// Creates a folder with the source of a module in Rust.
+pub(crate) fn new(folder: &Path, sdk: Option<&str>, in_memory: bool) -> anyhow::Result<()> {
+    let (template, name) = (
+        if in_memory { MEMORY } else { TABLES },
+        name_of_new(folder)?,
+    );
     let package_in = |sdk: PathBuf| -> anyhow::Result<String> {
         let path = if in_memory {
             sdk
@@ -175,7 +183,12 @@ pub(crate) fn build(folder: &Path) -> anyhow::Result<PathBuf> {
     // Use an absolute path, because cargo runs in another working directory.
     let place = fs::canonicalize(folder).with_context(unreadable)?;
     let own = place.join("Cargo.toml");
-    fs::metadata(&own).with_context(unreadable)?;
+    fs::metadata(&own).with_context(|| {
+        format!(
+            "{} (for TypeScript, name the file of the service)",
+            unreadable()
+        )
+    })?;
     let workspace = Workspace::of(&own)?;
     let mut packages = workspace.packages.iter();
     let package = packages.find(|package| package.manifest_path == own);
@@ -229,7 +242,10 @@ mod tests {
     #[test]
     fn the_code_of_the_pages_is_that_of_the_templates() {
         for (page, template) in [
-            (include_str!("../../../docs/services/tutorial.md"), TABLES),
+            (
+                include_str!("../../../docs/services/tutorial-rust.md"),
+                TABLES,
+            ),
             (
                 include_str!("../../../docs/services/memory-machines.md"),
                 MEMORY,

@@ -1,4 +1,4 @@
-//! Turns a SOURCE argument (a component, a core module, or a folder to build) into a component file.
+//! Turns a SOURCE argument (a script, a folder to build, a component or a core module) into a component file.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow};
 use tempfile::TempDir;
 
-use crate::author;
 use crate::keys::read;
+use crate::{author, script};
 
 /// A component in a file.
 pub(crate) struct Component {
@@ -18,7 +18,7 @@ pub(crate) struct Component {
 }
 
 impl Component {
-    /// Builds a folder, or wraps a core module. Any other file is passed on as it is, and the node validates it.
+    /// Builds a script or a folder, or wraps a core module. Any other file is passed on as it is, and the node validates it.
     pub(crate) fn of(source: &Path) -> anyhow::Result<Self> {
         let in_place = |path| {
             Ok(Self {
@@ -26,6 +26,10 @@ impl Component {
                 _folder: None,
             })
         };
+        if let Some(entry) = script::entry_of(source) {
+            let name = entry.with_extension("wasm");
+            return Self::temporary(name.file_name().unwrap_or_default(), &script::pack(&entry)?);
+        }
         let is_stdin = source == Path::new("-");
         if !is_stdin && source.is_dir() {
             return in_place(author::build(source)?);

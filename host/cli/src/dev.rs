@@ -16,12 +16,12 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStderr, Command};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::Outcome;
 use crate::component::Component;
 use crate::daemon::daemon;
 use crate::keys::read;
 use crate::machine::{dry_run, streams, switch};
 use crate::output::{Output, shown};
+use crate::{Outcome, script};
 
 /// How often the files are polled for changes.
 const INTERVAL: Duration = Duration::from_millis(300);
@@ -29,8 +29,8 @@ const INTERVAL: Duration = Duration::from_millis(300);
 /// The node's standard error.
 type Log = Lines<BufReader<ChildStderr>>;
 
-/// The size and modification time of each file.
-type Files = BTreeMap<PathBuf, (u64, SystemTime)>;
+/// The size and modification time of each file. `None` for a missing file that an import could mean.
+type Files = BTreeMap<PathBuf, Option<(u64, SystemTime)>>;
 
 pub(crate) async fn run(output: Output, source: &Path) -> anyhow::Result<Outcome> {
     fs::metadata(source).with_context(|| format!("cannot read {}", source.display()))?;
@@ -246,6 +246,17 @@ async fn built(source: &Path) -> anyhow::Result<Component> {
 
 /// Waits until the files differ from `seen`, and updates `seen`.
 async fn changed(source: &Path, seen: &mut Files) {
+    if let Some(entry) = script::entry_of(source) {
+        // An editor may remove the file briefly while it saves.
+        while !entry.exists()
+            || !seen.is_empty() && seen.iter().all(|(path, it)| stamp(path) == *it)
+        {
+            tokio::time::sleep(INTERVAL).await;
+        }
+        let files = rkv_packer::files_of(&entry).into_iter();
+        *seen = files.map(|path| (path.clone(), stamp(&path))).collect();
+        return;
+    }
     loop {
         let mut files = Files::new();
         find(source, &mut files);
@@ -257,15 +268,15 @@ async fn changed(source: &Path, seen: &mut Files) {
     }
 }
 
+fn stamp(file: &Path) -> Option<(u64, SystemTime)> {
+    let metadata = fs::metadata(file).ok().filter(fs::Metadata::is_file)?;
+    Some((metadata.len(), metadata.modified().ok()?))
+}
+
 /// Collects the source files below `path`. Ignores errors, because a file can be missing briefly while an editor saves
 /// it.
 fn find(path: &Path, files: &mut Files) {
-    let Ok(metadata) = fs::metadata(path) else {
-        return;
-    };
-    if let (true, Ok(modified)) = (metadata.is_file(), metadata.modified()) {
-        files.insert(path.to_owned(), (metadata.len(), modified));
-    }
+    files.extend(stamp(path).map(|it| (path.to_owned(), Some(it))));
     for entry in fs::read_dir(path).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let name = name.to_string_lossy();

@@ -31,6 +31,7 @@ mod module;
 mod output;
 mod password;
 mod roles;
+mod script;
 mod sdk;
 mod secret;
 mod shell;

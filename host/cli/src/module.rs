@@ -7,7 +7,7 @@ use crate::args::{Module, SharedModule};
 use crate::component::Component;
 use crate::keys::read;
 use crate::output::Output;
-use crate::{Outcome, author, daemon, dev, uploads};
+use crate::{Outcome, author, daemon, dev, script, uploads};
 
 pub(crate) async fn run(
     client: &Client,
@@ -16,6 +16,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Outcome> {
     match module {
         Module::Shared(verb) => run_shared(client, output, verb).await,
+        Module::Test { source } => script::test(&source),
         Module::Rm { module } => {
             let module = uploads::full_id(client, &module).await?;
             client.remove_module(&module).await?;
@@ -34,15 +35,23 @@ pub(crate) async fn run_shared(
             folder,
             sdk,
             memory,
+            ts,
         } => {
-            author::new(&folder, sdk.as_deref(), memory)?;
+            match ts {
+                true => script::new(&folder)?,
+                false => author::new(&folder, sdk.as_deref(), memory)?,
+            }
             let package = folder.file_name().unwrap_or_default().to_string_lossy();
             let folder = folder.to_string_lossy();
             let ship = output.syntax.ship_new_folder(&package, &folder, !memory);
-            eprintln!("{folder}/src/lib.rs has the state machine. Next: {ship}");
+            match ts {
+                true => eprintln!("{folder}/{package}.ts has the service. Next: {ship}"),
+                false => eprintln!("{folder}/src/lib.rs has the state machine. Next: {ship}"),
+            }
         }
         SharedModule::Build { folder } => {
-            let file = author::build(&folder)?;
+            let file = script::entry_of(&folder)
+                .map_or_else(|| author::build(&folder), |entry| script::build(&entry))?;
             output.print(&json!({ "file": file }), |_| file.display().to_string())?;
         }
         SharedModule::Check { source, options } => {

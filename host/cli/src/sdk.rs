@@ -73,6 +73,7 @@ const TABLES: Package = package!["tables" in "tables":
     "definition.rs",
     "jobs.rs",
     "key.rs",
+    "language.rs",
     "layout.rs",
     "lib.rs",
     "machine.rs",

@@ -18,7 +18,7 @@ mod tests;
 pub use listing::{Page, Selection};
 pub use plan::Outlook;
 pub use schema::{Kind, Schema, is_name, message};
-pub use service::{Pairs, Service, Visit};
+pub use service::{Pairs, Service, Visit, get};
 pub use status::{Catalog, Timers, warnings};
 
 /// The protocol of a module that writes a schema.

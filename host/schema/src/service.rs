@@ -39,7 +39,11 @@ pub struct Service<P> {
     pub(crate) pairs: P,
 }
 
-pub(crate) fn get(pairs: &impl Pairs, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+/// The value of a key.
+///
+/// # Errors
+/// If the pairs cannot be read.
+pub fn get(pairs: &impl Pairs, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
     let mut found = None;
     pairs.scan(key, &[key, &[0]].concat(), &mut |_, value| {
         found = Some(value.to_vec());

@@ -30,7 +30,16 @@ impl<M: StoredMachine> Host<M> {
     /// If it refuses that.
     #[must_use]
     pub fn new() -> Self {
-        Self::adopt(Backend::default(), &context(0), None).expect("an empty map is adopted")
+        Self::try_new().expect("an empty map is adopted")
+    }
+
+    /// Like [`new`](Self::new), without the panic.
+    ///
+    /// # Errors
+    ///
+    /// Those of the machine's `adopt`.
+    pub fn try_new() -> Result<Self, Failure> {
+        Self::adopt(Backend::default(), &context(0), None)
     }
 
     /// Activates another module on a copy of the map.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::brief;
 use crate::definition::{FieldInfo, Layout, is_builtin};
+use crate::language::Language;
 use crate::shape::{Field, Fields};
 
 /// The tables that all modules so far have declared, and the calls of the latest module.
@@ -143,10 +144,17 @@ impl Columns {
     }
 
     /// Why a struct with these fields would misread a stored row. `owner` is the name of the struct in messages.
-    pub(crate) fn misreadings(&self, owner: &str, fields: &Fields) -> Vec<String> {
+    pub(crate) fn misreadings(
+        &self,
+        owner: &str,
+        fields: &Fields,
+        language: Language,
+    ) -> Vec<String> {
         let reasons = fields.iter().filter_map(|(name, new)| {
             let old = self.0.get(name);
-            if let Some(misreading) = old.and_then(|it| new.shape.misreading(&it.field.shape)) {
+            if let Some(misreading) =
+                old.and_then(|it| new.shape.misreading(&it.field.shape, language))
+            {
                 return Some(format!("{owner}.{name}{misreading}"));
             }
             if let Some(change) = old.and_then(|it| new.changed_default(&it.field)) {
@@ -154,8 +162,16 @@ impl Columns {
             }
             let reason = match (old.map(|it| &it.field), &new.default) {
                 _ if old.is_some_and(|it| it.is_in_all_rows) => return None,
-                (_, None) => "is required, and stored rows may lack it (an `Option` or `#[serde(default)]` reads them)".to_owned(),
-                (Some(Field { default: Some(old), .. }), Some(new)) if old != new => {
+                (_, None) => format!(
+                    "is required, and stored rows may lack it ({} reads them)",
+                    language.optional()
+                ),
+                (
+                    Some(Field {
+                        default: Some(old), ..
+                    }),
+                    Some(new),
+                ) if old != new => {
                     let (old, new) = (brief(old), brief(new));
                     format!("would read as {new} instead of {old} in the rows that lack it")
                 }

@@ -105,9 +105,9 @@ impl Adoption<'_> {
         }
         if self.rows(layout.stored, AT_ONCE + 1) > AT_ONCE {
             self.reasons.push(format!(
-                "{}.{} cannot be unique: the table has more than {AT_ONCE} rows, so ship it as an `#[index]` first, and \
+                "{}.{} cannot be unique: the table has more than {AT_ONCE} rows, so ship it as an {} first, and \
                  wait until that is built",
-                layout.name, index.name
+                layout.name, index.name, self.definition.language.index()
             ));
             return false;
         }

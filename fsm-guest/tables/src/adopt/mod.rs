@@ -116,7 +116,10 @@ impl Adoption<'_> {
             .chain(definition.dropped)
         {
             if !names.insert(name) {
-                let reason = format!("`#[service]` names the table {name} twice");
+                let reason = format!(
+                    "{} names the table {name} twice",
+                    definition.language.service()
+                );
                 self.reasons.push(reason);
             }
         }
@@ -136,7 +139,8 @@ impl Adoption<'_> {
             if name != stored && shapes.tables.contains_key(*name) {
                 self.reasons.push(format!(
                     "{name} cannot be the new name of {stored}, because another table is stored under that name: choose \
-                     another name, or first ship a version with `#[service(drop({name}))]`"
+                     another name, or first ship a version with {}",
+                    definition.language.dropping(name)
                 ));
             }
         }
@@ -149,8 +153,12 @@ impl Adoption<'_> {
                 self.changes
                     .push(format!("the table {name} is removed, and its rows stay"));
                 if self.rows(name, 1) > 0 {
-                    self.reasons
-                        .extend(refusals::renamed_table(name, stored, &new));
+                    self.reasons.extend(refusals::renamed_table(
+                        name,
+                        stored,
+                        &new,
+                        definition.language,
+                    ));
                 }
             }
         }
@@ -189,7 +197,8 @@ impl Adoption<'_> {
             stored.columns = Columns::new(fields);
         }
         let is_converting = self.catalog.conversion(layout.stored).is_some();
-        let reasons = refusals::of_table(layout, new, stored, is_converting);
+        let reasons =
+            refusals::of_table(layout, new, stored, is_converting, self.definition.language);
         if !reasons.is_empty() {
             return self.reasons.extend(reasons);
         }

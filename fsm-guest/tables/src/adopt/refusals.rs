@@ -2,6 +2,7 @@
 
 use super::columns::{Columns, Stored};
 use crate::definition::Layout;
+use crate::language::Language;
 use crate::schema::TableFields;
 
 /// Why the module cannot use the stored rows of a table.
@@ -10,6 +11,7 @@ pub(super) fn of_table(
     new: &TableFields,
     stored: &Stored,
     is_converting: bool,
+    language: Language,
 ) -> Vec<String> {
     let (name, version, next) = (layout.name, stored.version, stored.version + 1);
     let fields = &new.fields;
@@ -29,7 +31,7 @@ pub(super) fn of_table(
         let Some(former) = &new.former else {
             return vec![missing];
         };
-        let mut reasons = columns.misreadings(&format!("in `from`, {name}"), former);
+        let mut reasons = columns.misreadings(&format!("in `from`, {name}"), former, language);
         let (unknown, unread) = (
             columns.added(former).join(", "),
             columns.unread(former).join(", "),
@@ -42,7 +44,7 @@ pub(super) fn of_table(
         reasons
     };
     if layout.version == version {
-        let mut misread = stored.columns.misreadings(name, fields);
+        let mut misread = stored.columns.misreadings(name, fields, language);
         let taken = layout
             .renamed()
             .filter(|it| stored.columns.get(it.name).is_some());
@@ -54,12 +56,14 @@ pub(super) fn of_table(
             let (added, removed) = (added.join(", "), removed.join(", "));
             misread.push(format!(
                 "{name} loses {removed} and gains {added}, which looks like a rename (declare one with \
-                 `#[serde(alias = \"{first}\")]`, or ship the two changes one after the other)"
+                 {}, or ship the two changes one after the other)",
+                language.field_alias(first)
             ));
         }
         if !misread.is_empty() {
             misread.push(format!(
-                "to convert the rows, write `#[table({name}, version = {next}, from = Old)]`"
+                "to convert the rows, write {}",
+                language.conversion(name, next)
             ));
         }
         reasons.extend(misread);
@@ -84,7 +88,10 @@ pub(super) fn of_table(
             "the rows of {name} are still being converted to version {version}: wait for that job"
         ));
     } else {
-        let missing = format!("version {next} of {name} needs `from = Old`, for the stored rows");
+        let missing = format!(
+            "version {next} of {name} needs {}, for the stored rows",
+            language.former()
+        );
         reasons.extend(of_former(&stored.columns, missing));
     }
     reasons
@@ -96,6 +103,7 @@ pub(super) fn renamed_table(
     name: &str,
     stored: &Stored,
     new: &[(&Layout, &TableFields)],
+    language: Language,
 ) -> Option<String> {
     let is_alike = |(layout, new): &&(&Layout, &TableFields)| {
         [layout.name, layout.stored].contains(&stored.name.as_str())
@@ -105,6 +113,8 @@ pub(super) fn renamed_table(
     let new = new.iter().find(is_alike)?.0.name;
     Some(format!(
         "the table {name} is removed and {new} is added, which looks like a rename: declare one with \
-         `#[table({new}, alias = {name})]`, or delete the old rows with `#[service(drop({name}))]`"
+         {}, or delete the old rows with {}",
+        language.table_alias(new, name),
+        language.dropping(name)
     ))
 }

@@ -6,10 +6,11 @@ use serde_json::Value;
 
 use super::{Form, Shape, skipped};
 use crate::call::brief;
+use crate::language::Language;
 
 impl Shape {
     /// Describes the innermost part of `old` that this shape does not read, as text to follow the name of the field.
-    pub(crate) fn misreading(&self, old: &Self) -> Option<String> {
+    pub(crate) fn misreading(&self, old: &Self, language: Language) -> Option<String> {
         let unread = old.0.iter().find(|old| !self.reads_form(old))?;
         if self.0.iter().any(|it| it.reads(unread)) {
             let [stored, variant] = [unread, unread.variant()].map(|it| brief(&it.to_string()));
@@ -20,10 +21,11 @@ impl Shape {
         }
         let inner = self
             .most_like(unread)
-            .and_then(|new| new.misread_part(unread));
+            .and_then(|new| new.misread_part(unread, language));
         Some(inner.unwrap_or_else(|| match unread.rules.get("const") {
-            Some(name @ Value::String(_)) => format!(
-                " has the stored variant {name}, which the new type lacks (`#[serde(alias = {name})]` declares a rename)"
+            Some(name @ Value::String(text)) => format!(
+                " has the stored variant {name}, which the new type lacks ({} declares a rename)",
+                language.variant_alias(text)
             ),
             _ => {
                 let [old, new] = [old, self].map(|it| brief(&it.to_string()));
@@ -51,7 +53,7 @@ impl Shape {
 }
 
 impl Form {
-    fn misread_part(&self, old: &Self) -> Option<String> {
+    fn misread_part(&self, old: &Self, language: Language) -> Option<String> {
         let step = |part: &str| {
             part.strip_prefix("properties/")
                 .map_or_else(|| "[]".to_owned(), |it| format!(".{it}"))
@@ -60,7 +62,7 @@ impl Form {
             .parts
             .iter()
             .find_map(|(part, old)| match self.parts.get(part) {
-                Some(new) => Some(step(part) + &new.misreading(old)?),
+                Some(new) => Some(step(part) + &new.misreading(old, language)?),
                 None => Some(step(part) + " is stored, and the new type lacks it"),
             });
         let mut added = self.parts.keys().filter(|it| !old.parts.contains_key(*it));

@@ -4,7 +4,7 @@ use rkv_tables::prelude::*;
 use rkv_tables::schemars::{Schema, SchemaGenerator, json_schema};
 use rkv_tables::untyped::tuple::Kind;
 use rkv_tables::untyped::{
-    Call, Definition, FieldInfo, IndexInfo, Layout, Row, RowType, TableInfo,
+    Call, Definition, FieldInfo, IndexInfo, Language, Layout, Row, RowType, TableInfo,
 };
 use rkv_tables::{Service, Test};
 use serde_json::{Value, json};
@@ -110,6 +110,7 @@ fn define(table_name: String) -> Definition {
     Definition {
         name: env!("CARGO_PKG_NAME"),
         version: "1",
+        language: Language::Rust,
         protocols: &[],
         tables: leak([TableInfo {
             layout,

@@ -50,6 +50,8 @@ pub(crate) enum Machine {
     Query(Named<Request>),
     /// Print the tables, commands and queries of a service, and the progress of its jobs
     Describe(Name),
+    /// Print a typed client for a service, as one file without dependencies
+    Client(Named<Generate>),
     /// Print the rows of a service's table, one line of JSON each
     Rows(Named<data::Rows>),
     /// Add a row to a service's table, or replace the row with the same key
@@ -105,6 +107,13 @@ pub(crate) struct Named<T: clap::Args> {
 }
 
 #[derive(Debug, clap::Args)]
+pub(crate) struct Generate {
+    /// Write the client in TypeScript, which is the only language so far
+    #[arg(long, required = true)]
+    ts: bool,
+}
+
+#[derive(Debug, clap::Args)]
 pub(crate) struct Confirmed {
     /// Do not ask for confirmation
     #[arg(short, long)]
@@ -113,7 +122,7 @@ pub(crate) struct Confirmed {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Add {
-    /// A component, a core module, a folder to build, or the id of an uploaded module. `-` is standard input
+    /// A .ts or .js file, a folder to build, a component, a core module, or the id of an uploaded module. `-` is standard input
     pub(crate) module: PathBuf,
     #[command(flatten)]
     pub(crate) limits: LimitFlags,
@@ -123,7 +132,7 @@ pub(crate) struct Add {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Ship {
-    /// A component, a core module, or a folder to build. `-` is standard input
+    /// A .ts or .js file, a folder to build, a component or a core module. `-` is standard input
     pub(crate) source: PathBuf,
     /// Replay this many recent commands in the dry run, and compare the results [default: chosen by the node]
     #[arg(long, value_name = "NUMBER", conflicts_with_all = ["reset", "from_snapshot"])]

@@ -8,6 +8,15 @@ use clap::Subcommand;
 pub(crate) enum Module {
     #[command(flatten)]
     Shared(SharedModule),
+    /// Run the tests of a service, without a node
+    ///
+    /// Runs the files whose names end in .test.ts or .test.js, or `cargo test` in a folder with Cargo.toml. Exits with 1 if a
+    /// test fails.
+    Test {
+        /// A folder, a test file, or a script that has a test file beside it
+        #[arg(default_value = ".")]
+        source: PathBuf,
+    },
     /// Remove a module from the cluster
     ///
     /// Refused while the module is active in a machine, or a rollback needs it.
@@ -31,10 +40,13 @@ pub(crate) enum SharedModule {
         /// Create a memory machine instead of a service with tables
         #[arg(long)]
         memory: bool,
+        /// Write the service in TypeScript instead of Rust
+        #[arg(long, conflicts_with_all = ["sdk", "memory"])]
+        ts: bool,
     },
-    /// Build the module in a folder, and print the path of the component
+    /// Build a script or a folder, and print the path of the component
     Build {
-        /// The folder that contains Cargo.toml
+        /// A .ts or .js file, or a folder of `rkv module new`
         #[arg(default_value = ".")]
         folder: PathBuf,
     },
@@ -42,7 +54,7 @@ pub(crate) enum SharedModule {
     ///
     /// Runs `rkvd fsm check`, whose help explains the options. Exits with 1 if the check finds a problem.
     Check {
-        /// A component, a core module, or a folder to build. `-` is standard input
+        /// A .ts or .js file, a folder to build, a component or a core module. `-` is standard input
         #[arg(default_value = ".")]
         source: PathBuf,
         /// Options for `rkvd fsm check`, such as --entries FILE
@@ -54,13 +66,13 @@ pub(crate) enum SharedModule {
     /// A service runs beside the store, in a machine named after the module. Any other module runs in the machine
     /// `main`. Prints the module's log messages and events. The node and its state are deleted on exit.
     Dev {
-        /// A component, a core module, or a folder to build
+        /// A .ts or .js file, a folder to build, a component or a core module
         #[arg(default_value = ".")]
         source: PathBuf,
     },
     /// Upload a module to all nodes, and print its id
     Upload {
-        /// A component, a core module, or a folder to build. `-` is standard input
+        /// A .ts or .js file, a folder to build, a component or a core module. `-` is standard input
         source: PathBuf,
     },
     /// List the uploaded modules

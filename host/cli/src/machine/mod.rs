@@ -3,6 +3,7 @@
 mod add;
 mod advice;
 mod calls;
+mod client;
 mod data;
 mod describe;
 pub(crate) mod dry_run;
@@ -75,6 +76,7 @@ pub(crate) async fn run(
             calls::query(&client_of(&name), output, args).await?
         }
         Machine::Describe(it) => describe::run(&client_of(&it.name), output).await?,
+        Machine::Client(Named { name, .. }) => client::print(&client_of(&name), &name).await?,
         Machine::Rows(Named { name, args }) => data::print_rows(&client_of(&name), &args).await?,
         Machine::Put(Named { name, args }) => return data::put(&client_of(&name), args).await,
         Machine::Delete(Named { name, args }) => {

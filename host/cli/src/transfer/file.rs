@@ -349,7 +349,10 @@ mod tests {
                     let told = error.to_string();
                     let line = told.split([' ', ':']).nth(1).expect(&told);
                     let lines = file.split(|byte| *byte == b'\n').count();
-                    assert!((1..=lines).contains(&line.parse().expect(&told)), "{told}");
+                    assert!(
+                        (1..=lines).contains(&line.parse::<usize>().expect(&told)),
+                        "{told}"
+                    );
                 }
             }
         }

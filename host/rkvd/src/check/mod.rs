@@ -17,6 +17,7 @@ mod history;
 mod replica;
 mod report;
 mod run;
+mod samples;
 mod stored;
 mod text;
 

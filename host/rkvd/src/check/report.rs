@@ -46,20 +46,24 @@ pub(super) fn module(module: &Module, took: Duration, out: &mut impl Write) -> i
     out.flush()
 }
 
-/// Prints where the commands come from. `examples` is the number of commands in the file.
+/// Prints where the commands come from. `examples` is the number of commands in the file, and `samples` the number
+/// of calls that were made from the schema.
 pub(super) fn sources(
     options: &Options,
     module: &Module,
-    examples: usize,
+    (examples, samples): (usize, usize),
     out: &mut impl Write,
 ) -> io::Result<()> {
     write!(out, "entries ")?;
     if let Some(path) = &options.entries {
         write!(out, "{examples} of {}, then ", path.display())?;
     }
+    if samples > 0 {
+        write!(out, "{samples} made from the schema, then ")?;
+    }
     let kind = if speaks_kv(module.description()) {
         "for rkv:kv@2"
-    } else if examples > 0 {
+    } else if examples + samples > 0 {
         "like them"
     } else {
         "of random bytes"

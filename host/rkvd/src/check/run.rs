@@ -8,8 +8,8 @@ use std::time::Instant;
 use super::baseline::Baseline;
 use super::compare::Scenario;
 use super::history::{Entry, commands_for, history};
-use super::report;
 use super::text::{BadLine, parse_lines};
+use super::{report, samples};
 use fastrand::Rng;
 use rkv_types::Limits;
 use rkv_wasm::{Engine, EngineError, MAX_MODULE_BYTES, Module, ModuleError, with_guest_stack};
@@ -98,7 +98,7 @@ pub enum CheckError {
 /// # Errors
 /// If the module could not be checked.
 pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<Verdict, CheckError> {
-    let examples = match &options.entries {
+    let mut examples = match &options.entries {
         Some(path) => read_entries(path)?,
         None => Vec::new(),
     };
@@ -114,13 +114,20 @@ pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<Verdict, 
     report::module(&module, started.elapsed(), out)?;
 
     let mut rng = Rng::with_seed(options.seed);
+    let given = examples.len();
+    // A closure can keep state where the packer does not see it, and only valid calls reach it.
+    if module.description().has_script() {
+        let schema =
+            with_guest_stack(|| super::stored::schema_of(&module)).map_err(CheckError::Thread)?;
+        examples.extend(samples::calls(&schema.unwrap_or_default(), &mut rng));
+    }
     let generated = commands_for(
         module.description(),
         &examples,
         options.count as usize,
         &mut rng,
     );
-    report::sources(options, &module, examples.len(), out)?;
+    report::sources(options, &module, (given, examples.len() - given), out)?;
     let commands = examples.into_iter().chain(generated).collect();
     let entries = history(commands, &mut rng);
     with_guest_stack(|| compare(&module, &entries, options.seed, out))

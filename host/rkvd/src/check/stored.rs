@@ -45,7 +45,25 @@ fn failed(doing: &'static str) -> impl Fn(StateError) -> Finding {
     }
 }
 
-impl Check<'_> {
+impl<'a> Check<'a> {
+    fn new(module: &Module, entries: &'a [Entry], seed: u64) -> Self {
+        let setup = Setup {
+            module: module.clone(),
+            limits: Limits {
+                quota_bytes: QUOTA_BYTES,
+                ..LIMITS
+            },
+            maps: None,
+            scratch: None,
+            machine: None,
+        };
+        Self {
+            setup,
+            entries,
+            seed,
+        }
+    }
+
     fn open(&self, saved: Option<Saved>, now: Context) -> Result<Stored, StateError> {
         Stored::open(
             self.setup.clone(),
@@ -142,6 +160,15 @@ impl Check<'_> {
     }
 }
 
+/// The schema that a service writes into an empty map. `None` if it fails to, which the check will report.
+pub(super) fn schema_of(module: &Module) -> Option<serde_json::Value> {
+    let state = Check::new(module, &[], 0)
+        .open(None, Context::default())
+        .ok()?;
+    serde_json::from_slice(&rkv_schema::get(&state.map().view(), rkv_schema::SCHEMA_KEY).ok()??)
+        .ok()
+}
+
 /// Checks a stored machine and prints the results.
 pub(super) fn check(
     module: &Module,
@@ -149,21 +176,7 @@ pub(super) fn check(
     seed: u64,
     out: &mut impl Write,
 ) -> io::Result<Verdict> {
-    let setup = Setup {
-        module: module.clone(),
-        limits: Limits {
-            quota_bytes: QUOTA_BYTES,
-            ..LIMITS
-        },
-        maps: None,
-        scratch: None,
-        machine: None,
-    };
-    let mut check = Check {
-        setup,
-        entries,
-        seed,
-    };
+    let mut check = Check::new(module, entries, seed);
     let mut baseline = match check.run(None) {
         Ok(baseline) => baseline,
         Err(finding) => {

@@ -1,7 +1,7 @@
 //! Random rows of random types through random activations and rollbacks, also during jobs, beside a model.
 //!
 //! Every value reads back equal, each timer runs once or is listed, and the plan announces every loss. `Test` compares the
-//! indexes with the rows.
+//! indexes with the rows. The versions are written in Rust, in TypeScript, or in either.
 
 mod service;
 
@@ -22,7 +22,11 @@ const FIELDS: [Name; 4] = ["p", "q", "r", "s"];
 /// The version of a table's rows, and the rows with all fields that any version has written.
 type Stored = (u32, BTreeMap<u32, Fields>);
 
+/// The values of [`Version::is_typescript`] from which each activation chooses.
+type Languages = &'static [bool];
+
 struct World {
+    languages: Languages,
     random: Rng,
     test: Test<Random>,
     active: Version,
@@ -50,11 +54,12 @@ fn is_overdue(row: &Fields, now_ms: u64) -> bool {
 }
 
 impl World {
-    fn new(seed: u64) -> Self {
+    fn new(seed: u64, languages: Languages) -> Self {
         let active = Version::default();
         active.select();
         let (random, test, previous) = (Rng::with_seed(seed), Test::new(), active.clone());
         Self {
+            languages,
             random,
             test,
             active,
@@ -118,7 +123,10 @@ impl World {
         next
     }
 
-    fn activate(&mut self, next: Version) {
+    fn activate(&mut self, mut next: Version) {
+        // A separate generator, so that each seed has the same history in all languages.
+        let mut choice = Rng::with_seed(self.random.get_seed());
+        next.is_typescript = *choice.choice(self.languages).unwrap();
         let (before, had_jobs, now_ms) =
             (opened(&mut self.test), self.test.has_jobs(), self.now_ms());
         next.select();
@@ -299,10 +307,34 @@ impl World {
 }
 
 #[test]
-fn small_tables() {
+fn small_tables_in_rust() {
+    small_tables(&[false]);
+}
+
+#[test]
+fn small_tables_in_typescript() {
+    small_tables(&[true]);
+}
+
+#[test]
+fn small_tables_in_both_languages() {
+    small_tables(&[false, true]);
+}
+
+#[test]
+fn jobs_that_outlast_activations_in_rust() {
+    large_table(&[false]);
+}
+
+#[test]
+fn jobs_that_outlast_activations_in_both_languages() {
+    large_table(&[false, true]);
+}
+
+fn small_tables(languages: Languages) {
     let mut seen = BTreeMap::<_, u32>::new();
     for seed in 0..25 {
-        let mut world = World::new(seed);
+        let mut world = World::new(seed, languages);
         (0..40).for_each(|_| world.step(&TABLES, 0));
         world
             .seen
@@ -322,10 +354,9 @@ fn small_tables() {
     }
 }
 
-#[test]
-fn a_table_whose_jobs_outlast_activations() {
+fn large_table(languages: Languages) {
     const ROWS: u32 = 10_020;
-    let mut world = World::new(1);
+    let mut world = World::new(1, languages);
     let fields = [("at", Type::Steady), ("p", Type::Byte), ("q", Type::Wide)].into();
     let mut version = Version::default();
     version.tables.insert(

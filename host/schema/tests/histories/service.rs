@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
 use rkv_tables::schemars::{Schema, SchemaGenerator, json_schema};
-use rkv_tables::untyped::{Definition, FieldInfo, IndexInfo, Layout, Row, RowType, TableInfo};
+use rkv_tables::untyped::{
+    Definition, FieldInfo, IndexInfo, Language, Layout, Row, RowType, TableInfo,
+};
 use rkv_tables::{Bytes, Result, Service, Steady, Timestamp, Tx, refuse};
 use rkv_tuple::Kind;
 use serde_json::value::RawValue;
@@ -204,6 +206,7 @@ impl RowType for Rows {
 pub(crate) struct Version {
     pub(crate) tables: BTreeMap<Name, Table>,
     pub(crate) dropped: Vec<Name>,
+    pub(crate) is_typescript: bool,
 }
 
 fn leak<T>(value: T) -> &'static T {
@@ -212,9 +215,46 @@ fn leak<T>(value: T) -> &'static T {
 
 thread_local!(static ACTIVE: Cell<Option<&'static Definition>> = const { Cell::new(None) });
 
+type Factory = Box<dyn Fn(&str) -> &'static Definition>;
+
+thread_local!(static IN_TYPESCRIPT: Factory = {
+    let entry = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/histories/service.ts");
+    Box::new(rkv_script::load_factory(rkv_packer::program_of(entry.as_ref()).unwrap()))
+});
+
 impl Version {
     /// Makes this the version that [`Random`] stands for on this thread.
     pub(crate) fn select(&self) {
+        match self.is_typescript {
+            true => ACTIVE.set(Some(IN_TYPESCRIPT.with(|make| make(&self.described())))),
+            false => self.select_rust(),
+        }
+    }
+
+    /// The input of `service.ts`.
+    fn described(&self) -> String {
+        let table = |(name, it): (&Name, &Table)| {
+            let fields: Value = it
+                .fields
+                .iter()
+                .map(|(name, it)| (*name, format!("{it:?}")))
+                .collect();
+            let former: Value = it
+                .former
+                .iter()
+                .map(|(name, it)| (*name, json!([format!("{:?}", it.0), it.1])))
+                .collect();
+            let indexed: Vec<Name> = it.indexes().filter(|it| *it != "at").collect();
+            (
+                *name,
+                json!({"version": it.version, "fields": fields, "indexed": indexed, "hasTimer": it.has_timer, "former": former}),
+            )
+        };
+        json!({"tables": self.tables.iter().map(table).collect::<Value>(), "drop": self.dropped})
+            .to_string()
+    }
+
+    fn select_rust(&self) {
         let info = |(&name, table): (&Name, &Table)| {
             let field = |name: Name| FieldInfo {
                 name,
@@ -252,6 +292,7 @@ impl Version {
         ACTIVE.set(Some(leak(Definition {
             name: "random",
             version: "1",
+            language: Language::Rust,
             protocols: &[],
             tables: self.tables.iter().map(info).collect::<Vec<_>>().leak(),
             dropped: self.dropped.clone().leak(),

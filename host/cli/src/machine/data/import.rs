@@ -32,7 +32,7 @@ struct Rows {
 impl Rows {
     fn takes(&self, row: &Row, most: u16) -> bool {
         (&self.table, self.version) == (&row.table, row.version)
-            && self.lines.len() < most.into()
+            && self.lines.len() < usize::from(most)
             && self.json.len() + row.json.len() <= BATCH_BYTES
     }
 

@@ -1,0 +1,183 @@
+// `db` and `tx`. They have no state of their own: Rust knows the running call.
+
+import type * as Api from "rkv";
+import { host } from "./host.ts";
+import { numberOf } from "./runtime.ts";
+
+/** A loop reads few rows at first, because it may end early. */
+const FIRST_BATCH = 8;
+const LAST_BATCH = 512;
+
+/** The number of writes so far, by table. Only differences within one call are used. */
+const writes: number[] = [];
+
+function tableOf(table: unknown): number {
+  return numberOf(table, "table", "the first argument");
+}
+
+function written(table: unknown): number {
+  const number = tableOf(table);
+  writes[number] = (writes[number] ?? 0) + 1;
+  return number;
+}
+
+type Selection = [table: number, index: string, prefix: unknown[], ranges: unknown[], isBackwards: boolean];
+
+class Rows<Row> implements Api.Rows<Row, unknown> {
+  readonly #selection: Selection;
+
+  constructor(...selection: Selection) {
+    this.#selection = selection;
+  }
+
+  range(bounds: unknown): Rows<Row> {
+    const [table, index, prefix, ranges, isBackwards] = this.#selection;
+    return new Rows(table, index, prefix, [...ranges, bounds], isBackwards);
+  }
+
+  backwards(): Rows<Row> {
+    const [table, index, prefix, ranges] = this.#selection;
+    return new Rows(table, index, prefix, ranges, true);
+  }
+
+  page(after: string | null, limit: number): Api.Page<Row> {
+    return host.page(...this.#selection, after, limit);
+  }
+
+  first(): Row | null {
+    return this.page(null, 1).items[0] ?? null;
+  }
+
+  take(limit: number): Row[] {
+    if (!(limit >= 0)) throw new TypeError("`take` needs the number of rows");
+    const rows: Row[] = [];
+    for (let after: string | null = null; rows.length < limit; ) {
+      const { items, next } = this.page(after, Math.min(limit - rows.length, LAST_BATCH));
+      rows.push(...items);
+      if (next === null) break;
+      after = next;
+    }
+    return rows;
+  }
+
+  toArray(): Row[] {
+    return this.take(Number.POSITIVE_INFINITY);
+  }
+
+  count(): number {
+    return host.count(...this.#selection);
+  }
+
+  *[Symbol.iterator](): Iterator<Row> {
+    const table = this.#selection[0];
+    const before = writes[table];
+    for (let after: string | null = null, limit = FIRST_BATCH; ; limit = Math.min(4 * limit, LAST_BATCH)) {
+      const { items, next } = this.page(after, limit);
+      for (const row of items) {
+        yield row;
+        // The loop could otherwise see an outdated row, or see a row twice.
+        if (writes[table] !== before) {
+          throw new TypeError("the table was written during a loop over its rows: loop over `toArray()` or `take(n)`");
+        }
+      }
+      if (next === null) return;
+      after = next;
+    }
+  }
+
+  get [Symbol.toStringTag](): string {
+    return "Rows";
+  }
+}
+
+class Db {
+  get now(): number {
+    return host.now();
+  }
+
+  get timestamp(): Date {
+    return host.timestamp();
+  }
+
+  get caller(): string {
+    return host.caller();
+  }
+
+  get context(): unknown {
+    return host.context();
+  }
+
+  usage(): unknown {
+    return host.usage();
+  }
+
+  get(table: unknown, key: unknown): unknown {
+    return host.get(tableOf(table), key);
+  }
+
+  require(table: unknown, key: unknown): unknown {
+    return host.require(tableOf(table), key);
+  }
+
+  find(table: unknown, index: string, ...prefix: unknown[]): Rows<unknown> {
+    return new Rows(tableOf(table), index, prefix, [], false);
+  }
+
+  all(table: unknown): Rows<unknown> {
+    return this.find(table, "key");
+  }
+}
+
+class Tx extends Db {
+  get due(): unknown {
+    return host.due();
+  }
+
+  insert(table: unknown, row: unknown): void {
+    host.insert(written(table), row);
+  }
+
+  put(table: unknown, row: unknown): void {
+    host.put(written(table), row);
+  }
+
+  delete(table: unknown, row: unknown): void {
+    host.delete(written(table), row);
+  }
+
+  nextId(table?: unknown): bigint {
+    return host.nextId(table === undefined ? null : tableOf(table));
+  }
+
+  setLastId(last: bigint, table?: unknown): void {
+    host.setLastId(last, table === undefined ? null : tableOf(table));
+  }
+
+  uuid(): string {
+    return host.uuid();
+  }
+
+  attempt(part: () => unknown): unknown {
+    let result: unknown;
+    host.attempt(() => {
+      result = part();
+    });
+    return result;
+  }
+
+  emit(event: Api.Event, key: unknown, data: unknown): void {
+    numberOf(event, "kind of event", "the first argument");
+    if (!["string", "number", "bigint"].includes(typeof key)) {
+      throw new TypeError("the key of an event is a string or a number, and comes before the data");
+    }
+    host.emit(String(key), data, event.name);
+  }
+
+  emitJson(key: string, data: unknown): void {
+    host.emit(key, data);
+  }
+}
+
+export const db = Object.freeze(new Db() satisfies Record<keyof Api.Db, unknown>);
+export const tx = Object.freeze(new Tx() satisfies Record<keyof Api.Tx, unknown>);
+for (const { prototype } of [Rows, Db, Tx]) Object.freeze(prototype);

@@ -1,0 +1,78 @@
+// An instance may be replaced between any two calls, so nothing may stay in its memory. Freezing makes such a mistake an
+// exception instead of a value that is sometimes lost.
+
+const kept: unknown[] = [];
+/** A regular expression with `g` or `y` must write its `lastIndex`, so it is reset instead. */
+const expressions: RegExp[] = [];
+
+/** Registers the top-level variables of a module. The packer adds this call to each module. */
+export function keep(values: unknown[]): void {
+  for (const value of values) kept.push(value);
+}
+
+export function resetExpressions(): void {
+  for (let at = 0; at < expressions.length; at++) expressions[at].lastIndex = 0;
+}
+
+function frozen(): never {
+  throw new TypeError("a value of the top level cannot change, because it would be lost: keep state in a table");
+}
+
+function mutatorsOf(value: object): string[] {
+  if (value instanceof Map || value instanceof WeakMap) {
+    return ["set", "delete", "clear", "getOrInsert", "getOrInsertComputed"];
+  }
+  if (value instanceof Set || value instanceof WeakSet) return ["add", "delete", "clear"];
+  return value instanceof Date ? Object.getOwnPropertyNames(Date.prototype).filter((it) => it.startsWith("set")) : [];
+}
+
+function freezeKept(): void {
+  const seen = new Set<unknown>([globalThis]);
+  while (kept.length > 0) {
+    const value = kept.pop();
+    const isObject = (typeof value === "object" && value !== null) || typeof value === "function";
+    if (!isObject || seen.has(value) || ArrayBuffer.isView(value)) continue;
+    seen.add(value);
+    if (value instanceof RegExp) {
+      if (value.global || value.sticky) expressions.push(value);
+      continue;
+    }
+    for (const key of Reflect.ownKeys(value)) kept.push(Reflect.getOwnPropertyDescriptor(value, key)?.value);
+    if (value instanceof Map || value instanceof Set) keep([...value.keys(), ...value.values()]);
+    for (const name of mutatorsOf(value)) Reflect.defineProperty(value, name, { value: frozen });
+    Object.freeze(value);
+  }
+}
+
+/** Lets `error.name = ..` or `counts.constructor = 1` create an own property, which a frozen prototype would forbid. */
+function allowOverriding(prototype: object, names: string[]): void {
+  for (const name of names) {
+    const value = Reflect.get(prototype, name);
+    Reflect.defineProperty(prototype, name, {
+      get: () => value,
+      set(own) {
+        if (this === prototype) frozen();
+        Object.defineProperty(this, name, { value: own, writable: true, enumerable: true, configurable: true });
+      },
+    });
+  }
+}
+
+/** Runs once, after the top level of all modules. */
+export function seal(): void {
+  const inherited = Object.getOwnPropertyNames(Object.prototype).filter((it) => it !== "__proto__");
+  allowOverriding(Object.prototype, inherited);
+  for (const { prototype } of [Error, TypeError, RangeError, SyntaxError]) {
+    allowOverriding(prototype, ["name", "message"]);
+  }
+  // The enumerable globals are those of the SDK and of the author.
+  keep(Object.values(globalThis));
+  freezeKept();
+  // One level is enough to stop accidents. A deep walk would make each start of an instance much slower.
+  for (const name of Object.getOwnPropertyNames(globalThis)) {
+    const value = Reflect.get(globalThis, name);
+    if (value instanceof RegExp || ArrayBuffer.isView(value)) continue;
+    Object.freeze(value);
+    Object.freeze(value?.prototype);
+  }
+}

@@ -1,0 +1,65 @@
+// Replaces the globals that would differ between nodes, and adds those that authors expect.
+
+import { host } from "./host.ts";
+
+export const RealDate = Date;
+
+/** A `Date` whose present is the time of the log entry. */
+function LogDate(...args: unknown[]): Date | string {
+  if (!new.target) return String(host.timestamp());
+  return Reflect.construct(RealDate, args.length > 0 ? args : [host.timestamp()], new.target);
+}
+
+const now = (): number => (host.timestamp() as Date).getTime();
+Object.assign(LogDate, { prototype: RealDate.prototype, parse: RealDate.parse, UTC: RealDate.UTC, now });
+RealDate.prototype.constructor = LogDate;
+Math.random = () => host.random();
+
+/** Text for any value, also for those that JSON lacks. */
+export function show(value: unknown, depth = 0): string {
+  if (typeof value === "string") return depth > 0 ? JSON.stringify(value) : value;
+  if (typeof value === "bigint") return `${value}n`;
+  if (typeof value !== "object" || value === null || value instanceof Error) return String(value);
+  if (depth > 8) return "...";
+  const inner = (it: unknown): string => show(it, depth + 1);
+  if ("toJSON" in value && typeof value.toJSON === "function") return show(value.toJSON(), depth);
+  if (Array.isArray(value) || value instanceof Set || value instanceof Map || value instanceof Uint8Array) {
+    return `[${[...value].map(inner).join(", ")}]`;
+  }
+  return `{${Object.entries(value)
+    .map(([name, it]) => `${name}: ${inner(it)}`)
+    .join(", ")}}`;
+}
+
+const logger =
+  (level: string) =>
+  (...values: unknown[]): void => {
+    const text = values.map((it) => show(it)).join(" ");
+    host.log(level, text.toWellFormed());
+  };
+
+class TextEncoder {
+  encode(text = ""): Uint8Array {
+    return host.encode(text.toWellFormed());
+  }
+}
+
+class TextDecoder {
+  readonly #isFatal: boolean;
+
+  constructor(encoding = "utf-8", options: { fatal?: boolean } = {}) {
+    if (!/^utf-?8$/i.test(encoding)) throw new RangeError(`only UTF-8 can be decoded, not ${encoding}`);
+    this.#isFatal = Boolean(options.fatal);
+  }
+
+  decode(bytes: Uint8Array = new Uint8Array()): string {
+    const text: string = host.decode(bytes instanceof ArrayBuffer ? new Uint8Array(bytes) : bytes, this.#isFatal);
+    return text.startsWith("\uFEFF") ? text.slice(1) : text;
+  }
+}
+
+const levels = ["log", "info", "warn", "error", "debug"].map((level) => [level, logger(level)]);
+Object.assign(globalThis, { Date: LogDate, TextEncoder, TextDecoder, console: Object.fromEntries(levels) });
+for (const name of ["Atomics", "SharedArrayBuffer", "queueMicrotask"]) Reflect.deleteProperty(globalThis, name);
+// These are setters, so freezing would not stop a call from changing them for the next.
+for (const name of ["prepareStackTrace", "stackTraceLimit"]) Reflect.deleteProperty(Error, name);

@@ -1,0 +1,15 @@
+// The functions that are written in Rust. Each checks its arguments. Tables, types and services are numbers here.
+
+type Native = (...args: unknown[]) => never;
+
+type Declaring = "type" | "table" | "service";
+type Reading = "now" | "timestamp" | "caller" | "context" | "usage" | "get" | "require" | "page" | "count";
+type Writing = "insert" | "put" | "delete" | "nextId" | "setLastId" | "uuid" | "due" | "emit" | "attempt";
+type Library = "decimal" | "calculate" | "round" | "compare" | "log" | "encode" | "decode" | "random";
+type Testing = "start" | "run" | "read" | "advance" | "setTimestamp" | "events" | "activate";
+
+// The result `never` can be assigned to any type: the declarations in rkv.d.ts say what each caller returns.
+export const host: Record<Declaring | Reading | Writing | Library | Testing, Native> = Object.freeze(
+  Reflect.get(globalThis, "rkvHost"),
+);
+Reflect.deleteProperty(globalThis, "rkvHost");

@@ -1,0 +1,292 @@
+//! A value between JSON and JavaScript. Unlike both, it has exact integers, times, decimals and bytes.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use rkv_tables::untyped::tuple::{pack_bool, pack_integer, pack_null, pack_text};
+use rkv_tables::{Bytes, Decimal, KeyPart, Timestamp};
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserializer as _, Serialize, Serializer};
+use serde_json::value::RawValue;
+
+/// The largest integer that a JavaScript number holds exactly, with both of its neighbours.
+pub(crate) const MAX_SAFE: i64 = (1 << 53) - 1;
+
+/// serde_json, which the host and services in Rust use, reads 128 levels.
+pub(crate) const MAX_DEPTH: usize = 64;
+
+const MAX_QUOTED_CHARS: usize = 60;
+
+pub(crate) type Members = Vec<(Cow<'static, str>, Data)>;
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) enum Data {
+    #[default]
+    Null,
+    Bool(bool),
+    /// A number in JavaScript, of at most [`MAX_SAFE`].
+    Int(i64),
+    /// A bigint in JavaScript: whether it is negative, and its magnitude.
+    Big(bool, u128),
+    Float(f64),
+    Text(String),
+    Time(Timestamp),
+    Decimal(Decimal),
+    Bytes(Bytes),
+    List(Vec<Data>),
+    Object(Members),
+    /// An object whose keys are data. In JavaScript it has no prototype, so that `constructor` is a key like any other.
+    Record(Members),
+}
+
+/// Why a value was refused, and where.
+#[derive(Debug)]
+pub(crate) struct Fault {
+    path: String,
+    reason: String,
+}
+
+impl Fault {
+    pub(crate) fn new(reason: impl Into<String>) -> Self {
+        let (path, reason) = (String::new(), reason.into());
+        Self { path, reason }
+    }
+
+    pub(crate) fn too_deep() -> Self {
+        Self::new(format!(
+            "is nested more than {MAX_DEPTH} levels deep, or contains itself"
+        ))
+    }
+
+    /// The same fault, seen from the object or list that has the value under `step`.
+    pub(crate) fn within(mut self, step: impl fmt::Display) -> Self {
+        let (step, dot) = (
+            brief(&step.to_string()),
+            if self.path.is_empty() { "" } else { "." },
+        );
+        self.path = brief(&format!("{step}{dot}{}", self.path));
+        self
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.path.is_empty() {
+            true => f.write_str(&self.reason),
+            false => write!(f, "{}: {}", self.path, self.reason),
+        }
+    }
+}
+
+impl From<Fault> for String {
+    fn from(fault: Fault) -> Self {
+        fault.to_string()
+    }
+}
+
+fn brief(text: &str) -> String {
+    let printable = |char: char| if char.is_control() { ' ' } else { char };
+    text.chars().take(MAX_QUOTED_CHARS).map(printable).collect()
+}
+
+impl Data {
+    /// Reads JSON without a type. An integer beyond [`MAX_SAFE`] is [`Self::Big`].
+    pub(crate) fn parse(json: &[u8]) -> Result<Self, Fault> {
+        Self::of_raw(serde_json::from_slice(json).map_err(malformed)?, 0)
+    }
+
+    /// Descends through raw values, because serde_json would round an integer of more than 64 bits.
+    fn of_raw(raw: &RawValue, depth: usize) -> Result<Self, Fault> {
+        let json = raw.get();
+        Ok(match json.as_bytes()[0] {
+            b'[' | b'{' if depth >= MAX_DEPTH => return Err(Fault::too_deep()),
+            b'[' => {
+                let items: Vec<&RawValue> = serde_json::from_str(json).map_err(malformed)?;
+                let item = |(at, raw)| Self::of_raw(raw, depth + 1).map_err(|it| it.within(at));
+                Self::List(
+                    items
+                        .into_iter()
+                        .enumerate()
+                        .map(item)
+                        .collect::<Result<_, _>>()?,
+                )
+            }
+            b'{' => {
+                let members = serde_json::Deserializer::from_str(json).deserialize_map(RawMembers);
+                let member = |(name, raw): (String, _)| match Self::of_raw(raw, depth + 1) {
+                    Ok(value) => Ok((name.into(), value)),
+                    Err(fault) => Err(fault.within(name)),
+                };
+                Self::Object(
+                    members
+                        .map_err(malformed)?
+                        .into_iter()
+                        .map(member)
+                        .collect::<Result<_, _>>()?,
+                )
+            }
+            b'"' => Self::Text(serde_json::from_str(json).map_err(malformed)?),
+            b'n' => Self::Null,
+            first @ (b't' | b'f') => Self::Bool(first == b't'),
+            _ => match Self::big(json) {
+                Some(big) => big.small().map_or(big, Self::Int),
+                None => Self::Float(serde_json::from_str(json).map_err(malformed)?),
+            },
+        })
+    }
+
+    /// Reads the digits of an integer of up to 128 bits.
+    pub(crate) fn big(digits: &str) -> Option<Self> {
+        let magnitude = digits.strip_prefix('-');
+        let number: u128 = magnitude.unwrap_or(digits).parse().ok()?;
+        let is_negative = magnitude.is_some() && number > 0;
+        (!is_negative || number <= i128::MIN.unsigned_abs())
+            .then_some(Self::Big(is_negative, number))
+    }
+
+    /// The sign and the magnitude of an integer.
+    pub(crate) fn integer(&self) -> Option<(bool, u128)> {
+        match *self {
+            Self::Int(number) => Some((number < 0, number.unsigned_abs().into())),
+            Self::Big(is_negative, magnitude) => Some((is_negative, magnitude)),
+            _ => None,
+        }
+    }
+
+    /// The value of an integer of at most [`MAX_SAFE`].
+    pub(crate) fn small(&self) -> Option<i64> {
+        let (is_negative, magnitude) = self.integer()?;
+        let number = i64::try_from(magnitude).ok().filter(|it| *it <= MAX_SAFE)?;
+        Some(if is_negative { -number } else { number })
+    }
+
+    pub(crate) fn of_u64(number: u64) -> Self {
+        Self::Big(false, number.into())
+    }
+
+    /// A count or a time in milliseconds, which never reaches [`MAX_SAFE`].
+    pub(crate) fn of_count(number: impl TryInto<i64>) -> Self {
+        Self::Int(number.try_into().map_or(MAX_SAFE, |it| it.min(MAX_SAFE)))
+    }
+
+    pub(crate) fn object<const N: usize>(members: [(&'static str, Self); N]) -> Self {
+        Self::Object(members.map(|(name, value)| (name.into(), value)).into())
+    }
+
+    pub(crate) fn members(&self) -> &[(Cow<'static, str>, Self)] {
+        match self {
+            Self::Object(members) | Self::Record(members) => members,
+            _ => &[],
+        }
+    }
+
+    /// The member of an object. A missing member is null.
+    pub(crate) fn get(&self, name: &str) -> &Self {
+        let found = self.members().iter().find(|it| it.0 == name);
+        found.map_or(&Self::Null, |it| &it.1)
+    }
+
+    pub(crate) fn json(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("data has only text keys")
+    }
+
+    /// The value as a message quotes it.
+    pub(crate) fn shown(&self) -> String {
+        brief(&String::from_utf8_lossy(&self.json()))
+    }
+
+    /// Appends a value that a type of keys has accepted.
+    pub(crate) fn pack(&self, key: &mut Vec<u8>) {
+        match self {
+            Self::Bool(value) => pack_bool(*value, key),
+            Self::Text(text) => pack_text(text, key),
+            Self::Time(time) => time.pack(key),
+            Self::Decimal(number) => number.pack(key),
+            Self::Bytes(bytes) => bytes.pack(key),
+            other => match other.integer() {
+                Some((is_negative, magnitude)) => pack_integer(is_negative, magnitude, key),
+                None => pack_null(key),
+            },
+        }
+    }
+}
+
+fn malformed(error: serde_json::Error) -> Fault {
+    let message = error.to_string();
+    Fault::new(
+        message
+            .rsplit_once(" at line ")
+            .map_or(&*message, |it| it.0),
+    )
+}
+
+/// Reads the members of an object in their order, including duplicates.
+struct RawMembers;
+
+impl<'a> Visitor<'a> for RawMembers {
+    type Value = Vec<(String, &'a RawValue)>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<Self::Value, M::Error> {
+        std::iter::from_fn(|| map.next_entry().transpose()).collect()
+    }
+}
+
+impl Serialize for Data {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Null => to.serialize_unit(),
+            Self::Bool(value) => value.serialize(to),
+            Self::Int(number) => number.serialize(to),
+            Self::Big(false, magnitude) => magnitude.serialize(to),
+            Self::Big(true, magnitude) => magnitude.cast_signed().wrapping_neg().serialize(to),
+            Self::Float(number) => number.serialize(to),
+            Self::Text(text) => text.serialize(to),
+            Self::Time(time) => time.serialize(to),
+            Self::Decimal(number) => number.serialize(to),
+            Self::Bytes(bytes) => bytes.serialize(to),
+            Self::List(items) => items.serialize(to),
+            Self::Object(members) | Self::Record(members) => {
+                to.collect_map(members.iter().map(|(name, value)| (name, value)))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const EXACT: &str = r#"{"a":[9007199254740993,-170141183460469231731687303715884105728,0.1,-3,null,true],"é\n":{"b":340282366920938463463374607431768211455}}"#;
+
+    #[test]
+    fn json_is_written_as_it_was_read() {
+        assert_eq!(
+            Data::parse(EXACT.as_bytes()).unwrap().json(),
+            EXACT.as_bytes()
+        );
+    }
+
+    #[test]
+    fn damaged_json_is_refused_or_read_as_a_value_that_can_be_written() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut accepted = 0;
+        for _ in 0..20_000 {
+            let mut json = EXACT.as_bytes().to_vec();
+            for _ in 0..random.usize(1..4) {
+                let at = random.usize(..json.len());
+                json[at] = *random.choice(b"[]{}\",:-e.09 \\u\xff").unwrap();
+            }
+            let Ok(data) = Data::parse(&json) else {
+                continue;
+            };
+            assert_eq!(Data::parse(&data.json()).unwrap(), data);
+            accepted += 1;
+        }
+        assert!(accepted > 500, "{accepted}");
+        assert!(Data::parse(("[".repeat(10_000) + &"]".repeat(10_000)).as_bytes()).is_err());
+    }
+}

@@ -1,0 +1,42 @@
+//! Runs a service that is written in TypeScript: QuickJS as a second front end of [`rkv_tables::untyped`].
+//!
+//! Compiled to WebAssembly, this crate is the interpreter in the module of every such service. `rkv` also links it, to check a
+//! script and to run its tests. The folder `sdk` has the part that is written in TypeScript.
+//!
+//! ```text
+//! guest, testing            the exports of the component; the functions behind "rkv/test"
+//! start                     loads a program
+//! declare, access, library  the functions that the SDK calls: declarations; tables; decimals, text and the log
+//! service, rows             a service and its tables, as `rkv-tables` sees them
+//! engine, lend              calls into JavaScript; the transaction of the running call
+//! values                    converts between JavaScript values and `Data`
+//! types, schema             checks `Data` against a type; describes a type
+//! data, program             a value; compiled JavaScript modules
+//! ```
+
+mod access;
+mod data;
+mod declare;
+mod engine;
+#[cfg(target_arch = "wasm32")]
+mod guest;
+mod lend;
+mod library;
+mod program;
+mod rows;
+mod schema;
+mod service;
+mod start;
+#[cfg(not(target_arch = "wasm32"))]
+mod testing;
+mod types;
+mod values;
+
+pub use engine::explain;
+pub use program::{Program, RUNTIME, SDK_PREFIX};
+pub use service::Script;
+#[cfg(not(target_arch = "wasm32"))]
+pub use start::load_factory;
+pub use start::load_service;
+#[cfg(not(target_arch = "wasm32"))]
+pub use testing::run_tests;

@@ -1,0 +1,114 @@
+//! The rows of a table whose type is declared in TypeScript.
+
+use rkv_tables::schemars::{Schema, SchemaGenerator};
+use rkv_tables::untyped::{Layout, Row, RowType};
+use rkv_tables::{Result, Tx};
+
+use crate::data::{Data, Fault};
+use crate::engine::{self, values};
+use crate::lend::Access;
+use crate::types::{Type, Unknown};
+
+#[derive(Debug)]
+pub(crate) struct Rows {
+    pub(crate) layout: &'static Layout,
+    pub(crate) row: &'static Type,
+    /// The row of the previous version, and the callback that converts it.
+    pub(crate) former: Option<(&'static Type, u32)>,
+    /// The callback of each index that is a timer.
+    pub(crate) timers: Vec<Option<u32>>,
+}
+
+fn read(row: &Type, json: &[u8], unknown: Unknown) -> Result<Data, Fault> {
+    row.accept(Data::parse(json)?, unknown)
+}
+
+impl Rows {
+    pub(crate) fn decode(&self, json: &[u8]) -> Result<Data, Fault> {
+        read(self.row, json, Unknown::Ignore)
+    }
+
+    /// Encodes a row that its type has accepted.
+    pub(crate) fn encode(&self, row: &Data) -> Row {
+        let packed = |fields: &[&str]| {
+            let mut tuple = Vec::with_capacity(32);
+            fields.iter().for_each(|it| row.get(it).pack(&mut tuple));
+            tuple
+        };
+        let indexes = self.layout.indexes.iter();
+        Row {
+            json: row.json(),
+            key: packed(self.layout.key),
+            values: indexes
+                .map(|it| (*row.get(it.fields[0]) != Data::Null).then(|| packed(it.fields)))
+                .collect(),
+        }
+    }
+
+    /// Packs a value for a field of the key or of an index.
+    pub(crate) fn pack(&self, field: &str, value: Data, tuple: &mut Vec<u8>) -> Result<(), Fault> {
+        let own = self
+            .row
+            .fields()
+            .iter()
+            .find(|it| it.0 == field)
+            .expect("the declaration was checked");
+        let value = own.1.required().accept(value, Unknown::Refuse);
+        value
+            .map_err(|it| it.within(field).within(self.layout.name))?
+            .pack(tuple);
+        Ok(())
+    }
+}
+
+impl RowType for Rows {
+    fn describe(&self, generator: &mut SchemaGenerator) -> Schema {
+        self.row.describe(generator)
+    }
+
+    fn describe_former(&self, generator: &mut SchemaGenerator) -> Option<Schema> {
+        self.former.map(|it| it.0.describe(generator))
+    }
+
+    fn read(&self, json: &[u8]) -> Result<Row, String> {
+        Ok(self.encode(&self.decode(json)?))
+    }
+
+    fn read_strictly(&self, json: &str) -> Result<Row, String> {
+        Ok(self.encode(&read(self.row, json.as_bytes(), Unknown::Refuse)?))
+    }
+
+    fn convert(&self, json: &[u8]) -> Result<Vec<u8>, String> {
+        let (former, callback) = self
+            .former
+            .ok_or("the module has no `from` for the previous version")?;
+        let old = read(former, json, Unknown::Ignore)?;
+        let name = format_args!("the conversion of {}", self.layout.name);
+        let new = engine::call((callback, name), Access::None, &old, |new| {
+            Ok(self.row.accept(values().to_data(new)?, Unknown::Refuse)?)
+        });
+        new.map(|it| it.json()).map_err(|it| it.message)
+    }
+
+    fn check_former(&self, json: &str) -> Result<(), String> {
+        let checked = self
+            .former
+            .map(|it| read(it.0, json.as_bytes(), Unknown::Refuse));
+        Ok(checked.transpose().map(drop)?)
+    }
+
+    fn fire(&self, tx: &mut Tx<'_>, index: usize, json: &[u8]) -> Result<()> {
+        let (table, timer) = (self.layout.name, self.layout.indexes[index].name);
+        let callback = self.timers[index].expect("the index is a timer");
+        let row = self.decode(json).expect("the row was just written");
+        engine::seed(
+            tx.context().seed,
+            &[table.as_bytes(), timer.as_bytes(), json],
+        );
+        let name = format_args!("the timer {table}.{timer}");
+        engine::call((callback, name), Access::Write(tx), &row, |_| {
+            Ok(Data::Null)
+        })
+        .map(drop)
+    }
+}

@@ -1,0 +1,96 @@
+//! Loads a program into the engine of this thread.
+
+use rkv_tables::untyped::Definition;
+use rquickjs::loader::Loader;
+use rquickjs::{Ctx, Object, Runtime};
+
+use crate::engine::{self, Native, explain, values};
+use crate::program::{Program, RUNTIME};
+use crate::service::Script;
+use crate::values::{Js, Values};
+use crate::{access, declare, library};
+
+/// Runs the top level of a program, and then freezes all that later calls could use to keep state. Returns the exports of the
+/// author's first module.
+pub(crate) fn load(
+    program: &'static Program<'static>,
+    further: &[(&str, Native)],
+    configure: impl FnOnce(&Runtime),
+) -> Result<Object<'static>, String> {
+    assert!(!engine::is_installed(), "a thread has one engine");
+    let context = engine::create(program, configure).map_err(|error| error.to_string())?;
+    let run = || {
+        let host = Object::new(context.clone())?;
+        for (name, native) in
+            [declare::NATIVES, access::NATIVES, library::NATIVES, further].concat()
+        {
+            host.set(name, engine::function(&context, native)?)?;
+        }
+        context.globals().set("rkvHost", host)?;
+        engine::install(Values::new(evaluate(&context, program, RUNTIME)?)?);
+        let exports = evaluate(&context, program, &program.entry)?;
+        values().export("seal")?.call::<_, ()>(())?;
+        Ok(exports)
+    };
+    run().map_err(|error| match error {
+        rquickjs::Error::WouldBlock => format!(
+            "{}: the top level waits for a promise that is never resolved",
+            program.entry
+        ),
+        error => explain(&context, &error),
+    })
+}
+
+fn evaluate(
+    context: &Ctx<'static>,
+    mut program: &'static Program<'static>,
+    name: &str,
+) -> rquickjs::Result<Object<'static>> {
+    let (module, done) = program.load(context, name, None)?.eval()?;
+    done.finish::<()>()?;
+    module.namespace()
+}
+
+/// Loads a program, and makes its default export the service that [`Script`] stands for on this thread. `configure` may set
+/// limits of the engine. A thread can load one program.
+///
+/// # Errors
+///
+/// If the top level throws an exception, or exports no service.
+pub fn load_service(
+    program: &'static Program<'static>,
+    configure: impl FnOnce(&Runtime),
+) -> Result<&'static Definition, String> {
+    let exported = load(program, &[], configure)?.get("default").ok();
+    let advice = "write `export default service({ .. })`";
+    exported
+        .and_then(select)
+        .ok_or_else(|| format!("{} exports no service: {advice}", program.entry))
+}
+
+/// For property tests: loads a program whose default export is a function that makes a service from a text. The result calls
+/// that function, and selects the service as [`load_service`] does.
+///
+/// # Panics
+///
+/// If the program throws an exception, or makes no service.
+#[cfg(not(target_arch = "wasm32"))]
+pub fn load_factory(program: &'static Program<'static>) -> impl Fn(&str) -> &'static Definition {
+    let exports = load(program, &[], |_| {}).unwrap_or_else(|reason| panic!("{reason}"));
+    move |text| {
+        let made = exports
+            .get("default")
+            .and_then(|it: rquickjs::Function<'static>| it.call((text,)));
+        select(made.unwrap_or_else(|error| panic!("{}", explain(exports.ctx(), &error))))
+            .expect("a service")
+    }
+}
+
+fn select(value: Js) -> Option<&'static Definition> {
+    let number = values()
+        .export("serviceOf")
+        .and_then(|it| it.call::<_, Option<usize>>((value,)));
+    let service = declare::service(number.ok()??).ok()?;
+    Script::select(service);
+    Some(&service.definition)
+}

@@ -1,0 +1,306 @@
+//! `rkv machine client`: a client in TypeScript, from the schema of a service. A module can write any schema, so each of its
+//! names and texts is escaped.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use rkv_client::Client;
+use rkv_client::tables::{Function, Schema};
+use serde_json::{Map, Value, json};
+
+/// The part that is the same for all services.
+const RUNTIME: &str = include_str!("../../template/client/runtime.ts");
+
+/// The keywords that the client needs to find the integers of 64 bits in a result.
+const DECODED: [&str; 4] = ["$ref", "enum", "required", "type"];
+
+const MAX_SAFE: i64 = (1 << 53) - 1;
+
+pub(super) async fn print(client: &Client, machine: &str) -> anyhow::Result<()> {
+    let schema: Schema = client.schema().await?;
+    Ok(io::stdout().write_all(generate(machine, &schema).as_bytes())?)
+}
+
+fn generate(machine: &str, schema: &Schema) -> String {
+    let writer = Writer::of(schema);
+    let types = schema.types.iter().map(|(name, it)| {
+        format!(
+            "{}export type {} = {};\n\n",
+            doc(it["description"].as_str(), ""),
+            writer.names[name],
+            writer.type_of(it)
+        )
+    });
+    let results = |all: &BTreeMap<String, Function>| -> Vec<Value> {
+        all.iter()
+            .map(|(name, it)| json!([name, shape(&it.result)]))
+            .collect()
+    };
+    let shapes: Map<String, Value> = schema
+        .types
+        .iter()
+        .map(|(name, it)| (name.clone(), shape(it)))
+        .collect();
+    let described = json!({ "machine": machine, "commands": results(&schema.commands), "queries": results(&schema.queries), "types": shapes });
+    format!(
+        "// A client for a service of rkv. `rkv machine client --ts` has written this file: run it again after a change of the service.\n\n\
+         {types}export interface Commands {{\n{commands}}}\n\nexport interface Queries {{\n{queries}}}\n\n\
+         /** Makes a client. It opens no connection before the first call. */\n\
+         export function connect(options: Options): {{ commands: Commands; queries: Queries }} {{\n  \
+         return clientOf(options, JSON.parse({described})) as never;\n}}\n\n{RUNTIME}",
+        types = types.collect::<String>(),
+        commands = writer.methods(&schema.commands, "CommandOptions"),
+        queries = writer.methods(&schema.queries, "QueryOptions"),
+        described = Value::from(described.to_string()),
+    )
+}
+
+/// A schema without the keywords that decoding does not need, and with one keyword for all lists of variants.
+fn shape(schema: &Value) -> Value {
+    let mut own: Map<String, Value> = entries(schema)
+        .filter(|it| DECODED.contains(&&**it.0))
+        .map(|(name, it)| (name.clone(), it.clone()))
+        .collect();
+    let mut add =
+        |name: &str, value: Option<Value>| own.extend(value.map(|it| (name.to_owned(), it)));
+    let all = |list: &Value| list.as_array().map(|it| it.iter().map(shape).collect());
+    add("big", is_big(schema).then_some(true.into()));
+    add(
+        "properties",
+        schema["properties"].as_object().map(|it| {
+            it.iter()
+                .map(|(name, it)| (name.clone(), shape(it)))
+                .collect()
+        }),
+    );
+    add("values", values_of(schema).map(shape));
+    add(
+        "items",
+        schema["items"].is_object().then(|| shape(&schema["items"])),
+    );
+    add(
+        "tuple",
+        tuple_of(schema).map(|it| it.iter().map(shape).collect()),
+    );
+    add(
+        "any",
+        all(&schema["oneOf"]).or_else(|| all(&schema["anyOf"])),
+    );
+    add("all", all(&schema["allOf"]));
+    own.into()
+}
+
+fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}
+
+/// Whether an integer can be beyond the exact range of a JavaScript number.
+fn is_big(schema: &Value) -> bool {
+    let format = schema["format"].as_str().unwrap_or_default();
+    let is_within = |bound: &str| {
+        schema[bound]
+            .as_i64()
+            .is_some_and(|it| (-MAX_SAFE..=MAX_SAFE).contains(&it))
+    };
+    ["int64", "uint64", "int128", "uint128"].contains(&format)
+        && !(is_within("minimum") && is_within("maximum"))
+}
+
+/// The schema of the values of a map.
+fn values_of(schema: &Value) -> Option<&Value> {
+    let of_numbers = entries(&schema["patternProperties"]).next().map(|it| it.1);
+    of_numbers.or(Some(&schema["additionalProperties"]).filter(|it| it.is_object() || **it == true))
+}
+
+/// The schemas of the items of a tuple.
+fn tuple_of(schema: &Value) -> Option<&Vec<Value>> {
+    schema["prefixItems"]
+        .as_array()
+        .or(schema["items"].as_array())
+}
+
+fn doc(text: Option<&str>, indent: &str) -> String {
+    let words: Vec<&str> = text
+        .unwrap_or_default()
+        .split(|it: char| it.is_whitespace() || it.is_control())
+        .filter(|it| !it.is_empty())
+        .collect();
+    match words.is_empty() {
+        true => String::new(),
+        false => format!("{indent}/** {} */\n", words.join(" ").replace("*/", "* /")),
+    }
+}
+
+/// A name of a property or a method. `new` would declare a constructor.
+fn key(name: &str) -> String {
+    let is_word = name.starts_with(|it: char| !it.is_ascii_digit())
+        && name
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || it == '_');
+    match is_word && name != "new" {
+        true => name.to_owned(),
+        false => Value::from(name).to_string(),
+    }
+}
+
+struct Writer {
+    /// The names of the service's types in TypeScript.
+    names: BTreeMap<String, String>,
+}
+
+impl Writer {
+    fn of(schema: &Schema) -> Self {
+        let is_separator = |it: char| !it.is_ascii_alphanumeric();
+        let code = RUNTIME
+            .lines()
+            .filter(|it| !it.trim_start().starts_with(['/', '*']));
+        let mut taken: Vec<String> = code
+            .flat_map(|it| it.split(is_separator))
+            .chain(["Commands", "Queries"])
+            .map(str::to_owned)
+            .collect();
+        let mut names = BTreeMap::new();
+        for original in schema.types.keys() {
+            let words = original.split(is_separator).filter(|it| !it.is_empty());
+            let mut name: String = words.map(|it| it[..1].to_uppercase() + &it[1..]).collect();
+            if !name.starts_with(|it: char| it.is_ascii_alphabetic()) {
+                name.insert(0, 'T');
+            }
+            while taken.contains(&name) {
+                name.push('_');
+            }
+            taken.push(name.clone());
+            names.insert(original.clone(), name);
+        }
+        Self { names }
+    }
+
+    fn methods(&self, all: &BTreeMap<String, Function>, options: &str) -> String {
+        let method = |(name, function): (&String, &Function)| {
+            let is_plain = ["required", "oneOf", "anyOf", "allOf", "$ref"]
+                .iter()
+                .all(|it| function.arguments.get(it).is_none());
+            let (mark, arguments, result) = (
+                if is_plain { "?" } else { "" },
+                self.type_of(&function.arguments),
+                self.type_of(&function.result),
+            );
+            format!(
+                "{}  {}(args{mark}: {arguments}, options?: {options}): Promise<{result}>;\n",
+                doc(Some(&function.doc), "  "),
+                key(name)
+            )
+        };
+        all.iter().map(method).collect()
+    }
+
+    fn type_of(&self, schema: &Value) -> String {
+        let listed = |keyword: &str, separator: &str| {
+            let types: Vec<String> = schema[keyword]
+                .as_array()?
+                .iter()
+                .map(|it| self.type_of(it))
+                .collect();
+            Some(format!(
+                "({})",
+                if types.is_empty() {
+                    "never".to_owned()
+                } else {
+                    types.join(separator)
+                }
+            ))
+        };
+        let referred = schema["$ref"]
+            .as_str()
+            .and_then(|it| self.names.get(it.rsplit('/').next()?))
+            .cloned();
+        let parts = [
+            referred,
+            self.own_type(schema),
+            listed("allOf", " & "),
+            listed("oneOf", " | "),
+            listed("anyOf", " | "),
+        ];
+        let own = match &Vec::from_iter(parts.into_iter().flatten())[..] {
+            [] => return "unknown".to_owned(),
+            parts => parts.join(" & "),
+        };
+        if schema["nullable"] == true && own != "null" {
+            format!("{own} | null")
+        } else {
+            own
+        }
+    }
+
+    fn own_type(&self, schema: &Value) -> Option<String> {
+        if let Some(values) = schema["enum"].as_array().filter(|it| !it.is_empty()) {
+            let values: Vec<String> = values.iter().map(Value::to_string).collect();
+            return Some(if values.len() == 1 {
+                values.concat()
+            } else {
+                format!("({})", values.join(" | "))
+            });
+        }
+        Some(match schema["type"].as_str()? {
+            "integer" if is_big(schema) => "bigint".to_owned(),
+            "integer" | "number" => "number".to_owned(),
+            name @ ("string" | "boolean" | "null") => name.to_owned(),
+            "array" => match tuple_of(schema) {
+                Some(items) => format!(
+                    "[{}]",
+                    Vec::from_iter(items.iter().map(|it| self.type_of(it))).join(", ")
+                ),
+                None => format!("Array<{}>", self.type_of(&schema["items"])),
+            },
+            _ => self.object(schema),
+        })
+    }
+
+    fn object(&self, schema: &Value) -> String {
+        let property = |(name, property): (&String, &Value)| {
+            let is_required = schema["required"]
+                .as_array()
+                .is_some_and(|all| all.iter().any(|it| it == name));
+            let doc = doc(property["description"].as_str(), "").replace('\n', " ");
+            format!(
+                "{doc}{}{}: {}",
+                key(name),
+                if is_required { "" } else { "?" },
+                self.type_of(property)
+            )
+        };
+        let properties: Vec<String> = entries(&schema["properties"]).map(property).collect();
+        match (properties.is_empty(), values_of(schema)) {
+            (true, Some(values)) => format!("{{ [key: string]: {} }}", self.type_of(values)),
+            (true, None) if schema["additionalProperties"] == false => {
+                "{ [key: string]: never }".to_owned()
+            }
+            (true, None) => "{ [key: string]: unknown }".to_owned(),
+            (false, None) => format!("{{ {} }}", properties.join("; ")),
+            (false, Some(_)) => format!("{{ {}; [key: string]: unknown }}", properties.join("; ")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_and_texts_of_a_module_stay_data() {
+        let row = json!({"type": "object", "description": "a */ evil() /*", "properties": {"a\"b": {"type": "integer", "format": "uint64"}}});
+        let function = json!({"doc": "x\n*/", "arguments": {"type": "object"}, "result": {"$ref": "#/components/schemas/options"}});
+        let schema = json!({
+            "tables": {}, "commands": {"new": function}, "queries": {}, "events": {}, "types": {"options": row, "1 x": {}},
+            "unused_tables": [], "jobs": [], "set_aside": [],
+        });
+        let text = generate("seats", &serde_json::from_value(schema).unwrap());
+        for expected in [
+            "/** a * / evil() /* */\nexport type Options_ = { \"a\\\"b\"?: bigint };",
+            "export type T1X = unknown;",
+            "/** x * / */\n  \"new\"(args?: { [key: string]: unknown }, options?: CommandOptions): Promise<Options_>;",
+        ] {
+            assert!(text.contains(expected), "{expected} is not in {text}");
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! `rkv module` for a service in TypeScript: `new --ts`, `build` and `test`.
+
+use std::env;
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, anyhow, bail};
+
+use crate::output::shown;
+use crate::{Outcome, author};
+
+/// The service of `docs/services/tutorial.md`. `new` replaces [`NAME`] in these files and in their names.
+const TEMPLATE: [(&str, &str); 5] = [
+    ("todo.ts", include_str!("../template/typescript/todo.ts")),
+    (
+        "todo.test.ts",
+        include_str!("../template/typescript/todo.test.ts"),
+    ),
+    (
+        "version-2.ts",
+        include_str!("../template/typescript/version-2.ts"),
+    ),
+    (
+        "tsconfig.json",
+        include_str!("../template/typescript/tsconfig.template.json"),
+    ),
+    ("rkv.d.ts", rkv_packer::DECLARATIONS),
+];
+
+const NAME: &str = "todo";
+
+/// The script that a SOURCE argument means: the file itself, or `NAME/NAME.ts` in a folder without `Cargo.toml`.
+pub(crate) fn entry_of(source: &Path) -> Option<PathBuf> {
+    if !source.is_dir() {
+        return rkv_packer::is_script(source).then(|| source.to_owned());
+    }
+    let name = fs::canonicalize(source)
+        .ok()?
+        .file_name()?
+        .to_str()?
+        .to_owned();
+    let mut files = ["ts", "js"]
+        .into_iter()
+        .map(|it| source.join(format!("{name}.{it}")));
+    files
+        .find(|it| it.is_file())
+        .filter(|_| !source.join("Cargo.toml").exists())
+}
+
+pub(crate) fn pack(entry: &Path) -> anyhow::Result<Vec<u8>> {
+    rkv_packer::pack(entry).map_err(|message| anyhow!(message))
+}
+
+/// Writes the module beside the script, and returns its path.
+pub(crate) fn build(entry: &Path) -> anyhow::Result<PathBuf> {
+    let path = entry.with_extension("wasm");
+    fs::write(&path, pack(entry)?).with_context(|| format!("cannot write {}", path.display()))?;
+    Ok(path)
+}
+
+/// Creates a folder with a service, its test, and the files that an editor needs.
+pub(crate) fn new(folder: &Path) -> anyhow::Result<()> {
+    let name = author::name_of_new(folder)?;
+    if name == "version-2" {
+        bail!("a file of the new folder has that name: choose another");
+    }
+    fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    for (file, text) in TEMPLATE {
+        let text = text
+            .replace(&format!("\"{NAME}\""), &format!("{name:?}"))
+            .replace(&format!("./{NAME}."), &format!("./{name}."));
+        fs::write(folder.join(file.replace(NAME, name)), text)?;
+    }
+    Ok(fs::write(folder.join(".gitignore"), "*.wasm\n")?)
+}
+
+fn is_test(path: &Path) -> bool {
+    rkv_packer::is_script(path)
+        && path
+            .with_extension("")
+            .extension()
+            .is_some_and(|it| it == "test")
+}
+
+/// The test files in a folder, the test file of a script, or the test file itself.
+fn test_files(source: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let unreadable = || format!("cannot read {}", source.display());
+    let mut files = match fs::metadata(source).with_context(unreadable)?.is_dir() {
+        true => fs::read_dir(source)
+            .with_context(unreadable)?
+            .map(|it| Ok(it?.path()))
+            .collect::<anyhow::Result<_>>()?,
+        false => vec![
+            source.to_owned(),
+            source.with_extension("test.ts"),
+            source.with_extension("test.js"),
+        ],
+    };
+    files.retain(|it| is_test(it) && it.is_file());
+    files.sort();
+    Ok(files)
+}
+
+/// Runs the tests of a script, or `cargo test` for a folder with a crate.
+pub(crate) fn test(source: &Path) -> anyhow::Result<Outcome> {
+    let ended = |command: &mut Command| -> anyhow::Result<Outcome> {
+        let status = command
+            .status()
+            .with_context(|| format!("cannot run {}", command.get_program().display()))?;
+        Ok(Outcome::Ended(u8::from(!status.success())))
+    };
+    if source.join("Cargo.toml").exists() {
+        return ended(Command::new("cargo").arg("test").current_dir(source));
+    }
+    // On a node, local time is UTC. The C library takes the zone from the environment, which a process cannot safely change.
+    if env::var_os("TZ").is_none_or(|it| it != "UTC0") {
+        return ended(
+            Command::new(env::current_exe()?)
+                .args(["module", "test", "--"])
+                .arg(source)
+                .env("TZ", "UTC0"),
+        );
+    }
+    let (mut passed, mut failed, mut lines) = (0, 0, io::stdout());
+    let mut report = |name: &str, failure: Option<String>| {
+        let name = shown(name.as_bytes());
+        *if failure.is_some() {
+            &mut failed
+        } else {
+            &mut passed
+        } += 1;
+        // The exit code has the result, also if nobody reads these lines.
+        let _ = match failure {
+            None => writeln!(lines, "ok      {name}"),
+            Some(reason) => writeln!(
+                lines,
+                "FAILED  {name}\n        {}",
+                shown(reason.as_bytes())
+            ),
+        };
+    };
+    for file in test_files(source)? {
+        if let Err(reason) = rkv_packer::test(&file, &mut report) {
+            report(&file.display().to_string(), Some(reason));
+        }
+    }
+    if passed + failed == 0 {
+        bail!(
+            "{} has no tests: call `test` of \"rkv/test\" in a file whose name ends in .test.ts",
+            source.display()
+        );
+    }
+    eprintln!("{passed} passed, {failed} failed");
+    Ok(Outcome::Ended(u8::from(failed > 0)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A reader who runs `rkv module new --ts` must get the code that the tutorial shows.
+    #[test]
+    fn the_code_of_the_tutorial_is_that_of_the_template() {
+        let blocks = include_str!("../../../docs/services/tutorial.md")
+            .split("```")
+            .skip(1)
+            .step_by(2);
+        let code: Vec<&str> = blocks
+            .filter_map(|block| block.strip_prefix("ts\n"))
+            .collect();
+        assert!(code.len() >= 4);
+        for block in code {
+            assert!(
+                TEMPLATE.iter().any(|file| file.1.contains(block)),
+                "{block}"
+            );
+        }
+    }
+}

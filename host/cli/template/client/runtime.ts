@@ -1,0 +1,246 @@
+export interface Options {
+  /** The URLs of the nodes, or of a proxy: `["http://127.0.0.1:10002"]`. */
+  endpoints: readonly string[];
+  /** A token of `rkv token add`. */
+  token?: string;
+  /** The name of the machine, if it differs from the one for which this file was written. */
+  machine?: string;
+  /** How long a call is repeated. The default is 30 s. A command stops after 50 s, while its key is still remembered. */
+  timeoutMs?: number;
+  /** How long one node may take before the next is asked. The default is 10 s. */
+  attemptMs?: number;
+  fetch?: typeof fetch;
+}
+
+export interface CommandOptions {
+  /** A command runs once for each key. The default is a random key for each call. */
+  idempotencyKey?: string;
+}
+
+export interface QueryOptions {
+  /** A stale query needs no majority, and may miss recent commands. */
+  consistency?: "linearizable" | "stale";
+}
+
+/** The service has refused the call, and nothing was changed. */
+export class Refusal extends Error {
+  override readonly name = "Refusal";
+  /** The code of the service. Its own codes begin at 10. */
+  readonly code: number;
+
+  constructor(code: number, message: string) {
+    super(message);
+    this.code = code;
+  }
+}
+
+/** The command may have run, or may still run. Repeat it with this key within a minute of the first call, or read the state. */
+export class OutcomeUnknown extends Error {
+  override readonly name = "OutcomeUnknown";
+  readonly idempotencyKey: string;
+
+  constructor(idempotencyKey: string, reason: string) {
+    super(`the outcome of the command is unknown: ${reason}`);
+    this.idempotencyKey = idempotencyKey;
+  }
+}
+
+/** The command has run, but the cluster no longer has its result. */
+export class AlreadyApplied extends Error {
+  override readonly name = "AlreadyApplied";
+}
+
+/** The cluster has not run the call, and nothing was changed. */
+export class RequestFailed extends Error {
+  override readonly name = "RequestFailed";
+  /** A code of rkv's HTTP API, such as `permission_denied`, or `unavailable` if no node has answered. */
+  readonly code: string;
+
+  constructor(code: string, message: string) {
+    super(message);
+    this.code = code;
+  }
+}
+
+/** The part of a JSON Schema that tells which integers are `bigint`. */
+interface Shape {
+  $ref?: string;
+  type?: string;
+  big?: boolean;
+  enum?: unknown[];
+  required?: string[];
+  properties?: Record<string, Shape>;
+  values?: Shape;
+  items?: Shape;
+  tuple?: Shape[];
+  any?: Shape[];
+  all?: Shape[];
+}
+
+interface Described {
+  machine: string;
+  commands: [string, Shape][];
+  queries: [string, Shape][];
+  types: Record<string, Shape>;
+}
+
+interface Problem {
+  code?: string;
+  detail?: string;
+  retryable?: boolean;
+  outcome?: string;
+  failure?: { code: number; message: string };
+}
+
+const isObject = (value: unknown): value is Record<string, unknown> =>
+  typeof value === "object" && value !== null && !Array.isArray(value);
+
+const mapEntries = (object: object, change: (name: string, value: unknown) => [string, unknown]): object =>
+  Object.fromEntries(Object.entries(object).map(([name, value]) => change(name, value)));
+
+/** Like `JSON.stringify`, but writes a `bigint`, and throws for a value that would be sent as another. */
+function stringify(value: unknown): string {
+  if (typeof value === "bigint") return value.toString();
+  if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`JSON has no ${value}`);
+  // Without the exponent, the service could take a rounded number for an exact integer.
+  if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER) return value.toExponential();
+  if (Array.isArray(value)) return `[${Array.from(value, stringify).join(",")}]`;
+  if (!isObject(value)) return JSON.stringify(value ?? null);
+  if (typeof value.toJSON === "function") {
+    const written: unknown = value.toJSON();
+    if (written === null) throw new TypeError(`JSON has no ${value}`);
+    return stringify(written);
+  }
+  const kind = Object.prototype.toString.call(value);
+  if (kind !== "[object Object]") throw new TypeError(`JSON has no ${kind}. Bytes are a string in base64`);
+  const members = Object.entries(value).filter(([, it]) => it !== undefined);
+  return `{${members.map(([name, it]) => `${JSON.stringify(name)}:${stringify(it)}`).join(",")}}`;
+}
+
+/** Like `JSON.parse`, but an integer beyond 2^53 is a `bigint`. Marks such integers and all strings to tell them apart. */
+function parse(json: string): unknown {
+  const marked = json.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, (token) => {
+    if (token.startsWith('"')) return `"s${token.slice(1)}`;
+    return /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"n${token}"` : token;
+  });
+  const restore = (value: unknown): unknown => {
+    if (typeof value === "string") return value.startsWith("n") ? BigInt(value.slice(1)) : value.slice(1);
+    if (Array.isArray(value)) return value.map(restore);
+    return isObject(value) ? mapEntries(value, (name, it) => [name.slice(1), restore(it)]) : value;
+  };
+  return restore(JSON.parse(marked));
+}
+
+/** Returns a function that makes each integer of 64 bits a `bigint`, also a small one. */
+function decoder(types: Record<string, Shape>): (shape: Shape | undefined, value: unknown) => unknown {
+  const partsOf = (shape: Shape): Shape[] => [
+    ...(shape.all ?? []),
+    ...(shape.$ref ? [types[shape.$ref.slice(shape.$ref.lastIndexOf("/") + 1)] ?? {}] : []),
+  ];
+  const memberOf = (shape: Shape, name: string): Shape | undefined =>
+    Object.entries(shape.properties ?? {}).find(([own]) => own === name)?.[1] ?? shape.values;
+
+  function fits(shape: Shape | undefined, value: unknown): boolean {
+    if (!shape || (value === null && !shape.enum)) return true;
+    const isInteger = typeof value === "bigint" || Number.isInteger(value);
+    const kinds = [Array.isArray(value) ? "array" : typeof value, isInteger && "integer"];
+    if ((shape.type && !kinds.includes(shape.type)) || shape.enum?.includes(value) === false) return false;
+    if (isObject(value)) {
+      if (shape.required?.some((name) => !(name in value))) return false;
+      if (!Object.entries(value).every(([name, it]) => fits(memberOf(shape, name), it))) return false;
+    }
+    return partsOf(shape).every((it) => fits(it, value)) && (shape.any?.some((it) => fits(it, value)) ?? true);
+  }
+
+  return function decode(shape, value): unknown {
+    if (!shape || value === null) return value;
+    let own: unknown = value;
+    for (const part of [...partsOf(shape), shape.any?.find((it) => fits(it, value))]) own = decode(part, own);
+    if (shape.big && Number.isInteger(own)) return BigInt(own as number);
+    if (shape.type === "number" && typeof own === "bigint") return Number(own);
+    if (Array.isArray(own)) return own.map((it, at) => decode(shape.tuple?.[at] ?? shape.items, it));
+    return isObject(own) ? mapEntries(own, (name, it) => [name, decode(memberOf(shape, name), it)]) : own;
+  };
+}
+
+function randomKey(): string {
+  const bytes = crypto.getRandomValues(new Uint8Array(16));
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+/** Sends one request. Returns the result, or a problem. An answer that is not from rkv says nothing about the outcome. */
+async function attempt(send: typeof fetch, url: string, init: RequestInit): Promise<{ result: unknown } | Problem> {
+  const lost = (detail: string, outcome = "unknown"): Problem => ({
+    code: "unavailable",
+    retryable: true,
+    detail,
+    outcome,
+  });
+  try {
+    const response = await send(url, init);
+    const text = await response.text();
+    if (response.status === 200) return { result: parse(text) };
+    const isOfRkv = response.headers.get("content-type")?.startsWith("application/problem+json");
+    if (isOfRkv) return JSON.parse(text) as Problem;
+    const detail = `${url} has answered with status ${response.status}`;
+    const isRefused = response.status >= 400 && response.status < 500 && ![408, 429].includes(response.status);
+    return isRefused ? { code: `http_${response.status}`, detail } : lost(detail);
+  } catch (error) {
+    const cause = (error as { cause?: { code?: string } }).cause?.code;
+    const wasNotSent = cause === "ECONNREFUSED" || cause === "ENOTFOUND";
+    return lost(`${url}: ${cause ?? error}`, wasNotSent ? "not_applied" : "unknown");
+  }
+}
+
+// biome-ignore lint/correctness/noUnusedVariables: the generated part calls it
+function clientOf(options: Options, described: Described): object {
+  const { timeoutMs = 30_000, attemptMs = 10_000, machine = described.machine, fetch: send = fetch } = options;
+  const endpoints = options.endpoints.map((it) => (it.includes("://") ? it : `http://${it}`).replace(/\/+$/, ""));
+  if (endpoints.length === 0) throw new TypeError("name at least one node in `endpoints`");
+  const decode = decoder(described.types);
+  let current = 0;
+
+  /** Asks one node after the other. A command has a `key`. */
+  async function call(path: string, args: unknown, key?: string): Promise<unknown> {
+    const headers = new Headers({ "content-type": "application/json" });
+    if (options.token) headers.set("authorization", `Bearer ${options.token}`);
+    if (key !== undefined) headers.set("idempotency-key", key);
+    const body = stringify(args ?? {});
+    const deadline = Date.now() + (key === undefined ? timeoutMs : Math.min(timeoutMs, 50_000));
+    let mayHaveRun = false;
+    for (let attempts = 1; ; attempts++) {
+      const at = current;
+      const signal = AbortSignal.timeout(Math.ceil(Math.max(1, Math.min(attemptMs, deadline - Date.now()))));
+      const url = `${endpoints[at]}/machines/${encodeURIComponent(machine)}/${path}`;
+      const answer = await attempt(send, url, { method: "POST", headers, body, signal, redirect: "manual" });
+      if ("result" in answer) return answer.result;
+      const { code = "unavailable", detail = code, failure, outcome, retryable } = answer;
+      if (failure) throw new Refusal(failure.code, failure.message);
+      if (outcome === "applied") throw new AlreadyApplied(detail);
+      // The cluster remembers a trap as it does a refusal, so this is also the outcome of the earlier attempts.
+      if (code === "trapped") throw new RequestFailed(code, detail);
+      mayHaveRun ||= outcome === "unknown";
+      const pauseMs = attempts % endpoints.length === 0 ? Math.min(1_000, 25 * attempts) * (1 + Math.random()) : 0;
+      const isOfNode = ["removed", "stopped", "quarantined"].includes(code);
+      if (!(retryable || isOfNode || outcome === "unknown") || Date.now() + pauseMs >= deadline) {
+        throw mayHaveRun && key !== undefined ? new OutcomeUnknown(key, detail) : new RequestFailed(code, detail);
+      }
+      if (current === at) current = (at + 1) % endpoints.length;
+      await new Promise((resolve) => setTimeout(resolve, pauseMs));
+    }
+  }
+
+  const commands = described.commands.map(([name, result]) => [
+    name,
+    async (args: unknown, own: CommandOptions = {}) =>
+      decode(result, await call(`commands/${encodeURIComponent(name)}`, args, own.idempotencyKey ?? randomKey())),
+  ]);
+  const queries = described.queries.map(([name, result]) => [
+    name,
+    async (args: unknown, { consistency }: QueryOptions = {}) => {
+      const parameters = consistency ? `?consistency=${consistency}` : "";
+      return decode(result, await call(`queries/${encodeURIComponent(name)}${parameters}`, args));
+    },
+  ]);
+  return { commands: Object.fromEntries(commands), queries: Object.fromEntries(queries) };
+}

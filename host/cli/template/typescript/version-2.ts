@@ -1,0 +1,52 @@
+import { command, event, query, refuse, service, t, table } from "rkv";
+
+const DAY = 24 * 60 * 60 * 1000;
+
+export const tasks = table("tasks", {
+  row: { id: t.u64, text: t.string, done: t.bool, until: t.optional(t.steady), owner: t.optional(t.string) },
+  key: ["id"],
+  index: ["done", "owner"],
+  timers: {
+    until(tx, task) {
+      tx.delete(tasks, task);
+    },
+  },
+});
+
+const finished = event("finished", tasks.row);
+
+export default service({
+  name: "todo",
+  version: "2.0.0",
+  tables: [tasks],
+  events: [finished],
+  commands: {
+    add: command({ text: t.string }, t.u64, (tx, { text }) => {
+      const id = tx.nextId();
+      tx.insert(tasks, { id, text, done: false });
+      return id;
+    }).doc("Adds a task, and returns its id."),
+
+    finish: command({ id: t.u64 }, (tx, { id }) => {
+      const task = tx.require(tasks, id);
+      if (task.done) refuse(10, `task ${id} is done already`);
+      task.done = true;
+      task.until = tx.now + DAY;
+      tx.put(tasks, task);
+      tx.emit(finished, id, task);
+    }).doc("Marks a task as done. It is kept for a day."),
+
+    assign: command({ id: t.u64, owner: t.string }, (tx, { id, owner }) => {
+      tx.put(tasks, { ...tx.require(tasks, id), owner });
+    }).doc("Gives a task to somebody."),
+  },
+  queries: {
+    open: query({ after: t.optional(t.cursor) }, t.page(tasks.row), (db, { after }) =>
+      db.find(tasks, "done", false).page(after, 100),
+    ).doc("The tasks that are not done, the oldest first."),
+
+    owned: query({ owner: t.string, after: t.optional(t.cursor) }, t.page(tasks.row), (db, { owner, after }) =>
+      db.find(tasks, "owner", owner).page(after, 100),
+    ).doc("The tasks of somebody."),
+  },
+});

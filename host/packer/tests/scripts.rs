@@ -1,0 +1,125 @@
+//! The SDK's own tests in the folder `scripts`, and the errors of `pack`.
+
+use std::fs;
+use std::path::Path;
+
+fn passes(name: &str, at_least: usize) {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/scripts")
+        .join(name);
+    let mut results = Vec::new();
+    rkv_packer::test(&file, |name, failure| {
+        results.push(failure.map(|it| format!("{name}: {it}")))
+    })
+    .unwrap();
+    assert!(results.len() >= at_least, "{results:?}");
+    let failures: Vec<String> = results.into_iter().flatten().collect();
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn types() {
+    passes("types.test.ts", 6);
+}
+
+#[test]
+fn tables() {
+    passes("tables.test.ts", 7);
+}
+
+#[test]
+fn versions() {
+    passes("versions.test.ts", 3);
+}
+
+/// Packs the first of these files.
+fn pack(files: &[(&str, &[u8])]) -> Result<Vec<u8>, String> {
+    let folder = tempfile::tempdir().unwrap();
+    for (name, content) in files {
+        let path = folder.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+    rkv_packer::pack(&folder.path().join(files[0].0))
+}
+
+#[test]
+fn files_import_each_other_and_give_the_same_module_in_any_folder() {
+    let files: [(&str, &[u8]); 4] = [
+        ("app/a.ts", b"\xef\xbb\xbfimport { service } from 'rkv'\r\nimport { name } from '../lib'\r\nexport default service({ name })"),
+        ("lib/index.ts", b"import './b.js'; import it from './c.json' with { type: 'json' }; export const name: string = it.name"),
+        ("lib/b.js", b"import './index.ts'"),
+        ("lib/c.json", br#"{"name": "from-json"}"#),
+    ];
+    let module = pack(&files).unwrap();
+    assert!(
+        module.starts_with(rkv_packer::INTERPRETER)
+            && module.windows(9).any(|it| it == b"from-json")
+    );
+    assert!(pack(&files).unwrap() == module);
+}
+
+#[test]
+fn a_mistake_at_the_top_level_names_its_line() {
+    for (line, expected) in [
+        (
+            "table('a', { row: { id: t.u8 }, key: ['di'] })",
+            "no field \"di\". The fields: id",
+        ),
+        (
+            "table('a', { row: { id: t.u8 }, key: ['id'], indexes: [] })",
+            "unknown field `indexes`",
+        ),
+        (
+            "table('a', { row: { id: t.number }, key: ['id'] })",
+            "id cannot be part of a key",
+        ),
+        (
+            "table('a', { row: { id: t.u8, at: t.steady }, key: ['id'], timers: { at() {} } })",
+            "t.optional(t.steady)",
+        ),
+        (
+            "table('a b', { row: { id: t.u8 }, key: ['id'] })",
+            "part of a URL",
+        ),
+        (
+            "table('a', { row: { id: t.strng }, key: ['id'] })",
+            "the field id is not a type",
+        ),
+        (
+            "t.u8.default(256)",
+            "the default: expected an integer from 0 to 255",
+        ),
+        (
+            "service({ name: 'a', commands: { a: query({}, () => 1) } })",
+            "a is not a command",
+        ),
+        (
+            "service({ name: 'a', command: {} })",
+            "unknown field `command`",
+        ),
+        (
+            "const started = Date.now()",
+            "only commands, queries and timers",
+        ),
+        ("const f = (): never => f(); f()", "RangeError"),
+        ("eval('1')", "eval is not supported"),
+    ] {
+        let source = format!("import {{ query, service, t, table }} from 'rkv'\n{line}");
+        let error = pack(&[("a.ts", source.as_bytes())]).unwrap_err();
+        assert!(
+            error.starts_with("a.ts:2:") && error.contains(expected),
+            "{error}"
+        );
+    }
+    for (source, expected) in [
+        (&b"export const a = 1"[..], "a.ts exports no service"),
+        (b"import 'zod'", "a.ts: cannot import \"zod\""),
+        (b"import './b'", "no such file"),
+        (b"\xff\xfea\0", "UTF-8"),
+        (b"await new Promise(() => {})", "never resolved"),
+    ] {
+        let error = pack(&[("a.ts", source)]).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}

@@ -1,0 +1,85 @@
+//! The commands of `rkv` for an author, and the client that it generates.
+
+use std::fs;
+use std::process::Command;
+
+use rkv_tests::command_line::{addresses, run, said, warned};
+use rkv_tests::run_program;
+
+use super::*;
+
+#[tokio::test]
+async fn a_new_service_passes_its_test_and_a_failure_names_its_line() {
+    let folder = tempfile::tempdir().unwrap();
+    let service = folder.path().join("my-list");
+    let (path, test) = (service.to_str().unwrap(), service.join("my-list.test.ts"));
+    said(&[], &["module", "new", "--ts", path], 0).await;
+    assert_eq!(
+        said(&[], &["module", "test", path], 0).await,
+        "ok      a task is finished once and then forgotten\n"
+    );
+    assert!(
+        said(&[], &["module", "build", path], 0)
+            .await
+            .ends_with("my-list.wasm\n")
+    );
+    fs::write(
+        &test,
+        fs::read_to_string(&test).unwrap().replace("24 *", "23 *"),
+    )
+    .unwrap();
+    let failed = said(&[], &["module", "test", path], 1).await;
+    assert!(
+        failed.contains("my-list.test.ts:11:") && failed.contains("expected null, found {id: 1n"),
+        "{failed}"
+    );
+    fs::write(service.join("my-list.ts"), "\nconst = 1").unwrap();
+    assert!(
+        warned(&[], &["module", "build", path], 1)
+            .await
+            .contains("my-list.ts:2:7: SyntaxError")
+    );
+}
+
+#[tokio::test]
+async fn ship_finds_state_in_a_closure() {
+    let cluster = Cluster::start(1).await;
+    let script = cluster.folder().join("counter.ts");
+    let source = "import { command, service, t } from 'rkv';
+        const next = ((count) => (by: number) => count += by)(0);
+        export default service({ name: 'counter', commands: { add: command({ by: t.u8 }, (_, { by }) => next(by)) } });";
+    fs::write(&script, source).unwrap();
+    let shipped = run(
+        &addresses(&cluster),
+        &["machine", "ship", "counter", script.to_str().unwrap()],
+        b"",
+    )
+    .await;
+    let told = String::from_utf8_lossy(&shipped.stderr);
+    assert!(
+        told.contains("FAILED  keeps nothing in its memory") && !shipped.status.success(),
+        "{told}"
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs Node and TypeScript"]
+async fn a_generated_client_is_typed_and_exact_and_fails_over() {
+    let (cluster, client) = start(1, &[]).await;
+    add_script(&client, "hazards", "hazards.ts", "").await;
+    let (nodes, folder) = (addresses(&cluster), cluster.folder());
+    for machine in ["seats", "hazards"] {
+        let generated = said(&nodes, &["machine", "client", machine, "--ts"], 0).await;
+        fs::write(folder.join(format!("{machine}.mts")), generated).unwrap();
+    }
+    fs::copy(file("caller.mts"), folder.join("caller.mts")).unwrap();
+    let mut check = Command::new(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../hack/typescript.sh"
+    ));
+    check
+        .arg("run")
+        .arg(folder.join("caller.mts"))
+        .arg(client.base());
+    assert_eq!(run_program(check).await, "done\n");
+}

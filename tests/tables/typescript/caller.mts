@@ -1,0 +1,50 @@
+// Calls `seats` in Rust and `hazards` through their generated clients, which the test puts beside this file.
+
+import { connect as connectHazards } from "./hazards.mjs";
+import { connect, OutcomeUnknown, Refusal, RequestFailed } from "./seats.mjs";
+
+declare const process: { argv: string[] };
+const node = process.argv[2];
+
+function expect(condition: boolean, what: unknown): void {
+  if (!condition) throw new Error(`wrong: ${what}`);
+}
+
+const errorOf = (call: Promise<unknown>): Promise<unknown> => call.catch((error) => error);
+
+/** Answers for the endpoint `lossy` as a node that runs a command and then loses the connection. */
+const lossy: typeof fetch = async (url, init) => {
+  const response = await fetch(String(url).replace("http://lossy", node), init);
+  if (String(url).startsWith("http://lossy")) throw new TypeError("the connection broke");
+  return response;
+};
+
+const seats = connect({ endpoints: ["lossy", node], fetch: lossy });
+await seats.commands.hold({ show: 1, seats: ["A1"], seconds: 600n });
+const refused = await errorOf(seats.commands.hold({ show: 1, seats: ["A1"] }));
+expect(refused instanceof Refusal && refused.code === 6, refused);
+const { items } = await seats.queries.mine();
+expect(items.length === 1 && items[0].show === 1 && typeof items[0].until === "number", items);
+
+const hold = { show: 2, seats: ["A1"] };
+const unknown = await errorOf(connect({ endpoints: ["lossy"], fetch: lossy, timeoutMs: 500 }).commands.hold(hold));
+expect(unknown instanceof OutcomeUnknown, unknown);
+await seats.commands.hold(hold, { idempotencyKey: (unknown as OutcomeUnknown).idempotencyKey });
+const missing = await errorOf(connect({ endpoints: [node], machine: "none" }).commands.hold(hold));
+expect(missing instanceof RequestFailed && missing.code === "no_such_machine", missing);
+
+// @ts-expect-error: a missing argument
+expect((await errorOf(seats.commands.buy({ show: 1, seat: "A1" }))) instanceof Refusal, "a missing argument");
+
+const hazards = connectHazards({ endpoints: [node] });
+for (const id of [1n, 2n ** 64n - 1n]) {
+  const note = [2n ** 53n + 1n, 1, 'n"1', { ["__proto__"]: 0.5 }];
+  await hazards.commands.put({ id, note });
+  const row = await hazards.queries.get({ id });
+  const read = row?.note as typeof note;
+  expect(row?.id === id && note.slice(0, 3).every((it, at) => it === read[at]), read);
+  expect(Object.keys(read[3]).join() === "__proto__", "an own property");
+}
+const [big, small] = await hazards.queries.shapes();
+expect(big.n === 1n && small.n === 1, "the variants");
+console.log("done");

@@ -1,0 +1,155 @@
+//! `seats` and `billing` switch between TypeScript and Rust under load, while leaders are killed.
+
+use std::cell::Cell;
+
+use futures::future::join_all;
+use rkv_tests::command_line::{addresses, said};
+use rkv_tests::wait::{TIMEOUT, check, until};
+
+use super::*;
+
+const CLIENTS: u64 = 4;
+const SWITCHES: usize = 4;
+
+/// Months that each subscription is behind, so that timers run all the time.
+const SINCE_MONTHS: u64 = 3;
+
+#[derive(Default)]
+struct Progress {
+    rounds: Cell<u64>,
+    is_over: Cell<bool>,
+}
+
+/// Sells a seat, subscribes and records usage. Returns the number of rounds, all of which were acknowledged.
+async fn work(cluster: &rkv_client::Client, number: u64, since: &str, progress: &Progress) -> u64 {
+    let (seats, billing) = (cluster.machine("seats"), cluster.machine("billing"));
+    let mut round = 0;
+    while !progress.is_over.get() {
+        let (seat, ticket) = (round.to_string(), format!("{number}-{round}"));
+        seats
+            .command::<()>("hold", &json!({"show": number, "seats": [seat]}))
+            .await
+            .unwrap();
+        seats
+            .command::<()>(
+                "hold",
+                &json!({"show": number, "seats": [format!("left {seat}")], "seconds": 1}),
+            )
+            .await
+            .unwrap();
+        seats
+            .command::<()>(
+                "buy",
+                &json!({"show": number, "seat": seat, "ticket": ticket}),
+            )
+            .await
+            .unwrap();
+        let subscribe = json!({"customer": ticket, "plan": "team", "since": since});
+        let id: u64 = billing.command("subscribe", &subscribe).await.unwrap();
+        billing
+            .command::<()>("record", &json!({"subscription": id, "units": 7}))
+            .await
+            .unwrap();
+        round += 1;
+        progress.rounds.set(progress.rounds.get() + 1);
+    }
+    round
+}
+
+async fn switch(client: &Client, machine: &str, to_script: bool) {
+    let package = if to_script {
+        format!("{machine}-ts")
+    } else {
+        format!("rkv-example-{machine}")
+    };
+    let path = format!(
+        "/machines/{machine}/activate?module={}",
+        upload(client, &package).await
+    );
+    client.post_until_final(&path, "").await.expect(200);
+    let schema: Value = client
+        .get(&format!("/machines/{machine}/schema"))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(
+        [&schema["changes"], &schema["warnings"]],
+        [&json!([]); 2],
+        "{package}"
+    );
+}
+
+#[tokio::test]
+async fn nothing_is_lost_and_each_language_fires_the_timers_of_the_other() {
+    let (mut cluster, client) = start(3, &[]).await;
+    client.add_machine("billing", guest("billing-ts"), "").await;
+    let nodes = addresses(&cluster);
+    let library = rkv_client::Client::connect(
+        &Vec::from_iter(nodes.iter().map(ToString::to_string)).join(","),
+    );
+    let library = library.expect("addresses").with_timeout(TIMEOUT);
+    let plan = json!({"name": "team", "monthly": "19.90", "per_unit": "0.004"});
+    library
+        .machine("billing")
+        .command::<()>("set_plan", &plan)
+        .await
+        .unwrap();
+    let (year, month, _) =
+        rkv_tuple::time::to_date(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64);
+    let months = year * 12 + i64::from(month) - 1 - SINCE_MONTHS as i64;
+    let (since, progress) = (
+        format!("{}-{:02}-15", months / 12, months % 12 + 1),
+        Progress::default(),
+    );
+    let more_rounds = async || {
+        let wanted = progress.rounds.get() + 2 * CLIENTS;
+        until("the clients go on", TIMEOUT, async || {
+            check(progress.rounds.get() >= wanted, String::new)
+        })
+        .await;
+    };
+    let events = async {
+        for turn in 0..SWITCHES {
+            more_rounds().await;
+            let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+            switch(&cluster.client(follower), "seats", turn % 2 == 0).await;
+            switch(&cluster.client(follower), "billing", turn % 2 == 1).await;
+            cluster.node_mut(leader).kill9();
+            more_rounds().await;
+            cluster.restart(leader).await;
+        }
+        progress.is_over.set(true);
+    };
+    let clients = join_all((0..CLIENTS).map(|number| work(&library, number, &since, &progress)));
+    let rounds: u64 = tokio::join!(events, clients).1.into_iter().sum();
+
+    let count = async |machine: &str, table: &str, filter: &[&str]| -> u64 {
+        let arguments = [&["machine", "rows", machine, table, "--count"], filter].concat();
+        said(&nodes, &arguments, 0)
+            .await
+            .trim()
+            .parse()
+            .expect("a number")
+    };
+    until("the holds have expired", TIMEOUT, async || {
+        let left = count("seats", "bookings", &[]).await;
+        check(left == rounds, || format!("{left} of {rounds}"))
+    })
+    .await;
+    assert_eq!(
+        count("seats", "bookings", &["--index", "ticket"]).await,
+        rounds
+    );
+    assert_eq!(
+        count("billing", "usage", &["--where", "units=7"]).await,
+        rounds
+    );
+    assert_eq!(
+        count("billing", "invoices", &["--where", "total=19.90"]).await,
+        SINCE_MONTHS * rounds
+    );
+    for machine in ["seats", "billing"] {
+        said(&nodes, &["machine", "verify", machine], 0).await;
+    }
+    cluster.assert_equal_digests().await;
+}
