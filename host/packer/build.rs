@@ -2,6 +2,7 @@
 //! for WebAssembly, the file is empty.
 
 use std::path::PathBuf;
+use std::process::Command;
 use std::{env, fs};
 
 use rkv_guest_build::{SHARED_FOLDER, cannot};
@@ -17,6 +18,11 @@ const SOURCES: [&str; 8] = [
     "fsm-guest/tables/src",
     "fsm-guest/tuple/src",
 ];
+
+/// QuickJS limits recursion by the stack in linear memory, which is the same on all nodes. Some of its functions hardly use
+/// that stack, and would first exhaust the native one, at a depth that depends on the processor. This definition gives each
+/// function that checks the stack a frame of at least 128 bytes.
+const C_FLAGS: &str = "-D__builtin_frame_address(level)=__builtin_alloca(128)";
 
 fn main() {
     if let Err(message) = embed() {
@@ -40,10 +46,19 @@ fn embed() -> Result<(), String> {
             workspace.join(source).display()
         );
     }
-    let component = if rkv_guest_build::clang().is_some() {
+    let component = if let Some(clang) = clang() {
         // As in host/bundled.
         let target = out_dir.ancestors().nth(4).unwrap_or(&out_dir);
-        rkv_guest_build::build(workspace, "rkv-script", &target.join(SHARED_FOLDER))?
+        let variables = [
+            ("CC_wasm32_unknown_unknown", clang),
+            ("CFLAGS_wasm32_unknown_unknown", C_FLAGS),
+        ];
+        rkv_guest_build::build_with(
+            workspace,
+            "rkv-script",
+            &target.join(SHARED_FOLDER),
+            &variables,
+        )?
     } else {
         println!(
             "cargo::warning=clang is missing, so this rkv cannot build services in TypeScript: run hack/setup.sh"
@@ -57,4 +72,12 @@ fn embed() -> Result<(), String> {
     };
     let file = out_dir.join("interpreter.wasm");
     fs::write(&file, component).map_err(|error| cannot("write", &file, error))
+}
+
+/// A C compiler for WebAssembly.
+fn clang() -> Option<&'static str> {
+    ["clang-19", "clang"].into_iter().find(|name| {
+        let targets = Command::new(name).arg("--print-targets").output();
+        targets.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains("wasm32"))
+    })
 }

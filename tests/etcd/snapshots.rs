@@ -148,7 +148,7 @@ async fn a_snapshot_of_etcd_becomes_a_cluster() {
             .await
             .expect(200);
         until("the node has recorded its address", TIMEOUT, async || {
-            let status = node.get("/status").await.expect(200);
+            let status = node.get("/servers").await.expect(200);
             check(!status.text().contains(":10002"), || status.to_string())
         })
         .await;
@@ -257,6 +257,14 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     assert_exit(&restore(&cluster, &older, None).await, 2, &["may be newer"]);
     fs::remove_file(&database).unwrap();
     fs::copy(&older, &database).unwrap();
+    let running = fs::File::open(&database).unwrap();
+    running.lock().unwrap();
+    assert_exit(
+        &restore(&cluster, &older, None).await,
+        2,
+        &["stop etcd first"],
+    );
+    drop(running);
     assert_exit(&restore(&cluster, &older, None).await, 0, &["4 keys"]);
 }
 

@@ -50,6 +50,16 @@ pub const PROFILE: [(&str, &str); 7] = [
 /// Compiles the library of `package` and wraps it into a component. Uses its own target folder,
 /// because the outer cargo holds the lock of the main one.
 pub fn build(workspace: &Path, package: &str, target_dir: &Path) -> Result<Vec<u8>, String> {
+    build_with(workspace, package, target_dir, &[])
+}
+
+/// Like [`build`], with further environment variables.
+pub fn build_with(
+    workspace: &Path,
+    package: &str,
+    target_dir: &Path,
+    variables: &[(&str, &str)],
+) -> Result<Vec<u8>, String> {
     let toolchain = Toolchain::find()?;
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     for (name, _) in env::vars_os() {
@@ -71,10 +81,7 @@ pub fn build(workspace: &Path, package: &str, target_dir: &Path) -> Result<Vec<u
         // Empty values also disable wrappers from a configuration file.
         .envs([("RUSTC_WRAPPER", ""), ("RUSTC_WORKSPACE_WRAPPER", "")]);
     toolchain.configure(&mut cargo, workspace);
-    let own_compiler = format!("CC_{}", TARGET.replace('-', "_"));
-    if let (None, Some(clang)) = (env::var_os(&own_compiler), clang()) {
-        cargo.env(own_compiler, clang);
-    }
+    cargo.envs(variables.iter().copied());
 
     let output = cargo
         .output()
@@ -89,14 +96,6 @@ pub fn build(workspace: &Path, package: &str, target_dir: &Path) -> Result<Vec<u
     let module = target_dir.join(TARGET).join(file);
     let module = fs::read(&module).map_err(|error| cannot("read", &module, error))?;
     wrap(&module).map_err(|error| format!("the state machine {package} is no component: {error}"))
-}
-
-/// A C compiler for WebAssembly, which the interpreter for TypeScript needs.
-pub fn clang() -> Option<&'static str> {
-    ["clang-19", "clang"].into_iter().find(|name| {
-        let targets = Command::new(name).arg("--print-targets").output();
-        targets.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains("wasm32"))
-    })
 }
 
 /// Whether these bytes begin as a core module. A component has another version after the same magic number.

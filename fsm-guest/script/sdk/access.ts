@@ -2,7 +2,7 @@
 
 import type * as Api from "rkv";
 import { host } from "./host.ts";
-import { numberOf } from "./runtime.ts";
+import { expectPlain, numberOf } from "./runtime.ts";
 
 /** A loop reads few rows at first, because it may end early. */
 const FIRST_BATCH = 8;
@@ -30,7 +30,9 @@ class Rows<Row> implements Api.Rows<Row, unknown> {
     this.#selection = selection;
   }
 
-  range(bounds: unknown): Rows<Row> {
+  range(bounds: object): Rows<Row> {
+    // It may be a misspelt property, and would select all rows.
+    if (Object.values(bounds).includes(undefined)) throw new TypeError("a bound is undefined: pass null for no bound");
     const [table, index, prefix, ranges, isBackwards] = this.#selection;
     return new Rows(table, index, prefix, [...ranges, bounds], isBackwards);
   }
@@ -158,6 +160,7 @@ class Tx extends Db {
   }
 
   attempt(part: () => unknown): unknown {
+    expectPlain(part, "the argument of `attempt`");
     let result: unknown;
     host.attempt(() => {
       result = part();

@@ -10,8 +10,16 @@ export function keep(values: unknown[]): void {
   for (const value of values) kept.push(value);
 }
 
-export function resetExpressions(): void {
-  for (let at = 0; at < expressions.length; at++) expressions[at].lastIndex = 0;
+/** Calls a function with all expressions reset. A conversion can run within a command, so they are restored afterwards. */
+export function withNewExpressions<A>(run: (argument: A) => unknown, argument: A): unknown {
+  if (expressions.length === 0) return run(argument);
+  const before = expressions.map((it) => it.lastIndex);
+  for (const it of expressions) it.lastIndex = 0;
+  try {
+    return run(argument);
+  } finally {
+    for (const [at, it] of expressions.entries()) it.lastIndex = before[at];
+  }
 }
 
 function frozen(): never {
@@ -23,7 +31,22 @@ function mutatorsOf(value: object): string[] {
     return ["set", "delete", "clear", "getOrInsert", "getOrInsertComputed"];
   }
   if (value instanceof Set || value instanceof WeakSet) return ["add", "delete", "clear"];
+  if (value instanceof Iterator) return ["next", "return", "throw"];
   return value instanceof Date ? Object.getOwnPropertyNames(Date.prototype).filter((it) => it.startsWith("set")) : [];
+}
+
+const guarded = new Set<unknown>();
+
+function disable(value: object, method: string): void {
+  if (Reflect.defineProperty(value, method, { value: frozen })) return;
+  // The author has frozen the value, which does not stop its methods. A check in the prototype slows all such values down.
+  const prototype = Object.getPrototypeOf(value);
+  const original = prototype[method];
+  if (guarded.has(original)) return;
+  prototype[method] = function (this: object, ...args: unknown[]): unknown {
+    return Object.isFrozen(this) ? frozen() : original.apply(this, args);
+  };
+  guarded.add(prototype[method]);
 }
 
 function freezeKept(): void {
@@ -37,9 +60,13 @@ function freezeKept(): void {
       if (value.global || value.sticky) expressions.push(value);
       continue;
     }
-    for (const key of Reflect.ownKeys(value)) kept.push(Reflect.getOwnPropertyDescriptor(value, key)?.value);
+    for (const key of Reflect.ownKeys(value)) {
+      // A frozen prototype would forbid `this.x = 1` in each new object, if the prototype has an `x`.
+      const isPrototype = key === "prototype" && typeof value === "function";
+      if (!isPrototype) kept.push(Reflect.getOwnPropertyDescriptor(value, key)?.value);
+    }
     if (value instanceof Map || value instanceof Set) keep([...value.keys(), ...value.values()]);
-    for (const name of mutatorsOf(value)) Reflect.defineProperty(value, name, { value: frozen });
+    for (const name of mutatorsOf(value)) disable(value, name);
     Object.freeze(value);
   }
 }
@@ -63,8 +90,9 @@ export function seal(): void {
   const inherited = Object.getOwnPropertyNames(Object.prototype).filter((it) => it !== "__proto__");
   allowOverriding(Object.prototype, inherited);
   for (const { prototype } of [Error, TypeError, RangeError, SyntaxError]) {
-    allowOverriding(prototype, ["name", "message"]);
+    allowOverriding(prototype, ["name", "message", "constructor", "toString"]);
   }
+  allowOverriding(Function.prototype, ["constructor", "toString", "apply", "bind", "call"]);
   // The enumerable globals are those of the SDK and of the author.
   keep(Object.values(globalThis));
   freezeKept();

@@ -4,16 +4,42 @@ import { host } from "./host.ts";
 
 export const RealDate = Date;
 
-/** A `Date` whose present is the time of the log entry. */
-function LogDate(...args: unknown[]): Date | string {
-  if (!new.target) return String(host.timestamp());
-  return Reflect.construct(RealDate, args.length > 0 ? args : [host.timestamp()], new.target);
+let isLoading = false;
+
+/** While a bundle is loading, the clock stands at 0 and `Math.random` repeats itself, instead of throwing. */
+export function setLoading(value: boolean): void {
+  isLoading = value;
 }
 
-const now = (): number => (host.timestamp() as Date).getTime();
+const present = (): Date => (isLoading ? new RealDate(0) : host.timestamp());
+
+/** A `Date` whose present is the time of the log entry. */
+function LogDate(...args: unknown[]): Date | string {
+  if (!new.target) return String(present());
+  return Reflect.construct(RealDate, args.length > 0 ? args : [present()], new.target);
+}
+
+const now = (): number => present().getTime();
 Object.assign(LogDate, { prototype: RealDate.prototype, parse: RealDate.parse, UTC: RealDate.UTC, now });
 RealDate.prototype.constructor = LogDate;
-Math.random = () => host.random();
+Math.random = () => (isLoading ? 0.5 : host.random());
+
+/** QuickJS has no locales or time zones, and would ignore the arguments that name them. They follow `own` others. */
+function refuseLocales(prototype: object, name: string, own = 0): void {
+  const original = Reflect.get(prototype, name);
+  function checked(this: unknown, ...args: unknown[]): unknown {
+    if (args.slice(own).every((it) => it === undefined)) return original.apply(this, args);
+    throw new RangeError(`${name} has no locales or options here: leave them out, or format the value in the client`);
+  }
+  Object.defineProperty(prototype, name, { value: checked, writable: true, configurable: true });
+}
+
+for (const name of ["toLocaleString", "toLocaleDateString", "toLocaleTimeString"]) {
+  refuseLocales(RealDate.prototype, name);
+}
+for (const name of ["toLocaleLowerCase", "toLocaleUpperCase"]) refuseLocales(String.prototype, name);
+for (const { prototype } of [Number, BigInt, Array]) refuseLocales(prototype, "toLocaleString");
+refuseLocales(String.prototype, "localeCompare", 1);
 
 /** Text for any value, also for those that JSON lacks. */
 export function show(value: unknown, depth = 0): string {
@@ -52,7 +78,8 @@ class TextDecoder {
     this.#isFatal = Boolean(options.fatal);
   }
 
-  decode(bytes: Uint8Array = new Uint8Array()): string {
+  decode(bytes: Uint8Array = new Uint8Array(), options: { stream?: boolean } = {}): string {
+    if (options.stream) throw new RangeError("`stream` is not supported: decode all bytes at once");
     const text: string = host.decode(bytes instanceof ArrayBuffer ? new Uint8Array(bytes) : bytes, this.#isFatal);
     return text.startsWith("\uFEFF") ? text.slice(1) : text;
   }

@@ -3,7 +3,7 @@
 import type * as Api from "rkv";
 import { db, tx } from "./access.ts";
 import { host } from "./host.ts";
-import { declared, numberOf, Refusal, register } from "./runtime.ts";
+import { declared, expectPlain, numberOf, Refusal, register } from "./runtime.ts";
 import { declare, entriesOf, object, typeOf } from "./types.ts";
 
 export { t } from "./types.ts";
@@ -17,7 +17,7 @@ export const refuse: typeof Api.refuse = (code, message) => {
 };
 
 function callbackOf(handler: unknown, access: unknown, what: string): number {
-  if (typeof handler !== "function") throw new TypeError(`${what} is not a function`);
+  expectPlain(handler, what);
   return register((argument) => handler(access, argument));
 }
 
@@ -48,7 +48,7 @@ export function table(
   { row, index = [], unique = [], timers = {}, from, ...rest }: TableOptions,
 ): object {
   const type = declare({ named: [typeOf(object(row, "`row`")), name] });
-  if (from && typeof from.convert !== "function") throw new TypeError("`from` needs the function `convert`");
+  if (from) expectPlain(from.convert, "`from.convert`");
   const options = {
     ...rest,
     row: typeOf(type),
@@ -124,6 +124,7 @@ export const startOfMonth: typeof Api.startOfMonth = (date) => {
 };
 
 export const addMonths: typeof Api.addMonths = (date, months) => {
+  if (!Number.isInteger(months)) throw new RangeError(`${months} is not a whole number of months`);
   const moved = new Date(date);
   // Day 0 is the last day of the month before.
   moved.setUTCMonth(date.getUTCMonth() + months + 1, 0);

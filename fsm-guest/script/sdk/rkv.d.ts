@@ -26,7 +26,18 @@ declare module "rkv" {
     { [K in Exclude<keyof F, Omittable<F>>]: Input<F[K]> } & { [K in Omittable<F>]?: Input<F[K]> }
   >;
 
+  type Complete<F extends Fields> = { [K in keyof F]: Exclude<Input<F[K]>, undefined> };
+
   export type Json = null | boolean | number | bigint | string | Json[] | { [key: string]: Json };
+
+  type JsonInput =
+    | null
+    | boolean
+    | number
+    | bigint
+    | string
+    | readonly JsonInput[]
+    | { readonly [key: string]: JsonInput };
 
   export interface Page<Row> {
     items: Row[];
@@ -62,11 +73,13 @@ declare module "rkv" {
     /** The `next` of a page. */
     readonly cursor: Type<string>;
     /** Any JSON. An integer beyond 2^53 is a `bigint`. */
-    readonly json: Type<Json>;
+    readonly json: Type<Json, JsonInput>;
     /** A value or null. A field of this type may be left out. */
     optional<T extends Type>(inner: T): Type<Infer<T> | null, Input<T> | null | undefined>;
     list<T extends Type>(item: T): Type<Infer<T>[], readonly Input<T>[]>;
-    tuple<T extends Type[]>(...items: T): Type<{ [K in keyof T]: Infer<T[K]> }, { [K in keyof T]: Input<T[K]> }>;
+    tuple<T extends Type[]>(
+      ...items: T
+    ): Type<{ [K in keyof T]: Infer<T[K]> }, { readonly [K in keyof T]: Input<T[K]> }>;
     /** A map whose keys are `t.string` or integers. */
     record<T extends Type>(
       key: Type<string | number | bigint>,
@@ -91,7 +104,7 @@ declare module "rkv" {
       { [K in keyof V]: V[K] extends Type ? Record<K, Input<V[K]>> : K }[keyof V]
     >;
     /** The result of `rows.page(..)`. */
-    page<T extends Type>(item: T): Type<Page<Infer<T>>>;
+    page<T extends Type>(item: T): Type<Page<Infer<T>>, { items: readonly Input<T>[]; next: string | null }>;
   };
 
   type Name<F> = keyof F & string;
@@ -118,6 +131,7 @@ declare module "rkv" {
     const Unique extends Index<F> = never,
     Timer extends Name<F> = never,
     Old extends Fields = Fields,
+    const New extends Complete<F> = Complete<F>,
   >(
     name: string,
     options: {
@@ -132,8 +146,8 @@ declare module "rkv" {
       /** The name under which a renamed table is stored. */
       alias?: string;
       version?: number;
-      /** Converts the rows of the previous version. */
-      from?: { row: Old; convert: (old: Read<Old>) => NoInfer<Written<F>> };
+      /** Converts the rows of the previous version. `convert` returns every field. */
+      from?: { row: Old; convert: (old: Read<Old>) => New };
     },
   ): Table<F, Key, Plain | Unique | Timer | { key: Key }>;
 
@@ -233,10 +247,10 @@ declare module "rkv" {
   interface Declare<Kind, Access> {
     <F extends Fields, R>(args: F, run: (access: Access, args: Read<F>) => R): Call<Kind, Written<F>, R>;
     /** With the type of the result, which the schema and generated clients then have. */
-    <F extends Fields, T extends Type>(
+    <F extends Fields, T extends Type, const R extends Input<T>>(
       args: F,
       result: T,
-      run: (access: Access, args: Read<F>) => NoInfer<Input<T>>,
+      run: (access: Access, args: Read<F>) => R,
     ): Call<Kind, Written<F>, Infer<T>>;
   }
 

@@ -1,8 +1,8 @@
 // The module that runs first. Rust calls its exports, and so its top level must not call Rust.
 
 import { Decimal } from "./decimal.ts";
-import { seal as freeze, keep, resetExpressions } from "./freeze.ts";
-import { RealDate } from "./globals.ts";
+import { seal as freeze, keep, withNewExpressions } from "./freeze.ts";
+import { RealDate, setLoading } from "./globals.ts";
 
 export { keep };
 
@@ -14,11 +14,8 @@ export class Refusal extends Error {
     if (!Number.isInteger(code) || code < 0 || code >= 2 ** 32 || typeof message !== "string") {
       throw new TypeError('a refusal has a code and a message, as in refuse(10, "the seat is taken")');
     }
+    this.name = "Refusal";
     this.code = code;
-  }
-
-  override get name(): string {
-    return "Refusal";
   }
 }
 
@@ -31,14 +28,19 @@ const numbers = new WeakMap<object, [kind: string, number: number]>();
 /** The tests of "rkv/test", with their names. */
 export const tests: [string, () => void][] = [];
 
+/** Throws unless `value` is a function that runs to its end when it is called. `what` names the value in the message. */
+export function expectPlain(value: unknown, what: string): asserts value is (...args: unknown[]) => unknown {
+  if (typeof value !== "function") throw new TypeError(`${what} is not a function`);
+  if (Symbol.toStringTag in value) throw new TypeError(`${what} cannot wait: remove \`async\` or \`*\``);
+}
+
 /** Returns the number by which Rust can call a function. */
 export function register(callback: Callback): number {
   return callbacks.push(callback) - 1;
 }
 
 export function call(callback: number, argument: never): unknown {
-  resetExpressions();
-  return callbacks[callback](argument);
+  return withNewExpressions(callbacks[callback], argument);
 }
 
 /** Records that Rust knows `object` under a number. */
@@ -60,7 +62,8 @@ export function serviceOf(value: object): number | null {
 }
 
 export function seal(): void {
-  keep([Refusal, Decimal]);
+  setLoading(false);
+  keep([Refusal, Decimal, Decimal.prototype]);
   freeze();
 }
 

@@ -71,4 +71,4 @@ const composites = {
 const scalars = Object.fromEntries(SCALARS.split(" ").map((scalar) => [scalar, declare({ scalar })]));
 
 export const t: Readonly<Record<string, unknown>> = Object.freeze({ ...scalars, ...composites });
-keep([Type]);
+keep([Type.prototype]);

@@ -14,7 +14,7 @@ use crate::engine::{Arguments, Native};
 use crate::lend::{Access, lend, with_db, with_tx};
 use crate::rows::Rows;
 use crate::service::Script;
-use crate::types::{Unknown, listed};
+use crate::types::{Origin, listed};
 use crate::values::{Thrown, mistake};
 
 pub(crate) const NATIVES: &[(&str, Native)] = &[
@@ -263,7 +263,7 @@ fn store(mut arguments: Arguments, replaces: bool) -> Result<Data, Thrown> {
     let Table(info, rows) = Table::of(&mut arguments)?;
     let row = arguments
         .data()
-        .and_then(|it| Ok(rows.row.accept(it, Unknown::Refuse)?));
+        .and_then(|it| Ok(rows.row.accept(it, Origin::Input)?));
     let row = rows.encode(&row.map_err(|it| it.within(info.layout.name))?);
     with_tx(|tx| Ok(tx.store(info, &row, replaces)?))?;
     Ok(Data::Null)
@@ -327,7 +327,7 @@ fn emit(mut arguments: Arguments) -> Result<Data, Thrown> {
                 return mistake(format!("add {name} to the `events` of the service"));
             };
             data = own
-                .accept(std::mem::take(&mut data), Unknown::Refuse)
+                .accept(std::mem::take(&mut data), Origin::Input)
                 .map_err(|it| it.within(&name))?;
             key = format!("{name}/{key}");
         }

@@ -52,6 +52,10 @@ impl Fault {
         Self { path, reason }
     }
 
+    pub(crate) fn too_large() -> Self {
+        Self::new("the integer has more than 128 bits")
+    }
+
     pub(crate) fn too_deep() -> Self {
         Self::new(format!(
             "is nested more than {MAX_DEPTH} levels deep, or contains itself"
@@ -130,6 +134,7 @@ impl Data {
             first @ (b't' | b'f') => Self::Bool(first == b't'),
             _ => match Self::big(json) {
                 Some(big) => big.small().map_or(big, Self::Int),
+                None if !json.contains(['.', 'e', 'E']) => return Err(Fault::too_large()),
                 None => Self::Float(serde_json::from_str(json).map_err(malformed)?),
             },
         })

@@ -1,11 +1,10 @@
 //! The exports of the component.
 
-use rkv_tables::rkv_fsm::stored::{Map, StoredMachine};
-use rkv_tables::rkv_fsm::{Context, Description, Events, export_stored};
-use rkv_tables::{Machine, Result};
+use rkv_tables::Machine;
+use rkv_tables::rkv_fsm::{export_stored, log};
 
-use crate::engine::{self, leak};
-use crate::{Program, Script, load_service};
+use crate::engine::leak;
+use crate::{Script, load_service};
 
 mod bindings {
     #![allow(
@@ -16,7 +15,10 @@ mod bindings {
         reason = "generated code"
     )]
 
-    wit_bindgen::generate!({ path: "../../wit/script", world: "interpreter" });
+    wit_bindgen::generate!({ path: "../../wit/script", world: "scripted" });
+
+    use super::Interpreter;
+    export!(Interpreter);
 }
 
 /// The clock of QuickJS. It only seeds hash tables: the SDK replaces the functions that would show it.
@@ -27,51 +29,17 @@ extern "C" fn __rquickjs_host_now_us() -> f64 {
     0.0
 }
 
-fn program() -> Program<'static> {
-    let script = bindings::rkv::script::source::read().leak();
-    postcard::from_bytes(script)
-        .expect("the module has no script: build it with `rkv module build FILE.ts`")
-}
-
-/// Loads the script at the first call of an instance.
-fn start() {
-    if !engine::is_installed() {
-        load_service(leak(program()), |_| {}).unwrap_or_else(|reason| panic!("{reason}"));
-    }
-}
-
 struct Interpreter;
 
-impl StoredMachine for Interpreter {
-    fn describe() -> Description {
-        let (name, version, protocols) = program().description;
-        rkv_tables::untyped::description(&name, &version, protocols.iter().map(String::as_str))
-    }
-
-    fn adopt(map: &mut Map, now: &Context, before: Option<&Description>) -> Result<()> {
-        start();
-        Machine::<Script>::adopt(map, now, before)
-    }
-
-    fn apply(
-        map: &mut Map,
-        now: &Context,
-        command: Vec<u8>,
-        events: &mut Events,
-    ) -> Result<Vec<u8>> {
-        start();
-        Machine::<Script>::apply(map, now, command, events)
-    }
-
-    fn wake(map: &mut Map, now: &Context, traps: u32, events: &mut Events) {
-        start();
-        Machine::<Script>::wake(map, now, traps, events);
-    }
-
-    fn query(map: &Map, now: &Context, request: Vec<u8>) -> Result<Vec<u8>> {
-        start();
-        Machine::<Script>::query(map, now, request)
+impl bindings::exports::rkv::script::interpreter::Guest for Interpreter {
+    fn start(script: Vec<u8>) {
+        let program = postcard::from_bytes(script.leak())
+            .map_err(|error| format!("the script is damaged: {error}"));
+        if let Err(reason) = program.and_then(|it| load_service(leak(it), |_| {})) {
+            log::error(&reason);
+            std::process::abort();
+        }
     }
 }
 
-export_stored!(Interpreter);
+export_stored!(Machine<Script>);

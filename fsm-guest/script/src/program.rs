@@ -13,10 +13,8 @@ pub const SDK_PREFIX: &str = "rkv:";
 pub const RUNTIME: &str = "rkv:runtime.ts";
 
 /// A compiled script. Only the build of `rkv` that has written a program reads it, so the format needs no version.
-#[derive(Debug, Default, Clone, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct Program<'a> {
-    /// The name of the service, its version and its protocols, so that `describe` need not start the engine.
-    pub description: (String, String, Vec<String>),
     /// The name of the author's first module.
     pub entry: String,
     /// The bytecode of each module, by its name.

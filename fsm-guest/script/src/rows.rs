@@ -7,7 +7,7 @@ use rkv_tables::{Result, Tx};
 use crate::data::{Data, Fault};
 use crate::engine::{self, values};
 use crate::lend::Access;
-use crate::types::{Type, Unknown};
+use crate::types::{Origin, Type};
 
 #[derive(Debug)]
 pub(crate) struct Rows {
@@ -19,13 +19,13 @@ pub(crate) struct Rows {
     pub(crate) timers: Vec<Option<u32>>,
 }
 
-fn read(row: &Type, json: &[u8], unknown: Unknown) -> Result<Data, Fault> {
-    row.accept(Data::parse(json)?, unknown)
+fn read(row: &Type, json: &[u8], origin: Origin) -> Result<Data, Fault> {
+    row.accept(Data::parse(json)?, origin)
 }
 
 impl Rows {
     pub(crate) fn decode(&self, json: &[u8]) -> Result<Data, Fault> {
-        read(self.row, json, Unknown::Ignore)
+        read(self.row, json, Origin::Stored)
     }
 
     /// Encodes a row that its type has accepted.
@@ -53,7 +53,7 @@ impl Rows {
             .iter()
             .find(|it| it.0 == field)
             .expect("the declaration was checked");
-        let value = own.1.required().accept(value, Unknown::Refuse);
+        let value = own.1.required().accept(value, Origin::Input);
         value
             .map_err(|it| it.within(field).within(self.layout.name))?
             .pack(tuple);
@@ -75,17 +75,17 @@ impl RowType for Rows {
     }
 
     fn read_strictly(&self, json: &str) -> Result<Row, String> {
-        Ok(self.encode(&read(self.row, json.as_bytes(), Unknown::Refuse)?))
+        Ok(self.encode(&read(self.row, json.as_bytes(), Origin::Input)?))
     }
 
     fn convert(&self, json: &[u8]) -> Result<Vec<u8>, String> {
         let (former, callback) = self
             .former
             .ok_or("the module has no `from` for the previous version")?;
-        let old = read(former, json, Unknown::Ignore)?;
+        let old = read(former, json, Origin::Stored)?;
         let name = format_args!("the conversion of {}", self.layout.name);
         let new = engine::call((callback, name), Access::None, &old, |new| {
-            Ok(self.row.accept(values().to_data(new)?, Unknown::Refuse)?)
+            Ok(self.row.accept(values().to_data(new)?, Origin::Converted)?)
         });
         new.map(|it| it.json()).map_err(|it| it.message)
     }
@@ -93,7 +93,7 @@ impl RowType for Rows {
     fn check_former(&self, json: &str) -> Result<(), String> {
         let checked = self
             .former
-            .map(|it| read(it.0, json.as_bytes(), Unknown::Refuse));
+            .map(|it| read(it.0, json.as_bytes(), Origin::Input));
         Ok(checked.transpose().map(drop)?)
     }
 

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::data::Data;
 use crate::engine::{self, leak, values};
 use crate::lend::Access;
-use crate::types::{Type, Unknown, listed};
+use crate::types::{Origin, Type, listed};
 
 thread_local!(static SELECTED: Cell<Option<&'static Service>> = const { Cell::new(None) });
 
@@ -62,7 +62,7 @@ pub(crate) fn describing(own: &'static Type) -> Describe {
 
 impl Function {
     pub(crate) fn run(&self, access: Access<'_, '_>, json: &[u8]) -> Result<Data> {
-        let arguments = Data::parse(json).and_then(|it| self.arguments.accept(it, Unknown::Refuse));
+        let arguments = Data::parse(json).and_then(|it| self.arguments.accept(it, Origin::Input));
         let arguments = arguments.or_else(|fault| {
             let names = listed(self.arguments.fields().iter().map(|it| it.0));
             refuse(
@@ -74,7 +74,7 @@ impl Function {
         engine::call((self.callback, self.name), access, &arguments, |result| {
             let result = values().to_data(result)?;
             match self.result {
-                Some(own) => Ok(own.accept(result, Unknown::Refuse)?),
+                Some(own) => Ok(own.accept(result, Origin::Input)?),
                 None => Ok(result),
             }
         })

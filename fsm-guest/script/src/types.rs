@@ -90,12 +90,15 @@ impl Integer {
     }
 }
 
-/// How the fields that a type lacks are treated.
+/// Where a value comes from, which decides on unknown and missing fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Unknown {
-    Refuse,
-    /// For stored rows, which have the fields of other versions.
-    Ignore,
+pub(crate) enum Origin {
+    /// A client or a function. An unknown field is refused.
+    Input,
+    /// A stored row, which may have the fields of other versions.
+    Stored,
+    /// A conversion. A missing field is refused too, because its default would replace the values of all rows.
+    Converted,
 }
 
 fn expected(what: impl std::fmt::Display, found: &Data) -> Fault {
@@ -161,10 +164,10 @@ impl Type {
     }
 
     /// Returns the value in the one form that this type gives it, with all fields in their declared order.
-    pub(crate) fn accept(&self, data: Data, unknown: Unknown) -> Result<Data, Fault> {
+    pub(crate) fn accept(&self, data: Data, origin: Origin) -> Result<Data, Fault> {
         Ok(match (self.kind, data) {
             (Kind::Optional(_), Data::Null) => Data::Null,
-            (Kind::Optional(inner), data) => inner.accept(data, unknown)?,
+            (Kind::Optional(inner), data) => inner.accept(data, origin)?,
             (Kind::Integer(integer), data) => integer.accept(&data)?,
             (Kind::Json, data) => plain(data)?,
             (Kind::Bool, data @ Data::Bool(_))
@@ -185,22 +188,22 @@ impl Type {
                 Data::Text(Cursor::try_from(text).map_err(Fault::new)?.into())
             }
             (Kind::List(item), Data::List(items)) => {
-                accept_items(std::iter::repeat(item), items, unknown)?
+                accept_items(std::iter::repeat(item), items, origin)?
             }
             (Kind::Tuple(types), Data::List(items)) if types.len() == items.len() => {
-                accept_items(types.iter().copied(), items, unknown)?
+                accept_items(types.iter().copied(), items, origin)?
             }
             (Kind::Record(key, value), Data::Object(members) | Data::Record(members)) => {
-                accept_record(key, value, members, unknown)?
+                accept_record(key, value, members, origin)?
             }
             (Kind::Object(fields), Data::Object(members) | Data::Record(members)) => {
-                Data::Object(accept_fields(fields, members, unknown)?)
+                Data::Object(accept_fields(fields, members, origin)?)
             }
-            (Kind::Variants(None, variants), data) => accept_variant(variants, data, unknown)?,
+            (Kind::Variants(None, variants), data) => accept_variant(variants, data, origin)?,
             (
                 Kind::Variants(Some(tag), variants),
                 Data::Object(members) | Data::Record(members),
-            ) => accept_tagged(tag, variants, members, unknown)?,
+            ) => accept_tagged(tag, variants, members, origin)?,
             (kind, data) => return Err(expected(kind.expectation(), &data)),
         })
     }
@@ -242,7 +245,7 @@ fn plain(data: Data) -> Result<Data, Fault> {
             )
         }
         Data::Object(members) | Data::Record(members) => {
-            accept_record(None, &Kind::Json.into(), members, Unknown::Refuse)?
+            accept_record(None, &Kind::Json.into(), members, Origin::Input)?
         }
         other => other,
     })
@@ -251,10 +254,10 @@ fn plain(data: Data) -> Result<Data, Fault> {
 fn accept_items(
     types: impl Iterator<Item = &'static Type>,
     items: Vec<Data>,
-    unknown: Unknown,
+    origin: Origin,
 ) -> Result<Data, Fault> {
     let item = |(at, (own, item)): (usize, (&Type, Data))| {
-        own.accept(item, unknown).map_err(|it| it.within(at))
+        own.accept(item, origin).map_err(|it| it.within(at))
     };
     types
         .zip(items)
@@ -269,7 +272,7 @@ fn accept_record(
     key: Option<&Integer>,
     value: &Type,
     mut members: Members,
-    unknown: Unknown,
+    origin: Origin,
 ) -> Result<Data, Fault> {
     members.sort_by(|a, b| a.0.cmp(&b.0));
     if let Some(pair) = members.windows(2).find(|pair| pair[0].0 == pair[1].0) {
@@ -283,13 +286,13 @@ fn accept_record(
             integer.accept(&number).map_err(|it| it.within("a key"))?;
         }
         *member = value
-            .accept(std::mem::take(member), unknown)
+            .accept(std::mem::take(member), origin)
             .map_err(|it| it.within(&name))?;
     }
     Ok(Data::Record(members))
 }
 
-fn accept_fields(fields: Fields, members: Members, unknown: Unknown) -> Result<Members, Fault> {
+fn accept_fields(fields: Fields, members: Members, origin: Origin) -> Result<Members, Fault> {
     let mut given = vec![None; fields.len()];
     for (name, value) in members {
         match fields
@@ -300,7 +303,7 @@ fn accept_fields(fields: Fields, members: Members, unknown: Unknown) -> Result<M
                 return Err(Fault::new("is given twice").within(name));
             }
             Some(at) => given[at] = Some(value),
-            None if unknown == Unknown::Ignore => {}
+            None if origin == Origin::Stored => {}
             None => {
                 let names = listed(fields.iter().map(|it| it.0));
                 return Err(
@@ -311,7 +314,10 @@ fn accept_fields(fields: Fields, members: Members, unknown: Unknown) -> Result<M
     }
     let field = |(&(name, own), given): (&(&'static str, &Type), Option<Data>)| {
         let value = match (given, &own.default) {
-            (Some(value), _) => own.accept(value, unknown),
+            (Some(value), _) => own.accept(value, origin),
+            (None, _) if origin == Origin::Converted => Err(Fault::new(
+                "is missing: a conversion returns every field, also those that are null or have a default",
+            )),
             (None, Some(default)) => Ok(default.clone()),
             (None, None) if own.is_optional() => Ok(Data::Null),
             (None, None) => Err(Fault::new("is missing")),
@@ -332,11 +338,7 @@ fn variant_named(variants: &'static [Variant], name: &Data) -> Result<&'static V
     })
 }
 
-fn accept_variant(
-    variants: &'static [Variant],
-    data: Data,
-    unknown: Unknown,
-) -> Result<Data, Fault> {
+fn accept_variant(variants: &'static [Variant], data: Data, origin: Origin) -> Result<Data, Fault> {
     let (name, content) = match data {
         Data::Object(mut members) | Data::Record(mut members) if members.len() == 1 => {
             let (name, content) = members.remove(0);
@@ -351,7 +353,7 @@ fn accept_variant(
         (None, None) => Ok(Data::Text((*name).to_owned())),
         (Some(own), Some(content)) => Ok(Data::object([(
             name,
-            own.accept(content, unknown).map_err(|it| it.within(name))?,
+            own.accept(content, origin).map_err(|it| it.within(name))?,
         )])),
         (None, Some(_)) => Err(Fault::new(format!("{name} has no content: write {name:?}"))),
         (Some(_), None) => Err(Fault::new(format!(
@@ -364,7 +366,7 @@ fn accept_tagged(
     tag: &'static str,
     variants: &'static [Variant],
     mut members: Members,
-    unknown: Unknown,
+    origin: Origin,
 ) -> Result<Data, Fault> {
     let name = members
         .iter()
@@ -372,7 +374,7 @@ fn accept_tagged(
         .map(|at| members.remove(at).1);
     let variant =
         variant_named(variants, &name.unwrap_or_default()).map_err(|it| it.within(tag))?;
-    let mut members = accept_fields(variant.content.map_or(&[], Type::fields), members, unknown)?;
+    let mut members = accept_fields(variant.content.map_or(&[], Type::fields), members, origin)?;
     members.insert(0, (tag.into(), Data::Text(variant.name.to_owned())));
     Ok(Data::Object(members))
 }

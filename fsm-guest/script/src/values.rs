@@ -1,6 +1,7 @@
 //! Converts between the values of JavaScript and [`Data`].
 
 use rkv_tables::{Bytes, Failure, Timestamp};
+use rquickjs::convert::List;
 use rquickjs::object::Property;
 use rquickjs::{Array, BigInt, Coerced, Ctx, Function, IntoJs, Object, Type, TypedArray, Value};
 
@@ -143,7 +144,7 @@ impl Values {
             Type::String => Ok(Data::Text(value.get()?)),
             Type::BigInt => {
                 let big = Data::big(&value.get::<Coerced<String>>()?);
-                big.map_or_else(|| mistake("the integer has more than 128 bits"), Ok)
+                Ok(big.ok_or_else(Fault::too_large)?)
             }
             Type::Array | Type::Object if depth >= MAX_DEPTH => Err(Fault::too_deep().into()),
             Type::Array => {
@@ -167,41 +168,7 @@ impl Values {
     fn read_object(&self, object: &Object<'static>, depth: usize) -> Result<Data, Thrown> {
         let prototype = object.get_prototype();
         if prototype.is_some() && prototype != self.object_prototype {
-            let (class, content): (String, Js) = self
-                .export("unwrap")?
-                .call::<_, rquickjs::convert::List<_>>((object.clone(),))?
-                .0;
-            match &*class {
-                "Object" => {}
-                "Decimal" => {
-                    return Ok(Data::Decimal(
-                        content.get::<String>()?.parse().map_err(Fault::new)?,
-                    ));
-                }
-                "Date" => {
-                    let ms = Some(content.get::<f64>()?).filter(|it| it.is_finite());
-                    let time = ms.and_then(|ms| Timestamp::from_unix_ms(ms as i64));
-                    return time.map_or_else(
-                        || mistake("the date is invalid, or outside of the years 0 to 9999"),
-                        |it| Ok(Data::Time(it)),
-                    );
-                }
-                "Uint8Array" => {
-                    let array: TypedArray<'static, u8> = content.get()?;
-                    #[expect(unsafe_code, reason = "the engine owns the bytes")]
-                    // SAFETY: The bytes are copied before any JavaScript can run and change them.
-                    let bytes = unsafe { array.as_bytes() }.unwrap_or_default().to_vec();
-                    return Ok(Data::Bytes(Bytes(bytes)));
-                }
-                "Rows" => {
-                    return mistake("rows are read on demand: call `toArray()` or `page(..)`");
-                }
-                _ => {
-                    return mistake(format!(
-                        "a {class} is not data: convert it to an array or a plain object"
-                    ));
-                }
-            }
+            return self.read_instance(object);
         }
         let mut members = Members::new();
         for member in object.props::<rquickjs::String<'static>, Js>() {
@@ -215,5 +182,36 @@ impl Values {
             }
         }
         Ok(Data::Object(members))
+    }
+
+    fn read_instance(&self, object: &Object<'static>) -> Result<Data, Thrown> {
+        let List::<(String, Js)>((class, content)) =
+            self.export("unwrap")?.call((object.clone(),))?;
+        match &*class {
+            "Decimal" => Ok(Data::Decimal(
+                content.get::<String>()?.parse().map_err(Fault::new)?,
+            )),
+            "Date" => {
+                let ms = Some(content.get::<f64>()?).filter(|it| it.is_finite());
+                let time = ms.and_then(|ms| Timestamp::from_unix_ms(ms as i64));
+                time.map_or_else(
+                    || mistake("the date is invalid, or outside of the years 0 to 9999"),
+                    |it| Ok(Data::Time(it)),
+                )
+            }
+            "Uint8Array" => {
+                let array: TypedArray<'static, u8> = content.get()?;
+                #[expect(unsafe_code, reason = "the engine owns the bytes")]
+                // SAFETY: The bytes are copied before any JavaScript can run and change them.
+                let bytes = unsafe { array.as_bytes() }.unwrap_or_default().to_vec();
+                Ok(Data::Bytes(Bytes(bytes)))
+            }
+            "Rows" => mistake("rows are read on demand: call `toArray()` or `page(..)`"),
+            // Its private fields, getters and inherited properties would be lost.
+            "Object" => mistake("an instance of a class is not data: convert it to a plain object"),
+            _ => mistake(format!(
+                "a {class} is not data: convert it to an array or a plain object"
+            )),
+        }
     }
 }

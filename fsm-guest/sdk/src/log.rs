@@ -34,5 +34,6 @@ fn write(level: u32, message: &str) {
 
 #[cfg(not(target_arch = "wasm32"))]
 fn write(level: u32, message: &str) {
-    eprintln!("log level {level}: {message}");
+    let name = ["error", "warn", "info", "debug", "trace"][level as usize - 1];
+    eprintln!("{name}: {message}");
 }

@@ -103,7 +103,6 @@ pub mod untyped {
         TableInfo,
     };
     pub use crate::language::Language;
-    pub use crate::machine::description;
     pub use crate::scan::{Found, Scan};
 }
 

@@ -13,25 +13,6 @@ use crate::{Db, Result, Service, Tx, adopt, call, jobs, operator, refuse};
 
 const PROTOCOL: &str = "rkv:tables@1";
 
-/// The description of a service's module, from the fields of its [`Definition`](crate::untyped::Definition).
-pub fn description<'a>(
-    name: &str,
-    version: &str,
-    protocols: impl Iterator<Item = &'a str>,
-) -> Description {
-    Description {
-        name: name.to_owned(),
-        version: version.to_owned(),
-        // The version of the map's layout. Each table has its own version.
-        schema: 1,
-        reads_schemas: vec![1],
-        protocols: protocols
-            .chain([PROTOCOL, operator::PROTOCOL])
-            .map(str::to_owned)
-            .collect(),
-    }
-}
-
 /// The stored machine of a service. `#[service]` exports it.
 #[derive(Debug)]
 pub struct Machine<S>(PhantomData<S>);
@@ -62,8 +43,18 @@ impl<S: Service> Machine<S> {
 
 impl<S: Service> StoredMachine for Machine<S> {
     fn describe() -> Description {
-        let own = S::definition();
-        description(own.name, own.version, own.protocols.iter().copied())
+        let protocols = S::definition()
+            .protocols
+            .iter()
+            .chain([&PROTOCOL, &operator::PROTOCOL]);
+        Description {
+            name: S::definition().name.to_owned(),
+            version: S::definition().version.to_owned(),
+            // The version of the map's layout. Each table has its own version.
+            schema: 1,
+            reads_schemas: vec![1],
+            protocols: protocols.map(|&name| name.to_owned()).collect(),
+        }
     }
 
     fn adopt(map: &mut Map, now: &Context, before: Option<&Description>) -> Result<()> {

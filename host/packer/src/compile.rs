@@ -71,7 +71,6 @@ impl Compiled {
             entry: self.entry,
             modules: modules.collect(),
             imports: self.imports,
-            ..Program::default()
         };
         self.error.map_or(Ok(program), Err)
     }

@@ -1,8 +1,8 @@
 //! Makes a module of a service in TypeScript, and runs its tests. Needs neither Node nor a Rust compiler.
 //!
 //! ```text
-//! files --strip--> JavaScript --QuickJS--> bytecode --run the top level--> description
-//!                                          interpreter + bytecode + description = module
+//! files --strip--> JavaScript --QuickJS--> bytecode, whose top level is tried
+//! interpreter + bytecode = module
 //! ```
 
 mod compile;
@@ -27,7 +27,7 @@ pub const INTERPRETER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/interpr
 
 const SECTION: &str = "rkv:script";
 
-/// Each instance of the module loads all bytecode, and `describe` reads it with limited fuel.
+/// Each instance of the module loads all bytecode.
 const MAX_PROGRAM_BYTES: usize = 8 << 20;
 
 /// The limits for the top level of a script, and for each test. On a node, fuel and memory are the limits.
@@ -55,19 +55,9 @@ pub fn pack(entry: &Path) -> Result<Vec<u8>, String> {
     }
     let script = on_own_thread(|| {
         let program = program_of(entry)?;
-        let service = rkv_script::load_service(program, limits(Rc::new(Cell::new(Instant::now()))))
+        rkv_script::load_service(program, limits(Rc::new(Cell::new(Instant::now()))))
             .map_err(name_limit)?;
-        let protocols = service.protocols.iter().map(|&it| it.to_owned()).collect();
-        let description = (
-            service.name.to_owned(),
-            service.version.to_owned(),
-            protocols,
-        );
-        Ok(Program {
-            description,
-            ..program.clone()
-        }
-        .encode())
+        Ok(program.encode())
     })?;
     if script.len() > MAX_PROGRAM_BYTES {
         let bytes = script.len();

@@ -7,6 +7,9 @@ use std::path::Path;
 
 use rkv_script::SDK_PREFIX;
 
+/// The specifier by which a module imports itself.
+pub(crate) const SELF: &str = "rkv:self";
+
 const MAX_FILE_BYTES: u64 = 8 << 20;
 
 macro_rules! sdk {
@@ -15,11 +18,12 @@ macro_rules! sdk {
     };
 }
 
-const SDK: [(&str, &str); 9] = sdk!("access.ts" "decimal.ts" "freeze.ts" "globals.ts" "host.ts" "index.ts" "runtime.ts" "test.ts" "types.ts");
+const SDK: [(&str, &str); 10] = sdk!("access.ts" "bundle.ts" "decimal.ts" "freeze.ts" "globals.ts" "host.ts" "index.ts" "runtime.ts" "test.ts" "types.ts");
 
 /// The names that an import in the module `base` can mean, the preferred one first.
 pub(crate) fn candidates(base: &str, specifier: &str) -> Result<Vec<String>, String> {
     let own = match specifier {
+        SELF => return Ok(vec![base.to_owned()]),
         "rkv" => Some("index.ts"),
         "rkv/test" => Some("test.ts"),
         _ if base.starts_with(SDK_PREFIX) => specifier.strip_prefix("./"),

@@ -32,6 +32,11 @@ fn versions() {
     passes("versions.test.ts", 3);
 }
 
+#[test]
+fn state() {
+    passes("state.test.ts", 4);
+}
+
 /// Packs the first of these files.
 fn pack(files: &[(&str, &[u8])]) -> Result<Vec<u8>, String> {
     let folder = tempfile::tempdir().unwrap();
@@ -103,6 +108,7 @@ fn a_mistake_at_the_top_level_names_its_line() {
             "only commands, queries and timers",
         ),
         ("const f = (): never => f(); f()", "RangeError"),
+        ("query({}, async () => 1)", "cannot wait"),
         ("eval('1')", "eval is not supported"),
     ] {
         let source = format!("import {{ query, service, t, table }} from 'rkv'\n{line}");

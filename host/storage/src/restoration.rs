@@ -4,7 +4,7 @@
 //! from the directory, and another restore may delete its files.
 
 use std::ffi::OsStr;
-use std::fs;
+use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -43,9 +43,12 @@ impl Restoration {
         let new_folders: Vec<&Path> = path.ancestors().take_while(|it| !it.exists()).collect();
         let was_marked = path.join(RESTORING).exists();
         create_private(&OsFiles, path)?;
-        mark(&OsFiles, path)?;
+        let own = mark(&OsFiles, path)?;
+        // Tells a second restore that the mark is in use. Without locks, that restore may remove the mark too early.
+        let _ = own.try_lock_shared();
         let result = restore();
-        if result.is_err() && !was_marked && !path.join("node.tmp").exists() {
+        let is_shared = || matches!(own.try_lock(), Err(TryLockError::WouldBlock));
+        if result.is_err() && !was_marked && !path.join("node.tmp").exists() && !is_shared() {
             remove(&OsFiles, &path.join(RESTORING))?;
             // Fails only for a folder that somebody else has begun to use.
             let _ = new_folders.into_iter().try_for_each(fs::remove_dir);
@@ -127,10 +130,12 @@ impl Restoration {
     }
 }
 
-fn mark(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
+fn mark(files: &dyn Files, dir: &Path) -> Result<File, StorageError> {
     let mark = dir.join(RESTORING);
-    (files.append(&mark)).map_err(StorageError::io("create", &mark))?;
-    sync_dir(files, dir)
+    let file = files
+        .append(&mark)
+        .map_err(StorageError::io("create", &mark))?;
+    sync_dir(files, dir).map(|()| file)
 }
 
 /// The files that an interrupted restore into `path` has left.

@@ -13,7 +13,7 @@ use crate::limits::MAX_RESPONSE_BYTES;
 const READ_FUEL: u64 = 1_000;
 const WRITE_FUEL: u64 = 2_000;
 pub(super) const PAIR_FUEL: u64 = 100;
-pub(super) const BYTE_FUEL: u64 = 1;
+const BYTE_FUEL: u64 = 1;
 
 /// The host reads and hashes values that are replaced, counted or left for the next page. This many
 /// bytes cost one unit of fuel.

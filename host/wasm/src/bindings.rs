@@ -1,8 +1,6 @@
 //! Bindings for the interface `rkv:fsm`, generated from the WIT package, and what instances of all modules have in
 //! common: their start, and the logging function.
 
-use std::sync::Arc;
-
 use wasmtime::component::{Instance, InstancePre, Linker, WasmStr};
 use wasmtime::{Store, StoreContextMut};
 
@@ -57,8 +55,6 @@ pub(super) struct StoreData {
     pub(super) limiter: Limiter,
     /// The map, during a call of a stored machine.
     pub(super) access: Option<Box<Access>>,
-    /// The script of a module that is an interpreter.
-    pub(super) script: Arc<[u8]>,
     module: ModuleId,
     messages: Messages,
     messages_left: u32,
@@ -69,7 +65,6 @@ impl StoreData {
         Self {
             limiter: Limiter::new(limits),
             access: None,
-            script: Arc::default(),
             module,
             messages,
             messages_left: MESSAGES_PER_CALL,

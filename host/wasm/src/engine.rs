@@ -14,8 +14,8 @@ use super::cache::CompiledCache;
 use super::limits::{CHUNK_FUEL, MAX_RESPONSE_BYTES, TABLES};
 use super::messages::Messages;
 use super::module::{Module, ModuleError};
+use super::stored;
 use super::thread::GUEST_STACK_BYTES;
-use super::{script, stored};
 use rkv_types::ModuleId;
 
 /// The full version of wasmtime. Compiled code must not be reused by another patch release.
@@ -80,7 +80,6 @@ impl Engine {
         let mut linker = Linker::new(&wasmtime);
         bindings::add_imports(&mut linker).map_err(setup_error)?;
         stored::add_imports(&mut linker).map_err(setup_error)?;
-        script::add_imports(&mut linker).map_err(setup_error)?;
         let cache = match cache_dir {
             None => None,
             Some(path) => match CompiledCache::open(path.clone(), &wasmtime) {

@@ -62,7 +62,7 @@ struct Shared {
 enum Pre {
     Memory(FsmPre<StoreData>),
     /// With its script, which is empty unless the component is an interpreter.
-    Stored(InstancePre<StoreData>, Arc<[u8]>),
+    Stored(InstancePre<StoreData>, Box<[u8]>),
 }
 
 /// Why a module was refused. The messages tell the author how to fix it.
@@ -177,10 +177,9 @@ impl Module {
         let description = describe(&pre, id, &messages)?;
         check_description(&description)?;
         // The leader knows by the protocol that older nodes cannot run the module.
-        let reads_script = names(wasm, Side::Imports).any(|it| it.starts_with(script::IMPORT));
-        if reads_script && !description.has_script() {
+        if !script.is_empty() && !description.has_script() {
             return Err(ModuleError::BadDescription(
-                "it reads a script, so it must list the protocol rkv:script@1",
+                "it has a script, so it must list the protocol rkv:script@1",
             ));
         }
         Ok(Self {
@@ -273,7 +272,7 @@ fn check_header(wasm: &[u8]) -> Result<(), ModuleError> {
 fn check_imports(wasm: &[u8], is_stored: bool) -> Result<(), ModuleError> {
     let is_ours = |name: &str| match name.split_once('@') {
         Some(("rkv:fsm/types" | "rkv:fsm/log", _)) => true,
-        Some(("rkv:stored/state" | script::IMPORT, _)) => is_stored,
+        Some(("rkv:stored/state", _)) => is_stored,
         _ => false,
     };
     let foreign = names(wasm, Side::Imports).filter(|name| !is_ours(name));

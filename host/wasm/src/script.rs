@@ -1,16 +1,9 @@
-//! `rkv:script/source`: a module that consists of an interpreter and a script.
-
-use std::sync::Arc;
+//! `rkv:script`: a module that consists of an interpreter and a script.
 
 use wasmparser::BinaryReader;
-use wasmtime::component::Linker;
-use wasmtime::{StoreContextMut, Trap};
 
-use crate::access::BYTE_FUEL;
-use crate::bindings::StoreData;
-
-/// The name of the import, without its version.
-pub(crate) const IMPORT: &str = "rkv:script/source";
+/// The interface that an interpreter exports.
+pub(crate) const INTERPRETER: &str = "rkv:script/interpreter@0.1.0";
 
 const SECTION: &str = "rkv:script";
 const HEADER_BYTES: usize = 8;
@@ -37,20 +30,6 @@ fn find(wasm: &[u8]) -> Option<(&[u8], &[u8])> {
             });
         }
     }
-}
-
-pub(crate) fn add_imports(linker: &mut Linker<StoreData>) -> wasmtime::Result<()> {
-    let read = |mut store: StoreContextMut<'_, StoreData>, (): ()| {
-        let script: Arc<[u8]> = Arc::clone(&store.data().script);
-        let left = store
-            .get_fuel()?
-            .checked_sub(BYTE_FUEL * script.len() as u64);
-        store.set_fuel(left.ok_or(Trap::OutOfFuel)?)?;
-        Ok((script,))
-    };
-    linker
-        .instance(&format!("{IMPORT}@0.1.0"))?
-        .func_wrap("read", read)
 }
 
 #[cfg(test)]

@@ -1,10 +1,14 @@
 //! The commands of `rkv` for an author, and the client that it generates.
 
 use std::fs;
+use std::panic::AssertUnwindSafe;
 use std::process::Command;
 
-use rkv_tests::command_line::{addresses, run, said, warned};
+use futures::FutureExt;
+use rkv_tests::command_line::{addresses, command, run, said, warned};
 use rkv_tests::run_program;
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::*;
 
@@ -73,13 +77,50 @@ async fn a_generated_client_is_typed_and_exact_and_fails_over() {
         fs::write(folder.join(format!("{machine}.mts")), generated).unwrap();
     }
     fs::copy(file("caller.mts"), folder.join("caller.mts")).unwrap();
-    let mut check = Command::new(concat!(
+    let mut tsc = Command::new(concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../hack/typescript.sh"
     ));
-    check
-        .arg("run")
+    tsc.arg("run")
         .arg(folder.join("caller.mts"))
         .arg(client.base());
-    assert_eq!(run_program(check).await, "done\n");
+    assert_eq!(run_program(tsc).await, "done\n");
+}
+
+#[tokio::test]
+#[ignore = "needs a minute to compile"]
+async fn dev_reloads_when_an_imported_file_is_saved() {
+    let folder = tempfile::tempdir().unwrap();
+    let place = |name| folder.path().join(name);
+    fs::create_dir(place("app")).unwrap();
+    let source = "import { service } from 'rkv'; import { version } from '../version.ts';
+        export default service({ name: 'app', version });";
+    fs::write(place("app/app.ts"), source).unwrap();
+    fs::write(place("version.ts"), "export const version = '1'").unwrap();
+    let mut dev = command(&[], &["module", "dev", place("app").to_str().unwrap()]);
+    let log = fs::File::create(place("log")).unwrap();
+    let mut dev = dev
+        .stderr(log.try_clone().unwrap())
+        .stdout(log)
+        .spawn()
+        .unwrap();
+    let shows = async |text: &str| {
+        until(text, 4 * TIMEOUT, async || {
+            let log = fs::read_to_string(place("log")).unwrap();
+            check(log.contains(text), || log)
+        })
+        .await;
+    };
+    let steps = async {
+        shows("runs. For other shells").await;
+        fs::write(place("version.ts"), "export const version = ").unwrap();
+        shows("../version.ts:1:24: SyntaxError").await;
+        fs::write(place("version.ts"), "export const version = '2'").unwrap();
+        shows("is active").await;
+    };
+    let result = AssertUnwindSafe(steps).catch_unwind().await;
+    // With SIGTERM, `rkv` also ends its node.
+    kill_process(Pid::from_child(&dev), Signal::TERM).unwrap();
+    dev.wait().unwrap();
+    result.unwrap();
 }

@@ -23,13 +23,22 @@ const seats = connect({ endpoints: ["lossy", node], fetch: lossy });
 await seats.commands.hold({ show: 1, seats: ["A1"], seconds: 600n });
 const refused = await errorOf(seats.commands.hold({ show: 1, seats: ["A1"] }));
 expect(refused instanceof Refusal && refused.code === 6, refused);
-const { items } = await seats.queries.mine();
+const { items, next } = await seats.queries.mine();
+expect((next satisfies string | null) === null, next);
 expect(items.length === 1 && items[0].show === 1 && typeof items[0].until === "number", items);
 
 const hold = { show: 2, seats: ["A1"] };
 const unknown = await errorOf(connect({ endpoints: ["lossy"], fetch: lossy, timeoutMs: 500 }).commands.hold(hold));
 expect(unknown instanceof OutcomeUnknown, unknown);
 await seats.commands.hold(hold, { idempotencyKey: (unknown as OutcomeUnknown).idempotencyKey });
+const gateway: typeof fetch = async () =>
+  new Response('{"status":502}', { status: 502, headers: { "content-type": "application/problem+json" } });
+const answers = [gateway, async () => new Response("", { status: 403 })];
+const behind = connect({ endpoints: [node], timeoutMs: 1, fetch: (url) => answers[0](url) });
+for (; answers.length > 0; answers.shift()) {
+  const error = await errorOf(behind.commands.hold(hold, { idempotencyKey: "repeated" }));
+  expect(error instanceof OutcomeUnknown, error);
+}
 const missing = await errorOf(connect({ endpoints: [node], machine: "none" }).commands.hold(hold));
 expect(missing instanceof RequestFailed && missing.code === "no_such_machine", missing);
 

@@ -36,7 +36,7 @@ async fn a_mistake_fails_one_command_and_is_undone() {
     )
     .await;
     for (name, expected) in [
-        ("exception", "hazards.ts:31:"),
+        ("exception", "hazards.ts:37:"),
         ("async", "cannot wait"),
         ("forgottenAwait", "cannot wait"),
         ("list", "TypeError"),
@@ -46,7 +46,11 @@ async fn a_mistake_fails_one_command_and_is_undone() {
         ("builtIn", "not extensible"),
         ("transaction", "not extensible"),
         ("recursion", "RangeError"),
-        ("nestedJson", "stack"),
+        ("nestedJson", "RangeError"),
+        ("nestedList", "RangeError"),
+        ("flattened", "RangeError"),
+        ("nestedProxy", "RangeError"),
+        ("timeZone", "no locales"),
         ("nestedPattern", "SyntaxError"),
         ("nestedAttempt", "RangeError"),
         ("memory", "memory"),
@@ -64,7 +68,7 @@ async fn a_mistake_fails_one_command_and_is_undone() {
     result(&client, "log").await;
     let log = client.get(&format!("{HAZARDS}/log")).await.expect(200);
     assert!(
-        log.text().contains("at exception (hazards.ts:31:") && log.text().contains("seen {n: 1n}"),
+        log.text().contains("at exception (hazards.ts:37:") && log.text().contains("seen {n: 1n}"),
         "{log}"
     );
     cluster.assert_equal_digests().await;
@@ -110,4 +114,14 @@ async fn results_depend_only_on_the_log() {
         .post_until_final(&format!("{HAZARDS}/commands/put"), exact)
         .await;
     assert_eq!(put.expect(200).text(), exact);
+}
+
+#[tokio::test]
+async fn the_first_command_of_an_instance_does_not_pay_for_its_start() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    // A start takes about ten million.
+    add_script(&client, "hazards", "hazards.ts", "&fuel=1000000").await;
+    run(&client, "loop").await.0.expect(422);
+    assert_eq!(result(&client, "pattern").await, true);
 }

@@ -27,6 +27,12 @@ async function check(): Promise<void> {
   refuse(10, "nobody would see this");
 }
 
+function nest(inner: object, wrap: (inner: object) => object): object {
+  let outer = inner;
+  for (let depth = 0; depth < 100_000; depth++) outer = wrap(outer);
+  return outer;
+}
+
 const hazards: Record<string, (tx: Tx) => unknown> = {
   exception: () => JSON.parse("null").field,
   async: async () => 1,
@@ -39,19 +45,23 @@ const hazards: Record<string, (tx: Tx) => unknown> = {
   transaction: (tx) => Object.assign(tx, { counter: 1 }),
   recursion: recurse,
   nestedJson: () => JSON.parse("[".repeat(1e6)),
+  nestedList: () => JSON.stringify(nest([], (it) => [it])),
+  flattened: () => (nest([], (it) => [it]) as unknown[]).flat(Number.POSITIVE_INFINITY),
+  nestedProxy: () => Object.keys(nest({}, (it) => new Proxy(it, {}))),
   nestedPattern: () => new RegExp("(".repeat(1e5)),
   nestedAttempt: (tx) => tx.attempt(() => hazards.nestedAttempt(tx)),
   memory: () => Array.from({ length: 1e4 }, () => new Uint8Array(1 << 24)),
   loop: () => {
     for (;;) {}
   },
+  timeZone: () => new Date(0).toLocaleDateString("de", { timeZone: "Asia/Tokyo" }),
   random: () => [Math.random(), Math.random()],
   clock: (tx) => [Date.now(), Date.parse(new Date().toISOString())].map((it) => it - tx.timestamp.getTime()),
   missing: () => ["WeakRef", "FinalizationRegistry", "performance", "Intl", "Atomics"].filter((it) => it in globalThis),
   zone: () => [new Date(2027, 6, 1).toISOString(), new Date(0).getTimezoneOffset(), new Date("2027-07-01T00:00")],
   locale: () => [
     (1234.5).toLocaleString(),
-    "I".toLocaleLowerCase("tr"),
+    "I".toLocaleLowerCase(),
     ["b", "a", "B"].sort((a, b) => a.localeCompare(b)),
   ],
   nan: (tx) => [...new Uint32Array(new Float64Array([(tx.now - tx.now) / 0, Math.sqrt(-1 - tx.now)]).buffer)],

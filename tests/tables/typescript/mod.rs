@@ -40,7 +40,7 @@ async fn the_shortest_service_runs_as_it_stands() {
     };
     assert_eq!(seat("A1").await.expect(200).json::<Value>()["customer"], "");
     assert_eq!(
-        seat("A2").await.expect(422).json::<Value>()["failure"],
+        serde_json::from_slice::<Value>(&seat("A2").await.expect(422).body).unwrap()["failure"],
         json!({"code": 10, "message": "this seat is free"})
     );
     get(&client, "openapi.json").await;

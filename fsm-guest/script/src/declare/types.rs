@@ -5,7 +5,7 @@ use serde::Deserialize;
 use super::{TYPES, expect_distinct, kept, options, register, type_at};
 use crate::data::Data;
 use crate::engine::{Arguments, leak};
-use crate::types::{Fields, INTEGERS, Kind, Type, Unknown, Variant};
+use crate::types::{Fields, INTEGERS, Kind, Origin, Type, Variant};
 use crate::values::{Thrown, mistake};
 
 /// The field in which a stored row has its version.
@@ -77,7 +77,7 @@ pub(super) fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
         Declaration::Default(of) => {
             let of = type_at(of)?;
             let default = of
-                .accept(arguments.data()?, Unknown::Refuse)
+                .accept(arguments.data()?, Origin::Input)
                 .map_err(|it| it.within("the default"))?;
             if serde_json::to_value(&default).is_err() {
                 return mistake("a schema cannot hold a default of more than 64 bits");

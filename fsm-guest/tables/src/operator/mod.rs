@@ -89,7 +89,9 @@ fn parse<'a, T: Deserialize<'a>>(message: &'a [u8]) -> Result<T> {
 
 fn table(definition: &Definition, name: &str) -> Result<&'static TableInfo> {
     let tables = definition.tables;
-    tables.iter().find(|it| it.layout.name == name).map_or_else(
+    let found = tables.iter().find(|it| it.layout.name == name);
+    // A dry run repeats the commands from before a rename.
+    found.or_else(|| definition.table(name)).map_or_else(
         || {
             let names = list(tables.iter().map(|it| it.layout.name));
             refuse(

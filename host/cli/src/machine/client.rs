@@ -22,18 +22,25 @@ pub(super) async fn print(client: &Client, machine: &str) -> anyhow::Result<()> 
 }
 
 fn generate(machine: &str, schema: &Schema) -> String {
-    let writer = Writer::of(schema);
+    let (input, output) = Writer::of(schema);
     let types = schema.types.iter().map(|(name, it)| {
+        let declare = |writer: &Writer| {
+            format!(
+                "export type {} = {};\n",
+                writer.names[name],
+                writer.type_of(it)
+            )
+        };
         format!(
-            "{}export type {} = {};\n\n",
+            "{}{}{}\n",
             doc(it["description"].as_str(), ""),
-            writer.names[name],
-            writer.type_of(it)
+            declare(&output),
+            declare(&input)
         )
     });
     let results = |all: &BTreeMap<String, Function>| -> Vec<Value> {
         all.iter()
-            .map(|(name, it)| json!([name, shape(&it.result)]))
+            .map(|(name, it)| json!([method(name), name, shape(&it.result)]))
             .collect()
     };
     let shapes: Map<String, Value> = schema
@@ -47,10 +54,10 @@ fn generate(machine: &str, schema: &Schema) -> String {
          {types}export interface Commands {{\n{commands}}}\n\nexport interface Queries {{\n{queries}}}\n\n\
          /** Makes a client. It opens no connection before the first call. */\n\
          export function connect(options: Options): {{ commands: Commands; queries: Queries }} {{\n  \
-         return clientOf(options, JSON.parse({described})) as never;\n}}\n\n{RUNTIME}",
+         return clientOf(options, parse({described}) as Described) as never;\n}}\n\n{RUNTIME}",
         types = types.collect::<String>(),
-        commands = writer.methods(&schema.commands, "CommandOptions"),
-        queries = writer.methods(&schema.queries, "QueryOptions"),
+        commands = output.methods(&input, &schema.commands, "CommandOptions"),
+        queries = output.methods(&input, &schema.queries, "QueryOptions"),
         described = Value::from(described.to_string()),
     )
 }
@@ -73,6 +80,7 @@ fn shape(schema: &Value) -> Value {
                 .collect()
         }),
     );
+    add("absent", absent(schema));
     add("values", values_of(schema).map(shape));
     add(
         "items",
@@ -88,6 +96,21 @@ fn shape(schema: &Value) -> Value {
     );
     add("all", all(&schema["allOf"]));
     own.into()
+}
+
+/// The name of a function's method. `await` would call a method `then`.
+fn method(name: &str) -> &str {
+    if name == "then" { "then_" } else { name }
+}
+
+/// The value that a property has if it is left out. A result always has such a property, because the client adds it.
+fn absent(property: &Value) -> Option<Value> {
+    let variants = property["anyOf"].as_array().into_iter().flatten();
+    let is_nullable = variants.chain([property]).any(|it| it["nullable"] == true);
+    property
+        .get("default")
+        .cloned()
+        .or(is_nullable.then_some(Value::Null))
 }
 
 fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
@@ -146,10 +169,13 @@ fn key(name: &str) -> String {
 struct Writer {
     /// The names of the service's types in TypeScript.
     names: BTreeMap<String, String>,
+    /// Whether the types are those of arguments, which may leave out more than results do.
+    is_input: bool,
 }
 
 impl Writer {
-    fn of(schema: &Schema) -> Self {
+    /// The writers for arguments and for results.
+    fn of(schema: &Schema) -> (Self, Self) {
         let is_separator = |it: char| !it.is_ascii_alphanumeric();
         let code = RUNTIME
             .lines()
@@ -166,32 +192,45 @@ impl Writer {
             if !name.starts_with(|it: char| it.is_ascii_alphabetic()) {
                 name.insert(0, 'T');
             }
-            while taken.contains(&name) {
+            while taken.contains(&name) || taken.contains(&format!("{name}Input")) {
                 name.push('_');
             }
-            taken.push(name.clone());
+            taken.extend([name.clone(), format!("{name}Input")]);
             names.insert(original.clone(), name);
         }
-        Self { names }
+        let inputs = names
+            .iter()
+            .map(|(original, name)| (original.clone(), format!("{name}Input")))
+            .collect();
+        (
+            Self {
+                names: inputs,
+                is_input: true,
+            },
+            Self {
+                names,
+                is_input: false,
+            },
+        )
     }
 
-    fn methods(&self, all: &BTreeMap<String, Function>, options: &str) -> String {
-        let method = |(name, function): (&String, &Function)| {
+    fn methods(&self, input: &Self, all: &BTreeMap<String, Function>, options: &str) -> String {
+        let declare = |(name, function): (&String, &Function)| {
             let is_plain = ["required", "oneOf", "anyOf", "allOf", "$ref"]
                 .iter()
                 .all(|it| function.arguments.get(it).is_none());
             let (mark, arguments, result) = (
                 if is_plain { "?" } else { "" },
-                self.type_of(&function.arguments),
+                input.type_of(&function.arguments),
                 self.type_of(&function.result),
             );
             format!(
                 "{}  {}(args{mark}: {arguments}, options?: {options}): Promise<{result}>;\n",
                 doc(Some(&function.doc), "  "),
-                key(name)
+                key(method(name))
             )
         };
-        all.iter().map(method).collect()
+        all.iter().map(declare).collect()
     }
 
     fn type_of(&self, schema: &Value) -> String {
@@ -258,9 +297,10 @@ impl Writer {
 
     fn object(&self, schema: &Value) -> String {
         let property = |(name, property): (&String, &Value)| {
-            let is_required = schema["required"]
-                .as_array()
-                .is_some_and(|all| all.iter().any(|it| it == name));
+            let is_required = !self.is_input && absent(property).is_some()
+                || schema["required"]
+                    .as_array()
+                    .is_some_and(|all| all.iter().any(|it| it == name));
             let doc = doc(property["description"].as_str(), "").replace('\n', " ");
             format!(
                 "{doc}{}{}: {}",
@@ -291,13 +331,14 @@ mod tests {
         let row = json!({"type": "object", "description": "a */ evil() /*", "properties": {"a\"b": {"type": "integer", "format": "uint64"}}});
         let function = json!({"doc": "x\n*/", "arguments": {"type": "object"}, "result": {"$ref": "#/components/schemas/options"}});
         let schema = json!({
-            "tables": {}, "commands": {"new": function}, "queries": {}, "events": {}, "types": {"options": row, "1 x": {}},
+            "tables": {}, "commands": {"new": function, "then": function}, "queries": {}, "events": {}, "types": {"options": row, "1 x": {}},
             "unused_tables": [], "jobs": [], "set_aside": [],
         });
         let text = generate("seats", &serde_json::from_value(schema).unwrap());
         for expected in [
             "/** a * / evil() /* */\nexport type Options_ = { \"a\\\"b\"?: bigint };",
             "export type T1X = unknown;",
+            "  then_(args",
             "/** x * / */\n  \"new\"(args?: { [key: string]: unknown }, options?: CommandOptions): Promise<Options_>;",
         ] {
             assert!(text.contains(expected), "{expected} is not in {text}");

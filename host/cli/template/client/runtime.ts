@@ -50,7 +50,7 @@ export class AlreadyApplied extends Error {
   override readonly name = "AlreadyApplied";
 }
 
-/** The cluster has not run the call, and nothing was changed. */
+/** This call has changed nothing. That says nothing about a call of another client with the same idempotency key. */
 export class RequestFailed extends Error {
   override readonly name = "RequestFailed";
   /** A code of rkv's HTTP API, such as `permission_denied`, or `unavailable` if no node has answered. */
@@ -67,6 +67,8 @@ interface Shape {
   $ref?: string;
   type?: string;
   big?: boolean;
+  /** The value of a property that a result leaves out. */
+  absent?: unknown;
   enum?: unknown[];
   required?: string[];
   properties?: Record<string, Shape>;
@@ -79,12 +81,13 @@ interface Shape {
 
 interface Described {
   machine: string;
-  commands: [string, Shape][];
-  queries: [string, Shape][];
+  commands: [method: string, name: string, result: Shape][];
+  queries: [method: string, name: string, result: Shape][];
   types: Record<string, Shape>;
 }
 
 interface Problem {
+  type?: string;
   code?: string;
   detail?: string;
   retryable?: boolean;
@@ -159,9 +162,14 @@ function decoder(types: Record<string, Shape>): (shape: Shape | undefined, value
     if (shape.big && Number.isInteger(own)) return BigInt(own as number);
     if (shape.type === "number" && typeof own === "bigint") return Number(own);
     if (Array.isArray(own)) return own.map((it, at) => decode(shape.tuple?.[at] ?? shape.items, it));
-    return isObject(own) ? mapEntries(own, (name, it) => [name, decode(memberOf(shape, name), it)]) : own;
+    if (!isObject(own)) return own;
+    const absent = Object.entries(shape.properties ?? {}).filter(([, it]) => "absent" in it);
+    const whole = { ...Object.fromEntries(absent.map(([name, it]) => [name, it.absent])), ...own };
+    return mapEntries(whole, (name, it) => [name, decode(memberOf(shape, name), it)]);
   };
 }
+
+const isHeader = (text: string): boolean => /^[ -~]+$/.test(text);
 
 function randomKey(): string {
   const bytes = crypto.getRandomValues(new Uint8Array(16));
@@ -180,14 +188,18 @@ async function attempt(send: typeof fetch, url: string, init: RequestInit): Prom
     const response = await send(url, init);
     const text = await response.text();
     if (response.status === 200) return { result: parse(text) };
-    const isOfRkv = response.headers.get("content-type")?.startsWith("application/problem+json");
-    if (isOfRkv) return JSON.parse(text) as Problem;
+    const isProblem = response.headers.get("content-type")?.startsWith("application/problem+json");
+    const problem: Problem = isProblem ? JSON.parse(text) : {};
+    if (String(problem.type).startsWith("urn:rkv:problem:")) return problem;
     const detail = `${url} has answered with status ${response.status}`;
     const isRefused = response.status >= 400 && response.status < 500 && ![408, 429].includes(response.status);
     return isRefused ? { code: `http_${response.status}`, detail } : lost(detail);
   } catch (error) {
     const cause = (error as { cause?: { code?: string } }).cause?.code;
-    const wasNotSent = cause === "ECONNREFUSED" || cause === "ENOTFOUND";
+    const wasNotSent =
+      /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$|CERT|^UNABLE_TO_VERIFY/.test(
+        cause ?? "",
+      );
     return lost(`${url}: ${cause ?? error}`, wasNotSent ? "not_applied" : "unknown");
   }
 }
@@ -197,17 +209,24 @@ function clientOf(options: Options, described: Described): object {
   const { timeoutMs = 30_000, attemptMs = 10_000, machine = described.machine, fetch: send = fetch } = options;
   const endpoints = options.endpoints.map((it) => (it.includes("://") ? it : `http://${it}`).replace(/\/+$/, ""));
   if (endpoints.length === 0) throw new TypeError("name at least one node in `endpoints`");
+  // Throws for a URL that is not valid.
+  for (const it of endpoints) new URL(it);
+  const token = options.token?.trim();
+  if (token && !isHeader(token)) throw new TypeError("the token has characters that no token has");
   const decode = decoder(described.types);
+  /** The newest keys whose commands have ended with an unknown outcome. A failed repetition does not change that. */
+  const unknownKeys: string[] = [];
   let current = 0;
 
   /** Asks one node after the other. A command has a `key`. */
   async function call(path: string, args: unknown, key?: string): Promise<unknown> {
     const headers = new Headers({ "content-type": "application/json" });
-    if (options.token) headers.set("authorization", `Bearer ${options.token}`);
+    if (token) headers.set("authorization", `Bearer ${token}`);
+    if (key !== undefined && !isHeader(key)) throw new TypeError("an idempotency key is printable ASCII text");
     if (key !== undefined) headers.set("idempotency-key", key);
     const body = stringify(args ?? {});
     const deadline = Date.now() + (key === undefined ? timeoutMs : Math.min(timeoutMs, 50_000));
-    let mayHaveRun = false;
+    let mayHaveRun = key !== undefined && unknownKeys.includes(key);
     for (let attempts = 1; ; attempts++) {
       const at = current;
       const signal = AbortSignal.timeout(Math.ceil(Math.max(1, Math.min(attemptMs, deadline - Date.now()))));
@@ -223,20 +242,22 @@ function clientOf(options: Options, described: Described): object {
       const pauseMs = attempts % endpoints.length === 0 ? Math.min(1_000, 25 * attempts) * (1 + Math.random()) : 0;
       const isOfNode = ["removed", "stopped", "quarantined"].includes(code);
       if (!(retryable || isOfNode || outcome === "unknown") || Date.now() + pauseMs >= deadline) {
-        throw mayHaveRun && key !== undefined ? new OutcomeUnknown(key, detail) : new RequestFailed(code, detail);
+        if (!mayHaveRun || key === undefined) throw new RequestFailed(code, detail);
+        if (unknownKeys.push(key) > 10_000) unknownKeys.shift();
+        throw new OutcomeUnknown(key, detail);
       }
       if (current === at) current = (at + 1) % endpoints.length;
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
     }
   }
 
-  const commands = described.commands.map(([name, result]) => [
-    name,
+  const commands = described.commands.map(([method, name, result]) => [
+    method,
     async (args: unknown, own: CommandOptions = {}) =>
       decode(result, await call(`commands/${encodeURIComponent(name)}`, args, own.idempotencyKey ?? randomKey())),
   ]);
-  const queries = described.queries.map(([name, result]) => [
-    name,
+  const queries = described.queries.map(([method, name, result]) => [
+    method,
     async (args: unknown, { consistency }: QueryOptions = {}) => {
       const parameters = consistency ? `?consistency=${consistency}` : "";
       return decode(result, await call(`queries/${encodeURIComponent(name)}${parameters}`, args));

@@ -117,7 +117,9 @@ impl Blanker<'_> {
             Declaration::TSEnumDeclaration(it) if !it.declare => {
                 "`enum` is not supported: use `t.enum(\"a\", \"b\")`, or an object with `as const`"
             }
-            Declaration::TSNamespaceDeclaration(it) if !it.declare => {
+            Declaration::TSNamespaceDeclaration(it)
+                if !it.declare && self.scoping.symbol_flags(it.id.symbol_id()).is_value() =>
+            {
                 "`namespace` is not supported: use a file of its own"
             }
             Declaration::TSImportEqualsDeclaration(_) => {
@@ -140,6 +142,17 @@ impl Blanker<'_> {
                 .any(|it| it.is_value())
     }
 
+    /// Whether a name stands for a type only.
+    fn names_type(&self, name: &IdentifierReference<'_>) -> bool {
+        let symbol = name
+            .reference_id
+            .get()
+            .and_then(|it| self.scoping.get_reference(it).symbol_id());
+        symbol
+            .map(|it| self.scoping.symbol_flags(it))
+            .is_some_and(|it| it.is_type_import() || !it.is_value() && !it.is_import())
+    }
+
     fn is_only_types(&mut self, statement: &Statement<'_>) -> bool {
         match statement {
             Statement::ImportDeclaration(it) => {
@@ -157,6 +170,7 @@ impl Blanker<'_> {
                 ExportDefaultDeclarationKind::FunctionDeclaration(function) => {
                     function.body.is_none()
                 }
+                ExportDefaultDeclarationKind::Identifier(name) => self.names_type(name),
                 other => matches!(
                     other,
                     ExportDefaultDeclarationKind::TSInterfaceDeclaration(_)
@@ -189,16 +203,7 @@ impl<'a> Visit<'a> for Blanker<'_> {
     }
 
     fn visit_export_specifier(&mut self, it: &ExportSpecifier<'a>) {
-        let symbol = match &it.local {
-            ModuleExportName::IdentifierReference(local) => local
-                .reference_id
-                .get()
-                .and_then(|it| self.scoping.get_reference(it).symbol_id()),
-            _ => None,
-        };
-        let is_type = symbol
-            .map(|it| self.scoping.symbol_flags(it))
-            .is_some_and(|it| it.is_type_import() || !it.is_value() && !it.is_import());
+        let is_type = matches!(&it.local, ModuleExportName::IdentifierReference(name) if self.names_type(name));
         if is_type || it.export_kind.is_type() {
             self.blank_item(it.span);
         }

@@ -5,11 +5,14 @@ mod blank;
 mod tests;
 
 use oxc_allocator::Allocator;
+use oxc_ast::AstKind;
 use oxc_diagnostics::Diagnostics;
 use oxc_parser::Parser;
 use oxc_semantic::{Scoping, Semantic, SemanticBuilder};
 use oxc_span::{GetSpan, SourceType};
 use rkv_script::{RUNTIME, SDK_PREFIX};
+
+use crate::source::SELF;
 
 /// A comment that exempts a file, such as a bundle with caches, from the rules against state at the top level.
 const ALLOW_STATE: &str = "@rkv-allow-state";
@@ -40,10 +43,7 @@ pub(crate) fn json_module(json: &str) -> String {
         .encode_utf16()
         .map(|unit| format!("\\u{unit:04x}"))
         .collect();
-    format!(
-        "const json = JSON.parse(\"{literal}\"); export default json;{}",
-        keeping(["json"])
-    )
+    format!("export default JSON.parse(\"{literal}\");{}", keeping([]))
 }
 
 fn convert(name: &str, source: &str) -> Result<String, Located> {
@@ -70,7 +70,9 @@ fn convert(name: &str, source: &str) -> Result<String, Located> {
         .comments
         .iter()
         .any(|it| it.span.source_text(source).contains(ALLOW_STATE));
-    if !allows_state && !name.starts_with(SDK_PREFIX) && !name.contains(".test.") {
+    if allows_state {
+        javascript += &format!("\n;import \"{SDK_PREFIX}bundle.ts\";");
+    } else if !name.starts_with(SDK_PREFIX) && !name.contains(".test.") {
         expect_no_state(semantic)?;
         javascript += &keeping(variables(scoping).map(|it| scoping.symbol_name(it)));
     }
@@ -101,10 +103,12 @@ fn variables(scoping: &Scoping) -> impl Iterator<Item = oxc_semantic::SymbolId> 
     })
 }
 
-/// Code that has the SDK freeze the values of these variables.
+/// Code that has the SDK freeze the values of these variables, and the default export.
 fn keeping<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names = Vec::from_iter(names).join(", ");
-    format!("\n;import {{ keep as rkv$keep }} from \"{RUNTIME}\"; rkv$keep([{names}]);")
+    format!(
+        "\n;import {{ keep as rkv$keep }} from \"{RUNTIME}\"; import * as rkv$own from \"{SELF}\"; rkv$keep([rkv$own.default, {names}]);"
+    )
 }
 
 /// A variable cannot be frozen, so no function may assign to one of the top level.
@@ -114,12 +118,16 @@ fn expect_no_state(semantic: &Semantic<'_>) -> Result<(), Located> {
         let mut writes = scoping
             .get_resolved_references(symbol)
             .filter(|it| it.is_write());
-        let in_function = |scope| {
-            scoping
-                .scope_ancestors(scope)
-                .any(|it| scoping.scope_flags(it).is_function())
+        let runs_later = |kind: AstKind<'_>| {
+            kind.is_function_like()
+                || matches!(kind, AstKind::PropertyDefinition(field) if !field.r#static)
         };
-        if let Some(write) = writes.find(|it| in_function(it.scope_id())) {
+        if let Some(write) = writes.find(|it| {
+            semantic
+                .nodes()
+                .ancestor_kinds(it.node_id())
+                .any(runs_later)
+        }) {
             let message = format!(
                 "a function changes `{}`, a variable of the top level, whose value can be lost after any call: keep state in a \
                  table. For a cache that changes no result, write `// {ALLOW_STATE}` in this file",

@@ -3,7 +3,11 @@ use rquickjs::{Context, Module, Runtime};
 use super::*;
 
 /// Sources, each with the value that it exports as `it`.
-const CASES: [(&str, &str); 16] = [
+const CASES: [(&str, &str); 17] = [
+    (
+        "namespace N { export type X = 1 }\ninterface I {}\nexport default I\nexport const it: N.X = 1",
+        "1",
+    ),
     (
         "interface A { a: 1 }\ntype B<T> = T[]\ndeclare const c: 1\nexport const it: B<number> = [1]",
         "1",
@@ -106,6 +110,10 @@ fn an_error_names_its_line() {
             "2:23: a parameter",
         ),
         ("const f = () => <object>{ a: 1 }", "2:17: `<Type>value`"),
+        (
+            "let id = 0; class A { id = ++id }",
+            "2:30: a function changes `id`",
+        ),
         // Without the cast, this would multiply first.
         ("const a = 1 + 2 as number * 3", "2:26: SyntaxError"),
         (

@@ -135,6 +135,8 @@ test("mistakes that only a call finds", () => {
   const mistakes: [(tx: Tx) => unknown, string][] = [
     [(tx) => tx.get(unlisted, 1), "add unlisted to the `tables`"],
     [(tx) => tx.all(seats), "call `toArray()`"],
+    [(tx) => tx.all(seats).range({ lt: undefined }), "pass null for no bound"],
+    [(tx) => tx.attempt(function* () {}), "remove `async` or `*`"],
     [() => t.list(t.u8), "at the top level"],
   ];
   for (const [body, expected] of mistakes) assert.ok(assert.refused(2, filled(body).commands.run).includes(expected));

@@ -51,6 +51,7 @@ test("a value that would be read back as another is refused", () => {
   fails(t.json, [() => 1], "is not data");
   fails(t.enum("a", "b"), "c", "one of a, b");
   fails(t.object({ name: t.optional(t.string) }), { nmae: "a" }, "rows.value.nmae: unknown field");
+  fails(t.json, { price: new (class Money {})() }, "instance of a class");
   const cycle: unknown[] = [];
   cycle.push(cycle);
   fails(t.json, cycle, "contains itself");
@@ -84,4 +85,14 @@ test("months end on their last day", () => {
   assert.equal(addMonths(new Date("2028-01-31T08:00Z"), 1), new Date("2028-02-29T08:00Z"));
   assert.equal(addMonths(new Date("2027-01-15T00:00Z"), -13), new Date("2025-12-15T00:00Z"));
   assert.equal(startOfMonth(new Date("2027-03-31T23:59Z")), new Date("2027-03-01"));
+});
+
+test("a declared result takes literals", () => {
+  const status = t.object({ is: t.enum("a", "b"), pair: t.tuple(t.u8, t.json), paid: t.variant({ Cash: null }) });
+  const get = query({}, status, (_db) => ({ is: "a", pair: [1, [2]], paid: "Cash" }));
+  // @ts-expect-error: another variant
+  const wrong = query({}, t.enum("a", "b"), (_db) => "c");
+  const { queries } = start(service({ name: "a", queries: { get, wrong } }));
+  assert.equal(queries.get().pair, [1, [2]]);
+  assert.refused(2, queries.wrong);
 });

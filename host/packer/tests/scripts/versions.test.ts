@@ -67,3 +67,13 @@ test("a conversion depends only on the old row", () => {
     assert.ok(message.includes("versions.test.ts:") && message.includes("only commands"), message);
   }
 });
+
+test("a conversion that forgets a field is refused", () => {
+  const row = { id: t.u8, size: t.enum("s", "m"), cents: t.u32.default(0) };
+  const from = { row, convert: (old: { id: number }) => ({ id: old.id, size: "s" as const }) };
+  // @ts-expect-error: `cents` is missing
+  const forgetful = table("items", { row, key: ["id"], version: 2, from });
+  assert.ok(assert.refused(5, () => running().activate(version(forgetful))).includes("cents: is missing"));
+  const convert = { row, key: ["id"], version: 2 } as const;
+  running().activate(version(table("items", { ...convert, from: { row, convert: (old) => ({ ...old, size: "s" }) } })));
+});

@@ -66,8 +66,7 @@ fn open_unpacked(path: &Path) -> Result<File, String> {
         );
     }
     let file = File::open(path).map_err(unreadable)?;
-    // etcd locks its database. Its pages change while they are read, and its later writes would be lost.
-    if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
+    if is_in_use(&file) {
         return Err(
             "a running program has locked it: stop etcd first, or use `etcdctl snapshot save`"
                 .to_owned(),
@@ -79,4 +78,9 @@ fn open_unpacked(path: &Path) -> Result<File, String> {
         true => Err("it is compressed: unpack it first".to_owned()),
         false => Ok(file),
     }
+}
+
+/// Whether etcd runs on a database. Its pages then change while they are read, and its later writes would be lost.
+pub(super) fn is_in_use(file: &File) -> bool {
+    matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
 }

@@ -42,20 +42,19 @@ pub enum RecoveryError {
     },
     /// The data directory has data of etcd that the snapshot lacks.
     #[error(
-        "the snapshot ends at {counter} {restored}, but {} has {counter} {found}; nothing was written: stop etcd and restore \
+        "the snapshot {lack} of {}; nothing was written: stop etcd and restore \
          that file, or move the folder `member` away to give up the newer writes",
         path.display()
     )]
     OlderThanEtcd {
         /// The database of etcd.
         path: PathBuf,
-        /// The name of the revision that differs: that of the keys, or that of the users.
-        counter: &'static str,
-        /// Its revision.
-        found: u64,
-        /// The revision of the snapshot.
-        restored: u64,
+        /// What the snapshot lacks.
+        lack: String,
     },
+    /// etcd still uses the data directory, so its later writes would be lost.
+    #[error("a running etcd has locked {}; nothing was written: stop etcd first", .0.display())]
+    RunningEtcd(PathBuf),
     /// The file is in etcd's format, but cannot be used.
     #[error(
         "cannot use {}: {error}; nothing was written: take a new file with `etcdctl snapshot save`",

@@ -1,5 +1,6 @@
 //! `rkvd restore` with a file of etcd: creates a cluster with the bundled store, and with etcd's keys and users.
 
+use std::cmp::Ordering;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
@@ -18,6 +19,7 @@ use rkv_types::config::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use rkv_types::{Limits, NodeId, NodeInfo};
 use rkv_wasm::{Engine, MAX_MODULE_BYTES, Module};
 
+use super::any_backup::is_in_use;
 use super::error::RecoveryError;
 use super::new_cluster::NewCluster;
 use super::report::line;
@@ -42,7 +44,7 @@ pub(super) fn restore(
     let checked = checked.map_err(RecoveryError::etcd(path))?;
     drop(progress);
     line(out, "etcd", describe(&checked))?;
-    expect_nothing_newer(data_dir, path, || Ok(revisions(&checked)))?;
+    expect_nothing_newer(data_dir, path, || Ok(Position::of(&checked)))?;
 
     let size = checked.bytes + checked.versions * BYTES_PER_VERSION;
     let cluster = NewCluster::begin(data_dir, id, size)?;
@@ -51,44 +53,67 @@ pub(super) fn restore(
     cluster.finish(&snapshot, rkv_wire::versions::FOUNDING_LOG, out)
 }
 
-/// The counters of a file's changes, with their names. A change of users does not raise the revision of the keys.
-type Revisions = [(&'static str, u64); 2];
-
-pub(super) fn revisions(checked: &Checked) -> Revisions {
-    [
-        ("revision", checked.revision),
-        ("auth revision", checked.auth.revision()),
-    ]
-}
-
 /// Fails if etcd has changed keys or users in `data_dir` after the file `snapshot` was taken. Ignores a damaged database,
 /// since that is a reason to restore.
 pub(super) fn expect_nothing_newer(
     data_dir: &Path,
     snapshot: &Path,
-    of_snapshot: impl FnOnce() -> Result<Revisions, RecoveryError>,
+    of_snapshot: impl FnOnce() -> Result<Position, RecoveryError>,
 ) -> Result<(), RecoveryError> {
     let path = data_dir.join(ETCD_DATABASE);
     if path == snapshot || !data_dir.join("member").is_dir() {
         return Ok(());
     }
     let file = match File::open(&path) {
+        Ok(file) if is_in_use(&file) => return Err(RecoveryError::RunningEtcd(path)),
         Ok(file) => EtcdFile::open(file).ok().flatten(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(source) => return Err(RecoveryError::UnreadableEtcd { path, source }),
     };
-    let Some(found) = file.and_then(|it| Some(revisions(&it.check(|_| {}).ok()?))) else {
+    let Some(found) = file.and_then(|it| Some(Position::of(&it.check(|_| {}).ok()?))) else {
         return Ok(());
     };
-    let mut both = of_snapshot()?.into_iter().zip(found);
-    match both.find(|(restored, found)| restored.1 < found.1) {
-        Some(((counter, restored), (_, found))) => Err(RecoveryError::OlderThanEtcd {
-            path,
-            counter,
-            found,
-            restored,
-        }),
+    match of_snapshot()?.lack(&found) {
+        Some(lack) => Err(RecoveryError::OlderThanEtcd { path, lack }),
         None => Ok(()),
+    }
+}
+
+/// How far the changes in a file go.
+pub(super) struct Position {
+    revision: u64,
+    /// A change of users does not raise `revision`, and `auth enable` does not even raise this.
+    auth_revision: u64,
+    is_auth_enabled: bool,
+}
+
+impl Position {
+    pub(super) fn of(checked: &Checked) -> Self {
+        Self {
+            revision: checked.revision,
+            auth_revision: checked.auth.revision(),
+            is_auth_enabled: checked.auth.enabled,
+        }
+    }
+
+    /// What this snapshot lacks of `other`, for a message.
+    fn lack(&self, other: &Self) -> Option<String> {
+        let ends =
+            |counter, own, other| format!("ends at {counter} {own}, before {counter} {other}");
+        match self.auth_revision.cmp(&other.auth_revision) {
+            _ if self.revision < other.revision => {
+                Some(ends("revision", self.revision, other.revision))
+            }
+            Ordering::Less => Some(ends(
+                "auth revision",
+                self.auth_revision,
+                other.auth_revision,
+            )),
+            Ordering::Equal if other.is_auth_enabled && !self.is_auth_enabled => {
+                Some("lacks the `auth enable`".to_owned())
+            }
+            _ => None,
+        }
     }
 }
 
@@ -201,4 +226,21 @@ fn report(checked: &Checked, counts: Counts, quota: u64, out: &mut impl Write) -
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_must_not_switch_authentication_off_unnoticed() {
+        let at = |auth_revision, is_auth_enabled| Position {
+            revision: 5,
+            auth_revision,
+            is_auth_enabled,
+        };
+        assert!(at(4, false).lack(&at(4, true)).is_some());
+        assert_eq!(at(5, false).lack(&at(4, true)), None);
+        assert_eq!(at(4, true).lack(&at(4, true)), None);
+    }
 }

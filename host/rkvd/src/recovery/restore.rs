@@ -59,7 +59,7 @@ fn from_file(options: &RestoreOptions, out: &mut impl Write) -> Result<(), Recov
         AnyBackup::ForEtcd(for_etcd, file) => {
             from_etcd::expect_nothing_newer(data_dir, path, || {
                 let checked = for_etcd.check(|_| {}).map_err(RecoveryError::etcd(path))?;
-                Ok(from_etcd::revisions(&checked))
+                Ok(from_etcd::Position::of(&checked))
             })?;
             from_backup(file, options, out)
         }

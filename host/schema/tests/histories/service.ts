@@ -34,8 +34,11 @@ function toJson(value: unknown): string {
 
 function tableOf(name: string, { version, fields, indexed, hasTimer, former }: Table) {
   const convert = (old: Record<string, unknown>) => {
-    const kept = Object.entries(old).filter(([field, value]) => field === "id" || (field in fields && value !== null));
-    return Object.fromEntries(kept.map(([field, value]) => [field, former[field]?.[1] ? toJson(value) : value]));
+    const converted = (field: string) => {
+      const value = old[field] ?? null;
+      return value !== null && former[field]?.[1] ? toJson(value) : value;
+    };
+    return Object.fromEntries(["id", ...Object.keys(fields)].map((field) => [field, converted(field)]));
   };
   return table<Record<string, Type>, ["id"], string, never, string>(name, {
     row: rowOf(Object.entries(fields)),

@@ -3,7 +3,6 @@
 mod imports;
 
 use std::fmt;
-use std::sync::Arc;
 
 use rkv_map::MapError;
 use rkv_types::{Description, Failure, Limits, ModuleId, TrapKind};
@@ -21,6 +20,7 @@ use crate::bindings::{
 };
 use crate::instance::DESCRIBE_FUEL;
 use crate::limits::CHUNK_FUEL;
+use crate::script::INTERPRETER;
 use crate::{Context, Event, Fault, Messages};
 
 /// The WIT package that stored machines are written against.
@@ -102,7 +102,7 @@ impl<'a> Exports<'a> {
         instance: component::Instance,
         name: &str,
     ) -> Option<Self> {
-        let interface = instance.get_export_index(&mut *store, None, &interface(name))?;
+        let interface = instance.get_export_index(&mut *store, None, name)?;
         Some(Self {
             store,
             instance,
@@ -163,16 +163,20 @@ pub struct Transferring(ResourceAny);
 
 impl StoredInstance {
     pub(crate) fn new(
-        (pre, script): (&InstancePre<StoreData>, &Arc<[u8]>),
+        (pre, script): (&InstancePre<StoreData>, &[u8]),
         module: ModuleId,
         messages: &Messages,
         limits: &Limits,
     ) -> Result<Self, StartError> {
         let (mut store, instance) = start(pre, module, messages, limits)?;
-        store.data_mut().script = Arc::clone(script);
-        let machine = Exports::of(&mut store, instance, "machine").map(Exports::machine);
+        if !script.is_empty() {
+            start_script(&mut store, instance, script)?;
+        }
+        let machine =
+            Exports::of(&mut store, instance, &interface("machine")).map(Exports::machine);
         let machine = machine.unwrap_or_else(|| Err(wasmtime::format_err!("another version")));
-        let transfer = Exports::of(&mut store, instance, "transfer").map(Exports::transfer);
+        let transfer =
+            Exports::of(&mut store, instance, &interface("transfer")).map(Exports::transfer);
         Ok(Self {
             machine: machine.map_err(StartError::WrongTypes)?,
             transfer: transfer.transpose().map_err(StartError::WrongTypes)?,
@@ -371,6 +375,28 @@ impl fmt::Debug for StoredInstance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.store.data().fmt(f)
     }
+}
+
+/// Passes its script to an interpreter. As for a start function, the fuel is limited but not counted.
+fn start_script(
+    store: &mut Store<StoreData>,
+    instance: component::Instance,
+    script: &[u8],
+) -> Result<(), StartError> {
+    let start =
+        Exports::of(store, instance, INTERPRETER).map(|mut it| it.get::<(&[u8],), ()>("start"));
+    let start = start.unwrap_or_else(|| {
+        Err(wasmtime::format_err!(
+            "it has a script, and does not export {INTERPRETER}"
+        ))
+    });
+    let start = start.map_err(StartError::WrongTypes)?;
+    let started = store
+        .set_fuel(CHUNK_FUEL)
+        .and_then(|()| start.call(&mut *store, (script,)));
+    let limiter = &store.data().limiter;
+    limiter.check_system().map_err(StartError::Fault)?;
+    started.map_err(|error| StartError::Fault(Fault::classify(&error, limiter.refused())))
 }
 
 fn refusable<T>(result: Result<Refusable<T>, Halt>) -> Called<T> {
