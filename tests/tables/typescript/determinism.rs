@@ -32,7 +32,7 @@ async fn a_mistake_fails_one_command_and_is_undone() {
         &client,
         "hazards",
         "hazards.ts",
-        "&fuel=1000000000&memory_mb=64",
+        "&fuel=4000000000&memory_mb=64",
     )
     .await;
     for (name, expected) in [

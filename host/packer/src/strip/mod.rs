@@ -65,6 +65,9 @@ fn convert(name: &str, source: &str) -> Result<String, Located> {
         true => blank::without_types(&parsed.program, scoping)?,
         false => source.to_owned(),
     };
+    if name.starts_with(SDK_PREFIX) {
+        return Ok(javascript);
+    }
     let allows_state = parsed
         .program
         .comments
@@ -72,7 +75,7 @@ fn convert(name: &str, source: &str) -> Result<String, Located> {
         .any(|it| it.span.source_text(source).contains(ALLOW_STATE));
     if allows_state {
         javascript += &format!("\n;import \"{SDK_PREFIX}bundle.ts\";");
-    } else if !name.starts_with(SDK_PREFIX) && !name.contains(".test.") {
+    } else if !name.contains(".test.") {
         expect_no_state(semantic)?;
         javascript += &keeping(variables(scoping).map(|it| scoping.symbol_name(it)));
     }
