@@ -265,7 +265,15 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
         &["stop etcd first"],
     );
     drop(running);
-    assert_exit(&restore(&cluster, &older, None).await, 0, &["4 keys"]);
+    let log = cluster.data_dir(1).join("member/wal/0.wal");
+    fs::create_dir(log.parent().unwrap()).unwrap();
+    let later = std::time::SystemTime::now() + TIMEOUT;
+    fs::File::create(log).unwrap().set_modified(later).unwrap();
+    assert_exit(
+        &restore(&cluster, &older, None).await,
+        0,
+        &["4 keys", "may have crashed"],
+    );
 }
 
 #[tokio::test]

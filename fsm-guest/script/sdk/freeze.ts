@@ -56,8 +56,8 @@ function freezeKept(): void {
     const isObject = (typeof value === "object" && value !== null) || typeof value === "function";
     if (!isObject || seen.has(value) || ArrayBuffer.isView(value)) continue;
     seen.add(value);
-    if (value instanceof RegExp) {
-      if (value.global || value.sticky) expressions.push(value);
+    if (value instanceof RegExp && (value.global || value.sticky)) {
+      expressions.push(value);
       continue;
     }
     for (const key of Reflect.ownKeys(value)) {

@@ -88,5 +88,6 @@ class TextDecoder {
 const levels = ["log", "info", "warn", "error", "debug"].map((level) => [level, logger(level)]);
 Object.assign(globalThis, { Date: LogDate, TextEncoder, TextDecoder, console: Object.fromEntries(levels) });
 for (const name of ["Atomics", "SharedArrayBuffer", "queueMicrotask"]) Reflect.deleteProperty(globalThis, name);
+Reflect.deleteProperty(JSON, "rawJSON");
 // These are setters, so freezing would not stop a call from changing them for the next.
 for (const name of ["prepareStackTrace", "stackTraceLimit"]) Reflect.deleteProperty(Error, name);

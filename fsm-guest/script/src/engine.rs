@@ -37,7 +37,14 @@ const STACK_BYTES: usize = if cfg!(target_arch = "wasm32") {
     4 << 20
 };
 
+/// About how much cyclic garbage a call can find from earlier calls.
+const GARBAGE_BYTES: qjs::size_t = 1 << 20;
+
+const OUT_OF_MEMORY: &str = "InternalError: out of memory";
+
 thread_local! {
+    /// The size of the heap above which each call begins with a collection.
+    static GC_THRESHOLD: Cell<Option<qjs::size_t>> = const { Cell::new(None) };
     static VALUES: OnceCell<&'static Values> = const { OnceCell::new() };
     /// The number of calls into JavaScript that have not returned.
     static DEPTH: Cell<u32> = const { Cell::new(0) };
@@ -176,6 +183,25 @@ pub(crate) fn seed(seed: u64, salt: &[&[u8]]) {
     SEED.set(salt.iter().copied().flatten().fold(seed, step));
 }
 
+/// Makes the depth at which a recursion fails, and the memory that a call can get, independent of earlier calls.
+#[expect(
+    unsafe_code,
+    reason = "rquickjs has these functions only under its lock"
+)]
+fn forget_earlier_calls(context: &Ctx<'_>) {
+    // SAFETY: The context and its runtime are alive, and no JavaScript of the service is running.
+    unsafe {
+        let runtime = qjs::JS_GetRuntime(context.as_raw().as_ptr());
+        qjs::JS_UpdateStackTop(runtime);
+        // A call with much data raises the threshold, and its garbage would then stay.
+        let first = GC_THRESHOLD
+            .get()
+            .unwrap_or_else(|| qjs::JS_GetGCThreshold(runtime) + GARBAGE_BYTES);
+        GC_THRESHOLD.set(Some(first));
+        qjs::JS_SetGCThreshold(runtime, first);
+    }
+}
+
 /// Calls the function that the SDK has registered under `callback`. `accept` checks its result.
 pub(crate) fn call(
     (callback, name): (u32, impl Display),
@@ -185,14 +211,7 @@ pub(crate) fn call(
 ) -> Result<Data, Failure> {
     let values = values();
     if DEPTH.replace(DEPTH.get() + 1) == 0 {
-        #[expect(
-            unsafe_code,
-            reason = "the depth at which a recursion fails must not depend on the first call of this instance"
-        )]
-        // SAFETY: The context is alive, and no JavaScript is running.
-        unsafe {
-            qjs::JS_UpdateStackTop(qjs::JS_GetRuntime(values.context.as_raw().as_ptr()))
-        };
+        forget_earlier_calls(&values.context);
     }
     let had_promise = HAS_PROMISE.replace(false);
     let result = lend(access, || {
@@ -238,6 +257,11 @@ fn failure(thrown: Thrown, name: impl Display) -> Failure {
         0 => log::error(&message),
         _ => log::error(&format!("{message}; {}", frames.join(", "))),
     }
+    // As in Rust, this is a trap: the host replaces the instance, and tells the client how to raise the limit.
+    assert!(
+        cfg!(not(target_arch = "wasm32")) || !message.ends_with(OUT_OF_MEMORY),
+        "out of memory"
+    );
     Failure {
         code: EXCEPTION,
         message,
@@ -288,7 +312,7 @@ fn located(error: &rquickjs::Value<'_>) -> (String, String) {
     let message = match stack.lines().find(|it| is_authors(it)) {
         Some(frame) => format!("{}: {text}", place_of(frame)),
         // QuickJS throws null if it has no memory for an error.
-        None if error.is_null() => "out of memory, or `throw null`".to_owned(),
+        None if error.is_null() => format!("`throw null`, or {OUT_OF_MEMORY}"),
         None => text,
     };
     (message, stack)

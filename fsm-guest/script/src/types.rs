@@ -176,6 +176,14 @@ impl Type {
             | (Kind::Timestamp, data @ Data::Time(_))
             | (Kind::Decimal, data @ Data::Decimal(_))
             | (Kind::Bytes, data @ Data::Bytes(_)) => data,
+            (Kind::Number, big @ Data::Big(..))
+                if origin == Origin::Converted && big.small().is_none() =>
+            {
+                return Err(Fault::new(format!(
+                    "{} would be rounded: call `Number(..)` if that is intended",
+                    big.shown()
+                )));
+            }
             (Kind::Number, Data::Int(number)) => Data::Float(number as f64),
             (Kind::Number, Data::Big(is_negative, magnitude)) => {
                 Data::Float(magnitude as f64 * if is_negative { -1.0 } else { 1.0 })

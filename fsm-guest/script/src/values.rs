@@ -7,6 +7,9 @@ use rquickjs::{Array, BigInt, Coerced, Ctx, Function, IntoJs, Object, Type, Type
 
 use crate::data::{Data, Fault, MAX_DEPTH, MAX_SAFE, Members};
 
+/// The private fields, getters and inherited properties of an instance would be lost.
+const INSTANCE: &str = "an instance of a class is not data: convert it to a plain object or array";
+
 pub(crate) type Js = Value<'static>;
 
 /// An error on its way into or out of JavaScript.
@@ -61,13 +64,16 @@ pub(crate) struct Values {
     pub(crate) context: Ctx<'static>,
     pub(crate) runtime: Object<'static>,
     object_prototype: Option<Object<'static>>,
+    array_prototype: Option<Object<'static>>,
 }
 
 impl Values {
     pub(crate) fn new(runtime: Object<'static>) -> rquickjs::Result<Self> {
         let context = runtime.ctx().clone();
         let object_prototype = Object::new(context.clone())?.get_prototype();
+        let array_prototype = Array::new(context.clone())?.as_object().get_prototype();
         Ok(Self {
+            array_prototype,
             context,
             runtime,
             object_prototype,
@@ -149,6 +155,9 @@ impl Values {
             Type::Array | Type::Object if depth >= MAX_DEPTH => Err(Fault::too_deep().into()),
             Type::Array => {
                 let array: Array<'static> = value.get()?;
+                if array.as_object().get_prototype() != self.array_prototype {
+                    return mistake(INSTANCE);
+                }
                 let item = |(at, item): (usize, rquickjs::Result<Js>)| {
                     self.read(&item?, depth + 1).map_err(|it| it.within(at))
                 };
@@ -207,8 +216,7 @@ impl Values {
                 Ok(Data::Bytes(Bytes(bytes)))
             }
             "Rows" => mistake("rows are read on demand: call `toArray()` or `page(..)`"),
-            // Its private fields, getters and inherited properties would be lost.
-            "Object" => mistake("an instance of a class is not data: convert it to a plain object"),
+            "Object" => mistake(INSTANCE),
             _ => mistake(format!(
                 "a {class} is not data: convert it to an array or a plain object"
             )),

@@ -33,7 +33,7 @@ expect(unknown instanceof OutcomeUnknown, unknown);
 await seats.commands.hold(hold, { idempotencyKey: (unknown as OutcomeUnknown).idempotencyKey });
 const gateway: typeof fetch = async () =>
   new Response('{"status":502}', { status: 502, headers: { "content-type": "application/problem+json" } });
-const answers = [gateway, async () => new Response("", { status: 403 })];
+const answers = [gateway, async () => new Response("{}"), async () => new Response("", { status: 403 })];
 const behind = connect({ endpoints: [node], timeoutMs: 1, fetch: (url) => answers[0](url) });
 for (; answers.length > 0; answers.shift()) {
   const error = await errorOf(behind.commands.hold(hold, { idempotencyKey: "repeated" }));
@@ -54,6 +54,7 @@ for (const id of [1n, 2n ** 64n - 1n]) {
   expect(row?.id === id && note.slice(0, 3).every((it, at) => it === read[at]), read);
   expect(Object.keys(read[3]).join() === "__proto__", "an own property");
 }
+expect((await errorOf(hazards.commands.put({ id: 2n, note: new (class Money {})() }))) instanceof TypeError, "a class");
 const [big, small] = await hazards.queries.shapes();
 expect(big.n === 1n && small.n === 1, "the variants");
 console.log("done");

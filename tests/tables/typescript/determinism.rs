@@ -53,7 +53,7 @@ async fn a_mistake_fails_one_command_and_is_undone() {
         ("timeZone", "no locales"),
         ("nestedPattern", "SyntaxError"),
         ("nestedAttempt", "RangeError"),
-        ("memory", "memory"),
+        ("memory", "ran out of memory"),
         ("loop", "fuel"),
     ] {
         let (answer, is_stored) = run(&client, name).await;
@@ -65,6 +65,9 @@ async fn a_mistake_fails_one_command_and_is_undone() {
     }
     // Without the collection of cycles, this needs 100 MiB.
     result(&client, "cycles").await;
+    for _ in 0..3 {
+        result(&client, "garbage").await;
+    }
     result(&client, "log").await;
     let log = client.get(&format!("{HAZARDS}/log")).await.expect(200);
     assert!(

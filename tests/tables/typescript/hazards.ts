@@ -71,6 +71,10 @@ const hazards: Record<string, (tx: Tx) => unknown> = {
   text: () => new TextDecoder().decode(new TextEncoder().encode("é😀")),
   log: () => console.warn("seen", { n: 1n }),
   depth,
+  garbage() {
+    const cycle: unknown[] = [new Uint8Array(40 << 20)];
+    cycle.push(cycle);
+  },
   cycles() {
     for (let n = 0; n < 100_000; n++) {
       const cycle: unknown[] = [new Uint8Array(1 << 10)];

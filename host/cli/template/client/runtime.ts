@@ -108,14 +108,17 @@ function stringify(value: unknown): string {
   // Without the exponent, the service could take a rounded number for an exact integer.
   if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER) return value.toExponential();
   if (Array.isArray(value)) return `[${Array.from(value, stringify).join(",")}]`;
+  if (["function", "symbol"].includes(typeof value)) throw new TypeError(`JSON has no ${typeof value}`);
   if (!isObject(value)) return JSON.stringify(value ?? null);
   if (typeof value.toJSON === "function") {
     const written: unknown = value.toJSON();
     if (written === null) throw new TypeError(`JSON has no ${value}`);
     return stringify(written);
   }
-  const kind = Object.prototype.toString.call(value);
-  if (kind !== "[object Object]") throw new TypeError(`JSON has no ${kind}. Bytes are a string in base64`);
+  // A plain object has at most one prototype, also if it is from another realm.
+  if (Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype)) {
+    throw new TypeError("an instance of a class is not data: pass a plain object, and bytes as a string in base64");
+  }
   const members = Object.entries(value).filter(([, it]) => it !== undefined);
   return `{${members.map(([name, it]) => `${JSON.stringify(name)}:${stringify(it)}`).join(",")}}`;
 }
@@ -187,12 +190,13 @@ async function attempt(send: typeof fetch, url: string, init: RequestInit): Prom
   try {
     const response = await send(url, init);
     const text = await response.text();
-    if (response.status === 200) return { result: parse(text) };
+    if (response.status === 200 && response.headers.has("x-request-id")) return { result: parse(text) };
     const isProblem = response.headers.get("content-type")?.startsWith("application/problem+json");
     const problem: Problem = isProblem ? JSON.parse(text) : {};
     if (String(problem.type).startsWith("urn:rkv:problem:")) return problem;
-    const detail = `${url} has answered with status ${response.status}`;
-    const isRefused = response.status >= 400 && response.status < 500 && ![408, 429].includes(response.status);
+    const detail = `${url} has answered with status ${response.status}, and not as rkv does`;
+    // A proxy gives these before it passes a request on.
+    const isRefused = [400, 401, 403, 404, 405, 413, 414, 431].includes(response.status);
     return isRefused ? { code: `http_${response.status}`, detail } : lost(detail);
   } catch (error) {
     const cause = (error as { cause?: { code?: string } }).cause?.code;

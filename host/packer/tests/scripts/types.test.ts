@@ -52,6 +52,7 @@ test("a value that would be read back as another is refused", () => {
   fails(t.enum("a", "b"), "c", "one of a, b");
   fails(t.object({ name: t.optional(t.string) }), { nmae: "a" }, "rows.value.nmae: unknown field");
   fails(t.json, { price: new (class Money {})() }, "instance of a class");
+  fails(t.json, new (class Items extends Array {})(), "instance of a class");
   const cycle: unknown[] = [];
   cycle.push(cycle);
   fails(t.json, cycle, "contains itself");

@@ -77,3 +77,9 @@ test("a conversion that forgets a field is refused", () => {
   const convert = { row, key: ["id"], version: 2 } as const;
   running().activate(version(table("items", { ...convert, from: { row, convert: (old) => ({ ...old, size: "s" }) } })));
 });
+
+test("a conversion does not round an integer", () => {
+  const from = { row: { id: t.u8 }, convert: ({ id }: { id: number }) => ({ id, float: (2n ** 53n + 1n) as never }) };
+  const items = table("items", { row: { id: t.u8, float: t.number }, key: ["id"], version: 2, from });
+  assert.ok(assert.refused(5, () => running().activate(version(items))).includes("would be rounded"));
+});

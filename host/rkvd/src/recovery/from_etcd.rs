@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -77,6 +77,22 @@ pub(super) fn expect_nothing_newer(
         Some(lack) => Err(RecoveryError::OlderThanEtcd { path, lack }),
         None => Ok(()),
     }
+}
+
+/// Whether etcd has written its log in `data_dir` after its database, which it updates only every 100 ms.
+pub(super) fn has_later_log(data_dir: &Path) -> bool {
+    let written = |path: PathBuf| path.metadata().and_then(|it| it.modified()).ok();
+    let files = data_dir
+        .join("member/wal")
+        .read_dir()
+        .into_iter()
+        .flatten()
+        .flatten();
+    let logs = files
+        .map(|it| it.path())
+        .filter(|it| it.extension() == Some("wal".as_ref()));
+    written(data_dir.join(ETCD_DATABASE))
+        .is_some_and(|database| logs.filter_map(written).any(|log| log > database))
 }
 
 /// How far the changes in a file go.
