@@ -17,6 +17,13 @@ async fn has_value(nodes: &NamedNodes, position: u64) {
     assert_eq!(value.expect("the data of the cluster"), "value");
 }
 
+async fn restore(nodes: &NamedNodes, position: u64, backup: &std::path::Path) {
+    let mut restore = NodeSpec::bare_command();
+    restore.arg("restore").arg(backup).arg("--data-dir");
+    restore.arg(nodes.cluster.data_dir(position));
+    run_program(restore).await;
+}
+
 #[tokio::test]
 async fn a_cluster_is_founded_only_when_every_listed_node_is_empty() {
     let mut nodes = NamedNodes::new(3, &[]);
@@ -201,17 +208,15 @@ async fn nodes_that_were_each_restored_refuse_writes_until_one_cluster_is_left()
     said(&first, &["backup", backup.to_str().expect("a path")], 0).await;
     for position in 1..=2 {
         nodes.wipe(position);
-        let mut restore = NodeSpec::bare_command();
-        restore.arg("restore").arg(&backup).arg("--data-dir");
-        restore.arg(nodes.cluster.data_dir(position));
-        run_program(restore).await;
+        restore(&nodes, position, &backup).await;
     }
     (1..=2).for_each(|position| nodes.start_node(position));
     let mut accepted = 0;
     for position in 1..=2 {
         nodes.logs(position, "\"ready\"").await;
         let first_write = nodes.client(position).post("/keys/early", "mine").await;
-        accepted += u8::from(!first_write.text().contains("an empty --data-dir"));
+        // A node that has not elected itself yet refuses the write for that reason.
+        accepted += u8::from(!first_write.text().contains(r#""outcome":"not_applied""#));
     }
     assert!(accepted < 2, "both clusters have accepted a write");
     for position in 1..=2 {
@@ -247,10 +252,7 @@ async fn an_old_majority_warns_of_a_member_that_was_restored() {
     let first = [nodes.node(1).spec().http_addr];
     said(&first, &["backup", backup.to_str().expect("a path")], 0).await;
     nodes.wipe(3);
-    let mut restore = NodeSpec::bare_command();
-    restore.arg("restore").arg(&backup).arg("--data-dir");
-    restore.arg(nodes.cluster.data_dir(3));
-    run_program(restore).await;
+    restore(&nodes, 3, &backup).await;
     nodes.start_node(3);
     said(&first, &["leader", "1"], 0).await;
     nodes.logs(1, "the listed node n3 belongs to cluster").await;
