@@ -25,7 +25,7 @@ const FLAGS: [&str; 4] = ["--keep-entries", "20", "--request-timeout-ms", "2000"
 const MIN_SNAPSHOT_ENTRIES: u64 = 200;
 
 /// Size of the small disk. The fault fills what the node leaves free.
-pub(crate) const DISK_MIB: u32 = 256;
+pub(crate) const DISK_MIB: u32 = 384;
 
 /// The settings of a run.
 #[derive(Debug, Clone)]
