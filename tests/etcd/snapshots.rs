@@ -267,7 +267,7 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     drop(running);
     let log = cluster.data_dir(1).join("member/wal/0.wal");
     fs::create_dir(log.parent().unwrap()).unwrap();
-    let later = std::time::SystemTime::now() + TIMEOUT;
+    let later = database.metadata().unwrap().modified().unwrap() + TIMEOUT;
     fs::File::create(log).unwrap().set_modified(later).unwrap();
     assert_exit(
         &restore(&cluster, &older, None).await,
