@@ -37,7 +37,7 @@ impl<M: StoredMachine> Host<M> {
     ///
     /// # Errors
     ///
-    /// Those of the machine's `adopt`.
+    /// The failure that the machine's `adopt` returns.
     pub fn try_new() -> Result<Self, Failure> {
         Self::adopt(Backend::default(), &context(0), None)
     }

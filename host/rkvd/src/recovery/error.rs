@@ -49,7 +49,7 @@ pub enum RecoveryError {
     OlderThanEtcd {
         /// The database of etcd.
         path: PathBuf,
-        /// What the snapshot lacks.
+        /// The change that is missing from the snapshot, as part of the message.
         lack: String,
     },
     /// etcd still uses the data directory, so its later writes would be lost.

@@ -112,7 +112,7 @@ impl Position {
         }
     }
 
-    /// What this snapshot lacks of `other`, for a message.
+    /// Describes a change that `other` has and this snapshot lacks, for a message.
     fn lack(&self, other: &Self) -> Option<String> {
         let ends =
             |counter, own, other| format!("ends at {counter} {own}, before {counter} {other}");
