@@ -267,13 +267,23 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     drop(running);
     let log = cluster.data_dir(1).join("member/wal/0.wal");
     fs::create_dir(log.parent().unwrap()).unwrap();
-    let later = database.metadata().unwrap().modified().unwrap() + TIMEOUT;
-    fs::File::create(log).unwrap().set_modified(later).unwrap();
+    // One frame, with a put as entry 127.
+    let frame = b"\x0d\0\0\0\0\0\0\x83\x08\x02\x1a\x09\x18\x7f\x22\x05\x22\x03\x0a\x01a\0\0\0";
+    fs::write(&log, frame).unwrap();
+    for snapshot in [&older, &database] {
+        assert_exit(
+            &restore(&cluster, snapshot, None).await,
+            2,
+            &["from entry 127 on"],
+        );
+    }
     assert_exit(
-        &restore(&cluster, &older, None).await,
-        0,
-        &["4 keys", "may have crashed"],
+        &restore(&unstarted(), &database, None).await,
+        2,
+        &["from entry 127 on"],
     );
+    fs::remove_file(&log).unwrap();
+    assert_exit(&restore(&cluster, &older, None).await, 0, &["4 keys"]);
 }
 
 #[tokio::test]

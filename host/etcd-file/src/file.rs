@@ -32,6 +32,8 @@ pub struct Checked {
     pub has_checksum: bool,
     /// The current revision.
     pub revision: u64,
+    /// The index of the last entry of etcd's log that the file reflects.
+    pub applied: u64,
     /// The oldest revision that can be read.
     pub first: u64,
     /// The number of stored versions of keys, including deletions.
@@ -78,6 +80,7 @@ impl EtcdFile {
             has_change_at_first: false,
             has_checksum,
             revision: FIRST_REVISION,
+            applied: 0,
             first: FIRST_REVISION,
             versions: 0,
             bytes: 0,
@@ -144,6 +147,9 @@ impl Checked {
         if schema::COMPACTIONS.contains(&key) {
             self.first = self.first.max(Revision::decode(value)?.main);
             return Ok(());
+        }
+        if key == schema::APPLIED {
+            self.applied = value.try_into().map_or(0, u64::from_be_bytes);
         }
         let is_known_version =
             key == schema::STORAGE_VERSION && matches!(value, [b'3', b'.', b'4'..=b'6', b'.', ..]);

@@ -4,6 +4,7 @@
 //! ```text
 //! import, export   the conversion of keys, history and leases
 //! file             recognises a file, and checks all of it
+//! wal              finds writes in etcd's log that its database lacks
 //! users            the conversion of users and roles
 //! envelope         the parts of a file after the database: rkv's own backup, and the checksum
 //! schema           etcd's buckets, keys and messages
@@ -24,6 +25,7 @@ mod sorter;
 #[cfg(test)]
 mod tests;
 mod users;
+mod wal;
 
 pub use bolt::Source;
 pub use error::Error;
@@ -31,6 +33,7 @@ pub use export::{Export, Now};
 pub use file::{Checked, EtcdFile};
 pub use import::{Counts, Import};
 pub use users::without_bcrypt;
+pub use wal::{ETCD_LOG, first_write_after};
 
 /// The path of the database in a data directory of etcd.
 pub const ETCD_DATABASE: &str = "member/snap/db";

@@ -21,8 +21,10 @@ pub(crate) const OF_CLUSTER: [&[u8]; 4] = [ALARMS, b"cluster", b"members", b"mem
 
 /// Keys of [`META`] with the [`Revision`] of a compaction. etcd completes a scheduled compaction when it starts.
 pub(crate) const COMPACTIONS: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
+/// The key of [`META`] with the index of the last log entry that the database reflects.
+pub(crate) const APPLIED: &[u8] = b"consistent_index";
 /// Keys of [`META`] about etcd's log.
-pub(crate) const OF_LOG: [&[u8]; 3] = [b"confState", b"consistent_index", b"term"];
+pub(crate) const OF_LOG: [&[u8]; 3] = [b"confState", APPLIED, b"term"];
 /// The key of [`META`] with the version of this schema, which etcd writes from 3.6 on.
 pub(crate) const STORAGE_VERSION: &[u8] = b"storageVersion";
 

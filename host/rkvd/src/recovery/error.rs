@@ -28,7 +28,7 @@ pub enum RecoveryError {
         /// The cause, and the way out.
         advice: String,
     },
-    /// The data directory has a database of etcd that cannot be compared with the snapshot.
+    /// The data directory has data of etcd that cannot be compared with the snapshot.
     #[error(
         "cannot open {}, which may be newer than the snapshot: {source}; nothing was written: restore as its owner, or move \
          the folder `member` away",
@@ -51,6 +51,18 @@ pub enum RecoveryError {
         path: PathBuf,
         /// The change that is missing from the snapshot, as part of the message.
         lack: String,
+    },
+    /// The log of etcd has writes that neither its database nor the snapshot has.
+    #[error(
+        "the snapshot lacks writes that {} has from entry {index} on, as after a crash of etcd; nothing was written: start \
+         etcd again, put any key, and take a new snapshot, or move that folder away to give up these writes",
+        path.display()
+    )]
+    OlderThanEtcdLog {
+        /// The folder of etcd's log.
+        path: PathBuf,
+        /// The first entry that is missing from the snapshot.
+        index: u64,
     },
     /// etcd still uses the data directory, so its later writes would be lost.
     #[error("a running etcd has locked {}; nothing was written: stop etcd first", .0.display())]

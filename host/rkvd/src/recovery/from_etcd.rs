@@ -3,11 +3,11 @@
 use std::cmp::Ordering;
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rkv_etcd_file::{Checked, Counts, ETCD_DATABASE, EtcdFile, Import};
+use rkv_etcd_file::{Checked, Counts, ETCD_DATABASE, ETCD_LOG, EtcdFile, Import};
 use rkv_kv_api::snapshot::REVISIONS_PER_ENTRY;
 use rkv_machine::FirstSnapshot;
 use rkv_map::{Flushing, Maps, OsFolder};
@@ -53,46 +53,56 @@ pub(super) fn restore(
     cluster.finish(&snapshot, rkv_wire::versions::FOUNDING_LOG, out)
 }
 
-/// Fails if etcd has changed keys or users in `data_dir` after the file `snapshot` was taken. Ignores a damaged database,
-/// since that is a reason to restore.
+/// Fails if etcd has changed keys or users after the file `snapshot` was taken: in `data_dir`, or in the data directory whose
+/// database that file is.
 pub(super) fn expect_nothing_newer(
     data_dir: &Path,
     snapshot: &Path,
     of_snapshot: impl FnOnce() -> Result<Position, RecoveryError>,
 ) -> Result<(), RecoveryError> {
-    let path = data_dir.join(ETCD_DATABASE);
-    if path == snapshot || !data_dir.join("member").is_dir() {
+    let snapshot = snapshot.canonicalize()?;
+    let home = snapshot
+        .ancestors()
+        .find(|it| it.join(ETCD_DATABASE) == snapshot);
+    let mut dirs = Vec::from_iter(home.into_iter().chain([data_dir]));
+    dirs.retain(|it| it.join("member").is_dir());
+    if dirs.is_empty() {
         return Ok(());
     }
+    let own = of_snapshot()?;
+    for dir in dirs {
+        let (path, mut applied) = (dir.join(ETCD_DATABASE), own.applied);
+        let is_snapshot = path.canonicalize().is_ok_and(|it| it == snapshot);
+        if let Some(found) = if is_snapshot {
+            None
+        } else {
+            position_of(&path)?
+        } {
+            if let Some(lack) = own.lack(&found) {
+                return Err(RecoveryError::OlderThanEtcd { path, lack });
+            }
+            applied = applied.max(found.applied);
+        }
+        let path = dir.join(ETCD_LOG);
+        match rkv_etcd_file::first_write_after(&path, applied) {
+            Ok(None) => {}
+            Ok(Some(index)) => return Err(RecoveryError::OlderThanEtcdLog { path, index }),
+            Err(source) => return Err(RecoveryError::UnreadableEtcd { path, source }),
+        }
+    }
+    Ok(())
+}
+
+/// `None` if etcd's database is missing or damaged, since that is a reason to restore.
+fn position_of(path: &Path) -> Result<Option<Position>, RecoveryError> {
+    let path = path.to_owned();
     let file = match File::open(&path) {
         Ok(file) if is_in_use(&file) => return Err(RecoveryError::RunningEtcd(path)),
         Ok(file) => EtcdFile::open(file).ok().flatten(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(source) => return Err(RecoveryError::UnreadableEtcd { path, source }),
     };
-    let Some(found) = file.and_then(|it| Some(Position::of(&it.check(|_| {}).ok()?))) else {
-        return Ok(());
-    };
-    match of_snapshot()?.lack(&found) {
-        Some(lack) => Err(RecoveryError::OlderThanEtcd { path, lack }),
-        None => Ok(()),
-    }
-}
-
-/// Whether etcd has written its log in `data_dir` after its database, which it updates only every 100 ms.
-pub(super) fn has_later_log(data_dir: &Path) -> bool {
-    let written = |path: PathBuf| path.metadata().and_then(|it| it.modified()).ok();
-    let files = data_dir
-        .join("member/wal")
-        .read_dir()
-        .into_iter()
-        .flatten()
-        .flatten();
-    let logs = files
-        .map(|it| it.path())
-        .filter(|it| it.extension() == Some("wal".as_ref()));
-    written(data_dir.join(ETCD_DATABASE))
-        .is_some_and(|database| logs.filter_map(written).any(|log| log > database))
+    Ok(file.and_then(|it| Some(Position::of(&it.check(|_| {}).ok()?))))
 }
 
 /// How far the changes in a file go.
@@ -101,6 +111,8 @@ pub(super) struct Position {
     /// A change of users does not raise `revision`, and `auth enable` does not even raise this.
     auth_revision: u64,
     is_auth_enabled: bool,
+    /// The index in etcd's log.
+    applied: u64,
 }
 
 impl Position {
@@ -109,6 +121,7 @@ impl Position {
             revision: checked.revision,
             auth_revision: checked.auth.revision(),
             is_auth_enabled: checked.auth.enabled,
+            applied: checked.applied,
         }
     }
 
@@ -254,6 +267,7 @@ mod tests {
             revision: 5,
             auth_revision,
             is_auth_enabled,
+            applied: 9,
         };
         assert!(at(4, false).lack(&at(4, true)).is_some());
         assert_eq!(at(5, false).lack(&at(4, true)), None);

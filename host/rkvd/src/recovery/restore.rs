@@ -40,11 +40,6 @@ pub struct RestoreOptions {
 /// If the backup is damaged, or the directory cannot be used.
 pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
     Restoration::announced(&options.data_dir, || from_file(options, out))?;
-    if from_etcd::has_later_log(&options.data_dir) {
-        let note = "the log of etcd is newer than its database, so etcd may have crashed with writes that only its log has. To \
-                    keep them, start etcd once more, and restore a new snapshot into an empty directory";
-        line(out, "note", note)?;
-    }
     let (id, dir) = (options.id, options.data_dir.display());
     line(
         out,
