@@ -6,6 +6,7 @@ use std::sync::Arc;
 use rkv_auth::Auth;
 use rkv_net::tls::Shown;
 use rkv_raft::ClientCommand;
+use rkv_types::clock;
 
 /// Who sends a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -100,7 +101,7 @@ impl Caller {
             }
             Proof::Vouched | Proof::Certificate(_) => true,
             Proof::Password(hash) => auth.password_of(name) == Some(hash),
-            Proof::Token(digest) => auth.tokens.contains_key(&**digest),
+            Proof::Token(digest) => auth.user_of(digest, clock::now_ms()).is_some(),
         };
         holds.then_some(name).ok_or(Refused::Unknown)
     }

@@ -150,6 +150,9 @@ impl<'a> Grant<'a> {
             let name = self.machine.handle.name();
             self.caller
                 .expect_to_call(&auth, name, is_store, self.part)?;
+        } else if auth.enabled {
+            // A token expires without a change of `auth`.
+            self.caller.user(&auth)?;
         }
         Ok(auth.checked_revision())
     }
