@@ -160,8 +160,13 @@ impl Module {
         let id = ModuleId(Sha256::digest(wasm).into());
         // Compiling an interpreter takes seconds, so all its scripts share one entry of the cache.
         let (code, script) = script::split_script(wasm);
+        let of_code = if code.len() == wasm.len() {
+            id
+        } else {
+            ModuleId(Sha256::digest(code).into())
+        };
         let component = engine
-            .compile(ModuleId(Sha256::digest(code).into()), code)
+            .compile(of_code, code)
             .map_err(|error| ModuleError::Invalid(explain(&error)))?;
         check_resources(&component)?;
         let pre = engine.linker().instantiate_pre(&component);
