@@ -21,6 +21,11 @@ function written(table: unknown): number {
   return number;
 }
 
+function keyOf(key: unknown, owner: string): string {
+  if (["string", "number", "bigint"].includes(typeof key)) return String(key);
+  throw new TypeError(`the key of ${owner} is a string or a number, and comes before the data`);
+}
+
 type Selection = [table: number, index: string, prefix: unknown[], ranges: unknown[], isBackwards: boolean];
 
 class Rows<Row> implements Api.Rows<Row, unknown> {
@@ -170,10 +175,16 @@ class Tx extends Db {
 
   emit(event: Api.Event, key: unknown, data: unknown): void {
     numberOf(event, "kind of event", "the first argument");
-    if (!["string", "number", "bigint"].includes(typeof key)) {
-      throw new TypeError("the key of an event is a string or a number, and comes before the data");
-    }
-    host.emit(String(key), data, event.name);
+    host.emit(keyOf(key, "an event"), data, event.name);
+  }
+
+  send(outbox: unknown, data: unknown, ...rest: unknown[]): void {
+    if (rest.length > 0) throw new TypeError("`send` takes an outbox and the data: use `sendInOrder` for a key");
+    host.send(numberOf(outbox, "declared outbox", "the first argument"), data, null);
+  }
+
+  sendInOrder(outbox: unknown, key: unknown, data: unknown): void {
+    host.send(numberOf(outbox, "declared outbox", "the first argument"), data, keyOf(key, "a message"));
   }
 
   emitJson(key: string, data: unknown): void {

@@ -2,11 +2,20 @@
 
 type Native = (...args: unknown[]) => never;
 
-type Declaring = "type" | "table" | "service";
+type Declaring = "type" | "table" | "outbox" | "service";
 type Reading = "now" | "timestamp" | "caller" | "context" | "usage" | "get" | "require" | "page" | "count";
-type Writing = "insert" | "put" | "delete" | "nextId" | "setLastId" | "uuid" | "due" | "emit" | "attempt";
+type Writing = "insert" | "put" | "delete" | "nextId" | "setLastId" | "uuid" | "due" | "emit" | "send" | "attempt";
 type Library = "decimal" | "calculate" | "round" | "compare" | "log" | "encode" | "decode" | "random";
-type Testing = "start" | "run" | "read" | "advance" | "setTimestamp" | "events" | "activate";
+type Testing =
+  | "start"
+  | "run"
+  | "read"
+  | "advance"
+  | "setTimestamp"
+  | "events"
+  | "messages"
+  | "acknowledge"
+  | "activate";
 
 // The result `never` can be assigned to any type: the declarations in rkv.d.ts say what each caller returns.
 export const host: Record<Declaring | Reading | Writing | Library | Testing, Native> = Object.freeze(

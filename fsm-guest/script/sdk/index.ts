@@ -60,6 +60,26 @@ export function table(
   return declared({ name, row: type }, "table", host.table(name, options));
 }
 
+interface OutboxOptions {
+  data?: unknown;
+  reply?: { type: unknown; run: unknown };
+  changes?: unknown[];
+}
+
+export function outbox(name: string, { data, reply, changes = [], ...rest }: OutboxOptions): object {
+  const callbackOfReply = (run: unknown): number => {
+    expectPlain(run, "`reply.run`");
+    return register((both: unknown[]) => run(tx, ...both));
+  };
+  const options = {
+    ...rest,
+    data: data && typeOf(data, "`data`"),
+    reply: reply && [typeOf(reply.type, "`reply.type`"), callbackOfReply(reply.run)],
+    changes: listOf(changes, "`changes`").map((it) => numberOf(it, "table", "an item of `changes`")),
+  };
+  return declared({ name }, "declared outbox", host.outbox(name, options));
+}
+
 export function event(name: string, type: unknown): object {
   return declared({ name, type }, "kind of event", typeOf(type, "the second argument"));
 }
@@ -95,17 +115,26 @@ export const query = declaring("query", db);
 interface ServiceOptions {
   name: string;
   tables?: unknown[];
+  outboxes?: unknown[];
   events?: Api.Event[];
   commands?: Fields;
   queries?: Fields;
 }
 
-export function service({ tables = [], events = [], commands = {}, queries = {}, ...rest }: ServiceOptions): object {
+export function service({
+  tables = [],
+  outboxes = [],
+  events = [],
+  commands = {},
+  queries = {},
+  ...rest
+}: ServiceOptions): object {
   const named = (all: Fields, kind: string): (FunctionOptions & { name: string })[] =>
     entriesOf(all, "`commands` and `queries`").map(([name, it]) => ({ name, ...functions[numberOf(it, kind, name)] }));
   const options = {
     ...rest,
     tables: listOf(tables, "`tables`").map((it) => numberOf(it, "table", "an item of `tables`")),
+    outboxes: listOf(outboxes, "`outboxes`").map((it) => numberOf(it, "declared outbox", "an item of `outboxes`")),
     events: listOf(events, "`events`").map((it) => [it?.name, numberOf(it, "kind of event", "an item of `events`")]),
     commands: named(commands, "command"),
     queries: named(queries, "query"),

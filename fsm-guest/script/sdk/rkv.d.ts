@@ -226,7 +226,39 @@ declare module "rkv" {
     emit<In>(event: Event<In>, key: string | number | bigint, data: NoInfer<In>): void;
     /** Emits an event with any key. The schema does not describe it. */
     emitJson(key: string, data: unknown): void;
+    /** Stores a message until a consumer has acknowledged it. */
+    send<In>(outbox: Outbox<unknown, In>, data: NoInfer<In>): void;
+    /** Like `send`. The message is delivered only after all earlier messages with this key were acknowledged. */
+    sendInOrder<In>(outbox: Outbox<unknown, In>, key: string | number | bigint, data: NoInfer<In>): void;
   }
+
+  export interface Outbox<Out = unknown, In = unknown> {
+    readonly name: string;
+    /** Exists only for the compiler. */
+    readonly "~outbox"?: { out: Out; in: In };
+  }
+
+  interface Delivery {
+    /** The number of attempts after which a message becomes a dead letter. The default is 100. */
+    attempts?: number;
+    /** The name under which a renamed outbox is stored. */
+    alias?: string;
+  }
+
+  /** Declares an outbox. List it in the `outboxes` of the service. */
+  export function outbox<D extends Type, R extends Type>(
+    name: string,
+    options: Delivery & {
+      data: D;
+      /** Runs once for each message, when it is acknowledged. Give `run` a body in braces. */
+      reply?: { type: R; run: (tx: Tx, data: Infer<D>, reply: Infer<R>) => void };
+    },
+  ): Outbox<Infer<D>, Input<D>>;
+  /** Declares an outbox that gets a message for each write of these tables. */
+  export function outbox(
+    name: string,
+    options: Delivery & { changes: readonly Table[] },
+  ): Outbox<{ table: string; key: Json[]; row: Json }, never>;
 
   export interface Event<In = unknown> {
     readonly name: string;
@@ -272,6 +304,7 @@ declare module "rkv" {
     name: string;
     version?: string;
     tables?: readonly Table[];
+    outboxes?: readonly Outbox[];
     events?: readonly Event[];
     commands?: Commands;
     queries?: Queries;
@@ -313,7 +346,7 @@ declare module "rkv" {
 }
 
 declare module "rkv/test" {
-  import type { Call, Db, Json, Service } from "rkv";
+  import type { Call, Db, Json, Outbox, Service } from "rkv";
 
   type Functions<Calls> = {
     [N in keyof Calls]: Calls[N] extends Call<unknown, infer A, infer R>
@@ -337,6 +370,10 @@ declare module "rkv/test" {
     setTimestamp(time: Date): void;
     /** The events since the last call of this method. */
     events(): { key: string; data: Json }[];
+    /** The data of the messages in an outbox, in the order in which they were sent. */
+    messages<Out>(outbox: Outbox<Out>): Out[];
+    /** Acknowledges the oldest message of an outbox, with a reply if the outbox takes one. */
+    acknowledge(outbox: Outbox, reply?: unknown): void;
     /** Switches to another version. Throws a `Refusal` if that version cannot use the rows. */
     activate<C, Q>(next: Service<C, Q>): Running<C, Q>;
   }

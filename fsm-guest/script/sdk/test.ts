@@ -39,6 +39,9 @@ function running(number: number, service: Service, user: string): Record<keyof A
     advance: (milliseconds: number): void => host.advance(number, milliseconds),
     setTimestamp: (time: Date): void => host.setTimestamp(number, time),
     events: (): unknown => host.events(number),
+    messages: (outbox: unknown): unknown => host.messages(number, numberOf(outbox, "declared outbox", "the argument")),
+    acknowledge: (outbox: unknown, reply: unknown): void =>
+      host.acknowledge(number, numberOf(outbox, "declared outbox", "the first argument"), reply),
     activate(next: Service): unknown {
       host.activate(number, serviceOf(next));
       return running(number, next, user);

@@ -3,8 +3,8 @@
 use std::any::Any;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-use rkv_tables::failure::{MALFORMED, NOT_FOUND};
-use rkv_tables::untyped::{Scan, TableInfo, tuple};
+use rkv_tables::failure::MALFORMED;
+use rkv_tables::untyped::{Scan, TableInfo, missing, unreadable_with_advice};
 use rkv_tables::{Cursor, Db, Failure, refuse};
 use rquickjs::Function;
 
@@ -41,6 +41,7 @@ pub(crate) const NATIVES: &[(&str, Native)] = &[
     }),
     ("due", due),
     ("emit", emit),
+    ("send", send),
     ("attempt", attempt),
 ];
 
@@ -94,9 +95,10 @@ impl Table {
 
     fn decode(self, key: &[u8], json: &[u8]) -> Result<Data, Thrown> {
         self.1.decode(json).or_else(|fault| {
-            let (table, key) = (self.0.layout.name, tuple::to_json(key));
-            mistake(format!(
-                "the row {key} of {table} cannot be read: {fault}. Replace it with `rkv machine put`, or remove it with `rkv machine delete`"
+            mistake(unreadable_with_advice(
+                self.0.layout,
+                key,
+                &fault.to_string(),
             ))
         })
     }
@@ -144,10 +146,7 @@ fn get(mut arguments: Arguments, is_required: bool) -> Result<Data, Thrown> {
     let key = table.pack(fields, values)?;
     match with_db(|db| Ok(db.get_json(table.0, &key)))? {
         Some(json) => table.decode(&key, &json),
-        None if is_required => Ok(refuse(
-            NOT_FOUND,
-            format!("{name} has no row {}", tuple::to_json(&key)),
-        )?),
+        None if is_required => Ok(missing(table.0.layout, &key)?),
         None => Ok(Data::Null),
     }
 }
@@ -334,6 +333,21 @@ fn emit(mut arguments: Arguments) -> Result<Data, Thrown> {
         tx.emit_json(key, &data);
         Ok(Data::Null)
     })
+}
+
+/// Takes the outbox, the data, and the key or null.
+fn send(mut arguments: Arguments) -> Result<Data, Thrown> {
+    let outbox = declare::outbox(arguments.number()?)?;
+    let name = outbox.table.layout.name;
+    let Some(own) = outbox.data else {
+        return mistake(format!("{name} receives only the changes of tables"));
+    };
+    let data = arguments
+        .data()
+        .and_then(|it| Ok(own.accept(it, Origin::Input)?));
+    let (data, key) = (data.map_err(|it| it.within(name))?, arguments.js().get()?);
+    with_tx(|tx| Ok(tx.send_json(name, key, data.json())?))?;
+    Ok(Data::Null)
 }
 
 fn attempt(mut arguments: Arguments) -> Result<Data, Thrown> {

@@ -127,10 +127,6 @@ pub(crate) fn is_calling() -> bool {
     DEPTH.get() > 0
 }
 
-pub(crate) fn is_installed() -> bool {
-    VALUES.with(|it| it.get().is_some())
-}
-
 pub(crate) fn install(values: Values) {
     VALUES
         .with(|it| it.set(leak(values)))

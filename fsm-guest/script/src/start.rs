@@ -17,7 +17,6 @@ pub(crate) fn load(
     further: &[(&str, Native)],
     configure: impl FnOnce(&Runtime),
 ) -> Result<Object<'static>, String> {
-    assert!(!engine::is_installed(), "a thread has one engine");
     let context = engine::create(program, configure).map_err(|error| error.to_string())?;
     let run = || {
         let host = Object::new(context.clone())?;

@@ -10,6 +10,7 @@ use crate::data::Data;
 use crate::engine::{Arguments, Native, explain, values};
 use crate::lend::{Access, lend};
 use crate::service::{Script, Service};
+use crate::types::{Origin, Type};
 use crate::values::{Thrown, mistake};
 use crate::{Program, declare, start};
 
@@ -25,6 +26,12 @@ const NATIVES: &[(&str, Native)] = &[
     }),
     ("events", |mut arguments| {
         with_running(&mut arguments, events)
+    }),
+    ("messages", |mut arguments| {
+        with_running(&mut arguments, messages)
+    }),
+    ("acknowledge", |mut arguments| {
+        with_running(&mut arguments, acknowledge)
     }),
     ("activate", |mut arguments| {
         with_running(&mut arguments, activate)
@@ -147,6 +154,49 @@ fn events(running: &mut Running, _: &mut Arguments) -> Result<Data, Thrown> {
         .map(event)
         .collect::<Result<_, _>>()
         .map(Data::List)
+}
+
+/// Takes an outbox. Fails unless the service lists it.
+fn outbox_of(
+    running: &Running,
+    arguments: &mut Arguments,
+) -> Result<(&'static str, Option<&'static Type>), Thrown> {
+    let outbox = declare::outbox(arguments.number()?)?;
+    let name = outbox.table.layout.name;
+    match running
+        .service
+        .definition
+        .tables
+        .iter()
+        .any(|it| std::ptr::eq(it.layout, outbox.table.layout))
+    {
+        true => Ok((name, outbox.data)),
+        false => mistake(format!("add {name} to the `outboxes` of the service")),
+    }
+}
+
+fn messages(running: &mut Running, arguments: &mut Arguments) -> Result<Data, Thrown> {
+    let (name, own) = outbox_of(running, arguments)?;
+    let read = |json: serde_json::Value| {
+        let data = Data::parse(json.to_string().as_bytes())?;
+        Ok(match own {
+            Some(own) => own.accept(data, Origin::Stored)?,
+            None => data,
+        })
+    };
+    running
+        .test
+        .messages(name)
+        .into_iter()
+        .map(read)
+        .collect::<Result<_, _>>()
+        .map(Data::List)
+}
+
+fn acknowledge(running: &mut Running, arguments: &mut Arguments) -> Result<Data, Thrown> {
+    let (name, _) = outbox_of(running, arguments)?;
+    running.test.acknowledge(name, &arguments.data()?)?;
+    Ok(Data::Null)
 }
 
 fn activate(running: &mut Running, arguments: &mut Arguments) -> Result<Data, Thrown> {

@@ -5,6 +5,8 @@ use std::str::FromStr;
 
 use rkv_tables::{Cursor, Uuid};
 
+pub(crate) use rkv_tables::untyped::list as listed;
+
 use crate::data::{Data, Fault, MAX_SAFE, Members};
 
 #[derive(Debug, Clone)]
@@ -107,13 +109,6 @@ fn expected(what: impl std::fmt::Display, found: &Data) -> Fault {
 
 fn parsed<T: FromStr<Err = &'static str>>(text: &str) -> Result<T, Fault> {
     text.parse().map_err(Fault::new)
-}
-
-pub(crate) fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
-    match &names.collect::<Vec<_>>()[..] {
-        [] => "none".to_owned(),
-        names => names.join(", "),
-    }
 }
 
 impl From<Kind> for Type {

@@ -2,6 +2,7 @@
 
 mod data;
 mod notes;
+mod outbox;
 mod service;
 mod syntax;
 mod table;
@@ -48,6 +49,7 @@ pub fn table(options: TokenStream, item: TokenStream) -> TokenStream {
 /// | --- | --- |
 /// | `tables(Booking, Show)` | the tables that it uses |
 /// | `events(sold = Booking)` | kinds of events with their data, each with a constant such as `SOLD` |
+/// | `outboxes(mail = Mail)` | outboxes with the data of their messages, each with a constant such as `MAIL`. With options: `mail(data = Mail, reply = Self::mailed, attempts = 5, alias = old)`, or `feed(changes(Booking))` |
 /// | `drop(old_bookings)` | tables whose rows are deleted at the activation |
 /// | `name = ".."` | instead of the package's. All versions need the same |
 /// | `protocols("..")` | further protocols for its description |

@@ -10,6 +10,7 @@ use syn::{
     Result, ReturnType, Signature, Token, Type, Visibility,
 };
 
+use crate::outbox::Outbox;
 use crate::{constant, misplaced, name_of};
 
 const FIRST_PARAMETER: &str =
@@ -22,6 +23,7 @@ struct Options {
     tables: Vec<Path>,
     dropped: Vec<String>,
     events: Vec<(Ident, Type)>,
+    outboxes: Vec<Outbox>,
 }
 
 impl Options {
@@ -43,15 +45,16 @@ impl Options {
                 self.events.push((name, event.value()?.parse()?));
                 Ok(())
             })?,
+            "outboxes" => option.parse_nested_meta(|item| Outbox::parse(&item).map(|it| self.outboxes.push(it)))?,
             _ => return Err(option.error(
-                "unknown option; there are `tables(..)`, `events(..)`, `drop(..)`, `protocols(..)` and `name = \"..\"`",
+                "unknown option; there are `tables(..)`, `events(..)`, `outboxes(..)`, `drop(..)`, `protocols(..)` and `name = \"..\"`",
             )),
         }
         Ok(())
     }
 }
 
-fn list<T: Parse>(option: &ParseNestedMeta<'_>) -> Result<Vec<T>> {
+pub(crate) fn list<T: Parse>(option: &ParseNestedMeta<'_>) -> Result<Vec<T>> {
     let content;
     syn::parenthesized!(content in option.input);
     let items = content.parse_terminated(T::parse, Token![,])?;
@@ -90,6 +93,11 @@ pub(crate) fn expand(options: TokenStream, block: &mut ItemImpl) -> Result<Token
         });
         events.push(quote!((#name, &::rkv_tables::generated::referenced::<#data>)));
     }
+    let mut outboxes = Vec::new();
+    for outbox in &parsed.outboxes {
+        constants.extend(outbox.constant()?);
+        outboxes.push(outbox.table()?);
+    }
     let name = parsed.name.as_ref();
     let name = name.map_or(quote!(env!("CARGO_PKG_NAME")), |name| quote!(#name));
     let (protocols, tables, dropped) = (&parsed.protocols, &parsed.tables, &parsed.dropped);
@@ -109,7 +117,7 @@ pub(crate) fn expand(options: TokenStream, block: &mut ItemImpl) -> Result<Token
                         version: env!("CARGO_PKG_VERSION"),
                         language: ::rkv_tables::untyped::Language::Rust,
                         protocols: &[#(#protocols),*],
-                        tables: &[#(::rkv_tables::generated::table_of::<#tables>()),*],
+                        tables: &[#(::rkv_tables::generated::table_of::<#tables>(),)* #(#outboxes),*],
                         dropped: &[#(#dropped),*],
                         commands: &[#(#commands),*],
                         queries: &[#(#queries),*],

@@ -7,9 +7,9 @@ use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use crate::definition::Call;
+use crate::definition::{Call, Definition, TableInfo};
 use crate::failure::MALFORMED;
-use crate::{Result, refuse};
+use crate::{Result, outbox, refuse};
 
 /// The maximum number of characters of a client's input that an error message quotes.
 const MAX_QUOTED: usize = 200;
@@ -58,24 +58,44 @@ impl<'a> Visitor<'a> for OneName {
     }
 }
 
+/// A command or query.
+pub(crate) enum Function<Own: 'static, OfOutbox: 'static> {
+    /// The author has written it.
+    Own(&'static Own),
+    OfOutbox(&'static OfOutbox, &'static TableInfo),
+}
+
 /// Finds the function that a message names, and returns it with its arguments. `what` is `command` or `query`.
-pub(crate) fn find<'a, Run>(
-    calls: &'static [Call<Run>],
+pub(crate) fn find<'a, Own, OfOutbox>(
+    definition: &Definition,
+    (own, of_outbox): (&'static [Call<Own>], &'static [Call<OfOutbox>]),
     what: &str,
     message: &'a [u8],
-) -> Result<(&'static Run, &'a str)> {
+) -> Result<(Function<Own, OfOutbox>, &'a str)> {
+    let generated = || outbox::calls::of(definition, of_outbox);
     let reason = match serde_json::from_slice::<Message<'_>>(message) {
-        Ok(Message { name, arguments }) => match calls.iter().find(|call| call.name == name) {
-            Some(call) => return Ok((&call.run, arguments)),
-            None => format!("there is no {what} `{}`", brief(&name)),
-        },
+        Ok(Message { name, arguments }) => {
+            if let Some(call) = own.iter().find(|call| call.name == name) {
+                return Ok((Function::Own(&call.run), arguments));
+            }
+            if let Some((_, table, call)) = generated().find(|it| it.0 == name) {
+                return Ok((Function::OfOutbox(&call.run, table), arguments));
+            }
+            format!("there is no {what} `{}`", brief(&name))
+        }
         Err(error) => format!("not a {what}: {}", brief(&error.to_string())),
     };
-    let names = list(calls.iter().map(|call| call.name));
+    let generated: Vec<String> = generated().map(|it| it.0).collect();
+    let names = list(
+        own.iter()
+            .map(|call| call.name)
+            .chain(generated.iter().map(String::as_str)),
+    );
     refuse(MALFORMED, format!("{reason}. There are: {names}"))
 }
 
-pub(crate) fn list<'a>(names: impl Iterator<Item = &'a str>) -> String {
+/// Joins names for a message.
+pub fn list<'a>(names: impl Iterator<Item = &'a str>) -> String {
     match &names.collect::<Vec<_>>()[..] {
         [] => "none".to_owned(),
         names => names.join(", "),

@@ -6,6 +6,7 @@
 //! | `(0, "id")` | the last number of `next_id` |
 //! | `(0, "id", table)` | the last number of a table's own counter |
 //! | `(0, "next")` | no timer is due before this steady time |
+//! | `(0, "outboxes")` | the backlog of each [outbox](crate::outbox), by the id of its table |
 //! | `(0, "passed", index)` | not JSON: a timer has handled all entries before this key |
 //! | `(0, "retry", round, time, entry…)` | a [timer that has failed](crate::timers) |
 //! | `(0, "schema")` | the [schema](crate::schema), for the host |
@@ -27,6 +28,7 @@ use crate::jobs::{Job, Kind};
 pub(crate) const CATALOG: &[u8] = b"\x14\x02catalog\0";
 pub(crate) const LAST_ID: &[u8] = b"\x14\x02id\0";
 pub(crate) const NEXT_TIMER: &[u8] = b"\x14\x02next\0";
+pub(crate) const OUTBOXES: &[u8] = b"\x14\x02outboxes\0";
 pub(crate) const PASSED: &[u8] = b"\x14\x02passed\0";
 pub(crate) const RETRY: &[u8] = b"\x14\x02retry\0";
 pub(crate) const SCHEMA: &[u8] = b"\x14\x02schema\0";

@@ -38,6 +38,9 @@
 //! # }
 //! ```
 
+// For `#[table]` on the messages of an outbox.
+extern crate self as rkv_tables;
+
 mod adopt;
 mod call;
 mod db;
@@ -50,6 +53,7 @@ mod machine;
 mod map_keys;
 mod members;
 mod operator;
+mod outbox;
 mod row;
 mod scan;
 mod schema;
@@ -67,6 +71,7 @@ pub use db::Db;
 pub use definition::Service;
 pub use key::{KeyPart, Like, Parts, Prefix};
 pub use machine::Machine;
+pub use outbox::Outbox;
 pub use rkv_fsm::{self, Failure, log};
 pub use rkv_tables_macros::{data, service, table};
 #[cfg(not(target_arch = "wasm32"))]
@@ -98,11 +103,14 @@ pub mod prelude {
 pub mod untyped {
     pub use rkv_tuple as tuple;
 
+    pub use crate::call::list;
     pub use crate::definition::{
         Call, Command, Definition, Describe, FieldInfo, IndexInfo, Layout, Query, Row, RowType,
         TableInfo,
     };
     pub use crate::language::Language;
+    pub use crate::outbox::{OutboxInfo, Reply};
+    pub use crate::row::{missing, unreadable_with_advice};
     pub use crate::scan::{Found, Scan};
 }
 
@@ -118,7 +126,7 @@ pub mod failure {
     pub const NOT_FOUND: u32 = 7;
     /// An index is still being built, or an import is replacing the rows.
     pub const BUILDING: u32 = 8;
-    /// A key, or an entry of an index, would have more than 4 KiB.
+    /// A key, or an entry of an index, would have more than 4 KiB. Or a message is too large.
     pub const TOO_LONG: u32 = 9;
 }
 
@@ -126,6 +134,7 @@ pub mod failure {
 #[doc(hidden)]
 pub mod generated {
     pub use crate::key::pack_variant;
+    pub use crate::outbox::{describe_reply, run_reply};
     pub use crate::shape::notes::{Noted, Printed, Unwritable, key_names, list_variants};
     pub use crate::shape::untagged::note_checked;
     pub use crate::typed::{

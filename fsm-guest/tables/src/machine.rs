@@ -5,11 +5,12 @@ use std::marker::PhantomData;
 use rkv_fsm::stored::{Map, StoredMachine, check_adoptable};
 use rkv_fsm::{Context, Description, Events, log};
 
+use crate::call::Function;
 use crate::db::Access;
 use crate::failure::BUILDING;
 use crate::layout::{self, CATALOG, Catalog, Import, json};
 use crate::timers::{self, Timers};
-use crate::{Db, Result, Service, Tx, adopt, call, jobs, operator, refuse};
+use crate::{Db, Result, Service, Tx, adopt, call, jobs, operator, outbox, refuse};
 
 const PROTOCOL: &str = "rkv:tables@1";
 
@@ -71,9 +72,14 @@ impl<S: Service> StoredMachine for Machine<S> {
         if operator::is_calling(now) {
             return operator::apply(map, now, S::definition(), &command, events);
         }
-        let (run, arguments) = call::find(S::definition().commands, "command", &command)?;
+        let calls = (S::definition().commands, outbox::calls::COMMANDS);
+        let (function, arguments) = call::find(S::definition(), calls, "command", &command)?;
         Self::transact(map, now, events, |tx| {
-            expect_all_rows(tx).and_then(|()| run(tx, arguments))
+            expect_all_rows(tx)?;
+            match function {
+                Function::Own(run) => run(tx, arguments),
+                Function::OfOutbox(run, table) => run(tx, table, arguments),
+            }
         })
     }
 
@@ -127,9 +133,14 @@ impl<S: Service> StoredMachine for Machine<S> {
         if operator::is_calling(now) {
             return Self::read(map, now, |db| operator::query(db, &request));
         }
-        let (run, arguments) = call::find(S::definition().queries, "query", &request)?;
+        let calls = (S::definition().queries, outbox::calls::QUERIES);
+        let (function, arguments) = call::find(S::definition(), calls, "query", &request)?;
         Self::read(map, now, |db| {
-            expect_all_rows(db).and_then(|()| run(db, arguments))
+            expect_all_rows(db)?;
+            match function {
+                Function::Own(run) => run(db, arguments),
+                Function::OfOutbox(run, table) => run(db, table, arguments),
+            }
         })
     }
 }

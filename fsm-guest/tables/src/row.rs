@@ -8,10 +8,11 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::definition::{Layout, Row, TableInfo};
+use crate::failure::NOT_FOUND;
 use crate::jobs::State;
 use crate::key::shown;
 use crate::layout::{Catalog, json};
-use crate::{Cursor, Result};
+use crate::{Cursor, Result, refuse};
 
 pub(crate) const VERSION: &str = "$v";
 
@@ -188,12 +189,25 @@ pub(crate) fn unreadable(layout: &Layout, key: &[u8], reason: &str) -> String {
     )
 }
 
+/// The message for a stored row that cannot be read, with the way out.
+pub fn unreadable_with_advice(layout: &Layout, key: &[u8], reason: &str) -> String {
+    let message = unreadable(layout, key, reason);
+    format!("{message}. Replace it with `rkv machine put`, or remove it with `rkv machine delete`")
+}
+
 /// Panics if a stored row cannot be read, so that the host undoes the call.
 pub(crate) fn expect<T>(layout: &Layout, key: &[u8], read: Result<T, String>) -> T {
-    read.unwrap_or_else(|reason| {
-        let message = unreadable(layout, key, &reason);
-        panic!(
-            "{message}. Replace it with `rkv machine put`, or remove it with `rkv machine delete`"
-        )
-    })
+    read.unwrap_or_else(|reason| panic!("{}", unreadable_with_advice(layout, key, &reason)))
+}
+
+/// Refuses a call that needs the row with a packed key.
+///
+/// # Errors
+///
+/// Always [`NOT_FOUND`].
+pub fn missing<T>(layout: &Layout, key: &[u8]) -> Result<T> {
+    refuse(
+        NOT_FOUND,
+        format!("{} has no row {}", layout.name, shown(key)),
+    )
 }

@@ -8,12 +8,14 @@ use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use crate::definition::{Call, Definition, Describe, TableInfo};
+use crate::outbox;
+use crate::outbox::calls::{COMMANDS, QUERIES};
 use crate::shape::{Fields, fields, notes, stored_fields, untagged};
 
 /// A service's types.
 #[derive(Debug)]
 pub(crate) struct Described {
-    /// `tables`, `commands`, `queries`, `events` and `types`.
+    /// `tables`, `commands`, `queries`, `events`, `types`, and any `outboxes`.
     pub(crate) schema: Value,
     /// In the order of the definition.
     pub(crate) tables: Vec<TableFields>,
@@ -42,12 +44,41 @@ impl Generator {
     }
 
     fn calls<Run>(&mut self, calls: &[Call<Run>]) -> Map<String, Value> {
-        let describe = |call: &Call<Run>| {
-            let (arguments, result) = (self.publish(call.arguments), self.publish(call.result));
-            let described = json!({ "doc": call.doc, "arguments": arguments, "result": result });
-            (call.name.to_owned(), described)
-        };
-        calls.iter().map(describe).collect()
+        calls
+            .iter()
+            .map(|call| (call.name.to_owned(), self.call(call)))
+            .collect()
+    }
+
+    fn call<Run>(&mut self, call: &Call<Run>) -> Value {
+        let (arguments, result) = (self.publish(call.arguments), self.publish(call.result));
+        json!({ "doc": call.doc, "arguments": arguments, "result": result })
+    }
+
+    /// Adds the outboxes to a schema, and their functions with the author's types of data and replies.
+    fn add_outboxes(&mut self, definition: &Definition, schema: &mut Value) {
+        for (name, _, call) in outbox::calls::of(definition, COMMANDS) {
+            schema["commands"][name] = self.call(call);
+        }
+        for (name, _, call) in outbox::calls::of(definition, QUERIES) {
+            schema["queries"][name] = self.call(call);
+        }
+        for (table, info) in outbox::all(definition) {
+            let name = table.layout.name;
+            schema["outboxes"][name] = json!({ "attempts": info.attempts, "replies": info.reply.is_some(), "changes": info.changes });
+            let reply = info
+                .reply
+                .as_ref()
+                .map(|it| ("ack", "arguments", "reply", it.describe));
+            for (verb, side, field, describe) in [("take", "result", "data", info.data)]
+                .into_iter()
+                .chain(reply)
+            {
+                let message = &mut schema["commands"][format!("{name}_{verb}")][side]["properties"]
+                    ["messages"]["items"];
+                message["properties"][field] = self.publish(describe).into();
+            }
+        }
     }
 }
 
@@ -79,7 +110,11 @@ pub(crate) fn describe(definition: &Definition) -> Described {
     let commands = commands.map(|it| (format!("command {}", it.name), it.arguments));
     let queries = definition.queries.iter();
     let queries = queries.map(|it| (format!("query {}", it.name), it.arguments));
-    let calls = commands.chain(queries);
+    let takes = outbox::calls::of(definition, COMMANDS)
+        .map(|(name, _, it)| (format!("command {name}"), it.arguments));
+    let reads = outbox::calls::of(definition, QUERIES)
+        .map(|(name, _, it)| (format!("query {name}"), it.arguments));
+    let calls = commands.chain(queries).chain(takes).chain(reads);
     Described {
         schema: schema(definition),
         tables,
@@ -119,11 +154,13 @@ fn schema(definition: &Definition) -> Value {
     let events = definition.events.iter();
     let events = events.map(|(name, data)| (name, generator.publish(*data)));
     let events: BTreeMap<_, _> = events.collect();
-    json!({
+    let mut schema = json!({
         "tables": tables,
         "commands": generator.calls(definition.commands),
         "queries": generator.calls(definition.queries),
         "events": events,
-        "types": generator.0.take_definitions(true),
-    })
+    });
+    generator.add_outboxes(definition, &mut schema);
+    schema["types"] = generator.0.take_definitions(true).into();
+    schema
 }

@@ -7,13 +7,17 @@ use rkv_fsm::Context;
 use rkv_fsm::stored::testing::Host;
 use rkv_fsm::testing::context;
 use rkv_tuple::numbered;
+use serde::Serialize;
 use serde_json::Value;
+use serde_json::value::to_raw_value;
 
+use crate::failure::MALFORMED;
 use crate::key::span_of;
 use crate::layout::{self, CATALOG, Catalog, SCHEMA};
+use crate::outbox::delivery;
 use crate::timers::{DueTime, Timers};
 use crate::verify::{self, Fault};
-use crate::{Db, Machine, Result, Service, Steady, Timestamp, Tx};
+use crate::{Db, Machine, Result, Service, Steady, Timestamp, Tx, refuse};
 
 /// After this many wakes at the same time, the test assumes that a timer keeps rescheduling itself, and panics.
 const MAX_WAKES_AT_ONCE: u32 = 100_000;
@@ -112,6 +116,31 @@ impl<S: Service> Test<S> {
             (String::from_utf8_lossy(&event.key).into_owned(), data)
         });
         parsed.collect()
+    }
+
+    /// The data of the messages in an outbox, in the order in which they were sent.
+    ///
+    /// # Panics
+    ///
+    /// If the service has no such outbox.
+    #[must_use]
+    pub fn messages(&self, outbox: &str) -> Vec<Value> {
+        let all = self
+            .read(|db| delivery::waiting(db, outbox))
+            .unwrap_or_else(|it| panic!("{}", it.message));
+        all.iter()
+            .map(|it| serde_json::from_str(it.get()).unwrap_or_default())
+            .collect()
+    }
+
+    /// Acknowledges the oldest message of an outbox, and passes `reply` to the outbox's function, if it has one.
+    ///
+    /// # Errors
+    ///
+    /// If there is no message, and those of the function.
+    pub fn acknowledge(&mut self, outbox: &str, reply: &impl Serialize) -> Result<()> {
+        let reply = to_raw_value(reply).or_else(|error| refuse(MALFORMED, error.to_string()))?;
+        self.run(|tx| delivery::acknowledge_first(tx, outbox, reply))
     }
 
     /// Activates another version on a copy of the tables. That is also how a rollback works.

@@ -1,12 +1,11 @@
 //! Writes rows and updates their indexes, without Rust types.
 
 use rkv_tuple::{Element, skip};
-use serde::Serialize;
-use serde_json::value::RawValue;
 
 use crate::definition::{IndexInfo, Layout, Row, TableInfo};
 use crate::failure::{DUPLICATE, TOO_LONG};
 use crate::key::{entry, has_null, shown, span_of, within};
+use crate::outbox::{self, Change};
 use crate::row::{self, Object};
 use crate::{Db, Result, Tx, refuse, timers};
 
@@ -93,6 +92,7 @@ impl Tx<'_> {
     ) -> Result<()> {
         let (layout, place, key) = (table.layout, self.place(table), &row.key);
         check_length(layout, "the key", key.len())?;
+        self.check_feeds(layout, row)?;
         for (index, _, new) in moves(layout, before, &row.values) {
             let Some(values) = new else { continue };
 
@@ -104,6 +104,7 @@ impl Tx<'_> {
             within(place.id, key),
             Some(&row::to_stored(layout, &row.json, kept)),
         );
+        self.note_message(table, key, [before, &row.values]);
         Ok(())
     }
 
@@ -112,6 +113,7 @@ impl Tx<'_> {
         self.move_entries(table, key, before, &[]);
         self.note_change(table.layout, key, None);
         self.write(within(self.place(table).id, key), None);
+        self.note_message(table, key, [before, &[]]);
     }
 
     pub(crate) fn add_entry(&mut self, index: &IndexInfo, id: u32, values: &[u8], key: &[u8]) {
@@ -168,22 +170,27 @@ impl Tx<'_> {
     }
 
     fn note_change(&mut self, layout: &Layout, key: &[u8], row: Option<&[u8]>) {
-        #[derive(Serialize)]
-        struct Change<'a> {
-            key: Option<&'a RawValue>,
-            row: Option<&'a RawValue>,
-        }
-        if !layout.emits_changes {
+        if !layout.emits_changes && outbox::feeds(self.definition, layout).next().is_none() {
             return;
         }
         let parts = rkv_tuple::elements(key).map(|it| it.to_text());
         let name = parts.fold(layout.name.to_owned(), |name, part| name + "/" + &part);
         let key = rkv_tuple::to_json(key);
         let change = Change {
+            table: layout.name,
             key: serde_json::from_str(&key).ok(),
             row: row.and_then(|row| serde_json::from_slice(row).ok()),
         };
-        self.emit_json(name, &change);
+        self.feed(layout, &name, &change);
+        if layout.emits_changes {
+            self.emit_json(
+                name,
+                &Change {
+                    table: "",
+                    ..change
+                },
+            );
+        }
     }
 }
 

@@ -82,6 +82,10 @@ const TABLES: Package = package!["tables" in "tables":
     "operator/imports.rs",
     "operator/input.rs",
     "operator/mod.rs",
+    "outbox/backlog.rs",
+    "outbox/calls.rs",
+    "outbox/delivery.rs",
+    "outbox/mod.rs",
     "row.rs",
     "scan.rs",
     "schema.rs",
@@ -118,7 +122,7 @@ const TUPLE: Package = package!["tuple" in "tuple":
     "time.rs"
 ];
 
-const MACROS: Package = package!["tables-macros" in "tables-macros": "data.rs", "lib.rs", "notes.rs", "service.rs", "syntax.rs", "table.rs", "untagged.rs"];
+const MACROS: Package = package!["tables-macros" in "tables-macros": "data.rs", "lib.rs", "notes.rs", "outbox.rs", "service.rs", "syntax.rs", "table.rs", "untagged.rs"];
 
 /// Writes a copy of the SDK that does not depend on a checkout of rkv.
 pub(crate) fn write(folder: &Path) -> io::Result<()> {

@@ -33,6 +33,11 @@ fn versions() {
 }
 
 #[test]
+fn outboxes() {
+    passes("outboxes.test.ts", 3);
+}
+
+#[test]
 fn state() {
     passes("state.test.ts", 4);
 }

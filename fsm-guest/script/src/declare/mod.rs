@@ -1,6 +1,7 @@
-//! The functions behind `t`, `table` and `service`. Each checks a declaration at once, so that an error has the author's line,
+//! The functions behind `t`, `table`, `outbox` and `service`. Each checks a declaration at once, so that an error has the author's line,
 //! and returns the number by which the SDK refers to it.
 
+mod outboxes;
 mod tables;
 mod types;
 
@@ -18,11 +19,13 @@ use crate::service::{Function, Service, describing};
 use crate::types::Type;
 use crate::values::{Thrown, mistake};
 
+use outboxes::Outbox;
 pub(crate) use tables::KEY;
 
 pub(crate) const NATIVES: &[(&str, Native)] = &[
     ("type", types::declare),
     ("table", tables::declare),
+    ("outbox", outboxes::declare),
     ("service", declare),
 ];
 
@@ -36,6 +39,7 @@ type Registry<T> = LocalKey<RefCell<Vec<&'static T>>>;
 thread_local! {
     static TYPES: RefCell<Vec<&'static Type>> = RefCell::default();
     static TABLES: RefCell<Vec<&'static TableInfo>> = RefCell::default();
+    static OUTBOXES: RefCell<Vec<&'static Outbox>> = RefCell::default();
     static SERVICES: RefCell<Vec<&'static Service>> = RefCell::default();
 }
 
@@ -60,6 +64,10 @@ fn registered<T>(registry: &'static Registry<T>, number: usize) -> Result<&'stat
 
 pub(crate) fn table(number: usize) -> Result<&'static TableInfo, Thrown> {
     registered(&TABLES, number)
+}
+
+pub(crate) fn outbox(number: usize) -> Result<&'static Outbox, Thrown> {
+    registered(&OUTBOXES, number)
 }
 
 pub(crate) fn service(number: usize) -> Result<&'static Service, Thrown> {
@@ -116,6 +124,7 @@ struct ServiceOptions {
     #[serde(default)]
     drop: Vec<String>,
     tables: Vec<usize>,
+    outboxes: Vec<usize>,
     events: Vec<(String, usize)>,
     commands: Vec<FunctionOptions>,
     queries: Vec<FunctionOptions>,
@@ -154,10 +163,16 @@ fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
         .map(|(name, data)| Ok((name_of(name)?, type_at(data)?)));
     let events = events.collect::<Result<Vec<_>, Thrown>>()?;
     expect_distinct("events", events.iter().map(|it| it.0))?;
+    let outboxes = options
+        .outboxes
+        .into_iter()
+        .map(|it| Ok(&outbox(it)?.table));
     let tables = options
         .tables
         .into_iter()
-        .map(|it| table(it).map(|&TableInfo { layout, rows }| TableInfo { layout, rows }));
+        .map(table)
+        .chain(outboxes)
+        .map(|it| it.map(|&TableInfo { layout, rows }| TableInfo { layout, rows }));
     let definition = Definition {
         name: kept(options.name),
         version: options.version.map_or("1.0.0", kept),

@@ -59,7 +59,7 @@ pub(crate) fn adopt(map: &mut Map, now: &Context, definition: &'static Definitio
         definition,
         changes: Vec::new(),
         warnings: broken_calls(&shapes.calls, &described.calls),
-        reasons: Vec::new(),
+        reasons: refusals::of_outboxes(definition),
         lost_fields: BTreeMap::new(),
     };
     adoption.leave_tables(&mut shapes, &described);
@@ -153,12 +153,8 @@ impl Adoption<'_> {
                 self.changes
                     .push(format!("the table {name} is removed, and its rows stay"));
                 if self.rows(name, 1) > 0 {
-                    self.reasons.extend(refusals::renamed_table(
-                        name,
-                        stored,
-                        &new,
-                        definition.language,
-                    ));
+                    self.reasons
+                        .extend(refusals::renamed_table(name, stored, &new, definition));
                 }
             }
         }

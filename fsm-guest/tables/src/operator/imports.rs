@@ -4,9 +4,9 @@ use rkv_fsm::stored::Map;
 
 use super::table;
 use crate::definition::Definition;
-use crate::failure::BUILDING;
+use crate::failure::{BUILDING, MALFORMED};
 use crate::layout::{Catalog, Import, LAST_ID, Place, own_key};
-use crate::{Result, refuse};
+use crate::{Result, outbox, refuse};
 
 /// Begins an import. It takes the place of an unfinished import only if it repeats that import, or replaces its rows.
 pub(super) fn begin(
@@ -34,9 +34,18 @@ pub(super) fn begin(
         return refuse(BUILDING, message);
     }
     for name in tables {
-        let stored = table(definition, name)?.layout.stored;
+        let layout = table(definition, name)?.layout;
+        // Emptying a table sends no messages, and the messages about merged rows would take the numbers of imported ones.
+        let mut feeds = outbox::feeds(definition, layout).map(|it| it.layout.name);
+        if let Some(feed) = feeds.find(|feed| tables.iter().any(|it| it == feed) != replace) {
+            let message = format!(
+                "the writes of {name} feed the outbox {feed}: import both with --replace, or import {name} without --replace \
+                 and with `--ignore {feed}`"
+            );
+            return refuse(MALFORMED, message);
+        }
         if replace {
-            empty(map, catalog, stored);
+            empty(map, catalog, layout.stored);
         }
     }
     catalog.import = Some(if replace {

@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::{brief, list};
 use crate::definition::{Definition, IndexInfo, TableInfo};
-use crate::failure::{MALFORMED, NOT_FOUND};
+use crate::failure::MALFORMED;
 use crate::jobs::{self, State};
-use crate::key::{entry, shown, span_of};
+use crate::key::{entry, span_of};
 use crate::layout::{self, CATALOG, Catalog, LAST_ID, json, own_key};
 use crate::row::Object;
 use crate::timers::Timers;
@@ -196,6 +196,7 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
                 .try_for_each(|it| imports::expect_running(tx.catalog, *it))?;
             for input in &batch.rows {
                 let Input { row, kept, old } = batch.read(tx, table, input)?;
+                let row = tx.accept_message(table, row, old.as_deref())?;
                 let is_import = batch.import.is_some();
                 if is_import {
                     batch.check_kept(tx, table.layout, &kept)?;
@@ -214,7 +215,7 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
         } => {
             let table = table(definition, name)?;
             let Some(old) = tx.stored(table, key) else {
-                return refuse(NOT_FOUND, format!("{name} has no row {}", shown(key)));
+                return row::missing(table.layout, key);
             };
             if tag.is_some() {
                 expect_tag(table.layout, key, Some(&old), tag.as_deref())?;

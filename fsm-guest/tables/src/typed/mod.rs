@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 
 use crate::call::brief;
 use crate::definition::{Layout, Row, RowType, TableInfo};
-use crate::failure::{MALFORMED, NOT_FOUND};
+use crate::failure::MALFORMED;
 use crate::key::shown;
 use crate::layout::json;
 use crate::members::without_order;
@@ -101,7 +101,7 @@ fn key_of(row: &impl Table) -> Vec<u8> {
     key
 }
 
-fn untyped<T: Table>(row: &T) -> Row {
+pub(crate) fn untyped<T: Table>(row: &T) -> Row {
     let of_index = |index| {
         let mut values = Vec::new();
         row.pack_index(index, &mut values).map(|()| values)
@@ -204,15 +204,12 @@ impl Db<'_> {
     ///
     /// # Errors
     ///
-    /// [`NOT_FOUND`].
+    /// [`NOT_FOUND`](crate::failure::NOT_FOUND).
     pub fn require<T: Table>(&self, key: impl Prefix<T::Key, ()>) -> Result<T> {
         let key = packed(&key);
         match self.get_packed(&key) {
             Some(row) => Ok(row),
-            None => refuse(
-                NOT_FOUND,
-                format!("{} has no row {}", T::LAYOUT.name, shown(&key)),
-            ),
+            None => row::missing(T::LAYOUT, &key),
         }
     }
 

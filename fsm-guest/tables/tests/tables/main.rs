@@ -12,6 +12,7 @@ mod layout;
 mod map_keys;
 mod operator;
 mod other_versions;
+mod outboxes;
 mod readable;
 mod renames;
 mod retries;

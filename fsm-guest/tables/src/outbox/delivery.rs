@@ -1,0 +1,367 @@
+//! Leases, acknowledgements, retries and dead letters.
+
+use std::time::Duration;
+
+use rkv_tuple::{Element, numbered, skip};
+use serde_json::value::RawValue;
+
+use super::calls::{
+    Ack, Acknowledged, After, Discard, Fail, Handled, Leased, Nothing, Refused, Retry, Status,
+    Take, Taken,
+};
+use super::{DEAD, ORDER, OutboxInfo, OutboxMessage, READY, backlog, packed};
+use crate::call::brief;
+use crate::definition::TableInfo;
+use crate::failure::{MALFORMED, NOT_FOUND};
+use crate::key::span_of;
+use crate::scan::Found;
+use crate::typed::parse;
+use crate::{Db, Page, Result, Steady, Timestamp, Tx, Uuid, refuse, row};
+
+/// The most messages of one call.
+const MAX_MESSAGES: u32 = 1_000;
+const DEFAULT_MESSAGES: u32 = 100;
+
+/// A call reads no further message once it has read this many bytes.
+const FULL_BYTES: usize = 2 << 20;
+
+const DEFAULT_LEASE_MS: u32 = 30_000;
+
+/// The longest lease, and the longest time that a consumer may set before the next attempt.
+const MAX_DELAY_MS: u32 = 24 * 60 * 60 * 1_000;
+
+const FIRST_BACKOFF_MS: u32 = 1_000;
+const MAX_BACKOFF_MS: u32 = 5 * 60 * 1_000;
+
+/// Names a message and a lease. A rollback can give the number to another message, but not the id.
+struct Receipt {
+    number: u64,
+    until: Steady,
+    id: Uuid,
+}
+
+impl Receipt {
+    fn parse(text: &str) -> Result<Self> {
+        let mut parts = text.splitn(3, '.');
+        let mut parsed = || {
+            Some(Self {
+                number: parts.next()?.parse().ok()?,
+                until: Steady(parts.next()?.parse().ok()?),
+                id: parts.next()?.parse().ok()?,
+            })
+        };
+        parsed().map_or_else(
+            || {
+                refuse(
+                    MALFORMED,
+                    format!("`{}` is not the receipt of a message", brief(text)),
+                )
+            },
+            Ok,
+        )
+    }
+
+    fn message(&self, db: &Db<'_>, table: &TableInfo) -> Option<OutboxMessage> {
+        db.message(table, self.number).filter(|it| it.id == self.id)
+    }
+}
+
+fn info(table: &TableInfo) -> &'static OutboxInfo {
+    OutboxInfo::of(table).expect("the table is an outbox")
+}
+
+fn expect_within(name: &str, value: usize, range: std::ops::RangeInclusive<u32>) -> Result<()> {
+    match u32::try_from(value).is_ok_and(|it| range.contains(&it)) {
+        true => Ok(()),
+        false => refuse(
+            MALFORMED,
+            format!(
+                "{name} must be from {} to {}, not {value}",
+                range.start(),
+                range.end()
+            ),
+        ),
+    }
+}
+
+fn expect_few<T>(list: &[T]) -> Result<()> {
+    expect_within("the number of messages", list.len(), 0..=MAX_MESSAGES)
+}
+
+/// Fails while an operator rebuilds the index that keeps the messages of a key in order.
+fn expect_order(db: &Db<'_>, table: &TableInfo) -> Result<()> {
+    db.complete_index(table, &table.layout.indexes[ORDER])
+        .map(drop)
+}
+
+/// Decodes the first rows, up to [`FULL_BYTES`].
+fn first_messages(
+    table: &TableInfo,
+    rows: impl Iterator<Item = Found>,
+    most: u32,
+) -> Vec<OutboxMessage> {
+    let (mut messages, mut bytes) = (Vec::new(), 0);
+    for found in rows.take(most as usize) {
+        messages.push(row::expect(table.layout, &found.key, parse(&found.json)));
+        bytes += found.json.len();
+        if bytes >= FULL_BYTES {
+            break;
+        }
+    }
+    messages
+}
+
+pub(super) fn take(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Take) -> Result<Taken> {
+    let (limit, lease_ms) = (
+        asked.limit.unwrap_or(DEFAULT_MESSAGES),
+        asked.lease_ms.unwrap_or(DEFAULT_LEASE_MS),
+    );
+    expect_within("limit", limit as usize, 1..=MAX_MESSAGES)?;
+    expect_within("lease_ms", lease_ms as usize, 1..=MAX_DELAY_MS)?;
+    expect_order(tx, table)?;
+    let until = tx.now() + Duration::from_millis(lease_ms.into());
+    let end = std::ops::Bound::Included(packed(tx.now().0));
+    let ready = tx
+        .scan(table, Some(READY), &[])?
+        .range(std::ops::Bound::Unbounded, end);
+    let mut messages = Vec::new();
+    for mut message in first_messages(table, ready, limit) {
+        if !tx.is_first(table, &message) {
+            // An operator has added an earlier message.
+            message.ready = None;
+        } else if message.attempts >= info(table).attempts {
+            (message.ready, message.dead) = (None, Some(tx.timestamp()));
+            message
+                .error
+                .get_or_insert_with(|| "the lease has ended".to_owned());
+        } else {
+            (message.ready, message.attempts) = (Some(until), message.attempts + 1);
+        }
+        tx.save(table, &message);
+        let OutboxMessage {
+            number,
+            id,
+            key,
+            data,
+            sent,
+            attempts: attempt,
+            ready,
+            ..
+        } = message;
+        let receipt = format!("{number}.{}.{id}", until.0);
+        messages.extend(ready.map(|_| Leased {
+            id,
+            key,
+            data,
+            sent,
+            attempt,
+            receipt,
+            wants_reply: info(table).reply.is_some(),
+        }));
+    }
+    Ok(Taken { messages })
+}
+
+/// Also accepts a receipt whose lease has ended, because the message was delivered all the same.
+pub(super) fn ack(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Ack) -> Result<Acknowledged> {
+    expect_few(&asked.messages)?;
+    expect_order(tx, table)?;
+    let mut refused = Vec::new();
+    for delivered in asked.messages {
+        let receipt = Receipt::parse(&delivered.receipt)?;
+        let Some(message) = receipt.message(tx, table) else {
+            continue;
+        };
+        let Some(function) = &info(table).reply else {
+            tx.remove(table, &packed(message.number));
+            continue;
+        };
+        let done = tx.attempt(|tx| {
+            tx.remove(table, &packed(message.number));
+            (function.run)(
+                tx,
+                [
+                    message.data.get(),
+                    delivered.reply.as_deref().map_or("null", RawValue::get),
+                ],
+            )
+        });
+        if let Err(failure) = done {
+            let error = format!("the service has refused the reply: {}", failure.message);
+            give_back(tx, table, (message, &receipt), &error, Next::Backoff);
+            refused.push(Refused {
+                receipt: delivered.receipt,
+                error,
+            });
+        }
+    }
+    Ok(Acknowledged { refused })
+}
+
+pub(super) fn fail(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Fail) -> Result<()> {
+    expect_few(&asked.messages)?;
+    for failed in asked.messages {
+        expect_within(
+            "after_ms",
+            failed.after_ms.unwrap_or_default() as usize,
+            0..=MAX_DELAY_MS,
+        )?;
+        let next = match failed.dead {
+            true => Next::Never,
+            false => failed.after_ms.map_or(Next::Backoff, Next::After),
+        };
+        let receipt = Receipt::parse(&failed.receipt)?;
+        if let Some(message) = receipt.message(tx, table) {
+            give_back(tx, table, (message, &receipt), &failed.error, next);
+        }
+    }
+    Ok(())
+}
+
+/// When a message is tried again.
+enum Next {
+    Backoff,
+    /// After this many milliseconds.
+    After(u32),
+    Never,
+}
+
+/// Records a failed attempt, unless the message has had another lease or failure since.
+fn give_back(
+    tx: &mut Tx<'_>,
+    table: &TableInfo,
+    (mut message, receipt): (OutboxMessage, &Receipt),
+    error: &str,
+    next: Next,
+) {
+    if message.ready != Some(receipt.until) {
+        return;
+    }
+    let delay_ms = match next {
+        Next::Backoff => Some(
+            FIRST_BACKOFF_MS
+                .saturating_mul(2_u32.saturating_pow(message.attempts.saturating_sub(1)))
+                .min(MAX_BACKOFF_MS),
+        ),
+        Next::After(ms) => Some(ms),
+        Next::Never => None,
+    };
+    let delay_ms = delay_ms.filter(|_| message.attempts < info(table).attempts);
+    message.ready = delay_ms.map(|ms| tx.now() + Duration::from_millis(ms.into()));
+    message.dead = delay_ms.is_none().then(|| tx.timestamp());
+    message.error = Some(brief(error));
+    tx.save(table, &message);
+}
+
+/// The dead letters with these numbers. Fails if one is missing.
+fn dead_letters(
+    db: &Db<'_>,
+    table: &TableInfo,
+    mut numbers: Vec<u64>,
+) -> Result<Vec<OutboxMessage>> {
+    expect_few(&numbers)?;
+    numbers.sort_unstable();
+    numbers.dedup();
+    let find = |number| match db.message(table, number).filter(|it| it.dead.is_some()) {
+        Some(message) => Ok(message),
+        None => refuse(
+            NOT_FOUND,
+            format!(
+                "{} has no dead letter with the number {number}",
+                table.layout.name
+            ),
+        ),
+    };
+    numbers.into_iter().map(find).collect()
+}
+
+fn handled(db: &Db<'_>, table: &TableInfo, messages: &[OutboxMessage]) -> Handled {
+    Handled {
+        handled: messages.len() as u32,
+        dead: backlog::of(db, table).dead,
+    }
+}
+
+pub(super) fn retry(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Retry) -> Result<Handled> {
+    let mut messages = match asked.numbers {
+        Some(numbers) => dead_letters(tx, table, numbers)?,
+        None => first_messages(table, tx.scan(table, Some(DEAD), &[])?, MAX_MESSAGES),
+    };
+    for message in &mut messages {
+        (message.attempts, message.ready, message.dead, message.error) =
+            (0, Some(tx.now()), None, None);
+        tx.save(table, message);
+    }
+    Ok(handled(tx, table, &messages))
+}
+
+pub(super) fn discard(
+    tx: &mut Tx<'_>,
+    table: &'static TableInfo,
+    asked: Discard,
+) -> Result<Handled> {
+    expect_order(tx, table)?;
+    let messages = dead_letters(tx, table, asked.numbers)?;
+    for message in &messages {
+        tx.remove(table, &packed(message.number));
+    }
+    Ok(handled(tx, table, &messages))
+}
+
+pub(super) fn backlog(db: &Db<'_>, table: &'static TableInfo, _: Nothing) -> Result<Status> {
+    let counts = backlog::of(db, table);
+    let index = db.complete_index(table, &table.layout.indexes[READY])?;
+    let first = db
+        .map()
+        .page(&span_of(&numbered(index)), false, 1, 0)
+        .pairs
+        .pop();
+    let ready_ms = first.and_then(|(entry, _)| Element::take(&mut skip(&entry, 1))?.as_u64());
+    Ok(Status {
+        messages: counts.messages,
+        dead: counts.dead,
+        oldest: counts.oldest_ms.map(Timestamp::of_clock),
+        ready_in_ms: ready_ms
+            .map(|ms| u32::try_from(ms.saturating_sub(db.now().0)).unwrap_or(u32::MAX)),
+    })
+}
+
+pub(super) fn dead(
+    db: &Db<'_>,
+    table: &'static TableInfo,
+    asked: After,
+) -> Result<Page<OutboxMessage>> {
+    let (rows, next) = db
+        .scan(table, Some(DEAD), &[])?
+        .page(asked.after, DEFAULT_MESSAGES as usize)?;
+    let items = rows
+        .iter()
+        .map(|it| row::expect(table.layout, &it.key, parse(&it.json)));
+    Ok(Page {
+        items: items.collect(),
+        next,
+    })
+}
+
+/// The data of all messages in their order, for tests.
+#[cfg(not(target_arch = "wasm32"))]
+pub(crate) fn waiting(db: &Db<'_>, outbox: &str) -> Result<Vec<Box<RawValue>>> {
+    let table = db.outbox(outbox)?;
+    let decode =
+        |it: Found| row::expect(table.layout, &it.key, parse::<OutboxMessage>(&it.json)).data;
+    Ok(db.scan(table, None, &[])?.map(decode).collect())
+}
+
+/// Acknowledges the oldest message, for tests.
+#[cfg(not(target_arch = "wasm32"))]
+pub(crate) fn acknowledge_first(tx: &mut Tx<'_>, outbox: &str, reply: Box<RawValue>) -> Result<()> {
+    let table = tx.outbox(outbox)?;
+    let Some(message) = first_messages(table, tx.scan(table, None, &[])?, 1).pop() else {
+        return refuse(NOT_FOUND, format!("{outbox} has no message"));
+    };
+    tx.remove(table, &packed(message.number));
+    info(table)
+        .reply
+        .iter()
+        .try_for_each(|it| (it.run)(tx, [message.data.get(), reply.get()]))
+}

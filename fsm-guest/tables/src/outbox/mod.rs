@@ -1,0 +1,436 @@
+//! Outboxes. An outbox is a table of messages, so an operator can list, export and restore it like any other table.
+//!
+//! The field `ready` is the time from which a consumer may take a message. A lease and a backoff both move that time, so an
+//! outbox needs no timer, and taking a message needs no room in the quota. Only the oldest message of a key has that time.
+
+mod backlog;
+pub(crate) mod calls;
+pub(crate) mod delivery;
+
+use std::any::Any;
+use std::fmt::{self, Display};
+use std::marker::PhantomData;
+
+use rkv_tuple::{Element, pack_text, skip};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+
+use crate::call::brief;
+use crate::definition::{Definition, Describe, Layout, Row, RowType, TableInfo};
+use crate::failure::{DUPLICATE, MALFORMED, TOO_LONG};
+use crate::key::{span_of, within};
+use crate::layout::{Import, json};
+use crate::typed::{self, parse, table_of, untyped};
+use crate::{Db, Result, Steady, Table, Timestamp, Tx, Uuid, refuse, row, table};
+
+/// The largest data of a message, in bytes.
+const MAX_DATA_BYTES: usize = 1 << 20;
+
+/// The longest key of a message, in bytes.
+const MAX_KEY_BYTES: usize = 1 << 10;
+
+/// A message that was not acknowledged yet.
+#[table(outbox, index(order(key)))]
+pub(crate) struct OutboxMessage {
+    /// Rises in the order in which messages are sent.
+    #[key]
+    number: u64,
+    /// The same in every delivery of this message, and never that of another message.
+    id: Uuid,
+    /// Messages with the same key are delivered one after the other.
+    key: Option<String>,
+    data: Box<RawValue>,
+    sent: Timestamp,
+    /// How often the message was taken.
+    attempts: u32,
+    /// When it can be taken. Null for a dead letter, and behind an earlier message of its key.
+    #[index]
+    ready: Option<Steady>,
+    /// When it became a dead letter.
+    #[index]
+    dead: Option<Timestamp>,
+    /// Why the last attempt has failed.
+    error: Option<String>,
+}
+
+/// The positions of the indexes of [`OutboxMessage`].
+const READY: usize = 0;
+const DEAD: usize = 1;
+const ORDER: usize = 2;
+
+/// The data of a message about a write of a table, and of the event about that write.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "TableChange")]
+pub(crate) struct Change<'a> {
+    /// The name of the table. An event has it in its key instead.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub(crate) table: &'a str,
+    /// The key of the row, as an array.
+    pub(crate) key: Option<&'a RawValue>,
+    /// Null if the row was deleted.
+    pub(crate) row: Option<&'a RawValue>,
+}
+
+/// The declaration of an outbox. It is the [`RowType`] of a table whose layout is [`OutboxInfo::layout`].
+pub struct OutboxInfo {
+    /// The schema of the data of a message.
+    pub data: Describe,
+    /// The author's function that receives the reply to a message.
+    pub reply: Option<Reply>,
+    /// The number of attempts after which a message becomes a dead letter.
+    pub attempts: u32,
+    /// The names of the tables whose writes become messages.
+    pub changes: &'static [&'static str],
+}
+
+/// The function that receives the replies of an outbox.
+pub struct Reply {
+    /// The schema of a reply.
+    pub describe: Describe,
+    /// Takes the data of the message and the reply, as JSON.
+    pub run: &'static dyn Fn(&mut Tx<'_>, [&str; 2]) -> Result<()>,
+}
+
+impl OutboxInfo {
+    /// The default of `attempts`. They take about eight hours.
+    pub const ATTEMPTS: u32 = 100;
+
+    /// The `data` of an outbox with `changes`.
+    pub const CHANGE: Describe = &typed::referenced::<Change<'_>>;
+
+    /// The layout of an outbox. `stored` is its first name.
+    #[must_use]
+    pub const fn layout(name: &'static str, stored: &'static str) -> Layout {
+        Layout {
+            name,
+            stored,
+            ..*OutboxMessage::LAYOUT
+        }
+    }
+
+    pub(crate) fn of(table: &TableInfo) -> Option<&'static Self> {
+        (table.rows as &dyn Any).downcast_ref()
+    }
+}
+
+const MESSAGES: TableInfo = table_of::<OutboxMessage>();
+
+impl RowType for OutboxInfo {
+    fn describe(&self, generator: &mut SchemaGenerator) -> Schema {
+        MESSAGES.rows.describe(generator)
+    }
+
+    fn describe_former(&self, _: &mut SchemaGenerator) -> Option<Schema> {
+        None
+    }
+
+    fn read(&self, json: &[u8]) -> Result<Row, String> {
+        MESSAGES.rows.read(json)
+    }
+
+    fn read_strictly(&self, json: &str) -> Result<Row, String> {
+        MESSAGES.rows.read_strictly(json)
+    }
+
+    fn convert(&self, json: &[u8]) -> Result<Vec<u8>, String> {
+        MESSAGES.rows.convert(json)
+    }
+
+    fn check_former(&self, _: &str) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn fire(&self, _: &mut Tx<'_>, _: usize, _: &[u8]) -> Result<()> {
+        unreachable!("an outbox has no timer")
+    }
+}
+
+/// The outboxes of a service.
+pub(crate) fn all(
+    definition: &Definition,
+) -> impl Iterator<Item = (&'static TableInfo, &'static OutboxInfo)> + use<> {
+    definition
+        .tables
+        .iter()
+        .filter_map(|it| Some((it, OutboxInfo::of(it)?)))
+}
+
+/// The outboxes that receive the writes of a table.
+pub(crate) fn feeds(
+    definition: &Definition,
+    table: &Layout,
+) -> impl Iterator<Item = &'static TableInfo> + use<> {
+    let name = table.name;
+    all(definition)
+        .filter(move |it| it.1.changes.contains(&name))
+        .map(|it| it.0)
+}
+
+/// An outbox whose messages have a `T` as their data. A service has a constant for each outbox.
+#[derive(Debug)]
+pub struct Outbox<T> {
+    name: &'static str,
+    data: PhantomData<fn(T)>,
+}
+
+impl<T> Outbox<T> {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn new(name: &'static str) -> Self {
+        Self {
+            name,
+            data: PhantomData,
+        }
+    }
+}
+
+/// The schema of the reply that a function takes.
+pub fn describe_reply<T, R: JsonSchema>(
+    _: fn(&mut Tx<'_>, T, R) -> Result<()>,
+    generator: &mut SchemaGenerator,
+) -> Schema {
+    generator.subschema_for::<R>()
+}
+
+/// Calls the function for a reply. Unknown fields are ignored, because the receiver of a message is another program.
+///
+/// # Errors
+///
+/// [`MALFORMED`] if the data or the reply has another type, and those of the function.
+pub fn run_reply<T: DeserializeOwned, R: DeserializeOwned>(
+    function: fn(&mut Tx<'_>, T, R) -> Result<()>,
+    tx: &mut Tx<'_>,
+    [data, reply]: [&str; 2],
+) -> Result<()> {
+    fn read<T: DeserializeOwned>(what: &str, json: &str) -> Result<T> {
+        parse(json.as_bytes()).or_else(|reason| refuse(MALFORMED, format!("{what}: {reason}")))
+    }
+    function(tx, read("the data", data)?, read("the reply", reply)?)
+}
+
+impl Tx<'_> {
+    /// Stores a message until a consumer has acknowledged it. If the command is undone, so is the message.
+    ///
+    /// # Errors
+    ///
+    /// [`TOO_LONG`] if the data has more than 1 MiB.
+    pub fn send<T: Serialize>(&mut self, outbox: Outbox<T>, data: &T) -> Result<()> {
+        self.send_json(outbox.name, None, json(data))
+    }
+
+    /// Like [`send`](Self::send). The message is delivered only after all earlier messages with this key were acknowledged.
+    ///
+    /// # Errors
+    ///
+    /// [`TOO_LONG`] if the data has more than 1 MiB, or the key more than 1 KiB.
+    pub fn send_in_order<T: Serialize>(
+        &mut self,
+        outbox: Outbox<T>,
+        key: impl Display,
+        data: &T,
+    ) -> Result<()> {
+        self.send_json(outbox.name, Some(key.to_string()), json(data))
+    }
+
+    /// Sends a message without Rust types.
+    ///
+    /// # Errors
+    ///
+    /// As [`send_in_order`](Self::send_in_order), and [`MALFORMED`] if the service has no such outbox.
+    pub fn send_json(&mut self, outbox: &str, key: Option<String>, data: Vec<u8>) -> Result<()> {
+        let table = self.outbox(outbox)?;
+        check_size(outbox, "data", data.len(), MAX_DATA_BYTES)?;
+        check_size(
+            outbox,
+            "key",
+            key.as_ref().map_or(0, String::len),
+            MAX_KEY_BYTES,
+        )?;
+        self.append(table, key, data);
+        Ok(())
+    }
+
+    fn append(&mut self, table: &TableInfo, key: Option<String>, data: Vec<u8>) {
+        let data = String::from_utf8(data)
+            .ok()
+            .and_then(|it| RawValue::from_string(it).ok());
+        let mut message = OutboxMessage {
+            number: self.next_id_in(table),
+            id: self.uuid(),
+            key,
+            data: data.expect("the data of a message is JSON"),
+            sent: self.timestamp(),
+            attempts: 0,
+            ready: None,
+            dead: None,
+            error: None,
+        };
+        message.ready = self.is_first(table, &message).then(|| self.now());
+        self.save(table, &message);
+    }
+
+    fn save(&mut self, table: &TableInfo, message: &OutboxMessage) {
+        self.store(table, &untyped(message), true)
+            .expect("a message has a short key and no unique field");
+    }
+
+    /// Fails if a row is too large for an outbox that receives the writes of its table.
+    pub(crate) fn check_feeds(&self, layout: &Layout, row: &Row) -> Result<()> {
+        feeds(self.definition, layout)
+            .try_for_each(|it| check_size(it.layout.name, "data", row.json.len(), MAX_DATA_BYTES))
+    }
+
+    /// Sends a change to the outboxes that receive the writes of its table. The changes of one row stay in order.
+    pub(crate) fn feed(&mut self, layout: &Layout, name: &str, change: &Change<'_>) {
+        // An import that replaces a table also replaces these outboxes.
+        if self.catalog.import == Some(Import::Replace)
+            && self.catalog.imported.iter().any(|it| it == layout.name)
+        {
+            return;
+        }
+        for table in feeds(self.definition, layout) {
+            // Rows whose keys have the same beginning then share their order, which does no harm.
+            let key = &name[..name.floor_char_boundary(MAX_KEY_BYTES)];
+            self.append(table, Some(key.to_owned()), json(change));
+        }
+    }
+
+    /// Updates the backlog after any write of a message, and lets the next message of the key follow one that is gone. `before`
+    /// and `after` are the index values of the row, and empty if there is no row.
+    pub(crate) fn note_message(
+        &mut self,
+        table: &TableInfo,
+        key: &[u8],
+        [before, after]: [&[Option<Vec<u8>>]; 2],
+    ) {
+        if OutboxInfo::of(table).is_none() {
+            return;
+        }
+        backlog::update(self, table, number_of(key), [before, after]);
+        let left = before.get(ORDER).filter(|it| Some(*it) != after.get(ORDER));
+        let first = left.and_then(|it| self.first_of(table, it.as_ref()?));
+        if let Some(mut next) = first.and_then(|it| self.message(table, it))
+            && (next.ready, next.dead) == (None, None)
+        {
+            next.ready = Some(self.now());
+            self.save(table, &next);
+        }
+    }
+}
+
+impl Db<'_> {
+    pub(crate) fn outbox(&self, name: &str) -> Result<&'static TableInfo> {
+        let found = all(self.definition).find(|it| it.0.layout.name == name);
+        found.map_or_else(
+            || {
+                refuse(
+                    MALFORMED,
+                    format!("add {} to the `outboxes` of the service", brief(name)),
+                )
+            },
+            |it| Ok(it.0),
+        )
+    }
+
+    fn message(&self, table: &TableInfo, number: u64) -> Option<OutboxMessage> {
+        let key = packed(number);
+        Some(row::expect(
+            table.layout,
+            &key,
+            parse(&self.stored(table, &key)?),
+        ))
+    }
+
+    /// The number of the oldest message with a packed key.
+    fn first_of(&self, table: &TableInfo, key: &[u8]) -> Option<u64> {
+        let span = span_of(&within(
+            self.index_id(table, &table.layout.indexes[ORDER]),
+            key,
+        ));
+        let (entry, _) = self.map().page(&span, false, 1, 0).pairs.pop()?;
+        Some(number_of(skip(&entry, 2)))
+    }
+
+    /// Whether no earlier message has the key of this one.
+    fn is_first(&self, table: &TableInfo, message: &OutboxMessage) -> bool {
+        let first = message.key.as_ref().and_then(|text| {
+            let mut key = Vec::new();
+            pack_text(text, &mut key);
+            self.first_of(table, &key)
+        });
+        first.is_none_or(|first| first >= message.number)
+    }
+
+    /// Adapts a row that an operator writes, if it is a message. Its `ready` may be from the clock of another machine.
+    pub(crate) fn accept_message(
+        &self,
+        table: &TableInfo,
+        row: Row,
+        old: Option<&[u8]>,
+    ) -> Result<Row> {
+        if OutboxInfo::of(table).is_none() {
+            return Ok(row);
+        }
+        let (name, mut message): (_, OutboxMessage) = (
+            table.layout.name,
+            row::expect(table.layout, &row.key, parse(&row.json)),
+        );
+        if old
+            .and_then(|it| parse::<OutboxMessage>(it).ok())
+            .is_some_and(|it| it.id != message.id)
+        {
+            let number = message.number;
+            return refuse(
+                DUPLICATE,
+                format!(
+                    "{name} has another message with the number {number}: import with --replace, or without {name}"
+                ),
+            );
+        }
+        check_size(
+            name,
+            "key",
+            message.key.as_ref().map_or(0, String::len),
+            MAX_KEY_BYTES,
+        )?;
+        message.ready =
+            (message.dead.is_none() && self.is_first(table, &message)).then(|| self.now());
+        Ok(untyped(&message))
+    }
+}
+
+fn packed(number: u64) -> Vec<u8> {
+    let mut key = Vec::new();
+    crate::KeyPart::pack(&number, &mut key);
+    key
+}
+
+fn number_of(mut key: &[u8]) -> u64 {
+    Element::take(&mut key)
+        .and_then(|it| it.as_u64())
+        .unwrap_or_default()
+}
+
+fn check_size(outbox: &str, what: &str, bytes: usize, most: usize) -> Result<()> {
+    match bytes <= most {
+        true => Ok(()),
+        false => refuse(
+            TOO_LONG,
+            format!("the {what} of a message for {outbox} takes {bytes} bytes, more than {most}"),
+        ),
+    }
+}
+
+impl fmt::Debug for OutboxInfo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OutboxInfo").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Reply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reply").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,377 @@
+//! Outboxes: leases, order, retries, dead letters, replies and feeds.
+
+use std::collections::BTreeMap;
+
+use rkv_tables::Test;
+use rkv_tables::failure::{DUPLICATE, MALFORMED, NOT_FOUND, TOO_LONG};
+use rkv_tables::prelude::*;
+use serde_json::{Value, json};
+
+use crate::{operate, own_value, refusal};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[table(orders)]
+struct Order {
+    #[key]
+    id: u32,
+    note: String,
+}
+
+struct Shop;
+
+#[service(tables(Order), outboxes(mail(data = u32, attempts = 3), charge(data = u32, reply = Self::charged), feed(changes(Order))))]
+impl Shop {
+    fn charged(tx: &mut Tx, id: u32, note: String) -> Result<()> {
+        tx.insert(&Order { id, note })
+    }
+}
+
+fn call(test: &mut Test<Shop>, name: &str, arguments: Value) -> Result<Value> {
+    test.run(|_| Ok(())).unwrap();
+    let (now, message) = (
+        test.read(|db| db.context().clone()),
+        json!({ name: arguments }).to_string(),
+    );
+    let response = match name.ends_with("_backlog") || name.ends_with("_dead") {
+        true => test.host().query(&now, message),
+        false => test.host().apply(now, message).response,
+    };
+    Ok(serde_json::from_slice(&response?).unwrap())
+}
+
+fn send(test: &mut Test<Shop>, key: &str, number: u32) {
+    test.run(|tx| tx.send_in_order(Shop::MAIL, key, &number))
+        .unwrap();
+}
+
+fn take(test: &mut Test<Shop>, outbox: &str) -> Vec<Value> {
+    let taken = call(test, &format!("{outbox}_take"), json!({"lease_ms": 5_000})).unwrap();
+    taken["messages"].as_array().unwrap().clone()
+}
+
+fn data(messages: &[Value]) -> Vec<u64> {
+    messages
+        .iter()
+        .map(|it| it["data"].as_u64().unwrap())
+        .collect()
+}
+
+fn ack(test: &mut Test<Shop>, message: &Value) {
+    call(
+        test,
+        "mail_ack",
+        json!({"messages": [{"receipt": message["receipt"]}]}),
+    )
+    .unwrap();
+}
+
+fn fail(test: &mut Test<Shop>, message: &Value) {
+    call(
+        test,
+        "mail_fail",
+        json!({"messages": [{"receipt": message["receipt"], "error": "down"}]}),
+    )
+    .unwrap();
+}
+
+fn backlog(test: &mut Test<Shop>) -> (u64, u64) {
+    let status = call(test, "mail_backlog", json!({})).unwrap();
+    (
+        status["messages"].as_u64().unwrap(),
+        status["dead"].as_u64().unwrap(),
+    )
+}
+
+#[test]
+fn a_message_belongs_to_its_transaction_and_has_a_size_limit() {
+    let mut test = Test::<Shop>::new();
+    test.run(|tx| tx.send(Shop::MAIL, &1).and(refuse::<()>(10, "no")))
+        .unwrap_err();
+    test.run(|tx| {
+        tx.attempt(|tx| tx.send(Shop::MAIL, &2).and(refuse::<()>(10, "no")))
+            .unwrap_err();
+        assert_eq!(
+            tx.send_in_order(Shop::MAIL, "k".repeat(1_025), &3)
+                .unwrap_err()
+                .code,
+            TOO_LONG
+        );
+        assert_eq!(
+            tx.put(&Order {
+                id: 1,
+                note: "x".repeat(1 << 20)
+            })
+            .unwrap_err()
+            .code,
+            TOO_LONG
+        );
+        tx.send_in_order(Shop::MAIL, "\0".repeat(1_024), &4)
+    })
+    .unwrap();
+    assert_eq!(
+        (
+            test.messages("mail"),
+            test.messages("feed"),
+            backlog(&mut test)
+        ),
+        (vec![json!(4)], vec![], (1, 0))
+    );
+}
+
+#[test]
+fn a_lease_ends_and_only_the_newest_one_can_give_the_message_back() {
+    let mut test = Test::<Shop>::new();
+    send(&mut test, "a", 1);
+    let first = take(&mut test, "mail").remove(0);
+    assert!(take(&mut test, "mail").is_empty());
+    test.advance(5 * SECOND);
+    let second = take(&mut test, "mail").remove(0);
+    assert_eq!(
+        (&second["id"], &second["attempt"]),
+        (&first["id"], &json!(2))
+    );
+    fail(&mut test, &first);
+    assert_eq!(
+        call(&mut test, "mail_backlog", json!({})).unwrap()["ready_in_ms"],
+        5_000
+    );
+    fail(&mut test, &second);
+    assert_eq!(
+        call(&mut test, "mail_backlog", json!({})).unwrap()["ready_in_ms"],
+        2_000
+    );
+    ack(&mut test, &first);
+    assert_eq!(backlog(&mut test), (0, 0));
+    let wrong = call(
+        &mut test,
+        "mail_ack",
+        json!({"messages": [{"receipt": "1"}]}),
+    );
+    assert_eq!(wrong.unwrap_err().code, MALFORMED);
+}
+
+#[test]
+fn a_dead_letter_holds_back_its_key_until_it_is_retried_or_discarded() {
+    let mut test = Test::<Shop>::new();
+    (1..=3).for_each(|it| send(&mut test, "a", it));
+    for (number, verb, next) in [(1, "retry", 1), (1, "discard", 2)] {
+        while backlog(&mut test).1 == 0 {
+            test.advance(10 * SECOND);
+            take(&mut test, "mail");
+        }
+        test.advance(1_000 * SECOND);
+        assert!(take(&mut test, "mail").is_empty());
+        assert_eq!(
+            call(&mut test, "mail_dead", json!({})).unwrap()["items"][0]["error"],
+            "the lease has ended"
+        );
+        assert_eq!(
+            call(&mut test, &format!("mail_{verb}"), json!({"numbers": [3]}))
+                .unwrap_err()
+                .code,
+            NOT_FOUND
+        );
+        let handled = call(
+            &mut test,
+            &format!("mail_{verb}"),
+            json!({"numbers": [number]}),
+        )
+        .unwrap();
+        assert_eq!(
+            (handled, data(&take(&mut test, "mail"))),
+            (json!({"handled": 1, "dead": 0}), vec![next])
+        );
+    }
+}
+
+#[test]
+fn a_reply_runs_once_and_a_refused_one_leaves_the_message() {
+    let mut test = Test::<Shop>::new();
+    test.run(|tx| tx.send(Shop::CHARGE, &7)).unwrap();
+    let receipt = take(&mut test, "charge")[0]["receipt"].clone();
+    let mut reply = |reply| {
+        call(
+            &mut test,
+            "charge_ack",
+            json!({"messages": [{"receipt": receipt, "reply": reply}]}),
+        )
+        .unwrap()
+    };
+    assert!(
+        reply(json!(5))["refused"][0]["error"]
+            .as_str()
+            .unwrap()
+            .contains("the reply: ")
+    );
+    assert_eq!(
+        [reply(json!("paid")), reply(json!("again"))],
+        [json!({"refused": []}), json!({"refused": []})]
+    );
+    assert_eq!(test.read(|db| db.get::<Order>(7).unwrap().note), "paid");
+    assert!(test.messages("charge").is_empty());
+    let commands = &test.schema()["commands"];
+    assert_eq!(
+        commands["charge_take"]["result"]["properties"]["messages"]["items"]["properties"]["data"]
+            ["format"],
+        "uint32"
+    );
+    assert_eq!(
+        commands["charge_ack"]["arguments"]["properties"]["messages"]["items"]["properties"]["reply"]
+            ["type"],
+        "string"
+    );
+}
+
+#[test]
+fn a_feed_has_every_write_also_of_an_operator() {
+    let mut test = Test::<Shop>::new();
+    let order = Order {
+        id: 1,
+        note: "a".to_owned(),
+    };
+    test.run(|tx| tx.put(&order).and(tx.delete(&order)))
+        .unwrap();
+    operate(
+        &mut test,
+        json!({"put": {"table": "orders", "rows": [{"id": 2, "note": "b"}]}}),
+    )
+    .unwrap();
+    let change = |id, row| json!({"table": "orders", "key": [id], "row": row});
+    let all = [
+        change(1, json!({"id": 1, "note": "a"})),
+        change(1, json!(null)),
+        change(2, json!({"id": 2, "note": "b"})),
+    ];
+    assert_eq!(test.messages("feed"), all);
+    assert_eq!(
+        Vec::from_iter(take(&mut test, "feed").iter().map(|it| it["key"].clone())),
+        ["orders/1", "orders/2"]
+    );
+    for (tables, replace) in [
+        (json!(["orders"]), true),
+        (json!(["orders", "feed"]), false),
+    ] {
+        let begun = operate(
+            &mut test,
+            json!({"begin_import": {"tables": tables, "replace": replace}}),
+        );
+        assert!(begun.unwrap_err().message.contains("feed the outbox feed"));
+    }
+}
+
+#[test]
+fn an_operator_can_neither_stall_a_key_nor_break_its_order() {
+    let mut test = Test::<Shop>::new();
+    (1..=3).for_each(|it| send(&mut test, "a", it));
+    operate(
+        &mut test,
+        json!({"delete": {"table": "mail", "key": "1501"}}),
+    )
+    .unwrap();
+    let id = "00000000-0000-4000-8000-000000000001";
+    let row = |number| json!({"number": number, "id": id, "key": "a", "data": 0, "sent": "2020-01-01", "attempts": 0, "ready": 1_u64 << 50});
+    let mut put = |number| {
+        operate(
+            &mut test,
+            json!({"put": {"table": "mail", "rows": [row(number)]}}),
+        )
+    };
+    assert_eq!(put(2).unwrap_err().code, DUPLICATE);
+    put(1).unwrap();
+    assert!(
+        own_value(&mut test, "outboxes")
+            .to_string()
+            .contains(r#""oldest_ms":1577836800000"#)
+    );
+    for expected in [0, 2, 3] {
+        let taken = take(&mut test, "mail");
+        assert_eq!(data(&taken), [expected]);
+        ack(&mut test, &taken[0]);
+    }
+}
+
+#[test]
+fn taking_messages_needs_no_room_in_the_quota() {
+    let mut test = Test::<Shop>::new();
+    test.advance(100 * SECOND);
+    (0..50).for_each(|it| send(&mut test, &(it % 10).to_string(), it));
+    let used = test.read(|db| db.usage().used_bytes);
+    for _ in 0..5 {
+        let taken = take(&mut test, "mail");
+        assert!(test.read(|db| db.usage().used_bytes) <= used);
+        taken.iter().for_each(|it| ack(&mut test, it));
+    }
+    assert_eq!(backlog(&mut test), (0, 0));
+}
+
+#[test]
+fn random_consumers_get_every_message_in_the_order_of_its_key() {
+    for seed in 1..=20_u64 {
+        let (mut test, mut state) = (Test::<Shop>::new(), seed);
+        let mut below = |end: usize| {
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1);
+            (state >> 33) as usize % end
+        };
+        let (mut waiting, mut held) = (BTreeMap::<u64, String>::new(), Vec::<Value>::new());
+        for step in 0..1_000 {
+            match below(7) {
+                0 if step < 200 => {
+                    let key = below(4).to_string();
+                    send(&mut test, &key, step);
+                    waiting.insert(step.into(), key);
+                }
+                1 => test.advance(SECOND * below(6) as u32),
+                2 if !held.is_empty() => fail(&mut test, &held[below(held.len())]),
+                3 | 4 if !held.is_empty() => {
+                    let message = held.swap_remove(below(held.len()));
+                    ack(&mut test, &message);
+                    waiting.remove(&data(&[message])[0]);
+                }
+                5 => drop(call(&mut test, "mail_retry", json!({})).unwrap()),
+                _ => {
+                    for message in take(&mut test, "mail") {
+                        let first = waiting
+                            .iter()
+                            .find(|it| message["key"] == **it.1)
+                            .map(|it| *it.0);
+                        assert_eq!(message["data"].as_u64(), first, "seed {seed}");
+                        held.push(message);
+                    }
+                }
+            }
+            assert_eq!(backlog(&mut test).0, waiting.len() as u64, "seed {seed}");
+        }
+        assert!(waiting.is_empty(), "seed {seed}: {waiting:?}");
+    }
+}
+
+#[test]
+fn a_renamed_outbox_keeps_its_messages_and_a_taken_name_is_refused() {
+    struct Renamed;
+    #[service(tables(Order), outboxes(post(data = u32, alias = mail)))]
+    impl Renamed {}
+
+    struct Forgetful;
+    #[service(tables(Order), outboxes(post = u32))]
+    impl Forgetful {}
+
+    struct Clashing;
+    #[service(tables(Order), outboxes(mail = u32))]
+    impl Clashing {
+        pub fn mail_take(tx: &mut Tx) -> Result<()> {
+            tx.send(Self::MAIL, &1)
+        }
+    }
+
+    let mut test = Test::<Shop>::new();
+    send(&mut test, "a", 1);
+    let mut renamed = test.activate::<Renamed>().unwrap();
+    renamed.run(|tx| tx.send(Renamed::POST, &2)).unwrap();
+    renamed.acknowledge("post", &()).unwrap();
+    assert_eq!(renamed.messages("post"), [2]);
+    assert!(refusal::<Forgetful>(&test).contains("the option `alias` of the outbox post"));
+    assert!(refusal::<Clashing>(&test).contains("adds the function mail_take"));
+}
