@@ -513,3 +513,21 @@ tests:
             exp_annotations:
               summary: A state machine has a problem, such as a timer or job that panics.
               description: 'Cluster rkv: `rkv status` and /readyz of a say what it is.'
+
+  # An outbox without a relay, as two nodes report it, and a busy outbox.
+  - interval: 1m
+    input_series:
+      - series: 'rkv_outbox_age_seconds{job="rkv",instance="a",machine="seats",outbox="mail"}'
+        values: '0+60x30'
+      - series: 'rkv_outbox_age_seconds{job="rkv",instance="b",machine="seats",outbox="mail"}'
+        values: '0+60x30'
+      - series: 'rkv_outbox_age_seconds{job="rkv",instance="a",machine="seats",outbox="feed"}'
+        values: '5+0x30'
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: RkvOutboxIsNotDelivered
+        exp_alerts:
+          - exp_labels: { severity: warning, job: rkv, machine: seats, outbox: mail }
+            exp_annotations:
+              summary: A message of an outbox has waited for more than 15 minutes.
+              description: 'Cluster rkv: check the relay and the receiver of mail, and `rkv machine describe seats`.'

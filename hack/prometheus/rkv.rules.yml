@@ -164,6 +164,15 @@ groups:
           summary: A state machine has a problem, such as a timer or job that panics.
           description: 'Cluster {{ $labels.job }}: `rkv status` and /readyz of {{ $labels.instance }} say what it is.'
 
+      - alert: RkvOutboxIsNotDelivered
+        expr: max by (job, machine, outbox) (rkv_outbox_age_seconds) > 900
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A message of an outbox has waited for more than 15 minutes.
+          description: 'Cluster {{ $labels.job }}: check the relay and the receiver of {{ $labels.outbox }}, and `rkv machine describe {{ $labels.machine }}`.'
+
       - alert: RkvQuotaNearLimit
         expr: rkv_map_used_bytes / rkv_map_quota_bytes > 0.8
         for: 10m

@@ -286,12 +286,40 @@ impl Client {
         headers: &[(&str, &str)],
     ) -> Result<Result<EventStream, Answer>, Unreachable> {
         let url = format!("{}{path}", self.base);
-        let request = format!("GET {url}");
-        let mut asked = self.http.get(url).timeout(LISTEN_TIMEOUT);
+        let mut asked = self.http.get(&url);
         for (name, value) in headers {
             asked = asked.header(*name, *value);
         }
-        let response = self.transport.open(&request, asked).await?;
+        self.stream_of(format!("GET {url}"), asked).await
+    }
+
+    /// Opens a live query. `path` is that of the query, without parameters.
+    ///
+    /// # Errors
+    ///
+    /// The answer, if its status is not 200.
+    ///
+    /// # Panics
+    ///
+    /// If the node does not answer.
+    pub async fn watch_query(&self, path: &str, arguments: &str) -> Result<EventStream, Answer> {
+        let url = format!("{}{path}?watch=true", self.base);
+        let opened = self.stream_of(
+            format!("POST {url}"),
+            self.http.post(&url).body(arguments.to_owned()),
+        );
+        opened.await.unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    async fn stream_of(
+        &self,
+        request: String,
+        asked: reqwest::RequestBuilder,
+    ) -> Result<Result<EventStream, Answer>, Unreachable> {
+        let response = self
+            .transport
+            .open(&request, asked.timeout(LISTEN_TIMEOUT))
+            .await?;
         if response.status() == 200 {
             return Ok(Ok(EventStream::new(response)));
         }

@@ -41,6 +41,15 @@ async fn exported() -> BTreeSet<String> {
     let mut cluster = Cluster::start_with(3, &flags).await;
     let seats = guest("rkv-example-seats");
     cluster.client(1).add_machine("seats", seats, "").await;
+    cluster
+        .client(1)
+        .add_machine("post", guest("rkv-post"), "")
+        .await;
+    let asked = cluster
+        .client(1)
+        .post_until_final("/machines/post/commands/ask", r#"{"numbers":[1]}"#)
+        .await;
+    asked.expect(200);
     // With a certificate for clients, too.
     cluster.secure().await;
     until("the node has a certificate", TIMEOUT, async || {

@@ -2,7 +2,9 @@
 
 mod contest;
 mod life;
+mod live;
 mod operator;
+mod outbox;
 mod routes;
 mod switches;
 mod tools;

@@ -72,6 +72,7 @@ fn raw_request(old: WithMachine<RawMessage>) -> Named<Request> {
         arguments: String::new(),
         raw: args.message,
         file: args.file,
+        watch: false,
     };
     Named { name, args }
 }

@@ -47,6 +47,36 @@ pub struct Schema {
     /// `merge` or `replace` while an import has begun and not ended.
     #[serde(default)]
     pub import: Option<String>,
+    /// The tables that are outboxes.
+    #[serde(default)]
+    pub outboxes: BTreeMap<String, Outbox>,
+    /// By the stored name of the outbox. Omits an outbox that never had a message.
+    #[serde(default)]
+    pub backlogs: BTreeMap<String, Backlog>,
+}
+
+/// An outbox.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Outbox {
+    /// The number of attempts after which a message becomes a dead letter.
+    pub attempts: u32,
+    /// Whether a function of the service receives the replies.
+    pub replies: bool,
+    /// The tables whose writes become messages.
+    pub changes: Vec<String>,
+}
+
+/// The messages of an outbox that were not acknowledged yet.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// Their number, including dead letters.
+    pub messages: u64,
+    /// The number of dead letters.
+    pub dead: u64,
+    /// When the oldest message was sent, in ms since 1970.
+    pub oldest_ms: Option<u64>,
 }
 
 /// A field of a table.

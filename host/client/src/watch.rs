@@ -1,20 +1,14 @@
 //! Changes of keys, and events of a state machine. Both continue on another node without a gap if theirs fails.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
 
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 
-use crate::call::Repeat;
 use crate::json::{KeyValue, RawKey};
 use crate::keys::encoded;
-use crate::sse::{self, Events};
+use crate::stream::{Item, Stream};
 use crate::transport::Call;
 use crate::{Client, Error};
-
-/// The pause after a stream has ended. Nodes without a leader end each new one at once.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// A change of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,81 +51,6 @@ impl From<RawChange> for Change {
             RawChange::Put(kv) => Self::Put(kv),
             RawChange::Delete(key) => Self::Delete(key.into()),
         }
-    }
-}
-
-/// A stream that resumes on another node at the position where it was interrupted.
-#[derive(Debug)]
-struct Stream {
-    client: Client,
-    /// The path with a query, to which the position is added.
-    target: String,
-    open: Option<Events>,
-    /// The id of the last event.
-    position: Option<String>,
-}
-
-/// An item of a stream.
-enum Item {
-    /// The stream has begun without a position.
-    Anew,
-    Event(sse::Event),
-}
-
-impl Stream {
-    async fn next(&mut self) -> Result<Item, Error> {
-        loop {
-            let Some(events) = &mut self.open else {
-                if self.reopen().await? {
-                    return Ok(Item::Anew);
-                }
-                continue;
-            };
-            match events.next().await {
-                // The node reports that it cannot continue, so try another node.
-                Some(event) if event.kind == "failed" => self.leave().await,
-                None => self.leave().await,
-                Some(event) => {
-                    if let Some(id) = &event.id {
-                        self.position = Some(id.clone());
-                    }
-                    if !event.data.is_empty() {
-                        return Ok(Item::Event(event));
-                    }
-                }
-            }
-        }
-    }
-
-    /// Moves on to the next node. The current node might accept a new request and still deliver nothing.
-    async fn leave(&mut self) {
-        if let Some(events) = self.open.take() {
-            self.client.shared.nodes.skip(&events.answer.node);
-        }
-        tokio::time::sleep(PAUSE).await;
-    }
-
-    /// Parses the data of the last event. Invalid data is an error, because skipping it would leave a gap.
-    fn parse<T: DeserializeOwned>(&self, event: &sse::Event) -> Result<T, Error> {
-        let events = self.open.as_ref().expect("the stream that had the event");
-        events.answer.parse(event.data.as_bytes())
-    }
-
-    /// Connects to a node. Returns whether the stream starts over instead of resuming.
-    async fn reopen(&mut self) -> Result<bool, Error> {
-        let after = self.position.iter();
-        let after = after.map(|id| format!("&after={}", encoded(id)));
-        let call = Call::stream(self.target.clone() + &after.collect::<String>());
-        match self.client.call(call, Repeat::Read).await {
-            Ok(answer) => self.open = Some(Events::new(answer, self.client.timeout)),
-            // The node no longer has what follows the position.
-            Err(error) if matches!(error.code(), Some("compacted" | "events_gone")) => {
-                self.position = None;
-                return Ok(false);
-            }
-            Err(error) => return Err(error),
-        }
-        Ok(self.position.is_none())
     }
 }
 
@@ -293,20 +212,11 @@ impl Listener {
 }
 
 impl Client {
-    fn stream(&self, target: String, position: Option<String>) -> Stream {
-        Stream {
-            client: self.clone(),
-            target,
-            open: None,
-            position,
-        }
-    }
-
     /// Watches all keys with a prefix: the present state, and then each change.
     pub fn watch(&self, prefix: &str) -> Watch {
         let target = format!("/keys?watch=true&prefix={}", encoded(prefix));
         Watch {
-            stream: self.stream(target, None),
+            stream: Stream::new(self, Call::stream(target), None),
             ready: VecDeque::new(),
         }
     }
@@ -314,7 +224,7 @@ impl Client {
     /// Like [`Self::watch`], but with empty values. Use it if the values are large and not needed.
     pub fn watch_names(&self, prefix: &str) -> Watch {
         let mut watch = self.watch(prefix);
-        watch.stream.target += "&values=false";
+        watch.stream.call.target += "&values=false";
         watch
     }
 
@@ -336,7 +246,7 @@ impl Client {
     pub fn listen(&self, prefix: &str, after: Option<&str>) -> Listener {
         let target = self.route(&format!("events?prefix={}", encoded(prefix)));
         Listener {
-            stream: self.stream(target, after.map(str::to_owned)),
+            stream: Stream::new(self, Call::stream(target), after.map(str::to_owned)),
             has_begun: false,
         }
     }

@@ -7,6 +7,7 @@
 //! dry_run/             tries a module on a copy of the state
 //! dispatch/            gives each state machine its entries
 //! handle/              a state machine as the node uses it: its queue, its published view, its status
+//! live/                queries that run again when their keys are written
 //! apply/               one state machine: applies entries, activates modules, halts after errors
 //! catalog/             reads the snapshots of a node, and the log after them
 //! meta/                machine metadata: which commands reach the module, idempotency keys, the digest
@@ -30,6 +31,7 @@ mod events;
 #[doc(hidden)]
 pub mod fuzz;
 mod handle;
+mod live;
 mod meta;
 mod raft_state_machine;
 mod registry;
@@ -49,6 +51,7 @@ pub use events::{
 pub use handle::{
     Divergence, MachineHandle, MachineStatus, MapStatus, Pairs, Responder, Subject, View,
 };
+pub use live::{LiveError, LiveQuery, LiveResult, LiveTotals, MAX_LIVE_BYTES, Source};
 pub use meta::{ActiveModule, Header, MAX_KEYS, MachineMeta, Previous};
 pub use raft_state_machine::StateMachine;
 pub use registry::{NodeMemory, Registry};
@@ -58,5 +61,6 @@ pub use snapshot::{
 };
 
 pub use rkv_map::{Operation, Reservation, Shortage, Space, View as MapView};
+pub use rkv_schema::Backlog;
 pub use rkv_state::CallTotals;
 pub use rkv_wasm::Message;

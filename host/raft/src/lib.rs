@@ -49,6 +49,6 @@ pub use status::{Check, ServerReport, Status};
 
 pub use rkv_machine::{
     ActiveModule, CallTotals, Cluster, DryRun, EmittedEvent, EventId, EventNews, EventReader,
-    Events, EventsGone, KeyRange, MAX_KEYS, MachineHandle, MapStatus, MapView, Message, Previous,
-    RangeMap, Subscription,
+    Events, EventsGone, KeyRange, LiveError, LiveQuery, LiveResult, MAX_KEYS, MAX_LIVE_BYTES,
+    MachineHandle, MapStatus, MapView, Message, Previous, RangeMap, Source, Subscription,
 };

@@ -19,7 +19,7 @@ pub use listing::{Page, Selection};
 pub use plan::Outlook;
 pub use schema::{Kind, Schema, is_name, message};
 pub use service::{Pairs, Service, Visit, get};
-pub use status::{Catalog, Timers, warnings};
+pub use status::{Backlog, Catalog, Status, Timers};
 
 /// The protocol of a module that writes a schema.
 pub const PROTOCOL: &str = "rkv:tables@1";
@@ -30,12 +30,17 @@ pub const OPERATOR_PROTOCOL: &str = "rkv:tables-operator@1";
 /// The caller that marks a message as an operator's. No user may call a machine under a name with a zero byte at its start.
 pub const OPERATOR: &str = "\0operator";
 
+/// The code with which a service refuses a wrong name or argument.
+pub const MALFORMED: u32 = 1;
+
 /// The tuple `(0, "schema")`.
 pub const SCHEMA_KEY: &[u8] = b"\x14\x02schema\0";
 /// The tuple `(0, "catalog")`.
 pub const CATALOG_KEY: &[u8] = b"\x14\x02catalog\0";
 /// The tuple `(0, "timers")`.
 pub const TIMERS_KEY: &[u8] = b"\x14\x02timers\0";
+/// The tuple `(0, "outboxes")`.
+pub const OUTBOXES_KEY: &[u8] = b"\x14\x02outboxes\0";
 
 /// The module violated the protocol.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

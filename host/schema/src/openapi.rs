@@ -81,18 +81,24 @@ fn downgraded(schema: &Map<String, Value>) -> Value {
 }
 
 fn operation(kind: Kind, name: &str, function: &Function) -> Value {
-    let parameter = match kind {
-        Kind::Command => json!({
+    let parameters = match kind {
+        Kind::Command => json!([{
             "name": "Idempotency-Key",
             "in": "header",
             "description": "A command that is repeated with the same key takes effect once",
             "schema": { "type": "string" },
-        }),
-        Kind::Query => json!({
+        }]),
+        Kind::Query => json!([{
             "name": "consistency",
             "in": "query",
             "schema": { "type": "string", "enum": ["linearizable", "stale"] },
-        }),
+        }, {
+            "name": "watch",
+            "in": "query",
+            "description": "Makes this a live query. The response is then `text/event-stream`, with an event `result` or \
+                            `refused` now and after each change",
+            "schema": { "type": "boolean" },
+        }]),
     };
     let mut done = json!({ "description": "Done" });
     // Client generators have no type for a result that is always null, so omit the body.
@@ -108,7 +114,7 @@ fn operation(kind: Kind, name: &str, function: &Function) -> Value {
         "tags": [kind.plural()],
         "summary": function.doc.lines().next().unwrap_or(name),
         "description": function.doc,
-        "parameters": [parameter],
+        "parameters": parameters,
         "requestBody": {
             "required": true,
             "content": { "application/json": { "schema": downgraded(&function.arguments) } },

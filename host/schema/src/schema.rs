@@ -43,6 +43,9 @@ pub struct Schema {
     commands: BTreeMap<String, Function>,
     queries: BTreeMap<String, Function>,
     events: Map<String, Value>,
+    /// The options of the tables that are outboxes.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    outboxes: Map<String, Value>,
     pub(crate) types: Map<String, Value>,
     /// Human-readable descriptions of the changes that the last activation made.
     pub(crate) changes: Vec<String>,

@@ -1,4 +1,4 @@
-//! The background work of a service: jobs, and timers that have failed.
+//! The background work of a service: jobs, timers that have failed, and the backlogs of outboxes.
 
 use std::collections::BTreeMap;
 
@@ -141,12 +141,60 @@ impl Timers {
     }
 }
 
-/// Warnings about timers, jobs and imports that need attention, from the values of [`CATALOG_KEY`](crate::CATALOG_KEY)
-/// and [`TIMERS_KEY`](crate::TIMERS_KEY). Anyone can read warnings, so they never quote the module's data.
-pub fn warnings(catalog: Option<&[u8]>, timers: Option<&[u8]>) -> Vec<String> {
-    let (Ok(catalog), Ok(timers)) = (Catalog::parse(catalog), Timers::parse(timers, false)) else {
-        return vec!["tables: the catalog or the list of timers is malformed".to_owned()];
-    };
+/// The messages of an outbox that were not acknowledged yet.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Backlog {
+    /// Their number, including dead letters.
+    pub messages: u64,
+    /// The number of dead letters.
+    pub dead: u64,
+    /// When the oldest message was sent, in ms since 1970.
+    pub oldest_ms: Option<u64>,
+}
+
+/// The state of a service's background work.
+#[derive(Debug, Default)]
+pub struct Status {
+    /// Timers, jobs, imports and outboxes that need attention. Anyone can read warnings, so they never quote the module's data.
+    pub warnings: Vec<String>,
+    /// By the stored name of the outbox. Includes outboxes that the active module does not use, and omits those that never had a
+    /// message.
+    pub backlogs: BTreeMap<String, Backlog>,
+}
+
+impl Status {
+    /// Reads the values of [`CATALOG_KEY`](crate::CATALOG_KEY), [`TIMERS_KEY`](crate::TIMERS_KEY) and
+    /// [`OUTBOXES_KEY`](crate::OUTBOXES_KEY).
+    pub fn of(catalog: Option<&[u8]>, timers: Option<&[u8]>, outboxes: Option<&[u8]>) -> Self {
+        let by_id =
+            parse::<BTreeMap<u32, Backlog>>("its list of outboxes", outboxes.unwrap_or(b"{}"));
+        let (Ok(catalog), Ok(timers), Ok(by_id)) =
+            (Catalog::parse(catalog), Timers::parse(timers, false), by_id)
+        else {
+            let warnings = vec![
+                "tables: the catalog, or the list of timers or outboxes is malformed".to_owned(),
+            ];
+            return Self {
+                warnings,
+                ..Self::default()
+            };
+        };
+        let tables = catalog.tables.iter();
+        let backlogs: BTreeMap<String, Backlog> = tables
+            .filter_map(|(name, it)| Some((name.clone(), *by_id.get(&it.id)?)))
+            .collect();
+        let mut warnings = warnings(&catalog, &timers);
+        if backlogs.values().any(|it| it.dead > 0) {
+            let warning = "outbox: there are dead letters, which also hold back the later messages of their keys: see \
+                           `rkv machine describe`";
+            warnings.push(warning.to_owned());
+        }
+        Self { warnings, backlogs }
+    }
+}
+
+fn warnings(catalog: &Catalog, timers: &Timers) -> Vec<String> {
     let aside = match timers.aside.len() {
         0 => None,
         _ if timers.aside.iter().any(|row| row.stopped) => {

@@ -38,8 +38,7 @@ impl Services {
             Arc::clone(consensus),
             limits.body_timeout,
         ));
-        let timeout = limits.request_timeout;
-        let machines = machines::Service::new(Arc::clone(consensus), timeout, listeners.clone());
+        let machines = machines::Service::new(Arc::clone(consensus), limits, listeners.clone());
         Self {
             kv: kv::Service::new(
                 Arc::clone(consensus),

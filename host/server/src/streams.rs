@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use rkv_raft::{Consensus, MachineHandle};
+use rkv_types::{LogIndex, clock};
 use tokio::sync::watch;
-use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::admin;
@@ -42,21 +42,34 @@ struct Health {
     leaderless: u32,
 }
 
+/// The rest of the latest check. Streams of other machines than `main` wait for a change of this, instead of polling.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Others {
+    /// The machines that this node cannot serve, by the log index at which they were added.
+    unfit: Vec<LogIndex>,
+    is_long_leaderless: bool,
+    /// The revision of users and roles, and the digests of the valid named tokens. Logins do not change either.
+    rights: (u64, Vec<String>),
+}
+
 /// Decides when streams end. Clones share the health checks.
 #[derive(Debug, Clone)]
 pub(crate) struct Streams {
     checks: watch::Receiver<Health>,
+    others: watch::Receiver<Others>,
     stop: CancellationToken,
 }
 
 impl Streams {
     /// Starts the task that checks this node's health periodically.
     pub(crate) fn start(
-        consensus: &Consensus,
+        consensus: &Arc<Consensus>,
         admin: Arc<admin::Service>,
         stop: CancellationToken,
     ) -> Self {
         let (sender, checks) = watch::channel(Health::default());
+        let (of_others, others) = watch::channel(Others::default());
+        let own = Arc::clone(consensus);
         consensus.node.tasks.spawn("streams", async move {
             loop {
                 tokio::time::sleep(CHECK_INTERVAL).await;
@@ -71,9 +84,34 @@ impl Streams {
                     *last = next;
                     has_changed
                 });
+                let (mut unfit, auth, now_ms) = (own.machines(), own.auth(), clock::now_ms());
+                unfit.retain(|it| admin.health_of(&it.handle).is_err());
+                let named = auth
+                    .tokens
+                    .iter()
+                    .filter(|(_, it)| !it.name.is_empty() && it.is_valid(now_ms));
+                let next = Others {
+                    unfit: unfit.iter().map(|it| it.handle.since()).collect(),
+                    is_long_leaderless: CHECK_INTERVAL * sender.borrow().leaderless >= LONG,
+                    rights: (auth.revision(), named.map(|it| it.0.clone()).collect()),
+                };
+                if *of_others.borrow() != next {
+                    of_others.send_replace(next);
+                }
             }
         });
-        Self { checks, stop }
+        Self {
+            checks,
+            others,
+            stop,
+        }
+    }
+
+    /// Changes within half a second after a change of rights, and sometimes for other reasons.
+    pub(crate) fn changes(&self) -> watch::Receiver<Others> {
+        let mut changes = self.others.clone();
+        changes.mark_unchanged();
+        changes
     }
 
     /// Whether a new stream would end at once.
@@ -115,21 +153,23 @@ impl Streams {
         if handle.name().is_main() {
             return self.unavailable(LONG).await;
         }
-        while timeout(CHECK_INTERVAL, self.stop.cancelled())
-            .await
-            .is_err()
-        {
+        let mut changes = self.changes();
+        loop {
             if let Err(error) = admin.health_of(&handle) {
                 return End::Unfit(error.to_string());
             }
-            if !handle.is_alive() {
-                return End::Unfit("the state machine was removed".to_owned());
-            }
-            if CHECK_INTERVAL * self.checks.borrow().leaderless >= LONG {
+            if changes.borrow().is_long_leaderless {
                 return End::NoLeader;
             }
+            tokio::select! {
+                biased;
+                () = self.stop.cancelled() => return End::Stopping,
+                () = handle.ended() => return End::Unfit("the state machine was removed".to_owned()),
+                changed = changes.changed() => if changed.is_err() {
+                    return End::Stopping;
+                },
+            }
         }
-        End::Stopping
     }
 
     /// Waits until this node can no longer follow the machine `main`.
@@ -172,7 +212,15 @@ mod tests {
     fn streams() -> (watch::Sender<Health>, Streams) {
         let (sender, checks) = watch::channel(Health::default());
         let stop = CancellationToken::new();
-        (sender, Streams { checks, stop })
+        let others = watch::channel(Others::default()).1;
+        (
+            sender,
+            Streams {
+                checks,
+                others,
+                stop,
+            },
+        )
     }
 
     fn ends(streams: &Streams, leader_timeout: Duration) -> BoxStream<'static, End> {

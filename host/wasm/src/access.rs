@@ -7,6 +7,7 @@ use rkv_map::{Data, Map, MapError, Span};
 use rkv_types::{Limits, TrapKind};
 
 use crate::limits::MAX_RESPONSE_BYTES;
+use crate::trace::{Reads, Written};
 
 // The constants of this file decide results. Other values need a new log version.
 
@@ -85,6 +86,10 @@ pub struct Access {
     pub limits: Limits,
     /// The bytes that a call may write before the module is told that its quota is zero.
     pub disk_room: Option<u64>,
+    /// If set, calls add the keys that they read.
+    pub reads: Option<Reads>,
+    /// The keys that calls have changed.
+    pub written: Written,
     call: Call,
     /// `None` in a call that must not write.
     budget: Option<Budget>,
@@ -98,6 +103,8 @@ impl Access {
             map,
             limits: limits.clone(),
             disk_room: None,
+            reads: None,
+            written: Written::default(),
             call: Call::Read,
             budget: None,
             stop: None,
@@ -172,7 +179,17 @@ impl Access {
         }
     }
 
+    /// Records that the call depends on the keys of a span.
+    pub(super) fn note_read(&mut self, span: Span<'_>) {
+        if let Some(reads) = &mut self.reads {
+            reads.add(span.start, span.end);
+        }
+    }
+
     pub(super) fn get(&mut self, key: &[u8]) -> Charged<Option<Data>> {
+        if let Some(reads) = &mut self.reads {
+            reads.add(key, Some(&[key, &[0]].concat()));
+        }
         let value = self.map.get(key)?;
         let bytes = key.len() + value.as_ref().map_or(0, |value| value.len());
         Ok((value, READ_FUEL + BYTE_FUEL * bytes as u64))
@@ -181,6 +198,9 @@ impl Access {
     pub(super) fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> Charged<()> {
         let (mut budget, replaced) = (self.budget()?, self.map.replaced_bytes());
         let old = self.map.set(key, value)?;
+        if old.as_deref() != value {
+            self.written.add(key);
+        }
         let written = (key.len() + value.map_or(0, <[u8]>::len)) as u64;
         let moved = written + old.map_or(0, |old| old.len() as u64);
         let left = budget.writable_bytes.checked_sub(moved);
@@ -200,31 +220,51 @@ impl Access {
         Ok(((), WRITE_FUEL + BYTE_FUEL * written + checked))
     }
 
-    pub(super) fn scan(&self, span: Span<'_>, max_pairs: u32, max_bytes: u32) -> Charged<Pairs> {
+    pub(super) fn scan(
+        &mut self,
+        span: Span<'_>,
+        max_pairs: u32,
+        max_bytes: u32,
+    ) -> Charged<Pairs> {
         let max_bytes = MAX_RESPONSE_BYTES.min(max_bytes as usize);
         let max_pairs = match self.is_bounded() {
             true => MAX_PAGE_PAIRS.min(max_pairs as usize),
             false => max_pairs as usize,
         };
         let (mut pairs, mut bytes, mut next_bytes) = (Vec::new(), 0, None);
+        let (is_traced, mut next_key) = (self.reads.is_some(), None);
         self.map.scan(span, |key, value| {
             let size = key.len() + value.len();
             let is_full = pairs.len() >= max_pairs || bytes + size > max_bytes;
             if is_full && !pairs.is_empty() {
                 next_bytes = Some(size as u64);
+                next_key = is_traced.then(|| [key, &[0]].concat());
                 return false;
             }
             bytes += size;
             pairs.push((key.to_vec(), value.to_vec()));
             true
         })?;
+        // The page also depends on the pair after it, which decides whether there are more.
+        self.note_read(match &next_key {
+            Some(after) if span.backwards => Span {
+                start: &after[..after.len() - 1],
+                ..span
+            },
+            Some(after) => Span {
+                end: Some(after),
+                ..span
+            },
+            None => span,
+        });
         let returned = PAIR_FUEL * pairs.len() as u64 + BYTE_FUEL * bytes as u64;
         let fuel = fuel_of(span) + returned + self.check_fuel(next_bytes.unwrap_or(0));
         Ok(((pairs, next_bytes.is_some()), fuel))
     }
 
     /// Counts up to `at_most` pairs. Stops early once the cost exceeds `fuel_left`.
-    pub(super) fn count(&self, span: Span<'_>, at_most: u64, fuel_left: u64) -> Charged<u64> {
+    pub(super) fn count(&mut self, span: Span<'_>, at_most: u64, fuel_left: u64) -> Charged<u64> {
+        self.note_read(span);
         let fuel = |count, bytes| fuel_of(span) + PAIR_FUEL * count + self.check_fuel(bytes);
         let (mut count, mut bytes) = (0, 0);
         self.map.scan(span, |key, value| {
@@ -306,13 +346,33 @@ mod tests {
             let mut access = begun(Call::Write, is_bounded, u64::MAX, &[0, MIB, MIB]);
             let ((_, more), fuel) = access.scan(Span::default(), 1, u32::MAX).unwrap();
             assert_eq!((more, fuel), (true, 1_101 + extra));
-            let count = |fuel_left| access.count(Span::default(), 9, fuel_left).unwrap();
+            let mut count = |fuel_left| access.count(Span::default(), 9, fuel_left).unwrap();
             assert_eq!(count(u64::MAX), (3, 1_300 + 2 * extra));
             assert_eq!(count(1_199), (2, 1_200 + extra));
             access.map.keep_rollback_state(1);
             assert_eq!(access.write(&[1], None).unwrap().1, 2_001 + extra);
             // This write reads the old value in the rollback state, to compare it with the new one.
             assert_eq!(access.write(&[1], Some(b"")).unwrap().1, 2_001 + extra);
+        }
+    }
+
+    #[test]
+    fn a_page_depends_on_its_pairs_and_on_the_next_one() {
+        for (backwards, expected) in [(false, (vec![], Some(vec![2, 0]))), (true, (vec![3], None))]
+        {
+            let mut access = begun(Call::Query, true, u64::MAX, &[0; 6]);
+            access.reads = Some(Reads::default());
+            access
+                .scan(
+                    Span {
+                        backwards,
+                        ..Span::default()
+                    },
+                    2,
+                    u32::MAX,
+                )
+                .unwrap();
+            assert_eq!(access.reads.unwrap().into_ranges(), [expected]);
         }
     }
 

@@ -22,6 +22,7 @@ mod module;
 mod script;
 mod stored;
 mod thread;
+mod trace;
 mod trap;
 mod values;
 
@@ -36,5 +37,6 @@ pub use stored::{Called, Halt, Lent, STORED_INTERFACE, StoredInstance, Transferr
 pub use thread::{
     THREAD_STACK_BYTES, has_guest_stack, mark_guest_stack, on_guest_stack, with_guest_stack,
 };
+pub use trace::{Range, Reads, Written};
 pub use trap::Fault;
 pub use values::{ApplyEntry, Context, Event, Outcome};

@@ -45,6 +45,28 @@ expect(missing instanceof RequestFailed && missing.code === "no_such_machine", m
 // @ts-expect-error: a missing argument
 expect((await errorOf(seats.commands.buy({ show: 1, seat: "A1" }))) instanceof Refusal, "a missing argument");
 
+const stop = new AbortController();
+const counts: number[] = [];
+let breaks = 1;
+/** Ends the first stream after its first piece. */
+const breaking: typeof fetch = async (url, init) => {
+  const response = await fetch(url, init);
+  if (breaks-- <= 0) return response;
+  const reader = response.body?.getReader();
+  const piece = await reader?.read();
+  await reader?.cancel();
+  return new Response(piece?.value, response);
+};
+for await (const { index, result } of connect({ endpoints: [node], fetch: breaking }).live.mine(
+  {},
+  { signal: stop.signal },
+)) {
+  expect(index > 0n, index);
+  if (counts.push(result?.items.length ?? -1) < 3) await seats.commands.hold({ show: 3, seats: [`L${counts.length}`] });
+  else setTimeout(() => stop.abort(), 100);
+}
+expect(counts.join() === "2,3,4", counts);
+
 const hazards = connectHazards({ endpoints: [node] });
 for (const id of [1n, 2n ** 64n - 1n]) {
   const note = [2n ** 53n + 1n, 1, 'n"1', { ["__proto__"]: 0.5 }];

@@ -4,6 +4,7 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Subcommand;
 use rkv_client::machine::Start;
@@ -48,6 +49,11 @@ pub(crate) enum Machine {
     ///
     /// For a service, name one of its queries. For any other machine, use --raw or --file.
     Query(Named<Request>),
+    /// Deliver the messages of a service's outbox by HTTP, until SIGINT or SIGTERM
+    ///
+    /// Each message is a POST with its data as the body, and with an Idempotency-Key. A status of 2xx acknowledges the
+    /// message. After any other outcome it is sent again later. Redirects are not followed. Several relays can run.
+    Relay(Named<Relay>),
     /// Print the tables, commands and queries of a service, and the progress of its jobs
     Describe(Name),
     /// Print a typed client for a service, as one file without dependencies
@@ -204,6 +210,27 @@ pub(crate) struct Request {
     /// Like --raw, but send the contents of a file. `-` is standard input
     #[arg(short, long, conflicts_with = "raw")]
     pub(crate) file: Option<PathBuf>,
+    /// Print the result of a service's query again whenever it changes
+    #[arg(long, conflicts_with_all = ["raw", "file"])]
+    pub(crate) watch: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Relay {
+    /// The name of the outbox
+    pub(crate) outbox: String,
+    /// The receiver, with http:// or https://. SSL_CERT_FILE names the CAs of a private receiver
+    #[arg(long, env = "RKV_RELAY_URL", hide_env_values = true)]
+    pub(crate) url: String,
+    /// A file with the secret that signs the requests, as Standard Webhooks specifies
+    #[arg(long, env = "RKV_RELAY_SECRET_FILE", value_name = "FILE")]
+    pub(crate) secret_file: Option<PathBuf>,
+    /// How long the receiver may take for one request, up to 10m
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = super::duration)]
+    pub(crate) request_timeout: Duration,
+    /// The most requests at a time
+    #[arg(long, value_name = "NUMBER", default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=1_000))]
+    pub(crate) concurrency: u16,
 }
 
 #[derive(Debug, clap::Args)]

@@ -3,13 +3,15 @@
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 
+use rkv_client::live::Update;
 use rkv_client::tables::Schema;
-use rkv_client::{Client, Error};
+use rkv_client::{Client, Error, Failure};
+use serde_json::json;
 
 use super::tables::print_json;
 use crate::args::{Call, Request};
 use crate::keys::read;
-use crate::output::Output;
+use crate::output::{Output, shown, while_read};
 
 pub(super) async fn call(client: &Client, output: Output, call: Call) -> anyhow::Result<()> {
     let body = body(&call.request)?;
@@ -20,6 +22,9 @@ pub(super) async fn call(client: &Client, output: Output, call: Call) -> anyhow:
         })?;
         return response.map_or(Ok(()), |response| print_raw(&response));
     };
+    if call.request.watch {
+        return watch(client, output, function, body).await;
+    }
     let schema: Schema = client.schema().await.map_err(suggest_raw)?;
     let result = match schema.queries.contains_key(function) {
         true => Some(client.ask_bytes(function, body).await?),
@@ -34,8 +39,40 @@ pub(super) async fn query(client: &Client, output: Output, request: Request) -> 
     let Some(function) = &request.function else {
         return print_raw(&client.query_bytes(body).await?);
     };
+    if request.watch {
+        return watch(client, output, function, body).await;
+    }
     let result = client.ask_bytes(function, body).await;
     print_result(output, &result.map_err(suggest_raw)?)
+}
+
+/// Prints one line for each result of a live query. A refusal goes to standard error, unless the output is JSON.
+async fn watch(
+    client: &Client,
+    output: Output,
+    function: &str,
+    body: Vec<u8>,
+) -> anyhow::Result<()> {
+    let mut live = client.live_bytes(function, body);
+    while_read(async {
+        loop {
+            let Update { index, result, .. } = live.next_bytes().await.map_err(suggest_raw)?;
+            match (result.as_deref().map(String::from_utf8_lossy), output.json) {
+                (Ok(json), false) => print_json(&json)?,
+                (Ok(json), true) => print_json(&format!(r#"{{"index":{index},"result":{json}}}"#))?,
+                (Err(Failure { code, message }), false) => {
+                    eprintln!("rkv: refused: {} (code {code})", shown(message.as_bytes()))
+                }
+                (Err(Failure { code, message }), true) => {
+                    print_json(
+                        &json!({ "index": index, "refused": { "code": code, "message": message } })
+                            .to_string(),
+                    )?;
+                }
+            }
+        }
+    })
+    .await
 }
 
 /// `--raw -` sends a dash instead of reading standard input, because a dash may be a valid message.

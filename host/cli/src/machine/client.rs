@@ -52,12 +52,15 @@ fn generate(machine: &str, schema: &Schema) -> String {
     format!(
         "// A client for a service of rkv. `rkv machine client --ts` has written this file: run it again after a change of the service.\n\n\
          {types}export interface Commands {{\n{commands}}}\n\nexport interface Queries {{\n{queries}}}\n\n\
+         /** The queries as live queries: each yields its result now, and again after each change. */\n\
+         export interface LiveQueries {{\n{live}}}\n\n\
          /** Makes a client. It opens no connection before the first call. */\n\
-         export function connect(options: Options): {{ commands: Commands; queries: Queries }} {{\n  \
+         export function connect(options: Options): {{ commands: Commands; queries: Queries; live: LiveQueries }} {{\n  \
          return clientOf(options, parse({described}) as Described) as never;\n}}\n\n{RUNTIME}",
         types = types.collect::<String>(),
-        commands = output.methods(&input, &schema.commands, "CommandOptions"),
-        queries = output.methods(&input, &schema.queries, "QueryOptions"),
+        commands = output.methods(&input, &schema.commands, ["CommandOptions", "Promise"]),
+        queries = output.methods(&input, &schema.queries, ["QueryOptions", "Promise"]),
+        live = output.methods(&input, &schema.queries, ["LiveOptions", "Updates"]),
         described = Value::from(described.to_string()),
     )
 }
@@ -182,7 +185,7 @@ impl Writer {
             .filter(|it| !it.trim_start().starts_with(['/', '*']));
         let mut taken: Vec<String> = code
             .flat_map(|it| it.split(is_separator))
-            .chain(["Commands", "Queries"])
+            .chain(["Commands", "Queries", "LiveQueries"])
             .map(str::to_owned)
             .collect();
         let mut names = BTreeMap::new();
@@ -214,7 +217,12 @@ impl Writer {
         )
     }
 
-    fn methods(&self, input: &Self, all: &BTreeMap<String, Function>, options: &str) -> String {
+    fn methods(
+        &self,
+        input: &Self,
+        all: &BTreeMap<String, Function>,
+        [options, wrapper]: [&str; 2],
+    ) -> String {
         let declare = |(name, function): (&String, &Function)| {
             let is_plain = ["required", "oneOf", "anyOf", "allOf", "$ref"]
                 .iter()
@@ -225,7 +233,7 @@ impl Writer {
                 self.type_of(&function.result),
             );
             format!(
-                "{}  {}(args{mark}: {arguments}, options?: {options}): Promise<{result}>;\n",
+                "{}  {}(args{mark}: {arguments}, options?: {options}): {wrapper}<{result}>;\n",
                 doc(Some(&function.doc), "  "),
                 key(method(name))
             )

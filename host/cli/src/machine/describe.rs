@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rkv_client::Client;
-use rkv_client::tables::{Schema, Table};
+use rkv_client::tables::{Outbox, Schema, Table};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -19,7 +19,10 @@ pub(super) async fn run(client: &Client, output: Output) -> anyhow::Result<()> {
 fn text(schema: &Schema) -> String {
     let mut lines = Vec::new();
     for (name, table) in &schema.tables {
-        lines.extend(table_lines(schema, name, table));
+        match schema.outboxes.get(name) {
+            Some(outbox) => lines.extend(outbox_lines(schema, name, table, outbox)),
+            None => lines.extend(table_lines(schema, name, table)),
+        }
     }
     for (kind, functions) in [("command", &schema.commands), ("query", &schema.queries)] {
         for (name, function) in functions {
@@ -81,6 +84,27 @@ fn text(schema: &Schema) -> String {
     let lines = lines.iter().map(|line| shown(line.as_bytes()));
     let lines: Vec<String> = lines.chain(schema.jobs.iter().map(tables::job)).collect();
     lines.join("\n")
+}
+
+fn outbox_lines(schema: &Schema, name: &str, table: &Table, outbox: &Outbox) -> Vec<String> {
+    let backlog = schema.backlogs.get(table.stored.as_deref().unwrap_or(name));
+    let (messages, dead) = backlog.map_or((0, 0), |it| (it.messages, it.dead));
+    let mut lines = vec![format!(
+        "outbox {name}: backlog {messages}, dead letters {dead}, attempts {}",
+        outbox.attempts
+    )];
+    if !outbox.changes.is_empty() {
+        lines.push(format!(
+            "  has the changes of {}",
+            outbox.changes.join(", ")
+        ));
+    }
+    if dead > 0 {
+        lines.push(format!(
+            "  call {name}_dead to list the dead letters, and then {name}_retry or {name}_discard"
+        ));
+    }
+    lines
 }
 
 fn table_lines(schema: &Schema, name: &str, table: &Table) -> Vec<String> {

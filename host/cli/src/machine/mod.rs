@@ -9,6 +9,7 @@ mod describe;
 pub(crate) mod dry_run;
 mod inspect;
 mod plan;
+mod relay;
 pub(crate) mod ship;
 pub(crate) mod streams;
 pub(crate) mod switch;
@@ -75,6 +76,7 @@ pub(crate) async fn run(
         Machine::Query(Named { name, args }) => {
             calls::query(&client_of(&name), output, args).await?
         }
+        Machine::Relay(Named { name, args }) => relay::run(&client_of(&name), &args).await?,
         Machine::Describe(it) => describe::run(&client_of(&it.name), output).await?,
         Machine::Client(Named { name, .. }) => client::print(&client_of(&name), &name).await?,
         Machine::Rows(Named { name, args }) => data::print_rows(&client_of(&name), &args).await?,

@@ -22,6 +22,20 @@ export interface QueryOptions {
   consistency?: "linearizable" | "stale";
 }
 
+export interface LiveOptions {
+  /** Ends the loop over the updates. */
+  signal?: AbortSignal;
+}
+
+/** The result or the refusal of a live query. It reflects exactly the log entries up to `index`, which never decreases. */
+export type Update<T> = { index: bigint } & (
+  | { result: T; refusal?: undefined }
+  | { refusal: Refusal; result?: undefined }
+);
+
+/** Continues on another node if its node fails. Throws as a query does if no node can continue it within `timeoutMs`. */
+export type Updates<T> = AsyncGenerator<Update<T>, void>;
+
 /** The service has refused the call, and nothing was changed. */
 export class Refusal extends Error {
   override readonly name = "Refusal";
@@ -179,7 +193,36 @@ function randomKey(): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** Sends one request. Returns the result, or a problem. An answer that is not from rkv says nothing about the outcome. */
+/** A node sends a comment every 15 s. A stream that is silent for this long counts as broken. */
+const SILENCE_MS = 20_000;
+
+/** The fields of each server-sent event, until the stream ends, breaks or is silent. */
+async function* eventsOf(response: Response, signal?: AbortSignal): AsyncGenerator<Record<string, string>, void> {
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  const end = (): void => void reader?.cancel().catch(() => {});
+  signal?.addEventListener("abort", end);
+  try {
+    for (let rest = ""; reader && !signal?.aborted; ) {
+      const timer = setTimeout(end, SILENCE_MS);
+      const piece = await reader.read().catch(() => null);
+      clearTimeout(timer);
+      if (!piece || piece.done) return;
+      const blocks = (rest + piece.value).split("\n\n");
+      rest = blocks.pop() ?? "";
+      for (const block of blocks) yield Object.fromEntries(block.split("\n").map((line) => line.split(/: ?(.*)/s)));
+    }
+  } finally {
+    signal?.removeEventListener("abort", end);
+    end();
+  }
+}
+
+const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
+
+/**
+ * Sends one request. Returns the result, the response if it is a stream, or a problem. An answer that is not from rkv says
+ * nothing about the outcome.
+ */
 async function attempt(send: typeof fetch, url: string, init: RequestInit): Promise<{ result: unknown } | Problem> {
   const lost = (detail: string, outcome = "unknown"): Problem => ({
     code: "unavailable",
@@ -189,8 +232,10 @@ async function attempt(send: typeof fetch, url: string, init: RequestInit): Prom
   });
   try {
     const response = await send(url, init);
+    const isDone = response.status === 200 && response.headers.has("x-request-id");
+    if (isDone && response.headers.get("content-type") === "text/event-stream") return { result: response };
     const text = await response.text();
-    if (response.status === 200 && response.headers.has("x-request-id")) return { result: parse(text) };
+    if (isDone) return { result: parse(text) };
     const isProblem = response.headers.get("content-type")?.startsWith("application/problem+json");
     const problem: Problem = isProblem ? JSON.parse(text) : {};
     if (String(problem.type).startsWith("urn:rkv:problem:")) return problem;
@@ -223,7 +268,7 @@ function clientOf(options: Options, described: Described): object {
   let current = 0;
 
   /** Asks one node after the other. A command has a `key`. */
-  async function call(path: string, args: unknown, key?: string): Promise<unknown> {
+  async function call(path: string, args: unknown, key?: string, stop?: AbortSignal): Promise<unknown> {
     const headers = new Headers({ "content-type": "application/json" });
     if (token) headers.set("authorization", `Bearer ${token}`);
     if (key !== undefined && !isHeader(key)) throw new TypeError("an idempotency key is printable ASCII text");
@@ -233,10 +278,24 @@ function clientOf(options: Options, described: Described): object {
     let mayHaveRun = key !== undefined && unknownKeys.includes(key);
     for (let attempts = 1; ; attempts++) {
       const at = current;
-      const signal = AbortSignal.timeout(Math.ceil(Math.max(1, Math.min(attemptMs, deadline - Date.now()))));
+      // The time limit must end with the attempt, because a stream outlasts it.
+      const limit = new AbortController();
+      const timeoutError = new DOMException("no answer in time", "TimeoutError");
+      const timer = setTimeout(
+        () => limit.abort(timeoutError),
+        Math.max(1, Math.min(attemptMs, deadline - Date.now())),
+      );
       const url = `${endpoints[at]}/machines/${encodeURIComponent(machine)}/${path}`;
-      const answer = await attempt(send, url, { method: "POST", headers, body, signal, redirect: "manual" });
+      const answer = await attempt(send, url, {
+        method: "POST",
+        headers,
+        body,
+        signal: limit.signal,
+        redirect: "manual",
+      });
+      clearTimeout(timer);
       if ("result" in answer) return answer.result;
+      if (stop?.aborted) return new Response();
       const { code = "unavailable", detail = code, failure, outcome, retryable } = answer;
       if (failure) throw new Refusal(failure.code, failure.message);
       if (outcome === "applied") throw new AlreadyApplied(detail);
@@ -251,7 +310,21 @@ function clientOf(options: Options, described: Described): object {
         throw new OutcomeUnknown(key, detail);
       }
       if (current === at) current = (at + 1) % endpoints.length;
-      await new Promise((resolve) => setTimeout(resolve, pauseMs));
+      await pause(pauseMs);
+    }
+  }
+
+  async function* follow(name: string, shape: Shape, args: unknown, signal?: AbortSignal): Updates<unknown> {
+    for (let last = ""; !signal?.aborted; await pause(100)) {
+      const response = await call(`queries/${encodeURIComponent(name)}?watch=true`, args, undefined, signal);
+      const at = current;
+      for await (const { event, id = "0", data = "null" } of eventsOf(response as Response, signal)) {
+        if ((event !== "result" && event !== "refused") || last === event + data || signal?.aborted) continue;
+        last = event + data;
+        if (event === "result") yield { index: BigInt(id), result: decode(shape, parse(data)) };
+        else yield { index: BigInt(id), refusal: new Refusal(JSON.parse(data).code, JSON.parse(data).message) };
+      }
+      if (current === at && !signal?.aborted) current = (at + 1) % endpoints.length;
     }
   }
 
@@ -267,5 +340,13 @@ function clientOf(options: Options, described: Described): object {
       return decode(result, await call(`queries/${encodeURIComponent(name)}${parameters}`, args));
     },
   ]);
-  return { commands: Object.fromEntries(commands), queries: Object.fromEntries(queries) };
+  const live = described.queries.map(([method, name, result]) => [
+    method,
+    (args: unknown, { signal }: LiveOptions = {}) => follow(name, result, args, signal),
+  ]);
+  return {
+    commands: Object.fromEntries(commands),
+    queries: Object.fromEntries(queries),
+    live: Object.fromEntries(live),
+  };
 }

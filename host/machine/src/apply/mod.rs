@@ -340,7 +340,7 @@ impl Machine {
             (None, None) => self.meta.set_back_at = entry.index(),
             (Some(Proposal::DropPrevious), _) => {
                 (self.meta.previous, self.previous) = (None, None);
-                if let Some(stored) = self.state.as_mut().and_then(|state| state.stored()) {
+                if let Some(stored) = self.stored() {
                     stored.drop_rollback_state();
                 }
             }

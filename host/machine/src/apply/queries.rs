@@ -1,13 +1,14 @@
 //! Queries of a state machine.
 
 use bytes::Bytes;
-use rkv_state::{Failed, Response};
+use rkv_state::{Failed, Response, Stored};
 use rkv_types::clock::Time;
 use rkv_types::{Failure, TrapKind};
 use rkv_wire::LogId;
 
 use super::Machine;
 use crate::error::MachineError;
+use crate::events::KeyRange;
 
 /// Why a query has no answer.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -56,6 +57,30 @@ impl Machine {
         };
         let answers = answers.ok_or(QueryError::NoModule)?;
         Ok(answers.into_iter().map(answer).collect())
+    }
+
+    /// Runs one query of a stored machine, and also returns the keys on which its answer depends.
+    pub(crate) fn trace(
+        &mut self,
+        caller: Option<&str>,
+        query: &[u8],
+    ) -> (Result<Bytes, QueryError>, Vec<KeyRange>) {
+        self.stored().into_iter().for_each(Stored::trace_reads);
+        let answer = self
+            .query(caller, &[query], 0)
+            .and_then(|mut answers| answers.remove(0));
+        let reads = self.stored().into_iter().flat_map(Stored::take_reads);
+        (
+            answer,
+            reads
+                .map(|(start, end)| KeyRange::between(start, end))
+                .collect(),
+        )
+    }
+
+    /// The state of a stored machine.
+    pub(crate) fn stored(&mut self) -> Option<&mut Stored> {
+        self.state.as_mut()?.stored()
     }
 
     fn ask(

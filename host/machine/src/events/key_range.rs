@@ -32,15 +32,18 @@ impl KeyRange {
         key >= &self.start[..] && self.end.as_ref().is_none_or(|end| key < &end[..])
     }
 
-    /// The key, if the range is one key.
-    pub(super) fn single(&self) -> Option<&[u8]> {
-        let end = self.end.as_ref()?.strip_suffix(&[0])?;
-        (end == self.start).then_some(&self.start)
+    /// Whether the range is one key.
+    pub(super) fn is_single(&self) -> bool {
+        self.end.as_ref().and_then(|it| it.strip_suffix(&[0])) == Some(&self.start)
     }
 
-    /// The prefix, if the range has all keys with a prefix and no others.
-    pub(super) fn common_prefix(&self) -> Option<&[u8]> {
-        (self.end == end_of_prefix(&self.start)).then_some(&self.start)
+    /// A prefix that all keys of the range have.
+    pub(super) fn stem(&self) -> &[u8] {
+        if self.end == end_of_prefix(&self.start) {
+            return &self.start;
+        }
+        let pairs = self.start.iter().zip(self.end.iter().flatten());
+        &self.start[..pairs.take_while(|(start, end)| start == end).count()]
     }
 }
 
@@ -60,14 +63,14 @@ mod tests {
     fn ranges_are_keys_prefixes_or_neither() {
         let key = KeyRange::key("a");
         assert!(key.contains(b"a") && !key.contains(b"a\0") && !key.contains(b""));
-        assert_eq!((key.single(), key.common_prefix()), (Some(&b"a"[..]), None));
+        assert_eq!((key.is_single(), key.stem()), (true, &b"a"[..]));
         let prefix = KeyRange::prefix(b"a\xff");
         assert!(prefix.contains(b"a\xff\xff") && !prefix.contains(b"b"));
-        assert_eq!(prefix.common_prefix(), Some(&b"a\xff"[..]));
-        assert_eq!(prefix.single(), None);
+        assert_eq!((prefix.is_single(), prefix.stem()), (false, &b"a\xff"[..]));
         let all = KeyRange::prefix("");
         assert!(all.contains(b"") && all.contains(b"\xff\xff"));
-        let other = KeyRange::between(b"a".to_vec(), Some(b"c".to_vec()));
-        assert_eq!((other.single(), other.common_prefix()), (None, None));
+        let other = KeyRange::between(b"xa".to_vec(), Some(b"xc".to_vec()));
+        assert_eq!((other.is_single(), other.stem()), (false, &b"x"[..]));
+        assert_eq!(KeyRange::between(b"a".to_vec(), None).stem(), b"");
     }
 }

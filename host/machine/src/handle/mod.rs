@@ -1,6 +1,7 @@
 //! A state machine as the rest of the node uses it.
 
 mod counters;
+mod live;
 mod published;
 mod pulse;
 mod queue;
@@ -270,6 +271,18 @@ impl MachineHandle {
             .map_or(true, |slot| slot.is_some())
     }
 
+    /// Waits until the machine was removed or has stopped.
+    pub async fn ended(&self) {
+        // Cannot fail, because this handle owns the sender.
+        let _ = self
+            .0
+            .published
+            .has_ended
+            .subscribe()
+            .wait_for(|it| *it)
+            .await;
+    }
+
     /// How long the current call has been running, measured from the first `busy_for` during that call.
     pub fn busy_for(&self) -> Duration {
         self.0.pulse.busy_for(Instant::now())
@@ -285,6 +298,7 @@ impl MachineHandle {
     /// Records why this node's state differs from the majority's state. `None` clears the record.
     pub fn set_diverged(&self, diverged: Option<Quarantine>) {
         self.change_view(|view| view.set_diverged(diverged));
+        self.0.published.live.note_change();
     }
 
     /// Changes when a checkpoint shows a difference between this node and the leader.

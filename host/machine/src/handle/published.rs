@@ -9,6 +9,7 @@ use super::counters::Counters;
 use super::view::{Divergence, Subject, View};
 use crate::apply::{LeaderDigest, Machine};
 use crate::events::Events;
+use crate::live::Live;
 
 /// Where the results of calls are published.
 #[derive(Debug, Default)]
@@ -16,6 +17,8 @@ pub(crate) struct Published {
     pub(super) views: watch::Sender<Arc<View>>,
     pub(super) divergences: watch::Sender<Option<Divergence>>,
     pub(super) events: Events,
+    pub(super) live: Arc<Live>,
+    pub(super) has_ended: watch::Sender<bool>,
     pub(super) metrics: MachineMetrics,
     pub(crate) counters: Counters,
 }
@@ -40,6 +43,7 @@ impl Published {
         }
         self.views
             .send_modify(|view| *view = Arc::new(view.next(machine)));
+        self.live.note_change();
         // Compare after publishing the view, because the view has this node's digests.
         for digest in std::mem::take(&mut machine.leader_digests) {
             self.compare(digest);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use rkv_map::{MapError, MapFile};
-use rkv_schema::{CATALOG_KEY, TIMERS_KEY};
+use rkv_schema::{CATALOG_KEY, OUTBOXES_KEY, Status, TIMERS_KEY};
 use rkv_state::{Calls, Usage};
 use rkv_types::{LogIndex, Mark, ModuleId, StateDigest};
 
@@ -74,8 +74,8 @@ pub struct View {
     pub paused_ms: Option<u64>,
     /// A warning, if the module could not write its last snapshot or could not read it back.
     pub(crate) snapshot_fault: Option<String>,
-    /// Warnings about the timers and jobs of a module with tables.
-    of_tables: Vec<String>,
+    /// The warnings and backlogs of a service.
+    pub of_tables: Arc<Status>,
     /// The index of the last activation for which this process has successfully read back a snapshot. Large snapshots
     /// are read back only once for each activation.
     pub(crate) proven_since: Option<LogIndex>,
@@ -135,9 +135,9 @@ impl View {
             paused_ms: meta.paused_ms,
             snapshot_fault: self.snapshot_fault.clone(),
             of_tables: match has_same_tables {
-                true => self.of_tables.clone(),
+                true => Arc::clone(&self.of_tables),
                 // Damage is reported by the module's next call, which reads the catalog too.
-                false => warnings_of_tables(machine).unwrap_or_default(),
+                false => Arc::new(status_of_tables(machine).unwrap_or_default()),
             },
             proven_since: self.proven_since,
             usage,
@@ -250,7 +250,7 @@ impl View {
         let damage = file.and_then(|file| Some(format!("disk: {}", file.warning()?)));
         let warnings = [timers, self.snapshot_fault.clone(), full, damage];
         let warnings = warnings.into_iter().flatten();
-        warnings.chain(self.of_tables.clone()).collect()
+        warnings.chain(self.of_tables.warnings.clone()).collect()
     }
 
     /// The digest of all outcomes at the checkpoint at `index`, if it is remembered.
@@ -288,12 +288,17 @@ impl View {
     }
 }
 
-fn warnings_of_tables(machine: &Machine) -> Result<Vec<String>, MapError> {
+fn status_of_tables(machine: &Machine) -> Result<Status, MapError> {
     let Some(map) = machine.map().filter(|_| machine.meta.has_tables()) else {
-        return Ok(Vec::new());
+        return Ok(Status::default());
     };
     let (catalog, timers) = (map.peek(CATALOG_KEY)?, map.peek(TIMERS_KEY)?);
-    Ok(rkv_schema::warnings(catalog.as_deref(), timers.as_deref()))
+    let outboxes = map.peek(OUTBOXES_KEY)?;
+    Ok(Status::of(
+        catalog.as_deref(),
+        timers.as_deref(),
+        outboxes.as_deref(),
+    ))
 }
 
 fn digest_at(marks: &[Mark], index: LogIndex) -> Option<StateDigest> {

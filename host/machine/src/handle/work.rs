@@ -5,6 +5,7 @@
 //! the runtime. Any task may run the work in the queue, but usually the machine's own task does.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -37,15 +38,20 @@ type Slot<'a> = MutexGuard<'a, Option<Box<Machine>>>;
 type Replies = Vec<(Responder, Reply)>;
 
 impl MachineHandle {
-    /// Runs queued work until the machine has stopped.
+    /// Runs queued work and live queries until the machine has stopped.
     pub(crate) async fn serve(self) {
-        loop {
-            while self.work().await {}
-            if !self.is_alive() {
-                return;
+        let queued = async {
+            loop {
+                while self.work().await {}
+                if !self.is_alive() {
+                    return;
+                }
+                self.0.queue.more.notified().await;
             }
-            self.0.queue.more.notified().await;
-        }
+        };
+        futures::future::select(pin!(queued), pin!(self.rerun_live_queries())).await;
+        self.0.published.live.close();
+        self.0.published.has_ended.send_replace(true);
     }
 
     /// Does the next work in the queue. Returns whether there was any.

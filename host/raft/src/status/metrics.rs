@@ -6,7 +6,7 @@ use openraft::Instant as _;
 
 use crate::base::{ClusterView, NodeStatus, Role};
 use crate::node::RaftNode;
-use rkv_machine::{CallTotals, MachineHandle, MachineStatus, MapStatus};
+use rkv_machine::{MachineHandle, MachineStatus, MapStatus};
 use rkv_metrics::Page;
 use rkv_storage::LogStore;
 use rkv_types::{LogIndex, NodeId};
@@ -25,7 +25,7 @@ pub(super) fn write(node: &RaftNode, handle: &MachineHandle, status: &NodeStatus
     write_raft(node, status, page);
     write_log(&node.log, page);
     write_machines(handle, status, page);
-    write_functions(node, page);
+    super::service_metrics::write(node, page);
     write_snapshots(node, handle, page);
 }
 
@@ -225,50 +225,6 @@ fn write_machines(handle: &MachineHandle, status: &NodeStatus, page: &mut Page) 
         "The active module.",
         modules.iter().map(|labels| (&labels[..], 1.0)),
     );
-}
-
-/// Writes the metrics of the functions of all services.
-fn write_functions(node: &RaftNode, page: &mut Page) {
-    let machines = node.machines.all().into_iter();
-    let totals =
-        machines.filter_map(|it| Some((it.name().to_string(), it.view().calls.as_ref()?.totals())));
-    let totals: Vec<_> = totals.collect();
-    let mut functions = Vec::new();
-    for (machine, totals) in &totals {
-        functions.extend(
-            totals
-                .iter()
-                .map(|(name, it)| ([("machine", &**machine), ("function", &**name)], it)),
-        );
-    }
-    let mut write = |name, help, figure: fn(&CallTotals) -> f64| {
-        page.counters(
-            name,
-            help,
-            functions
-                .iter()
-                .map(|(labels, it)| (&labels[..], figure(it))),
-        );
-    };
-    write(
-        "rkv_service_calls_total",
-        "Calls of a service's function.",
-        |it| it.calls as f64,
-    );
-    write(
-        "rkv_service_refusals_total",
-        "Calls that returned an error.",
-        |it| it.refusals as f64,
-    );
-    write("rkv_service_traps_total", "Calls that trapped.", |it| {
-        it.traps as f64
-    });
-    write("rkv_service_seconds_total", "Time of all calls.", |it| {
-        it.time_us as f64 / 1e6
-    });
-    write("rkv_service_fuel_total", "Fuel of all calls.", |it| {
-        it.fuel as f64
-    });
 }
 
 /// A state machine with its labels.

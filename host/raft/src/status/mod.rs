@@ -4,6 +4,7 @@ mod contacts;
 mod etcd_metrics;
 mod health;
 mod metrics;
+mod service_metrics;
 
 use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};

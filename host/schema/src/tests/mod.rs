@@ -210,3 +210,26 @@ fn only_what_needs_attention_is_a_warning() {
         assert!(!text.contains("secret"), "{text}");
     }
 }
+
+fn warnings(catalog: Option<&[u8]>, timers: Option<&[u8]>) -> Vec<String> {
+    Status::of(catalog, timers, None).warnings
+}
+
+#[test]
+fn a_backlog_belongs_to_the_table_with_its_id() {
+    let catalog = br#"{"tables":{"mail":{"id":4}}}"#;
+    let outboxes = br#"{"1":{"messages":9},"4":{"messages":3,"dead":1,"oldest_ms":7}}"#;
+    let status = Status::of(Some(catalog), None, Some(outboxes));
+    let backlog = Backlog {
+        messages: 3,
+        dead: 1,
+        oldest_ms: Some(7),
+    };
+    assert_eq!(status.backlogs, [("mail".to_owned(), backlog)].into());
+    assert!(
+        status
+            .warnings
+            .concat()
+            .starts_with("outbox: there are dead letters")
+    );
+}

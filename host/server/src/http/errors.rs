@@ -9,7 +9,10 @@ use crate::request::{Problem, Remedy};
 use crate::{admin, kv, machines};
 use rkv_auth::AuthError;
 use rkv_kv_api::Refusal;
-use rkv_raft::{BackupError, MembershipError, ModuleCallError, ProposeError, ReadError};
+use rkv_raft::{
+    BackupError, LiveError, MAX_LIVE_BYTES, MembershipError, ModuleCallError, ProposeError,
+    ReadError,
+};
 use rkv_types::Failure;
 
 impl From<kv::Error> for Problem {
@@ -51,9 +54,40 @@ impl From<machines::Error> for Problem {
             machines::Error::EventsGone(_) => {
                 Self::new(StatusCode::GONE, "events_gone", "Events are gone", detail)
             }
+            machines::Error::Live(error) => error.into(),
+            machines::Error::NoRoomForResults { limit } => Self::overloaded(detail, limit),
             machines::Error::Access(refused) => refused.into(),
             machines::Error::Read(error) => error.into(),
             machines::Error::Write(error) => error.into(),
+        }
+    }
+}
+
+impl From<LiveError> for Problem {
+    fn from(error: LiveError) -> Self {
+        let (detail, status) = (error.to_string(), StatusCode::UNPROCESSABLE_ENTITY);
+        let too_large = |detail| {
+            Self::new(
+                status,
+                "too_large_to_watch",
+                "Too large for a live query",
+                detail,
+            )
+        };
+        match error {
+            LiveError::Query(error) => ReadError::from(error).into(),
+            LiveError::NoService => {
+                Self::new(StatusCode::CONFLICT, "no_schema", "No schema", detail)
+            }
+            LiveError::TooLarge(_) => too_large(detail).limit(MAX_LIVE_BYTES as u64),
+            LiveError::TooCostly(_) => too_large(detail),
+            LiveError::Behind => Self::new(
+                StatusCode::TOO_MANY_REQUESTS,
+                "overloaded",
+                "Too much in flight",
+                detail,
+            )
+            .retryable(),
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::streams::{End, until};
 use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange, RaftMachine, ReadError};
 
 /// The maximum idle time of a stream. Proxies close connections that are idle for a minute.
-const KEEP_ALIVE: Duration = Duration::from_secs(15);
+pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// The header with the id of the last event that a reconnecting client saw.
 pub(super) const LAST_EVENT_ID: &str = "last-event-id";

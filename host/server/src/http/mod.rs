@@ -20,6 +20,7 @@ mod layers;
 mod leader;
 mod leases;
 mod lists;
+mod live;
 mod machines;
 mod members;
 mod metrics;

@@ -199,7 +199,8 @@ fn answers(route: &Route) -> Value {
             "properties": { "accepted": { "type": "boolean" }, "remedy": remedy() },
         } } }),
         "/fsm/export" => json!({ "application/x-ndjson": {} }),
-        "/fsm/events" => json!({ "text/event-stream": {} }),
+        "/fsm/queries/{name}" => json!({ "application/json": {}, "text/event-stream": {} }),
+        "/fsm/events" | "/fsm/changes" => json!({ "text/event-stream": {} }),
         "/txn" | "/leases" | "/history" | "/history/changes" | "/whoami" | "/servers"
         | "/stats" | "/fsm/log"
             if is_read =>

@@ -11,8 +11,8 @@ use axum::routing::{self, MethodFilter};
 use super::route::{Names, Route, RouteTable};
 use super::{
     Api, activation, backup, certificates, commands, console, events, health, history, join, keys,
-    leases, lists, machines, members, metrics, modules, openapi, operator, rows, state, status,
-    tables, txn, users, whoami,
+    leases, lists, live, machines, members, metrics, modules, openapi, operator, rows, state,
+    status, tables, txn, users, whoami,
 };
 use crate::access::Needs;
 use crate::request::{Problem, body, wrong_method};
@@ -172,7 +172,8 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         GET "/machines/{machine}/events" KEYS, &["key", "prefix", "after"] => events::listen: "Streams the events of a state machine";
         GET "/machines/{machine}/state" ROOT, PAIRS => state::browse: "Lists the raw pairs of a stored machine";
         POST "/machines/{machine}/commands/{name}" KEYS, &[] => tables::command: "Runs a command of a state machine with tables";
-        POST "/machines/{machine}/queries/{name}" KEYS, &["consistency"] => tables::query: "Runs a query of a state machine with tables";
+        POST "/machines/{machine}/queries/{name}" KEYS, &["consistency", "watch"] => tables::query: "Runs a query of a state machine with tables, once or after each change";
+        GET "/machines/{machine}/changes" ROOT, &[] => live::changes: "Streams the log index of a service whenever its state changes";
         GET "/machines/{machine}/schema" KEYS, &["consistency"] => tables::schema: "Describes the tables, commands and queries of a state machine, and its jobs";
         GET "/machines/{machine}/openapi.json" KEYS, &[] => tables::openapi: "Returns the OpenAPI document of a state machine with tables";
         GET "/machines/{machine}/tables/{name}" ROOT, ROWS => rows::list: "Lists the rows of a table";

@@ -10,7 +10,9 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use parking_lot::RwLock;
 use rkv_raft::RaftMachine;
-use rkv_schema::{CATALOG_KEY, Catalog, Kind, SCHEMA_KEY, Schema, TIMERS_KEY, Timers, listed};
+use rkv_schema::{
+    Backlog, CATALOG_KEY, Catalog, Kind, SCHEMA_KEY, Schema, TIMERS_KEY, Timers, listed,
+};
 use rkv_types::LogIndex;
 use serde::Serialize;
 
@@ -21,7 +23,7 @@ use super::options::Forwarded;
 use super::parameters::Parameters;
 use super::state::{catch_up, pairs};
 use crate::access::{Needs, Part};
-use crate::machines::Grant;
+use crate::machines::{Grant, MAX_LIVE_ARGUMENTS_BYTES};
 use crate::request::Problem;
 
 pub(super) const JSON: [(header::HeaderName, &str); 1] =
@@ -149,11 +151,22 @@ pub(super) async fn query(
     parameters: Parameters,
     body: Body,
 ) -> Result<Response, Problem> {
-    let limit = api.limits.max_body_bytes;
-    let body = api.bodies.read(body, "the query", limit).await?;
+    let is_live = parameters.flag("watch")?;
+    let (what, limit) = match is_live {
+        true => (
+            "the live query",
+            api.limits.max_body_bytes.min(MAX_LIVE_ARGUMENTS_BYTES),
+        ),
+        false => ("the query", api.limits.max_body_bytes),
+    };
+    let body = api.bodies.read(body, what, limit).await?;
     let consistency = parameters.consistency()?;
     let grant = authorize(&api, &machine, Some(&name)).await?;
     let query = message(&api, &machine, (Kind::Query, &name), &body.bytes).await?;
+    if is_live {
+        parameters.exclude(&["consistency"], "watch=true")?;
+        return super::live::stream(&api, &machine, Some((name.clone(), query))).await;
+    }
     Ok((JSON, grant.query(query, consistency).await?).into_response())
 }
 
@@ -183,6 +196,7 @@ pub(super) async fn schema(
         hidden_fields: BTreeMap<&'a str, &'a [String]>,
         #[serde(flatten)]
         timers: Timers,
+        backlogs: &'a BTreeMap<String, Backlog>,
         columns: Columns,
         /// The clocks at the last command, which turn a steady time into a time of day.
         steady_ms: u64,
@@ -199,6 +213,7 @@ pub(super) async fn schema(
         unused_tables: catalog.unused(schema).collect(),
         hidden_fields: catalog.hidden_fields(schema),
         timers: Timers::parse(timers.as_deref(), may_read_rows.is_ok())?,
+        backlogs: &view.of_tables.backlogs,
         columns: schema.columns(),
         steady_ms: view.steady_ms,
         time_ms: view.wall_ms,

@@ -10,16 +10,13 @@ use futures::stream;
 use serde::Serialize;
 
 use super::Api;
-use super::events::{LAST_EVENT_ID, expect_fit, failed, serve};
+use super::events::{KEEP_ALIVE, LAST_EVENT_ID, expect_fit, failed, serve};
 use super::json::{Change, Item, Values};
 use super::parameters::Parameters;
 use super::route::Names;
 use crate::kv::{self, Range, Revision, Watch};
 use crate::machines::Consistency;
 use crate::request::Problem;
-
-/// The maximum idle time of a stream. Proxies close connections that are idle for a minute.
-const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// Parameters of the same routes that have no meaning for a watch.
 const OF_SINGLE_READS: Names = &[

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rkv_raft::{ClientCommand, Consensus, EventId, EventReader, KeyRange, RaftMachine};
+use rkv_types::config::RequestLimits;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Consistency, Error, Grant, wait_for_module};
+use super::live::Room;
+use super::{Consistency, Error, Grant, Results, wait_for_module};
 use crate::access::{Caller, Part, Refused};
 use crate::audit::{self, Notes};
 use crate::request::Listeners;
@@ -19,13 +21,19 @@ pub(crate) struct Service {
     /// How long a call waits for its machine to load.
     timeout: Duration,
     listeners: Listeners,
+    live: Arc<Room>,
 }
 
 impl Service {
-    pub(crate) fn new(consensus: Arc<Consensus>, timeout: Duration, listeners: Listeners) -> Self {
+    pub(crate) fn new(
+        consensus: Arc<Consensus>,
+        limits: &RequestLimits,
+        listeners: Listeners,
+    ) -> Self {
         Self {
             consensus,
-            timeout,
+            timeout: limits.request_timeout,
+            live: Arc::new(Room::new(listeners.clone(), limits.max_answer_bytes)),
             listeners,
         }
     }
@@ -74,6 +82,17 @@ impl Service {
         wait_for_module(machine, self.timeout).await?;
         let grant = self.authorize(caller, machine, Part::All).await?;
         grant.query(query, consistency).await
+    }
+
+    /// Starts a live query with the name and the message of a service's query. Without a query, follows all changes of the
+    /// service. The right is checked for each result.
+    pub(crate) async fn watch(
+        &self,
+        caller: &Caller,
+        machine: &Arc<RaftMachine>,
+        query: Option<(String, Bytes)>,
+    ) -> Result<Results, Error> {
+        Results::start((&self.consensus, &self.live), caller, machine, query).await
     }
 
     /// Subscribes to the machine's events after the id `after`. Keep the permit while the client listens, and call

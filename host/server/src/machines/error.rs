@@ -1,4 +1,4 @@
-use rkv_raft::{EventsGone, ProposeError, ReadError};
+use rkv_raft::{EventsGone, LiveError, ProposeError, ReadError};
 
 use crate::access::Refused;
 use crate::request::TooManyListeners;
@@ -12,6 +12,12 @@ pub(crate) enum Error {
     TooManyListeners(#[from] TooManyListeners),
     #[error(transparent)]
     EventsGone(#[from] EventsGone),
+    #[error(transparent)]
+    Live(#[from] LiveError),
+    #[error(
+        "the results of live queries take all {limit} bytes that this node has for them: use another node, or smaller results"
+    )]
+    NoRoomForResults { limit: usize },
     #[error(transparent)]
     Access(#[from] Refused),
     #[error(transparent)]

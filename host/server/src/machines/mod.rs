@@ -6,9 +6,11 @@
 mod calls;
 mod error;
 mod grant;
+mod live;
 mod reads;
 
 pub(crate) use calls::Service;
 pub(crate) use error::Error;
 pub(crate) use grant::Grant;
+pub(crate) use live::{MAX_LIVE_ARGUMENTS_BYTES, Results};
 pub(crate) use reads::{Consistency, read, refresh_clocks, wait_for_module};

@@ -16,9 +16,6 @@ const OTHER: &str = "(other)";
 pub(super) const TIMERS: &str = "(timers and jobs)";
 const OPERATOR: &str = "(operator)";
 
-/// The code with which a service refuses a wrong name or argument.
-const MALFORMED: u32 = 1;
-
 /// The totals of one function on this node, since the node has loaded the machine.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct CallTotals {
@@ -61,7 +58,7 @@ impl Calls {
         };
         let failed = result.as_ref().err();
         // A client must not be able to fill the list with names that the service does not have.
-        let may_be_made_up = matches!(failed, Some(Failed::Refused(it)) if it.code == MALFORMED)
+        let may_be_made_up = matches!(failed, Some(Failed::Refused(it)) if it.code == rkv_schema::MALFORMED)
             && function != OPERATOR;
         let is_listed = all.contains_key(function) || !may_be_made_up && all.len() < MAX_FUNCTIONS;
         let totals = all

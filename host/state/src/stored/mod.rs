@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use rkv_map::{EncodeMeta, Export, Map, Undo, View};
 use rkv_types::TrapKind;
-use rkv_wasm::{Access, Called, Context, Event, Halt, Lent, StoredInstance};
+use rkv_wasm::{Access, Called, Context, Event, Halt, Lent, Range, Reads, StoredInstance, Written};
 
 pub use calls::{CallTotals, Calls};
 pub use takeover::Switch;
@@ -116,6 +116,21 @@ impl Stored {
     /// Drops the rollback state.
     pub fn drop_rollback_state(&mut self) {
         self.access().map.drop_rollback_state();
+    }
+
+    /// Begins to record the keys that calls read.
+    pub fn trace_reads(&mut self) {
+        self.access().reads = Some(Reads::default());
+    }
+
+    /// The ranges of keys that calls have read since [`Self::trace_reads`]. Ends the recording.
+    pub fn take_reads(&mut self) -> Vec<Range> {
+        self.access().reads.take().unwrap_or_default().into_ranges()
+    }
+
+    /// The keys that commands have changed.
+    pub fn written(&mut self) -> &mut Written {
+        &mut self.access().written
     }
 
     /// Makes a call, and counts it if the module is a service. Only then is `function` asked for the name.

@@ -97,6 +97,7 @@ fn count(store: Caller<'_>, (keys, at_most): (Keys, u64)) -> wasmtime::Result<(u
 
 fn usage(store: Caller<'_>, (): ()) -> wasmtime::Result<(Usage,)> {
     serve(store, |access, _, _| {
+        access.note_read(Span::default());
         let usage = Usage {
             used_bytes: access.used_bytes(),
             quota_bytes: access.reported_quota(),

@@ -1,0 +1,289 @@
+//! Sends one message to the receiver.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
+use http::{Request, StatusCode, Uri, header};
+use http_body_util::{BodyExt, Full};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use ring::hmac;
+use rustls::{ClientConfig, RootCertStore};
+use serde::Deserialize;
+use serde_json::value::{RawValue, to_raw_value};
+use time::OffsetDateTime;
+
+use crate::Misuse;
+use crate::args::Relay;
+
+/// The largest response that is passed on as a reply, in bytes.
+const MAX_REPLY_BYTES: usize = 64 << 10;
+
+const MAX_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The longest `Retry-After` that is obeyed, in seconds.
+const MAX_RETRY_AFTER: u32 = 3_600;
+
+/// Shorter than the keep-alive timeout of common servers, so that no request meets a connection that is being closed.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+const MIN_SECRET_BYTES: usize = 16;
+
+/// A message that this relay has taken.
+#[derive(Debug, Deserialize)]
+pub(super) struct Message {
+    pub(super) id: String,
+    key: Option<String>,
+    data: Box<RawValue>,
+    pub(super) attempt: u32,
+    pub(super) receipt: String,
+    pub(super) wants_reply: bool,
+}
+
+/// Why a message was not delivered.
+#[derive(Debug)]
+pub(super) struct Undelivered {
+    pub(super) error: String,
+    /// The receiver's `Retry-After`.
+    pub(super) after_ms: Option<u32>,
+}
+
+impl From<String> for Undelivered {
+    fn from(error: String) -> Self {
+        Self {
+            error,
+            after_ms: None,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Receiver {
+    http: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    url: Uri,
+    secret: Option<hmac::Key>,
+    pub(super) timeout: Duration,
+}
+
+impl Receiver {
+    pub(super) fn new(args: &Relay) -> anyhow::Result<Self> {
+        let url = args.url.parse::<Uri>().ok();
+        let is_plain = |it: &Uri| it.authority().is_some_and(|it| !it.as_str().contains('@'));
+        let url =
+            url.filter(|it| matches!(it.scheme_str(), Some("http" | "https")) && is_plain(it));
+        let url = url.context(Misuse(
+            "--url begins with http:// or https://, and has no user or password",
+        ))?;
+        if args.request_timeout > MAX_TIMEOUT {
+            bail!(Misuse("--request-timeout is at most 10m"));
+        }
+        let mut roots = RootCertStore::empty();
+        if url.scheme_str() == Some("https") {
+            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            ensure!(
+                !roots.is_empty(),
+                "no CA is known: install ca-certificates, or set SSL_CERT_FILE"
+            );
+        }
+        #[allow(deprecated, reason = "the workspace builds rustls with ring only")]
+        let tls =
+            ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+        let tls = tls
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let mut connector = HttpConnector::new();
+        connector.set_nodelay(true);
+        connector.enforce_http(false);
+        let connector = HttpsConnectorBuilder::new()
+            .with_tls_config(tls)
+            .https_or_http()
+            .enable_http1()
+            .wrap_connector(connector);
+        let mut builder = Client::builder(TokioExecutor::new());
+        builder
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT);
+        Ok(Self {
+            http: builder.build(connector),
+            url,
+            secret: args.secret_file.as_deref().map(read_secret).transpose()?,
+            timeout: args.request_timeout,
+        })
+    }
+
+    /// Returns the start of the response's body if the receiver has accepted the message. An error never quotes the URL,
+    /// which may contain a secret.
+    pub(super) async fn deliver(&self, message: &Message) -> Result<Body, Undelivered> {
+        let deadline = tokio::time::Instant::now() + self.timeout;
+        let late = |_| format!("no answer within {:?}", self.timeout);
+        let request = self.request(message).map_err(|error| error.to_string())?;
+        let response = tokio::time::timeout_at(deadline, self.http.request(request))
+            .await
+            .map_err(late)?;
+        let (head, mut rest) = response
+            .map_err(|error| anyhow::Error::new(error).root_cause().to_string())?
+            .into_parts();
+        let mut bytes = Vec::new();
+        let read = async {
+            while let Some(frame) = rest.frame().await {
+                bytes.extend_from_slice(frame.ok()?.data_ref().map_or(&[][..], |it| it));
+                (bytes.len() <= MAX_REPLY_BYTES).then_some(())?;
+            }
+            Some(())
+        };
+        let is_whole = tokio::time::timeout_at(deadline, read).await == Ok(Some(()));
+        if head.status.is_success() {
+            return Ok(Body { bytes, is_whole });
+        }
+        let seconds = head
+            .headers
+            .get(header::RETRY_AFTER)
+            .and_then(|it| it.to_str().ok()?.parse::<u32>().ok());
+        Err(Undelivered {
+            error: describe(head.status, &bytes),
+            after_ms: seconds.map(|it| it.clamp(1, MAX_RETRY_AFTER) * 1_000),
+        })
+    }
+
+    fn request(&self, message: &Message) -> http::Result<Request<Full<Bytes>>> {
+        let (body, seconds) = (
+            message.data.get(),
+            OffsetDateTime::now_utc().unix_timestamp(),
+        );
+        let mut request = Request::post(&self.url)
+            .header(header::CONTENT_TYPE, "application/json")
+            .header(
+                header::USER_AGENT,
+                concat!("rkv/", env!("CARGO_PKG_VERSION")),
+            )
+            .header("idempotency-key", &message.id)
+            .header("rkv-attempt", message.attempt)
+            .header("webhook-id", &message.id)
+            .header("webhook-timestamp", seconds);
+        if let Some(key) = &message.key {
+            request = request.header(
+                "rkv-key",
+                utf8_percent_encode(key, NON_ALPHANUMERIC).to_string(),
+            );
+        }
+        if let Some(secret) = &self.secret {
+            request = request.header(
+                "webhook-signature",
+                signature(secret, &message.id, seconds, body),
+            );
+        }
+        request.body(Full::from(body.to_owned()))
+    }
+}
+
+/// The body of a response with a status of 2xx.
+#[derive(Debug)]
+pub(super) struct Body {
+    bytes: Vec<u8>,
+    /// False if the body is too large, or has not arrived completely.
+    is_whole: bool,
+}
+
+impl Body {
+    /// The body as a reply: null if it is empty, and a string if it is not JSON.
+    pub(super) fn reply(&self) -> Result<Box<RawValue>, Undelivered> {
+        if !self.is_whole {
+            return Err(format!(
+                "the reply is incomplete, or has more than {MAX_REPLY_BYTES} bytes"
+            )
+            .into());
+        }
+        let text = str::from_utf8(self.bytes.trim_ascii())
+            .map_err(|_| "the reply is not UTF-8".to_owned())?;
+        let json = RawValue::from_string(if text.is_empty() { "null" } else { text }.to_owned());
+        Ok(json
+            .or_else(|_| to_raw_value(text))
+            .map_err(|error| error.to_string())?)
+    }
+}
+
+fn describe(status: StatusCode, body: &[u8]) -> String {
+    let text: String = String::from_utf8_lossy(body.trim_ascii())
+        .chars()
+        .take(150)
+        .collect();
+    match status.is_redirection() {
+        true => format!("{status}: a relay follows no redirect, so correct its --url"),
+        false if text.is_empty() => status.to_string(),
+        false => format!("{status}: {text}"),
+    }
+}
+
+/// The header `webhook-signature` of Standard Webhooks.
+fn signature(secret: &hmac::Key, id: &str, seconds: i64, body: &str) -> String {
+    let tag = hmac::sign(secret, format!("{id}.{seconds}.{body}").as_bytes());
+    format!("v1,{}", BASE64_STANDARD.encode(tag))
+}
+
+fn read_secret(path: &Path) -> anyhow::Result<hmac::Key> {
+    let text =
+        fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    parse_secret(&text).with_context(|| {
+        format!(
+            "{} does not have a secret of at least {MIN_SECRET_BYTES} bytes in base64: write one with \
+             `echo whsec_$(head -c 32 /dev/urandom | base64)`",
+            path.display()
+        )
+    })
+}
+
+fn parse_secret(text: &str) -> Option<hmac::Key> {
+    let text = text.trim_start_matches('\u{feff}').trim();
+    let bytes = BASE64_STANDARD
+        .decode(text.strip_prefix("whsec_").unwrap_or(text))
+        .ok()?;
+    (bytes.len() >= MIN_SECRET_BYTES).then(|| hmac::Key::new(hmac::HMAC_SHA256, &bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_signature_is_that_of_openssl() {
+        // printf 'id.7.{}' | openssl dgst -sha256 -hmac 0123456789abcdef -binary | base64
+        let secret = parse_secret("whsec_MDEyMzQ1Njc4OWFiY2RlZg==\r\n").unwrap();
+        assert_eq!(
+            signature(&secret, "id", 7, "{}"),
+            "v1,jORZ8emPs46SDf3jtLBSr3eduJVaG6hCPb00m3V5k8Y="
+        );
+        assert!(
+            parse_secret("whsec_MDEy").is_none()
+                && parse_secret("not base64, but long enough").is_none()
+        );
+    }
+
+    #[test]
+    fn a_reply_is_json_or_text_and_never_a_part() {
+        let reply = |bytes: &[u8], is_whole| {
+            Body {
+                bytes: bytes.to_vec(),
+                is_whole,
+            }
+            .reply()
+            .ok()
+            .map(|it| it.to_string())
+        };
+        for (body, expected) in [
+            ("", "null"),
+            (" {\"a\":1}\n", "{\"a\":1}"),
+            ("O\"K", "\"O\\\"K\""),
+        ] {
+            assert_eq!(reply(body.as_bytes(), true).unwrap(), expected);
+        }
+        assert_eq!((reply(b"12", false), reply(b"\xff", true)), (None, None));
+    }
+}

@@ -1,0 +1,260 @@
+//! The list of a machine's live queries, with the keys that each has read, and the order in which stale ones run again.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::{Duration, Instant};
+
+use rkv_types::LogIndex;
+use tokio::sync::watch;
+
+use super::{BEHIND, LiveError, LiveTotals, MAX_WAIT, Outcome, Run, Source};
+use crate::apply::Machine;
+use crate::events::{KeyRange, RangeMap};
+
+/// If matching the written keys takes longer, all queries count as stale.
+const MAX_MATCHING: Duration = Duration::from_millis(20);
+
+/// A stale query lets cheaper ones go first, for this many nanoseconds per unit of its fuel.
+const NANOS_PER_FUEL: u64 = 100;
+
+#[derive(Debug)]
+struct Query {
+    source: Source,
+    subscribers: usize,
+    outcomes: watch::Sender<Outcome>,
+    /// The ranges of the last run, with their ids in [`Queries::readers`].
+    reads: Vec<(u64, KeyRange)>,
+    fuel: u64,
+    stale_since: Option<Instant>,
+}
+
+impl Query {
+    /// The place in [`Queries::stale`].
+    fn rank(&self) -> Option<Instant> {
+        Some(self.stale_since? + Duration::from_nanos(self.fuel * NANOS_PER_FUEL))
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Queries {
+    last_id: u64,
+    ids: HashMap<Source, u64>,
+    all: HashMap<u64, Query>,
+    /// The ids of the queries, by the keys that they have read.
+    readers: RangeMap<u64>,
+    /// The ranks and ids of the queries that must run again.
+    stale: BTreeSet<(Instant, u64)>,
+    /// The activation for which the results were computed.
+    active_since: LogIndex,
+    /// When a rerun has last been found to be late.
+    pub(super) late_at: Option<Instant>,
+    pub(super) time: Duration,
+}
+
+impl Queries {
+    pub(super) fn totals(&self) -> LiveTotals {
+        LiveTotals {
+            queries: self.all.len(),
+            time: self.time,
+        }
+    }
+
+    /// Marks the queries as stale that have read a key which was written since the last call.
+    pub(super) fn match_writes(&mut self, machine: &mut Machine) {
+        let (now, since) = (Instant::now(), machine.meta.active_since());
+        let is_same_module = std::mem::replace(&mut self.active_since, since) == since;
+        // A state that was loaded from a snapshot has no record yet, and a halted machine has no state.
+        let written = machine.stored().and_then(|it| it.written().take());
+        let mut mark = |id: u64, query: &mut Query| {
+            if query.stale_since.is_none() {
+                query.stale_since = Some(now);
+                self.stale.extend(query.rank().map(|rank| (rank, id)));
+            }
+        };
+        let is_matched = written.filter(|_| is_same_module).is_some_and(|keys| {
+            keys.iter().all(|key| {
+                for &id in self.readers.get(key) {
+                    self.all
+                        .get_mut(&id)
+                        .into_iter()
+                        .for_each(|query| mark(id, query));
+                }
+                now.elapsed() < MAX_MATCHING
+            })
+        });
+        if !is_matched {
+            self.all.iter_mut().for_each(|(id, query)| mark(*id, query));
+        }
+    }
+
+    /// Takes the query that runs next. Ends the queries that have waited too long.
+    pub(super) fn next_stale(&mut self) -> Option<(u64, Source)> {
+        loop {
+            let (_, id) = self.stale.pop_first()?;
+            let query = self.all.get_mut(&id)?;
+            let waited = query.stale_since.take()?.elapsed();
+            if waited >= BEHIND {
+                self.late_at = Some(Instant::now());
+            }
+            if waited < MAX_WAIT {
+                return Some((id, query.source.clone()));
+            }
+            self.end(id, LiveError::Behind);
+        }
+    }
+
+    /// Adds a subscriber, given a run that has just ended.
+    pub(super) fn subscribe(
+        &mut self,
+        source: Source,
+        run: Run,
+    ) -> Result<(u64, watch::Receiver<Outcome>), LiveError> {
+        let first = run.outcome.clone()?;
+        let id = *self.ids.entry(source.clone()).or_insert_with(|| {
+            self.last_id += 1;
+            self.last_id
+        });
+        let query = self.all.entry(id).or_insert_with(|| Query {
+            source,
+            subscribers: 0,
+            outcomes: watch::Sender::new(Ok(first)),
+            reads: Vec::new(),
+            fuel: 0,
+            stale_since: None,
+        });
+        query.subscribers += 1;
+        let outcomes = query.outcomes.subscribe();
+        self.finish(id, run);
+        Ok((id, outcomes))
+    }
+
+    /// Publishes the outcome of a run, and registers its keys.
+    pub(super) fn finish(&mut self, id: u64, run: Run) {
+        let result = match run.outcome {
+            Ok(result) => result,
+            Err(error) => return self.end(id, error),
+        };
+        // The last subscriber may have left during the run.
+        let Some(query) = self.all.get_mut(&id) else {
+            return;
+        };
+        if let Some(rank) = query.rank() {
+            self.stale.remove(&(rank, id));
+        }
+        (query.fuel, query.stale_since) = (run.fuel, None);
+        if !query.reads.iter().map(|it| &it.1).eq(&run.reads) {
+            for (place, range) in query.reads.drain(..) {
+                self.readers.remove(place, &range);
+            }
+            let register = |range: KeyRange| (self.readers.insert(range.clone(), id), range);
+            query.reads.extend(run.reads.into_iter().map(register));
+        }
+        query.outcomes.send_if_modified(|last| {
+            let differs = !last.as_ref().is_ok_and(|it| it.answer == result.answer);
+            // An equal result still gets the newer index, for the next subscriber.
+            *last = Ok(result);
+            differs
+        });
+    }
+
+    pub(super) fn unsubscribe(&mut self, id: u64) {
+        let Some(query) = self.all.get_mut(&id) else {
+            return;
+        };
+        query.subscribers -= 1;
+        if query.subscribers == 0 {
+            self.remove(id);
+        }
+    }
+
+    fn end(&mut self, id: u64, error: LiveError) {
+        if let Some(query) = self.remove(id) {
+            query.outcomes.send_modify(|last| *last = Err(error));
+        }
+    }
+
+    fn remove(&mut self, id: u64) -> Option<Query> {
+        let query = self.all.remove(&id)?;
+        self.ids.remove(&query.source);
+        if let Some(rank) = query.rank() {
+            self.stale.remove(&(rank, id));
+        }
+        for (place, range) in &query.reads {
+            self.readers.remove(*place, range);
+        }
+        Some(query)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::live::LiveResult;
+
+    fn subscribe(
+        queries: &mut Queries,
+        name: &'static str,
+        fuel: u64,
+    ) -> (u64, watch::Receiver<Outcome>) {
+        let outcome = Ok(LiveResult {
+            index: 1,
+            answer: Ok(name.into()),
+        });
+        let run = Run {
+            outcome,
+            reads: vec![KeyRange::key(name)],
+            fuel,
+        };
+        queries
+            .subscribe(
+                Source::Query {
+                    caller: None,
+                    message: name.into(),
+                },
+                run,
+            )
+            .unwrap()
+    }
+
+    fn make_stale(queries: &mut Queries, id: u64, since: Instant) {
+        let query = queries.all.get_mut(&id).unwrap();
+        query.stale_since = Some(since);
+        queries.stale.insert((query.rank().unwrap(), id));
+    }
+
+    #[test]
+    fn equal_queries_share_an_entry_and_the_last_subscriber_leaves_nothing_behind() {
+        let mut queries = Queries::default();
+        let [first, second] = [(); 2].map(|()| subscribe(&mut queries, "a", 0).0);
+        assert_eq!((first, queries.totals().queries), (second, 1));
+        make_stale(&mut queries, first, Instant::now());
+        queries.unsubscribe(first);
+        assert_eq!(queries.totals().queries, 1);
+        queries.unsubscribe(second);
+        assert!(
+            queries.all.is_empty()
+                && queries.ids.is_empty()
+                && queries.readers.is_empty()
+                && queries.stale.is_empty()
+        );
+    }
+
+    #[test]
+    fn cheap_queries_run_first_and_a_query_that_has_waited_too_long_ends() {
+        let (mut queries, now) = (Queries::default(), Instant::now());
+        let (costly, _) = subscribe(&mut queries, "costly", 100_000_000);
+        let (cheap, _) = subscribe(&mut queries, "cheap", 1_000);
+        let (late, outcomes) = subscribe(&mut queries, "late", 1_000);
+        for (id, waited) in [
+            (costly, Duration::from_secs(1)),
+            (cheap, Duration::ZERO),
+            (late, MAX_WAIT),
+        ] {
+            make_stale(&mut queries, id, now - waited);
+        }
+        let order: Vec<u64> = std::iter::from_fn(|| queries.next_stale())
+            .map(|it| it.0)
+            .collect();
+        assert_eq!(order, [cheap, costly]);
+        assert!(matches!(*outcomes.borrow(), Err(LiveError::Behind)) && queries.late_at.is_some());
+    }
+}

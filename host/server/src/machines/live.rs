@@ -1,0 +1,131 @@
+//! A live query of one client: its right, its limits, and its results.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rkv_raft::{Consensus, LiveQuery, LiveResult, RaftMachine, Source};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::{Consistency, Error, refresh_clocks};
+use crate::access::{Caller, Part, Refused};
+use crate::request::Listeners;
+
+/// The largest arguments of a live query, in bytes. They are kept for as long as the stream is open.
+pub(crate) const MAX_LIVE_ARGUMENTS_BYTES: usize = 64 << 10;
+
+/// The limits on the live queries of a node.
+#[derive(Debug)]
+pub(super) struct Room {
+    listeners: Listeners,
+    /// One permit for each byte of memory.
+    memory: Arc<Semaphore>,
+    max_bytes: usize,
+}
+
+impl Room {
+    pub(super) fn new(listeners: Listeners, max_bytes: usize) -> Self {
+        let memory = Arc::new(Semaphore::new(max_bytes));
+        Self {
+            listeners,
+            memory,
+            max_bytes,
+        }
+    }
+
+    fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Error> {
+        let permit = Arc::clone(&self.memory)
+            .try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
+        permit.map_err(|_| Error::NoRoomForResults {
+            limit: self.max_bytes,
+        })
+    }
+}
+
+/// The results of one client.
+#[derive(Debug)]
+pub(crate) struct Results {
+    query: LiveQuery,
+    consensus: Arc<Consensus>,
+    caller: Caller,
+    machine: Arc<RaftMachine>,
+    /// The query whose right the caller needs. `None` for the changes of the whole service, which need root.
+    function: Option<String>,
+    last: Option<LiveResult>,
+    room: Arc<Room>,
+    /// The memory of the arguments, and of the largest result so far: the buffer of a connection keeps that size.
+    _arguments: OwnedSemaphorePermit,
+    largest: OwnedSemaphorePermit,
+    _listener: OwnedSemaphorePermit,
+}
+
+impl Results {
+    /// `query` is the name and the message of a query. The first result reflects every write that was acknowledged before
+    /// this call, so a client that reconnects to another node does not go back in time.
+    pub(super) async fn start(
+        (consensus, room): (&Arc<Consensus>, &Arc<Room>),
+        caller: &Caller,
+        machine: &Arc<RaftMachine>,
+        query: Option<(String, Bytes)>,
+    ) -> Result<Self, Error> {
+        let (function, message) = query.unzip();
+        let _listener = room.listeners.admit()?;
+        let _arguments = room.reserve(message.as_ref().map_or(0, Bytes::len))?;
+        let source = message.map_or(Source::AnyChange, |message| Source::Query {
+            caller: caller.name().map(Arc::from),
+            message,
+        });
+        if function.is_some() {
+            refresh_clocks(machine, Consistency::Linearizable).await?;
+        }
+        machine.reads.catch_up().await?;
+        Ok(Self {
+            query: machine.handle.subscribe(source).await?,
+            consensus: Arc::clone(consensus),
+            caller: caller.clone(),
+            machine: Arc::clone(machine),
+            function,
+            last: None,
+            room: Arc::clone(room),
+            _arguments,
+            largest: room.reserve(0)?,
+            _listener,
+        })
+    }
+
+    /// Fails if the caller has lost the right, as far as this node knows.
+    pub(crate) fn expect_right(&self) -> Result<(), Refused> {
+        let part = self
+            .function
+            .as_deref()
+            .map_or(Part::Operator, Part::Function);
+        self.caller.expect_to_call(
+            &self.consensus.auth(),
+            self.machine.handle.name(),
+            false,
+            part,
+        )
+    }
+
+    /// Waits for a result that differs from the one before. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Result<LiveResult, Error> {
+        loop {
+            let result = self.query.next().await;
+            // A node applies a change of rights before the later entries of any machine.
+            self.expect_right()?;
+            let result = result?;
+            if self
+                .last
+                .as_ref()
+                .is_some_and(|last| last.answer == result.answer)
+            {
+                continue;
+            }
+            let bytes = result.answer.as_ref().map_or(0, Bytes::len);
+            let more = self
+                .room
+                .reserve(bytes.saturating_sub(self.largest.num_permits()))?;
+            self.largest.merge(more);
+            return Ok(self.last.insert(result).clone());
+        }
+    }
+}

@@ -1,0 +1,314 @@
+//! Outboxes and relays on nodes. `fsm-guest/tables/tests` has the rules that need no node.
+
+mod proxy;
+mod receiver;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use reqwest::Method;
+use rkv_tests::command_line::{addresses, command as rkv, said, warned};
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Process, assert_exit};
+
+use super::*;
+use receiver::Receiver;
+
+const POST: &str = "/machines/post";
+const OK: &str = "200 OK";
+
+async fn start_post(nodes: u64, flags: &[&str]) -> Cluster {
+    let cluster = Cluster::start_electing(nodes, flags).await;
+    cluster
+        .client(1)
+        .add_machine("post", guest("rkv-post"), "")
+        .await;
+    cluster
+}
+
+fn relay(cluster: &Cluster, outbox: &str, receiver: &Receiver, log: &str) -> Process {
+    let arguments = [
+        "machine",
+        "relay",
+        "post",
+        outbox,
+        "--url",
+        &receiver.url,
+        "--request-timeout",
+        "2s",
+        "--concurrency",
+        "200",
+    ];
+    Process::spawn(
+        rkv(&addresses(cluster), &arguments),
+        &cluster.folder().join(log),
+    )
+    .expect("it starts")
+}
+
+async fn expect_backlog(
+    client: &Client,
+    outbox: &str,
+    (messages, dead): (u64, u64),
+    timeout: Duration,
+) {
+    until("the backlog is as expected", timeout, async || {
+        let answer = client
+            .post_until_final(&format!("{POST}/queries/{outbox}_backlog"), "")
+            .await;
+        let status: Value = answer.json();
+        check(
+            status["messages"] == messages && status["dead"] == dead,
+            || answer.to_string(),
+        )
+    })
+    .await;
+}
+
+/// Sends `count` messages with two relays, while nodes and relays are killed, and the receiver fails a tenth of its requests.
+async fn deliver_with_faults(count: u64) {
+    const ROUNDS: u64 = 10;
+    let mut cluster = start_post(3, &["--snapshot-entries", "500"]).await;
+    let failures = Mutex::new(fastrand::Rng::with_seed(1));
+    let receiver = Receiver::start(move |_| {
+        Some((
+            if failures.lock().ok()?.u8(..10) == 0 {
+                "500 Failed"
+            } else {
+                OK
+            },
+            String::new(),
+        ))
+    })
+    .await;
+    let mut relays = [0, 1].map(|it| relay(&cluster, "mail", &receiver, &format!("relay-{it}")));
+    let nodes = addresses(&cluster).into_iter().map(|it| it.to_string());
+    let client = rkv_client::Client::new(nodes, TIMEOUT)
+        .expect("addresses")
+        .machine("post");
+    let (keys, step) = (count / 20, (count / ROUNDS).min(500));
+    for round in 0..ROUNDS {
+        for from in (count / ROUNDS * round..count / ROUNDS * (round + 1)).step_by(step as usize) {
+            let post = async |from, to, undo| {
+                client
+                    .command::<()>(
+                        "post",
+                        &json!({"from": from, "to": to, "keys": keys, "undo": undo}),
+                    )
+                    .await
+            };
+            post(from, from + step, false).await.expect("it is applied");
+            post(count + from, count + from + 5, true)
+                .await
+                .expect_err("it is undone");
+        }
+        until("the relays are at work", 5 * TIMEOUT, async || {
+            let received = receiver.requests.lock().expect("no panic").len() as u64;
+            check(received > count / ROUNDS * round * 3 / 4, || {
+                received.to_string()
+            })
+        })
+        .await;
+        if round % 2 == 0 {
+            let at = (round / 2 % 2) as usize;
+            assert!(relays[at].is_running(), "{}", relays[at].log());
+            relays[at].kill9();
+            relays[at] = relay(&cluster, "mail", &receiver, &format!("relay-{at}"));
+        } else {
+            let victim = if round % 4 == 1 {
+                cluster.leader().await
+            } else {
+                cluster.follower().await
+            };
+            cluster.node_mut(victim).kill9();
+            cluster.restart(victim).await;
+        }
+    }
+    expect_backlog(&cluster.client(1), "mail", (0, 0), 10 * TIMEOUT).await;
+    let (mut ids, mut accepted) = (BTreeMap::new(), BTreeSet::new());
+    for request in receiver.requests() {
+        let (number, id) = (
+            request.body["number"].as_u64().expect("a number"),
+            request.headers["idempotency-key"].clone(),
+        );
+        assert!(number < count, "the message {number} was undone");
+        assert!(
+            number < keys || accepted.contains(&(number - keys)),
+            "{number} has overtaken the message before"
+        );
+        assert_eq!(*ids.entry(number).or_insert(id.clone()), id);
+        accepted.extend(request.is_accepted.then_some(number));
+    }
+    assert_eq!(
+        (
+            accepted.len() as u64,
+            BTreeSet::from_iter(ids.values()).len() as u64
+        ),
+        (count, count)
+    );
+    for relay in &mut relays {
+        relay.terminate();
+        assert_exit(&relay.exit(TIMEOUT).await, 0, &[]);
+    }
+    cluster.assert_equal_digests().await;
+}
+
+#[tokio::test]
+async fn messages_arrive_in_order_while_nodes_and_relays_are_killed() {
+    deliver_with_faults(1_000).await;
+}
+
+#[tokio::test]
+#[ignore = "needs minutes for 100,000 messages"]
+async fn a_hundred_thousand_messages_arrive_in_order() {
+    deliver_with_faults(100_000).await;
+}
+
+#[tokio::test]
+async fn bad_answers_end_as_dead_letters_which_are_visible_and_can_be_retried() {
+    let cluster = start_post(1, &[]).await;
+    let (client, nodes, is_fixed) = (
+        cluster.client(1),
+        addresses(&cluster),
+        Arc::new(AtomicBool::new(false)),
+    );
+    let fixed = Arc::clone(&is_fixed);
+    let receiver = Receiver::start(move |request| {
+        match request
+            .body
+            .as_u64()
+            .filter(|_| !fixed.load(Ordering::SeqCst))
+        {
+            Some(1) => Some(("307 Temporary Redirect\r\nlocation: /other", String::new())),
+            Some(2) => None,
+            Some(3) => Some((OK, "cursed".to_owned())),
+            Some(4) => Some((OK, "{}".to_owned())),
+            Some(5) => Some((OK, "x".repeat(70_000))),
+            _ => Some((OK, "fine".to_owned())),
+        }
+    })
+    .await;
+    client
+        .post(
+            &format!("{POST}/commands/ask"),
+            r#"{"numbers":[1,2,3,4,5,6]}"#,
+        )
+        .await
+        .expect(200);
+    let _relay = relay(&cluster, "asked", &receiver, "relay");
+    expect_backlog(&client, "asked", (5, 5), TIMEOUT).await;
+    assert_eq!(receiver.requests().len(), 11);
+    let dead = said(&nodes, &["machine", "call", "post", "asked_dead"], 0).await;
+    for cause in [
+        "follows no redirect",
+        "no answer within 2s",
+        "trapped",
+        "has refused the reply",
+        "more than 65536 bytes",
+    ] {
+        assert!(dead.contains(cause), "{cause} is not in {dead}");
+    }
+    assert!(
+        said(&nodes, &["machine", "describe", "post"], 0)
+            .await
+            .contains("outbox asked: backlog 5, dead letters 5")
+    );
+    assert!(
+        client
+            .get("/readyz")
+            .await
+            .text()
+            .contains("outbox: there are dead letters")
+    );
+    assert!(
+        client
+            .get("/metrics")
+            .await
+            .text()
+            .contains("rkv_outbox_dead_letters{machine=\"post\",outbox=\"asked\"} 5\n")
+    );
+
+    is_fixed.store(true, Ordering::SeqCst);
+    said(&nodes, &["machine", "call", "post", "asked_retry"], 0).await;
+    expect_backlog(&client, "asked", (0, 0), TIMEOUT).await;
+    assert_eq!(
+        said(&nodes, &["machine", "rows", "post", "replies"], 0)
+            .await
+            .matches("fine")
+            .count(),
+        6
+    );
+    let wrong = warned(
+        &nodes,
+        &["machine", "relay", "post", "male", "--url", &receiver.url],
+        1,
+    )
+    .await;
+    assert!(wrong.contains("Its outboxes: asked, mail"), "{wrong}");
+}
+
+#[tokio::test]
+async fn ids_survive_an_export_and_no_rollback_repeats_one() {
+    let cluster = start_post(1, &[]).await;
+    let (client, nodes) = (cluster.client(1), addresses(&cluster));
+    let take = async |machine: &str| {
+        let taken = client
+            .post(&format!("/machines/{machine}/commands/asked_take"), "")
+            .await
+            .expect(200);
+        taken.json::<Value>()["messages"][0].clone()
+    };
+    let ask = async || {
+        client
+            .post(&format!("{POST}/commands/ask"), r#"{"numbers":[1]}"#)
+            .await
+            .expect(200)
+    };
+    let next = client
+        .post_until_final("/fsm/modules", rkv_tests::next_version(&guest("rkv-post")))
+        .await
+        .json::<Value>();
+    let activation = format!(
+        "{POST}/activate?module={}",
+        next["module"].as_str().unwrap()
+    );
+    client.post_until_final(&activation, "").await.expect(200);
+    ask().await;
+    let undone = take("post").await;
+    client
+        .post_until_final(&format!("{POST}/rollback?state=previous&force=true"), "")
+        .await
+        .expect(200);
+    ask().await;
+    let late = json!({"messages": [{"receipt": undone["receipt"], "reply": "late"}]});
+    client
+        .send(
+            Method::POST,
+            &format!("{POST}/commands/asked_ack"),
+            late.to_string(),
+        )
+        .await
+        .expect(200);
+    let second = take("post").await;
+    assert!(
+        second["id"].is_string() && second["id"] != undone["id"],
+        "{second}"
+    );
+
+    let export = cluster.folder().join("export");
+    std::fs::write(
+        &export,
+        said(&nodes, &["machine", "export", "post"], 0).await,
+    )
+    .unwrap();
+    client.add_machine("copy", guest("rkv-post"), "").await;
+    said(
+        &nodes,
+        &["machine", "import", "copy", export.to_str().unwrap()],
+        0,
+    )
+    .await;
+    assert_eq!(take("copy").await["id"], second["id"]);
+}
