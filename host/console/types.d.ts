@@ -171,7 +171,12 @@ type Job = { kind: string; table: string; index: string | null; state: string; r
 type Schema = {
   tables: Record<
     string,
-    { row: Type; key: string[]; indexes: Record<string, { fields: string[]; unique: boolean; timer: boolean }> }
+    {
+      row: Type;
+      key: string[];
+      stored?: string;
+      indexes: Record<string, { fields: string[]; unique: boolean; timer: boolean }>;
+    }
   >;
   commands: Record<string, { doc: string; arguments: Type }>;
   queries: Schema["commands"];
@@ -187,6 +192,9 @@ type Schema = {
   };
   /** `merge` or `replace` while an import has begun and not ended. */
   import: string | null;
+  outboxes?: Record<string, unknown>;
+  /** By the stored name of the outbox. */
+  backlogs?: Record<string, { messages: number; dead: number; oldest_ms: number | null }>;
   /** The two clocks at the last command. */
   steady_ms: number;
   time_ms: number;

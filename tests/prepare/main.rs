@@ -15,7 +15,7 @@ use rkv_tests::{Cluster, guest_target, next_version};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
-const PACKAGES: [&str; 18] = [
+const PACKAGES: [&str; 19] = [
     "rkv-example-billing",
     "rkv-example-inventory",
     "rkv-example-ledger",
@@ -26,6 +26,7 @@ const PACKAGES: [&str; 18] = [
     "rkv-faulty-next",
     "rkv-jobs",
     "rkv-kv",
+    "rkv-post",
     "rkv-quota",
     "rkv-quota-memory",
     "rkv-rate-limiter",
@@ -37,7 +38,7 @@ const PACKAGES: [&str; 18] = [
 ];
 
 /// The examples that have a version in TypeScript. Its component has the name of the example, and `-ts`.
-const SCRIPTS: [&str; 3] = ["billing", "ledger", "seats"];
+const SCRIPTS: [&str; 4] = ["billing", "ledger", "seat-map", "seats"];
 
 /// The module in Python has 18 MB, and takes a debug build longer than a request may.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(600);

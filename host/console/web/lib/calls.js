@@ -285,6 +285,8 @@ export const run = (machine, name, isQuery, json) => ({
   body: fromText(json),
   ...(isQuery ? { isRead: true } : { once: randomId() }),
 });
+/** @param {string} machine */
+export const changes = (machine) => call("GET", ["machines", machine, "changes"]);
 /** @param {Table} table @param {RowSelection} selection @param {Query} more @param {string[]} flags */
 function listing({ machine, name }, { where = [], index = "", prefix = "", after = "" }, more, flags) {
   /** @param {string} text */

@@ -3,8 +3,8 @@
 // Without TLS all tabs share six connections to a node. So only the tab that was used last keeps a stream open. Other
 // visible tabs look in briefly now and then, and hidden ones not at all.
 
-import { BASE, request } from "./api.js";
-import { wait } from "./time.js";
+import { ApiError, BASE, request } from "./api.js";
+import { visible, wait } from "./time.js";
 
 const BRIEF_MS = 250;
 export const PAUSE_MS = 2000;
@@ -67,4 +67,29 @@ export async function listen(call, signal, hear) {
     stop();
   }
   if (isBrief && !hasTurn) await wait(signal, PAUSE_MS, [[turns, "change"]]);
+}
+
+/**
+ * Follows a live query until the signal ends, or until the node refuses it for good. `hear` gets each result that differs
+ * from the one before, and `fail` each error.
+ * @param {Call} call @param {AbortSignal} signal @param {(sent: Sent) => void} hear @param {(error: unknown) => void} fail
+ */
+export async function followLive(call, signal, hear, fail) {
+  let [last, isRefused] = ["", false];
+  /** @param {Sent} sent */
+  const differing = (sent) => {
+    const text = `${sent.event} ${sent.data}`;
+    if (sent.event !== "result" && sent.event !== "refused") return sent.event !== "failed";
+    if (text !== last) hear(sent);
+    last = text;
+    return true;
+  };
+  while (!isRefused && (await visible(signal))) {
+    await listen(call, signal, differing).catch((error) => {
+      [last, isRefused] = ["", error instanceof ApiError && error.status === 422];
+      fail(error);
+      return wait(signal, PAUSE_MS);
+    });
+    await wait(signal, 200);
+  }
 }

@@ -41,11 +41,11 @@ export async function every(signal, ms, work) {
 }
 
 /**
- * Reads something now, every second, and after each of the events. A slow read is repeated less often: the pause is at
- * least `factor` times as long as the read.
- * @param {AbortSignal} signal @param {[EventTarget, string][]} events @param {() => unknown} read
+ * Reads something now, and again after each of the events. Between two reads it pauses `factor` times as long as the first has
+ * taken. A read that returns false has failed, and is repeated after a second.
+ * @param {AbortSignal} signal @param {[EventTarget, string][]} events @param {() => Promise<boolean>} read
  */
-export async function poll(signal, events, read, factor = 10) {
+export async function refresh(signal, events, read, factor = 10) {
   let isDue = false;
   const note = () => {
     isDue = true;
@@ -54,7 +54,8 @@ export async function poll(signal, events, read, factor = 10) {
   do {
     const began = performance.now();
     isDue = false;
-    await read();
-    if (!isDue) await wait(signal, Math.min(30_000, Math.max(1000, factor * (performance.now() - began))), events);
+    const isDone = await read();
+    await wait(signal, Math.min(30_000, Math.max(isDone ? 100 : 1000, factor * (performance.now() - began))));
+    while (isDone && !isDue && !signal.aborted) await wait(signal, 60_000, events);
   } while (await visible(signal));
 }

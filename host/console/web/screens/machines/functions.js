@@ -64,10 +64,14 @@ function formOf(machine, schema, name) {
   const isQuery = Object.keys(schema.queries).includes(name);
   const { doc, arguments: type } = (isQuery ? schema.queries : schema.commands)[name];
   const fields = fieldsOf(schema, type).map((argument, at) => fieldOf(schema, argument, at));
-  return sender([doc && h("p", "", prose(doc)), fields.map((it) => it.element)], (values) => {
-    const members = fields.flatMap((it, at) => it.member(values[`argument-${at}`]));
-    return calls.run(machine, name, isQuery, `{${members.join(",")}}`);
-  });
+  return sender(
+    [doc && h("p", "", prose(doc)), fields.map((it) => it.element)],
+    (values) => {
+      const members = fields.flatMap((it, at) => it.member(values[`argument-${at}`]));
+      return calls.run(machine, name, isQuery, `{${members.join(",")}}`);
+    },
+    isQuery,
+  );
 }
 
 /** @param {string} machine */

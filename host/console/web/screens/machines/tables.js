@@ -8,11 +8,12 @@ import { counted, digits } from "../../lib/formats.js";
 import { forFunction, forRoot } from "../../lib/rights.js";
 import { follow, link, route } from "../../lib/route.js";
 import { fetchSchema, hasTables } from "../../lib/schema.js";
-import { poll } from "../../lib/time.js";
+import { every, refresh } from "../../lib/time.js";
 import { ask } from "../../ui/dialog.js";
 import { badge, button, empty, forbidden, loadInto, notice, table, tabs } from "../../ui/parts.js";
+import { outboxesTable } from "./outboxes.js";
 import { rowBrowser } from "./rows/browser.js";
-import { noteRowWrite, rowChanges } from "./rows/source.js";
+import { followRows, noteRowWrite, rowChanges } from "./rows/source.js";
 
 /** Rows that a notice about timers names. */
 const MAX_NAMED = 5;
@@ -136,14 +137,22 @@ const service = (machine, schema) =>
       fill(content, lacks ? forbidden(lacks, `read the rows of ${machine}`) : chooser(machine, schema));
     };
     const shape = () => JSON.stringify([schema.tables, schema.columns]);
-    poll(signal, [[rowChanges, "write"]], async () => {
+    const read = async () => {
       const [before, now] = [shape(), await fetchSchema(machine, { signal, retries: 0 }).catch(() => null)];
-      if (!now) return patch(status, notice("warn", "The state of the jobs is unknown: the node does not tell it."));
+      if (!now) {
+        patch(status, notice("warn", "The state of the jobs is unknown: the node does not tell it."));
+        return false;
+      }
       Object.assign(schema, now);
-      patch(status, troubles(machine, schema), jobsTable(schema.jobs));
+      const outboxes = outboxesTable(machine, schema, (query) => tablesLink(machine, query));
+      patch(status, troubles(machine, schema), jobsTable(schema.jobs), outboxes);
       // Another module has been activated.
       if (shape() !== before) draw();
-    });
+      return true;
+    };
+    // Only root may follow all changes of a service.
+    if (forRoot()) every(signal, 1000, read);
+    else Promise.all([followRows(machine, signal), refresh(signal, [[rowChanges, "write"]], read)]);
     draw();
     return [status, content];
   });

@@ -6,7 +6,7 @@ import * as calls from "../../../lib/calls.js";
 import { fill, h, patch, view } from "../../../lib/dom.js";
 import { counted, duration } from "../../../lib/formats.js";
 import { follow, go, link, route } from "../../../lib/route.js";
-import { every, poll } from "../../../lib/time.js";
+import { every, refresh } from "../../../lib/time.js";
 import { asCommand, badge, button, empty, loading, problem } from "../../../ui/parts.js";
 import { cell, isNumeric } from "./cells.js";
 import { editRow } from "./edit.js";
@@ -15,7 +15,7 @@ import { filterChips, filterForm } from "./filters.js";
 import { rowPanel } from "./panel.js";
 import { countRows, keyOfRow, readPage, rowChanges } from "./source.js";
 
-/** Rows that were read longer ago than this show their age. */
+/** Rows show their age once they have been outdated for this long. */
 const LIVE_MS = 4000;
 
 /** @param {string} name */
@@ -79,7 +79,7 @@ function openRow({ target }) {
 }
 
 /**
- * One page of rows, which is read again and again.
+ * One page of rows, which is read again after each change.
  * @param {Table} table @param {Map<string, string>} earlier The `after` of the page before each page that was visited.
  * @param {HTMLElement} total
  */
@@ -94,7 +94,11 @@ const page = (table, earlier, total) =>
     );
     /** @type {Awaited<ReturnType<typeof readPage>> | undefined} */
     let known;
-    let [readAt, hasFailed] = [0, false];
+    let [readAt, hasFailed, outdatedAt] = [0, false, Number.POSITIVE_INFINITY];
+    const noteOutdated = () => {
+      outdatedAt = Math.min(outdatedAt, Date.now());
+    };
+    rowChanges.addEventListener("write", noteOutdated, { signal });
     /** @param {string} after */
     const turn = (after) => go("machines", place(table, { after }));
     const next = () => {
@@ -120,10 +124,11 @@ const page = (table, earlier, total) =>
     };
     const showAge = () => {
       const ms = Date.now() - readAt;
-      const isLive = !hasFailed && ms < LIVE_MS;
+      const isLive = !hasFailed && Date.now() - outdatedAt < LIVE_MS;
       patch(age, readAt > 0 && (isLive ? badge("good", "Live") : badge("warn", `${duration(ms / 1000)} old`)));
     };
-    poll(signal, [[rowChanges, "write"]], async () => {
+    refresh(signal, [[rowChanges, "write"]], async () => {
+      outdatedAt = Number.POSITIVE_INFINITY;
       try {
         known = await readPage(table, selection, signal);
         [readAt, hasFailed] = [Date.now(), false];
@@ -137,8 +142,10 @@ const page = (table, earlier, total) =>
       body.hidden = !known;
       draw();
       showAge();
+      return !hasFailed;
     });
-    every(signal, 1000, showAge);
+    // The cells show times relative to the present.
+    every(signal, 1000, () => [draw(), showAge()]);
     follow(signal, ["row"], draw);
     return [
       trouble,
@@ -159,8 +166,9 @@ const counter = (table) =>
       const found = await countRows(table, selection, signal).catch(() => null);
       const text = found && counted(found.rows, selection.where.length ? "matching row" : "row");
       patch(element, found && !found.isExact && "at least ", text);
+      return found !== null;
     };
-    poll(signal, [[rowChanges, "write"]], count, 50);
+    refresh(signal, [[rowChanges, "write"]], count, 50);
     return null;
   });
 

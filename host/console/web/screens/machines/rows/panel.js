@@ -3,7 +3,7 @@
 import * as calls from "../../../lib/calls.js";
 import { fill, h, patch, view } from "../../../lib/dom.js";
 import { dateTime, indented } from "../../../lib/formats.js";
-import { poll } from "../../../lib/time.js";
+import { refresh } from "../../../lib/time.js";
 import { asCommand, button, copyButton, empty, loading, notice, problem } from "../../../ui/parts.js";
 import { block } from "../../../ui/value.js";
 import { cell, namedKey, plain, relative, timeOfSteady } from "./cells.js";
@@ -71,14 +71,16 @@ export const rowPanel = (table, key, close) =>
           : empty("There is no such row", h("p", "", "It may have been deleted.")),
       );
     };
-    poll(signal, [[rowChanges, "write"]], async () => {
+    refresh(signal, [[rowChanges, "write"]], async () => {
       try {
         seen = await readRow(table, key, signal);
         fill(trouble);
         draw();
+        return true;
       } catch (error) {
         patch(trouble, problem(error));
         if (!seen) fill(content);
+        return false;
       }
     });
     Object.assign(element, { role: "region", ariaLabel: "Row", tabIndex: -1 });

@@ -3,16 +3,23 @@
 import { request, send } from "../../../lib/api.js";
 import * as calls from "../../../lib/calls.js";
 import { membersOf, objectOf } from "../../../lib/schema.js";
+import { followLive } from "../../../lib/streams.js";
 
 export const PAGE_ROWS = 50;
 
 /** A request examines at most 50,000 rows. A page or a count ends after this many requests. */
 const MAX_REQUESTS = 20;
 
-/** Fires `write` after this page has changed a row. */
+/** Fires `write` when a row may have changed. */
 export const rowChanges = new EventTarget();
 
 export const noteRowWrite = () => rowChanges.dispatchEvent(new Event("write"));
+
+/**
+ * Reports the changes of a service until the signal ends. While the stream fails, it reports one after each attempt.
+ * @param {string} machine @param {AbortSignal} signal
+ */
+export const followRows = (machine, signal) => followLive(calls.changes(machine), signal, noteRowWrite, noteRowWrite);
 
 /**
  * The key of a row as a JSON array.

@@ -1,0 +1,99 @@
+"""Live queries and outboxes: in the console, and in the example with a seat map."""
+
+import json
+import socket
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+from nodes import PATIENCE, Cluster, module, until
+from playwright.sync_api import expect
+
+EXAMPLE = Path(__file__).parents[2] / "fsm-guest/examples/seat-map/start.sh"
+
+
+@pytest.fixture
+def node(clusters):
+    return clusters(size=1)
+
+
+def call(node, machine, command, **arguments):
+    return node.api("POST", f"/machines/{machine}/commands/{command}", json.dumps(arguments))
+
+
+def test_rows_and_answers_change_without_polling(node, console):
+    node.rkv("machine", "add", "ledger", module("rkv-example-ledger"))
+    page = console.open(node, "machines", name="ledger", tab="call")
+    page.get_by_label("Command or query").select_option("balance")
+    page.get_by_label("account").fill("a")
+    console.click("Send")
+    expect(page.get_by_text("Live", exact=True)).to_be_visible()
+    expect(page.get_by_role("alert")).to_contain_text("code")
+    call(node, "ledger", "open", account="a")
+    call(node, "ledger", "deposit", account="a", amount=2**53 + 1)
+    expect(page.get_by_text(str(2**53 + 1))).to_be_visible()
+
+    console.open(node, "machines", name="ledger", table="accounts")
+    call(node, "ledger", "open", account="later")
+    expect(page.get_by_text("2 rows")).to_be_visible()
+
+    def is_quiet():
+        console.requests.clear()
+        page.wait_for_timeout(2500)
+        return not any("/machines/ledger/" in it.url for it in console.requests)
+
+    until("the page sends no requests for the service", is_quiet)
+    expect(page.get_by_text("Live", exact=True)).to_be_visible()
+
+
+def test_dead_letters_are_shown_and_retried(node, console):
+    node.rkv("machine", "add", "post", module("rkv-post"))
+    page = console.open(node, "machines", name="post")
+    call(node, "post", "ask", numbers=[1, 2])
+    receipt = call(node, "post", "asked_take", limit=1)["messages"][0]["receipt"]
+    call(node, "post", "asked_fail", messages=[{"receipt": receipt, "error": "<b>no such box", "dead": True}])
+    cells = page.get_by_role("table", name="Outboxes").get_by_role("row").filter(has_text="asked").locator("> *")
+    expect(cells.nth(1)).to_have_text("2")
+    page.get_by_role("link", name="Show").click()
+    expect(page.get_by_role("cell", name="<b>no such box")).to_be_visible()
+    console.click("Retry the dead letters of asked")
+    console.submit()
+    expect(cells.nth(3)).to_have_text("0")
+    assert len(call(node, "post", "asked_take")["messages"]) == 2
+
+
+def three_free_ports():
+    """Below the range from which the system assigns ports."""
+    for first in range(20_000, 30_000, 3):
+        try:
+            with ExitStack() as stack:
+                for port in range(first, first + 3):
+                    stack.enter_context(socket.create_server(("127.0.0.1", port)))
+            return first
+        except OSError:
+            continue
+    raise AssertionError("no ports are free")
+
+
+def test_the_seat_map_updates_in_other_windows_and_mails_each_sale(consoles, tmp_path):
+    port, log = three_free_ports(), tmp_path / "log"
+    with log.open("w") as output:
+        example = subprocess.Popen(
+            [EXAMPLE, str(port)], stdout=output, stderr=output, env=Cluster(tmp_path, size=0).environment()
+        )
+    try:
+        until("the service is added", lambda: "console is at" in log.read_text() or example.poll() is not None)
+        until("the backend listens", lambda: "open http" in log.read_text() or example.poll() is not None)
+        assert example.poll() is None, log.read_text()
+        ann, bob = consoles().page, consoles().page
+        for page in ann, bob:
+            page.goto(f"http://127.0.0.1:{port}/")
+        ann.get_by_role("button", name="B2 free").click()
+        expect(bob.get_by_role("button", name="B2 taken")).to_be_disabled()
+        ann.get_by_role("button", name="B2 held").click()
+        expect(ann.get_by_role("button", name="B2 mailed")).to_be_visible()
+        assert log.read_text().count(f'mail to "{ann.get_by_label("Your address").input_value()}"') == 1
+    finally:
+        example.terminate()
+        assert example.wait(PATIENCE) == 0
