@@ -1,4 +1,4 @@
--- The requests of tables.py: wrk -s tables.lua URL -- transfer ACCOUNTS PAYEES MACHINE, or -- hold SHOW
+-- The requests of tables.py: wrk -s tables.lua URL -- transfer ACCOUNTS PAYEES MACHINE, -- deposit ACCOUNTS 0 MACHINE, or -- hold SHOW
 local kind, first, second, machine
 local sent = 0
 
@@ -11,6 +11,10 @@ function request()
   if kind == "hold" then
     sent = sent + 1
     return wrk.format("POST", "/machines/seats/commands/hold", nil, string.format('{"show":%d,"seats":["%d"]}', first, sent))
+  end
+  if kind == "deposit" then
+    local deposit = string.format('{"account":"%d","amount":1}', math.random(first))
+    return wrk.format("POST", "/machines/" .. machine .. "/commands/deposit", nil, deposit)
   end
   -- As in the script for pgbench: any account but the payee pays.
   local to = math.random(second)

@@ -1,0 +1,154 @@
+#!/usr/bin/env python3
+"""Measures 5,000 live queries on one node, of which each command affects ten.
+
+Usage: hack/bench/live.py FOLDER [ROUNDS] [SECONDS]
+FOLDER has release builds of rkvd and rkv, for example target/release. Needs `hack/setup.sh --bench`. The data is in TMPDIR.
+"""
+
+import http.client
+import json
+import re
+import resource
+import select
+import socket
+import statistics
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+
+from secure import Cluster, cpu_seconds
+from tables import CLIENTS, load, module, send
+
+ACCOUNTS, WATCHERS = 500, 10
+MODERATE_RATE = 200
+IDLE_SECONDS = 15
+SOURCES = {"rust": "fsm-guest/examples/ledger", "typescript": "fsm-guest/examples/ledger/ledger.ts"}
+
+
+def resident_mib(cluster: Cluster) -> float:
+    found = re.search(r"VmRSS:\s+(\d+)", Path(f"/proc/{cluster.nodes[0].pid}/status").read_text())
+    assert found
+    return int(found[1]) / 1024
+
+
+def subscribe(cluster: Cluster, machine: str, query: str, body: str) -> socket.socket:
+    stream = socket.create_connection(("127.0.0.1", cluster.clients[0]))
+    head = f"POST /machines/{machine}/queries/{query}?watch=true HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}"
+    stream.sendall(f"{head}\r\n\r\n{body}".encode())
+    received = b""
+    while b"data: " not in received:
+        received += stream.recv(1 << 20)
+        assert received.startswith(b"HTTP/1.1 200"), received
+    return stream
+
+
+class Streams:
+    """Ten live queries for each account. Their arguments differ in white space, so that they share no run."""
+
+    def __init__(self, cluster: Cluster, machine: str, stack: ExitStack) -> None:
+        self.poll = stack.enter_context(select.epoll())
+        self.all: dict[int, tuple[int, socket.socket]] = {}
+        for account in range(1, ACCOUNTS + 1):
+            for watcher in range(WATCHERS):
+                stream = subscribe(cluster, machine, "balance", f'{{"account":{" " * watcher}"{account}"}}')
+                self.all[stream.fileno()] = account, stack.enter_context(stream)
+                self.poll.register(stream, select.EPOLLIN)
+
+    def read(self, until: float) -> Iterator[tuple[int, float]]:
+        """The account and the time of each result that arrives."""
+        while (left := until - time.monotonic()) > 0:
+            for number, _ in self.poll.poll(left):
+                account, stream = self.all[number]
+                received = stream.recv(1 << 16)
+                assert received and b"event: failed" not in received, received
+                if b"event: result" in received:
+                    yield account, time.monotonic()
+
+
+@contextmanager
+def streams_of(cluster: Cluster, machine: str) -> Iterator[Streams]:
+    with ExitStack() as stack:
+        yield Streams(cluster, machine, stack)
+
+
+def delays_ms(cluster: Cluster, machine: str, streams: Streams, seconds: int) -> list[float]:
+    """The times from the acknowledgement of a command to each of its results, in ascending order."""
+    acknowledged: dict[int, list[float]] = {account: [] for account in range(1, ACCOUNTS + 1)}
+
+    def deposit() -> None:
+        began = time.monotonic()
+        with closing(http.client.HTTPConnection("127.0.0.1", cluster.clients[0])) as connection:
+            for number in range(MODERATE_RATE * seconds):
+                time.sleep(max(0, began + number / MODERATE_RATE - time.monotonic()))
+                account = number % ACCOUNTS + 1
+                body = json.dumps({"account": str(account), "amount": 1}).encode()
+                connection.request("POST", f"/machines/{machine}/commands/deposit", body)
+                connection.getresponse().read()
+                acknowledged[account].append(time.monotonic())
+
+    with ThreadPoolExecutor(1) as pool:
+        sender = pool.submit(deposit)
+        arrivals = list(streams.read(time.monotonic() + seconds + 2))
+        sender.result()
+    assert len(arrivals) == MODERATE_RATE * seconds * WATCHERS, len(arrivals)
+    # The commands for one account are seconds apart, so the nearest one is the cause.
+    return sorted(1e3 * min((at - it for it in acknowledged[account]), key=abs) for account, at in arrivals)
+
+
+def measure(cluster: Cluster, machine: str, rounds: int, seconds: int) -> None:
+    send(cluster, f"{machine}/commands/open", ({"account": str(number + 1)} for number in range(ACCOUNTS)))
+    before = resident_mib(cluster)
+    with streams_of(cluster, machine) as streams:
+        grown, cpu = resident_mib(cluster) - before, cpu_seconds(cluster.nodes[0].pid)
+        list(streams.read(time.monotonic() + IDLE_SECONDS))
+        share = (cpu_seconds(cluster.nodes[0].pid) - cpu) / IDLE_SECONDS
+        print(f"{machine:<10} idle: {grown:.0f} MiB more, {share:.1%} of a core")
+        delays = delays_ms(cluster, machine, streams, 2 * seconds)
+        print(f"{machine:<10} {MODERATE_RATE} commands a second: p50 {statistics.median(delays):.1f} ms, p99 {delays[len(delays) * 99 // 100]:.1f} ms")
+    ratios = []
+    for _ in range(rounds):
+        alone = load(cluster, CLIENTS, seconds, "deposit", ACCOUNTS, 0, machine)()["rate"]
+        with streams_of(cluster, machine) as streams:
+            figures = load(cluster, CLIENTS, seconds, "deposit", ACCOUNTS, 0, machine)
+            results = sum(1 for _ in streams.read(time.monotonic() + seconds))
+            ratios.append(figures()["rate"] / alone)
+        print(f"{machine:<10} {alone:.0f} commands a second, {ratios[-1]:.0%} of that with {results / seconds:.0f} results a second")
+        # A node refuses new live queries for a while after its reruns were late.
+        time.sleep(2)
+    print(f"{machine:<10} commands keep {statistics.median(ratios):.0%}", flush=True)
+
+
+def stalled(cluster: Cluster, seconds: int) -> None:
+    """The memory of the node while a page of accounts changes all the time, and its reader reads nothing."""
+    with subscribe(cluster, "rust", "accounts", "{}"):
+        sizes = []
+        for _ in range(5):
+            load(cluster, 4, seconds, "deposit", ACCOUNTS, 0, "rust")()
+            sizes.append(f"{resident_mib(cluster):.0f}")
+    print(f"with a reader that has stopped: {', '.join(sizes)} MiB")
+
+
+def main() -> None:
+    if not 2 <= len(sys.argv) <= 4 or not all(it.isdigit() for it in sys.argv[2:]):
+        sys.exit((__doc__ or "").strip())
+    rounds, seconds = (*map(int, sys.argv[2:]), *[3, 5][len(sys.argv) - 2 :])
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    with ExitStack() as stack:
+        cluster = Cluster(sys.argv[1], stack.enter_context(tempfile.TemporaryDirectory(prefix="rkv-live-")), False, 1)
+        stack.callback(cluster.stop)
+        idle = cpu_seconds(cluster.nodes[0].pid)
+        time.sleep(seconds)
+        print(f"without streams: {(cpu_seconds(cluster.nodes[0].pid) - idle) / seconds:.1%} of a core")
+        for machine, source in SOURCES.items():
+            cluster.rkv("machine", "add", machine, module(cluster, source), "--unchecked")
+            measure(cluster, machine, rounds, seconds)
+        stalled(cluster, seconds)
+
+
+if __name__ == "__main__":
+    main()
