@@ -266,7 +266,9 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     );
     drop(running);
     let log = cluster.data_dir(1).join("member/wal/0.wal");
+    assert_exit(&restore(&cluster, &older, None).await, 2, &["--wal-dir"]);
     fs::create_dir(log.parent().unwrap()).unwrap();
+    fs::write(log.with_extension("tmp"), "").unwrap();
     // One frame, with a put as entry 127.
     let frame = b"\x0d\0\0\0\0\0\0\x83\x08\x02\x1a\x09\x18\x7f\x22\x05\x22\x03\x0a\x01a\0\0\0";
     fs::write(&log, frame).unwrap();
@@ -282,7 +284,8 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
         2,
         &["from entry 127 on"],
     );
-    fs::remove_file(&log).unwrap();
+    // After a clean stop, the entry is a write that has changed nothing.
+    fs::remove_file(log.with_extension("tmp")).unwrap();
     assert_exit(&restore(&cluster, &older, None).await, 0, &["4 keys"]);
 }
 

@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use prost::Message;
 
@@ -41,7 +41,7 @@ struct Entry {
 #[derive(Message)]
 struct Ignored {}
 
-/// The fields of etcd's `InternalRaftRequest` that change keys, users or roles.
+/// The fields of etcd's `InternalRaftRequest` that can change keys, users or roles.
 macro_rules! request {
     ($($field:ident = $tag:literal),+) => {
         #[derive(Message)]
@@ -58,22 +58,31 @@ macro_rules! request {
 }
 
 request! {
-    put = "4", delete = "5", txn = "6", auth_enable = "1000", auth_disable = "1011", add_user = "1100", delete_user = "1101",
+    put = "4", delete = "5", txn = "6", revoke_lease = "9", auth_enable = "1000", auth_disable = "1011", add_user = "1100", delete_user = "1101",
     change_password = "1103", grant_role = "1104", revoke_role = "1105", add_role = "1200", delete_role = "1201",
     grant_permission = "1203", revoke_permission = "1204"
 }
 
-/// The index of the first entry after `applied` that changes keys, users or roles. `None` also if `folder` does not exist.
+fn files_of(folder: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
+    let mut paths = folder
+        .read_dir()?
+        .map(|it| Ok(it?.path()))
+        .collect::<io::Result<Vec<_>>>()?;
+    paths.retain(|it| it.extension() == Some(extension.as_ref()));
+    Ok(paths)
+}
+
+/// Whether etcd has closed the log in `folder`, as it does when it stops cleanly. A running etcd keeps a file ready for the next
+/// segment, and deletes that file when it closes the log.
+pub fn is_closed(folder: &Path) -> io::Result<bool> {
+    Ok(files_of(folder, "tmp")?.is_empty())
+}
+
+/// The index of the first entry after `applied` that may change keys, users or roles.
 ///
 /// An entry counts even if the log does not mark it as committed, because etcd does not sync that mark.
 pub fn first_write_after(folder: &Path, applied: u64) -> io::Result<Option<u64>> {
-    let mut paths = match folder.read_dir() {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        files => files?
-            .map(|it| Ok(it?.path()))
-            .collect::<io::Result<Vec<_>>>()?,
-    };
-    paths.retain(|it| it.extension() == Some("wal".as_ref()));
+    let mut paths = files_of(folder, "wal")?;
     paths.sort();
     let mut first = None;
     for path in paths {

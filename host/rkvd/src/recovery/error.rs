@@ -54,8 +54,9 @@ pub enum RecoveryError {
     },
     /// The log of etcd has writes that neither its database nor the snapshot has.
     #[error(
-        "the snapshot lacks writes that {} has from entry {index} on, as after a crash of etcd; nothing was written: start \
-         etcd again, put any key, and take a new snapshot, or move that folder away to give up these writes",
+        "the snapshot may lack writes that {} has from entry {index} on, as after a crash of etcd; nothing was written: start \
+         etcd again, take a new snapshot, and stop etcd with SIGTERM, or move the files of that folder away to give up these \
+         writes",
         path.display()
     )]
     OlderThanEtcdLog {
@@ -64,6 +65,13 @@ pub enum RecoveryError {
         /// The first entry that is missing from the snapshot.
         index: u64,
     },
+    /// The data directory has a database of etcd, but not the log that may have later writes.
+    #[error(
+        "the log of etcd is not in {}, and may have writes that the snapshot lacks; nothing was written: make that path a \
+         link to etcd's --wal-dir, or create an empty folder there to restore without the log",
+        .0.display()
+    )]
+    NoEtcdLog(PathBuf),
     /// etcd still uses the data directory, so its later writes would be lost.
     #[error("a running etcd has locked {}; nothing was written: stop etcd first", .0.display())]
     RunningEtcd(PathBuf),

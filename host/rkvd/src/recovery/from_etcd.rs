@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -71,26 +71,46 @@ pub(super) fn expect_nothing_newer(
     }
     let own = of_snapshot()?;
     for dir in dirs {
-        let (path, mut applied) = (dir.join(ETCD_DATABASE), own.applied);
-        let is_snapshot = path.canonicalize().is_ok_and(|it| it == snapshot);
-        if let Some(found) = if is_snapshot {
-            None
-        } else {
-            position_of(&path)?
-        } {
-            if let Some(lack) = own.lack(&found) {
-                return Err(RecoveryError::OlderThanEtcd { path, lack });
-            }
-            applied = applied.max(found.applied);
+        let path = dir.join(ETCD_DATABASE);
+        let found = match path.canonicalize().is_ok_and(|it| it == snapshot) {
+            true => Some(own),
+            false => position_of(&path)?,
+        };
+        if let Some(lack) = found.and_then(|it| own.lack(&it)) {
+            return Err(RecoveryError::OlderThanEtcd { path, lack });
         }
-        let path = dir.join(ETCD_LOG);
-        match rkv_etcd_file::first_write_after(&path, applied) {
-            Ok(None) => {}
-            Ok(Some(index)) => return Err(RecoveryError::OlderThanEtcdLog { path, index }),
-            Err(source) => return Err(RecoveryError::UnreadableEtcd { path, source }),
-        }
+        expect_nothing_in_log(dir.join(ETCD_LOG), own, found)?;
     }
     Ok(())
+}
+
+/// Fails if etcd's log has writes that are neither in the snapshot nor in the `database` beside that log.
+fn expect_nothing_in_log(
+    path: PathBuf,
+    snapshot: Position,
+    database: Option<Position>,
+) -> Result<(), RecoveryError> {
+    // An etcd that was restored from the snapshot has numbered its entries anew.
+    let applied = match database {
+        Some(it) if it.revision == snapshot.revision => it.applied,
+        _ => snapshot.applied,
+    };
+    // After a clean stop the database is complete, but etcd 3.4 does not record the index of a write that has changed nothing.
+    let first = rkv_etcd_file::is_closed(&path).and_then(|is_closed| {
+        match is_closed && database.is_some() {
+            true => Ok(None),
+            false => rkv_etcd_file::first_write_after(&path, applied),
+        }
+    });
+    match first {
+        Ok(None) => Ok(()),
+        Ok(Some(index)) => Err(RecoveryError::OlderThanEtcdLog { path, index }),
+        Err(source) if source.kind() != io::ErrorKind::NotFound => {
+            Err(RecoveryError::UnreadableEtcd { path, source })
+        }
+        Err(_) if database.is_some() => Err(RecoveryError::NoEtcdLog(path)),
+        Err(_) => Ok(()),
+    }
 }
 
 /// `None` if etcd's database is missing or damaged, since that is a reason to restore.
@@ -106,6 +126,7 @@ fn position_of(path: &Path) -> Result<Option<Position>, RecoveryError> {
 }
 
 /// How far the changes in a file go.
+#[derive(Clone, Copy)]
 pub(super) struct Position {
     revision: u64,
     /// A change of users does not raise `revision`, and `auth enable` does not even raise this.
