@@ -165,3 +165,8 @@ pub(crate) fn has_null(values: &[u8]) -> bool {
 pub(crate) fn shown(tuple: &[u8]) -> String {
     crate::call::brief(&rkv_tuple::to_json(tuple))
 }
+
+/// The key of a row after the name of its table, as in `bookings/1/A1`.
+pub(crate) fn path_of(table: &str, key: &[u8]) -> String {
+    rkv_tuple::elements(key).fold(table.to_owned(), |path, part| path + "/" + &part.to_text())
+}

@@ -4,7 +4,7 @@ use rkv_tuple::{Element, skip};
 
 use crate::definition::{IndexInfo, Layout, Row, TableInfo};
 use crate::failure::{DUPLICATE, TOO_LONG};
-use crate::key::{entry, has_null, shown, span_of, within};
+use crate::key::{entry, has_null, path_of, shown, span_of, within};
 use crate::outbox::{self, Change};
 use crate::row::{self, Object};
 use crate::{Db, Result, Tx, refuse, timers};
@@ -173,18 +173,16 @@ impl Tx<'_> {
         if !layout.emits_changes && outbox::feeds(self.definition, layout).next().is_none() {
             return;
         }
-        let parts = rkv_tuple::elements(key).map(|it| it.to_text());
-        let name = parts.fold(layout.name.to_owned(), |name, part| name + "/" + &part);
-        let key = rkv_tuple::to_json(key);
+        let array = rkv_tuple::to_json(key);
         let change = Change {
             table: layout.name,
-            key: serde_json::from_str(&key).ok(),
+            key: serde_json::from_str(&array).ok(),
             row: row.and_then(|row| serde_json::from_slice(row).ok()),
         };
-        self.feed(layout, &name, &change);
+        self.feed(layout, key, &change);
         if layout.emits_changes {
             self.emit_json(
-                name,
+                path_of(layout.name, key),
                 &Change {
                     table: "",
                     ..change

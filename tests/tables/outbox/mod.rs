@@ -204,7 +204,7 @@ async fn bad_answers_end_as_dead_letters_which_are_visible_and_can_be_retried() 
     for cause in [
         "follows no redirect",
         "no answer within 2s",
-        "trapped",
+        "panicked",
         "has refused the reply",
         "more than 65536 bytes",
     ] {
@@ -266,13 +266,9 @@ async fn ids_survive_an_export_and_no_rollback_repeats_one() {
             .await
             .expect(200)
     };
-    let next = client
-        .post_until_final("/fsm/modules", rkv_tests::next_version(&guest("rkv-post")))
-        .await
-        .json::<Value>();
     let activation = format!(
-        "{POST}/activate?module={}",
-        next["module"].as_str().unwrap()
+        "{POST}/activate?module={}&quota_mb=50",
+        upload(&client, "rkv-post").await
     );
     client.post_until_final(&activation, "").await.expect(200);
     ask().await;
@@ -304,11 +300,49 @@ async fn ids_survive_an_export_and_no_rollback_repeats_one() {
     )
     .unwrap();
     client.add_machine("copy", guest("rkv-post"), "").await;
-    said(
-        &nodes,
-        &["machine", "import", "copy", export.to_str().unwrap()],
-        0,
-    )
-    .await;
+    let import = [
+        "machine",
+        "import",
+        "copy",
+        export.to_str().unwrap(),
+        "--replace",
+        "--yes",
+    ];
+    assert!(
+        warned(&nodes, &import[..4], 1)
+            .await
+            .contains("may have been delivered")
+    );
+    said(&nodes, &import, 0).await;
     assert_eq!(take("copy").await["id"], second["id"]);
+}
+
+#[tokio::test]
+async fn a_relay_drains_an_outbox_that_fills_the_quota_with_little_fuel() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client
+        .add_machine("post", guest("rkv-post"), "&quota_mb=1&fuel=10000000")
+        .await;
+    let mut sent = 0;
+    for step in [20, 1] {
+        let post = async |from: u64| {
+            let arguments = json!({"from": from, "to": from + step, "keys": 1_000});
+            client
+                .post(&format!("{POST}/commands/post"), arguments.to_string())
+                .await
+                .status
+        };
+        while post(sent).await == 200 {
+            sent += step;
+        }
+        assert_eq!(post(sent).await, 507);
+    }
+    let receiver = Receiver::start(|_| Some((OK, String::new()))).await;
+    let _relay = relay(&cluster, "mail", &receiver, "relay");
+    expect_backlog(&client, "mail", (0, 0), 2 * TIMEOUT).await;
+    assert!(
+        receiver.requests().len() as u64 >= sent && sent > 1_000,
+        "{sent}"
+    );
 }

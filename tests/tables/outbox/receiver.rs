@@ -65,7 +65,7 @@ async fn serve(
             headers.extend(
                 line.trim_end()
                     .split_once(": ")
-                    .map(|(name, value)| (name.to_owned(), value.to_owned())),
+                    .map(|(name, value)| (name.to_lowercase(), value.to_owned())),
             );
             line.clear();
         }

@@ -38,6 +38,9 @@ pub(crate) struct Stored {
     /// stored them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) ambiguous: BTreeSet<String>,
+    /// For an outbox, the fields that the data of its messages can have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) messages: Option<Columns>,
 }
 
 impl Stored {

@@ -3,6 +3,7 @@
 
 mod columns;
 mod indexes;
+mod outboxes;
 mod refusals;
 mod survey;
 
@@ -59,7 +60,7 @@ pub(crate) fn adopt(map: &mut Map, now: &Context, definition: &'static Definitio
         definition,
         changes: Vec::new(),
         warnings: broken_calls(&shapes.calls, &described.calls),
-        reasons: refusals::of_outboxes(definition),
+        reasons: outboxes::refusals(definition),
         lost_fields: BTreeMap::new(),
     };
     adoption.leave_tables(&mut shapes, &described);
@@ -184,6 +185,7 @@ impl Adoption<'_> {
         }
         let (layout, name, fields) = (table.layout, table.layout.name, &new.fields);
         self.check_untagged(layout, new, stored);
+        self.check_messages(table, stored);
         let is_new = stored.version == 0;
         if is_new {
             self.changes.push(format!("new table {name}"));

@@ -3,7 +3,7 @@
 use super::columns::{Columns, Stored};
 use crate::definition::{Definition, Layout};
 use crate::language::Language;
-use crate::outbox::{self, OutboxInfo, calls};
+use crate::outbox::OutboxInfo;
 use crate::schema::TableFields;
 
 /// Why the module cannot use the stored rows of a table.
@@ -122,35 +122,4 @@ pub(super) fn renamed_table(
          {alias}, or delete the old rows with {}",
         language.dropping(name)
     ))
-}
-
-/// The reasons for refusing the outboxes of a service.
-pub(super) fn of_outboxes(definition: &Definition) -> Vec<String> {
-    let commands = calls::of(definition, calls::COMMANDS).map(|it| it.0);
-    let generated = commands.chain(calls::of(definition, calls::QUERIES).map(|it| it.0));
-    let is_taken = |name: &String| {
-        definition.commands.iter().any(|it| it.name == name)
-            || definition.queries.iter().any(|it| it.name == name)
-    };
-    let taken = generated.filter(is_taken);
-    let mut reasons: Vec<String> = taken
-        .map(|name| format!("an outbox adds the function {name}: rename your own"))
-        .collect();
-    for (table, info) in outbox::all(definition) {
-        let name = table.layout.name;
-        if info.attempts == 0 {
-            reasons.push(format!("the outbox {name} needs at least one attempt"));
-        }
-        let is_listed = |own: &&&str| {
-            definition
-                .tables
-                .iter()
-                .any(|it| it.layout.name == **own && OutboxInfo::of(it).is_none())
-        };
-        let unlisted = info.changes.iter().filter(|it| !is_listed(it));
-        reasons.extend(unlisted.map(|it| {
-            format!("the outbox {name} receives the changes of {it}: add that table to the service")
-        }));
-    }
-    reasons
 }

@@ -35,12 +35,10 @@ pub(super) fn begin(
     }
     for name in tables {
         let layout = table(definition, name)?.layout;
-        // Emptying a table sends no messages, and the messages about merged rows would take the numbers of imported ones.
         let mut feeds = outbox::feeds(definition, layout).map(|it| it.layout.name);
-        if let Some(feed) = feeds.find(|feed| tables.iter().any(|it| it == feed) != replace) {
+        if let Some(feed) = feeds.find(|feed| replace && !tables.iter().any(|it| it == feed)) {
             let message = format!(
-                "the writes of {name} feed the outbox {feed}: import both with --replace, or import {name} without --replace \
-                 and with `--ignore {feed}`"
+                "emptying {name} would send no messages to the outbox {feed}: import without --replace, or replace both"
             );
             return refuse(MALFORMED, message);
         }

@@ -11,7 +11,7 @@ use crate::call::brief;
 use crate::definition::{Layout, Row, TableInfo};
 use crate::failure::{FIRST_OWN, MALFORMED};
 use crate::key::{has_null, shown};
-use crate::layout::{self, SHAPES, json};
+use crate::layout::{self, Import, SHAPES, json};
 use crate::row::{self, Object, VERSION};
 use crate::write::check_length;
 use crate::{Db, Failure, Result, map_keys, members, refuse};
@@ -155,6 +155,9 @@ impl Batch<'_> {
         if let Some(tag) = tag {
             expect_tag(layout, &row.key, old.as_deref(), tag.as_deref())?;
         }
+        let replaces_all =
+            self.replaces || self.import.is_some() && db.catalog.import == Some(Import::Replace);
+        let row = db.accept_message(table, row, old.as_deref(), replaces_all)?;
         Ok(Input { row, kept, old })
     }
 

@@ -196,7 +196,6 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
                 .try_for_each(|it| imports::expect_running(tx.catalog, *it))?;
             for input in &batch.rows {
                 let Input { row, kept, old } = batch.read(tx, table, input)?;
-                let row = tx.accept_message(table, row, old.as_deref())?;
                 let is_import = batch.import.is_some();
                 if is_import {
                     batch.check_kept(tx, table.layout, &kept)?;

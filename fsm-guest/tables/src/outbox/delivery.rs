@@ -9,7 +9,7 @@ use super::calls::{
     Ack, Acknowledged, After, Discard, Fail, Handled, Leased, Nothing, Refused, Retry, Status,
     Take, Taken,
 };
-use super::{DEAD, ORDER, OutboxInfo, OutboxMessage, READY, backlog, packed};
+use super::{DEAD, ORDER, OutboxInfo, OutboxMessage, READY, backlog, packed, room};
 use crate::call::brief;
 use crate::definition::TableInfo;
 use crate::failure::{MALFORMED, NOT_FOUND};
@@ -127,17 +127,15 @@ pub(super) fn take(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Take) -> R
     let mut messages = Vec::new();
     for mut message in first_messages(table, ready, limit) {
         if !tx.is_first(table, &message) {
-            // An operator has added an earlier message.
+            // An operator has written an earlier message with this key.
             message.ready = None;
         } else if message.attempts >= info(table).attempts {
             (message.ready, message.dead) = (None, Some(tx.timestamp()));
-            message
-                .error
-                .get_or_insert_with(|| "the lease has ended".to_owned());
+            message.error = Some("the lease has ended".to_owned());
         } else {
             (message.ready, message.attempts) = (Some(until), message.attempts + 1);
         }
-        tx.save(table, &message);
+        room::update(tx, table, &mut message);
         let OutboxMessage {
             number,
             id,
@@ -176,6 +174,7 @@ pub(super) fn ack(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Ack) -> Res
             tx.remove(table, &packed(message.number));
             continue;
         };
+        let before = tx.usage().used_bytes;
         let done = tx.attempt(|tx| {
             tx.remove(table, &packed(message.number));
             (function.run)(
@@ -184,7 +183,12 @@ pub(super) fn ack(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Ack) -> Res
                     message.data.get(),
                     delivered.reply.as_deref().map_or("null", RawValue::get),
                 ],
-            )
+            )?;
+            // The host would undo the other acknowledgements too.
+            match room::is_exceeded(tx, before) {
+                true => refuse(0, "the quota or the disks are full"),
+                false => Ok(()),
+            }
         });
         if let Err(failure) = done {
             let error = format!("the service has refused the reply: {}", failure.message);
@@ -250,7 +254,7 @@ fn give_back(
     message.ready = delay_ms.map(|ms| tx.now() + Duration::from_millis(ms.into()));
     message.dead = delay_ms.is_none().then(|| tx.timestamp());
     message.error = Some(brief(error));
-    tx.save(table, &message);
+    room::update(tx, table, &mut message);
 }
 
 /// The dead letters with these numbers. Fails if one is missing.
@@ -290,7 +294,7 @@ pub(super) fn retry(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Retry) ->
     for message in &mut messages {
         (message.attempts, message.ready, message.dead, message.error) =
             (0, Some(tx.now()), None, None);
-        tx.save(table, message);
+        room::update(tx, table, message);
     }
     Ok(handled(tx, table, &messages))
 }

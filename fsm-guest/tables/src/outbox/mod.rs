@@ -1,11 +1,12 @@
 //! Outboxes. An outbox is a table of messages, so an operator can list, export and restore it like any other table.
 //!
 //! The field `ready` is the time from which a consumer may take a message. A lease and a backoff both move that time, so an
-//! outbox needs no timer, and taking a message needs no room in the quota. Only the oldest message of a key has that time.
+//! outbox needs no timer. Only the oldest message of a key has that time.
 
 mod backlog;
 pub(crate) mod calls;
 pub(crate) mod delivery;
+mod room;
 
 use std::any::Any;
 use std::fmt::{self, Display};
@@ -19,10 +20,10 @@ use serde_json::value::RawValue;
 
 use crate::call::brief;
 use crate::definition::{Definition, Describe, Layout, Row, RowType, TableInfo};
-use crate::failure::{DUPLICATE, MALFORMED, TOO_LONG};
-use crate::key::{span_of, within};
+use crate::failure::{MALFORMED, NOT_FOUND, TOO_LONG};
+use crate::key::{path_of, span_of, within};
 use crate::layout::{Import, json};
-use crate::typed::{self, parse, table_of, untyped};
+use crate::typed::{self, parse, table_of};
 use crate::{Db, Result, Steady, Table, Timestamp, Tx, Uuid, refuse, row, table};
 
 /// The largest data of a message, in bytes.
@@ -268,12 +269,7 @@ impl Tx<'_> {
             error: None,
         };
         message.ready = self.is_first(table, &message).then(|| self.now());
-        self.save(table, &message);
-    }
-
-    fn save(&mut self, table: &TableInfo, message: &OutboxMessage) {
-        self.store(table, &untyped(message), true)
-            .expect("a message has a short key and no unique field");
+        room::insert(self, table, &message);
     }
 
     /// Fails if a row is too large for an outbox that receives the writes of its table.
@@ -282,8 +278,8 @@ impl Tx<'_> {
             .try_for_each(|it| check_size(it.layout.name, "data", row.json.len(), MAX_DATA_BYTES))
     }
 
-    /// Sends a change to the outboxes that receive the writes of its table. The changes of one row stay in order.
-    pub(crate) fn feed(&mut self, layout: &Layout, name: &str, change: &Change<'_>) {
+    /// Sends a change of the row with a packed key to the outboxes that receive the writes of its table.
+    pub(crate) fn feed(&mut self, layout: &Layout, key: &[u8], change: &Change<'_>) {
         // An import that replaces a table also replaces these outboxes.
         if self.catalog.import == Some(Import::Replace)
             && self.catalog.imported.iter().any(|it| it == layout.name)
@@ -291,7 +287,9 @@ impl Tx<'_> {
             return;
         }
         for table in feeds(self.definition, layout) {
-            // Rows whose keys have the same beginning then share their order, which does no harm.
+            // With the stored name, the changes of a row stay in order after a rename. Rows whose long keys have the same
+            // beginning share their order, which does no harm.
+            let name = path_of(layout.stored, key);
             let key = &name[..name.floor_char_boundary(MAX_KEY_BYTES)];
             self.append(table, Some(key.to_owned()), json(change));
         }
@@ -315,7 +313,7 @@ impl Tx<'_> {
             && (next.ready, next.dead) == (None, None)
         {
             next.ready = Some(self.now());
-            self.save(table, &next);
+            room::insert(self, table, &next);
         }
     }
 }
@@ -364,11 +362,15 @@ impl Db<'_> {
     }
 
     /// Adapts a row that an operator writes, if it is a message. Its `ready` may be from the clock of another machine.
+    ///
+    /// Unless all rows are replaced, only a waiting message can be written. Any other may have been acknowledged, and its reply
+    /// would then run twice.
     pub(crate) fn accept_message(
         &self,
         table: &TableInfo,
         row: Row,
         old: Option<&[u8]>,
+        replaces_all: bool,
     ) -> Result<Row> {
         if OutboxInfo::of(table).is_none() {
             return Ok(row);
@@ -377,15 +379,14 @@ impl Db<'_> {
             table.layout.name,
             row::expect(table.layout, &row.key, parse(&row.json)),
         );
-        if old
-            .and_then(|it| parse::<OutboxMessage>(it).ok())
-            .is_some_and(|it| it.id != message.id)
+        if !replaces_all
+            && old.is_none_or(|it| parse::<OutboxMessage>(it).is_ok_and(|it| it.id != message.id))
         {
-            let number = message.number;
+            let id = message.id;
             return refuse(
-                DUPLICATE,
+                NOT_FOUND,
                 format!(
-                    "{name} has another message with the number {number}: import with --replace, or without {name}"
+                    "the message {id} does not wait in {name}, and may have been delivered: import with --replace, or with `--ignore {name}`"
                 ),
             );
         }
@@ -397,7 +398,7 @@ impl Db<'_> {
         )?;
         message.ready =
             (message.dead.is_none() && self.is_first(table, &message)).then(|| self.now());
-        Ok(untyped(&message))
+        Ok(room::with_reserve(&message))
     }
 }
 

@@ -3,33 +3,26 @@
 //! The relay keeps no state. It takes only as many messages as it can send at once, and each has a lease that outlasts its
 //! request. If the relay dies or loses an acknowledgement, the lease ends and the message is taken again.
 
+mod outbox;
 mod receiver;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
+use rkv_client::Client;
 use rkv_client::tables::Schema;
-use rkv_client::{Client, Error};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use serde_json::json;
-use serde_json::value::RawValue;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
 use crate::args::Relay;
-use crate::output::shown;
-use receiver::{Body, Message, Receiver, Undelivered};
+use outbox::{Attempt, ERROR_PAUSE, Outbox, say, tolerate};
+use receiver::{Receiver, Undelivered};
 
 /// A lease lasts this much longer than a request: half for taking the message, and half for acknowledging it.
 const LEASE_MARGIN: Duration = Duration::from_secs(10);
-
-/// The pause after the cluster has not answered.
-const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
 /// An idle relay asks for messages this often, in case its live query has missed one.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
@@ -42,12 +35,6 @@ const EMPTY_PAUSE: Duration = Duration::from_millis(10);
 const FAILURES_BEFORE_PAUSE: u32 = 32;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
-
-/// The most bytes of replies in one command. A node accepts more than this by default.
-const MAX_ACK_BYTES: usize = 256 << 10;
-
-/// The code with which a service refuses calls for a while: during an import, or while an index is built.
-const BUILDING: u32 = 8;
 
 pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
     let receiver = Arc::new(Receiver::new(args)?);
@@ -67,6 +54,7 @@ pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
         client,
         name: &args.outbox,
     };
+    outbox.expect_rights().await?;
     let (mut interrupt, mut terminate) = (
         signal(SignalKind::interrupt())?,
         signal(SignalKind::terminate())?,
@@ -89,13 +77,6 @@ pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
     }
 }
 
-fn say(text: &str) {
-    eprintln!("rkv: {}", shown(text.as_bytes()));
-}
-
-/// The outcome of one request.
-type Attempt = (Message, Result<Body, Undelivered>);
-
 async fn relay(
     outbox: Outbox<'_>,
     receiver: Arc<Receiver>,
@@ -106,7 +87,7 @@ async fn relay(
     let (mut requests, mut ended) = (JoinSet::<Attempt>::new(), Vec::new());
     let (mut take_at, mut not_before, mut failures, mut fatal) =
         (Instant::now(), Instant::now(), 0_u32, None);
-    let mut empty_pause = EMPTY_PAUSE;
+    let (mut empty_pause, mut batch) = (EMPTY_PAUSE, concurrency);
     loop {
         while let Some(attempt) = requests.try_join_next() {
             ended.push(attempt?);
@@ -135,7 +116,10 @@ async fn relay(
         };
         if room > 0 && take_at.max(not_before) <= Instant::now() {
             let asked = Instant::now();
-            match outbox.take(room, receiver.timeout + LEASE_MARGIN).await {
+            match outbox
+                .take(room.min(batch), receiver.timeout + LEASE_MARGIN)
+                .await
+            {
                 Ok(messages) if asked.elapsed() > LEASE_MARGIN / 2 && !messages.is_empty() => {
                     // Another relay could take these messages, and their successors, while the requests are still running.
                     let late = || Undelivered {
@@ -164,6 +148,10 @@ async fn relay(
                         });
                     }
                 }
+                // The service has too little fuel or memory for so many messages.
+                Err(error) if error.code() == Some("trapped") && room.min(batch) > 1 => {
+                    batch = room.min(batch) / 2
+                }
                 Err(error) => {
                     (fatal, not_before) = (tolerate(error).err(), Instant::now() + ERROR_PAUSE)
                 }
@@ -188,168 +176,5 @@ fn pause_after(failures: u32) -> Duration {
         rounds => FIRST_PAUSE
             .saturating_mul(2_u32.saturating_pow(rounds - 1))
             .min(MAX_PAUSE),
-    }
-}
-
-/// Reports an error that can pass by itself. Returns any other error, such as a missing right.
-fn tolerate(error: Error) -> Result<(), Error> {
-    let is_lasting = match &error {
-        Error::Refused { problem, .. } => match &problem.failure {
-            Some(failure) => failure.code != BUILDING,
-            None => !matches!(&*problem.code, "trapped" | "full" | "too_large"),
-        },
-        Error::Unavailable { .. } | Error::Unknown { .. } => false,
-        _ => true,
-    };
-    if is_lasting {
-        return Err(error);
-    }
-    say(&error.to_string());
-    Ok(())
-}
-
-/// The generated functions of an outbox.
-#[derive(Debug, Clone, Copy)]
-struct Outbox<'a> {
-    client: &'a Client,
-    name: &'a str,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Messages<T> {
-    messages: T,
-}
-
-#[derive(Debug, Serialize)]
-struct Delivered {
-    receipt: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    reply: Option<Box<RawValue>>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Failed {
-    receipt: String,
-    error: String,
-    #[serde(default)]
-    after_ms: Option<u32>,
-}
-
-impl Outbox<'_> {
-    async fn command<R: DeserializeOwned>(
-        self,
-        verb: &str,
-        arguments: &impl Serialize,
-    ) -> Result<R, Error> {
-        self.client
-            .command(&format!("{}_{verb}", self.name), arguments)
-            .await
-    }
-
-    async fn take(self, limit: usize, lease: Duration) -> Result<Vec<Message>, Error> {
-        let arguments = json!({ "limit": limit, "lease_ms": lease.as_millis() as u64 });
-        Ok(self
-            .command::<Messages<_>>("take", &arguments)
-            .await?
-            .messages)
-    }
-
-    /// Publishes the time from which a message can be taken, whenever that time changes.
-    async fn follow(self, ready: &watch::Sender<Option<Instant>>) -> anyhow::Result<Infallible> {
-        #[derive(Deserialize)]
-        struct Backlog {
-            ready_in_ms: Option<u32>,
-        }
-        let mut live = self
-            .client
-            .live(&format!("{}_backlog", self.name), &json!({}));
-        loop {
-            match live.next::<Backlog>().await {
-                Ok(update) => {
-                    // After a refusal, `take` finds out whether it lasts.
-                    let ms = update.result.map_or(Some(0), |it| it.ready_in_ms);
-                    ready.send_replace(
-                        ms.map(|ms| Instant::now() + Duration::from_millis(ms.into())),
-                    );
-                }
-                Err(error) => {
-                    tolerate(error)?;
-                    ready.send_replace(Some(Instant::now()));
-                    sleep(ERROR_PAUSE).await;
-                }
-            }
-        }
-    }
-
-    /// Acknowledges the messages that were delivered, and gives the others back.
-    async fn report(self, attempts: Vec<Attempt>) -> Result<(), Error> {
-        let (mut delivered, mut failed) = (Vec::new(), Vec::new());
-        for (
-            Message {
-                id,
-                attempt,
-                receipt,
-                wants_reply,
-                ..
-            },
-            outcome,
-        ) in attempts
-        {
-            match outcome.and_then(|body| wants_reply.then(|| body.reply()).transpose()) {
-                Ok(reply) => delivered.push(Delivered { receipt, reply }),
-                Err(Undelivered { error, after_ms }) => {
-                    say(&format!(
-                        "attempt {attempt} of the message {id} has failed: {error}"
-                    ));
-                    failed.push(Failed {
-                        receipt,
-                        error,
-                        after_ms,
-                    });
-                }
-            }
-        }
-        let size =
-            |it: &Delivered| it.receipt.len() + it.reply.as_ref().map_or(0, |it| it.get().len());
-        let largest = delivered.iter().map(size).max().unwrap_or(1);
-        for batch in delivered.chunks((MAX_ACK_BYTES / largest).max(1)) {
-            let Err(error) = self.ack(batch).await else {
-                continue;
-            };
-            if error.code() != Some("trapped") {
-                tolerate(error)?;
-                continue;
-            }
-            // One reply makes the service's function panic, which must not hold back the others.
-            for one in batch.chunks(1) {
-                let Err(error) = self.ack(one).await else {
-                    continue;
-                };
-                let (receipt, text) = (one[0].receipt.clone(), error.to_string());
-                tolerate(error)?;
-                failed.push(Failed {
-                    receipt,
-                    error: text,
-                    after_ms: None,
-                });
-            }
-        }
-        match failed.is_empty() {
-            true => Ok(()),
-            false => self
-                .command("fail", &Messages { messages: failed })
-                .await
-                .or_else(tolerate),
-        }
-    }
-
-    async fn ack(self, messages: &[Delivered]) -> Result<(), Error> {
-        #[derive(Deserialize)]
-        struct Acknowledged {
-            refused: Vec<Failed>,
-        }
-        let Acknowledged { refused } = self.command("ack", &Messages { messages }).await?;
-        refused.iter().for_each(|it| say(&it.error));
-        Ok(())
     }
 }

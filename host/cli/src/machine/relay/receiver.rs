@@ -39,10 +39,10 @@ const MIN_SECRET_BYTES: usize = 16;
 /// A message that this relay has taken.
 #[derive(Debug, Deserialize)]
 pub(super) struct Message {
-    pub(super) id: String,
+    id: String,
     key: Option<String>,
     data: Box<RawValue>,
-    pub(super) attempt: u32,
+    attempt: u32,
     pub(super) receipt: String,
     pub(super) wants_reply: bool,
 }

@@ -1,13 +1,15 @@
 //! Outboxes: leases, order, retries, dead letters, replies and feeds.
 
+mod versions;
+
 use std::collections::BTreeMap;
 
 use rkv_tables::Test;
-use rkv_tables::failure::{DUPLICATE, MALFORMED, NOT_FOUND, TOO_LONG};
+use rkv_tables::failure::{MALFORMED, NOT_FOUND, TOO_LONG};
 use rkv_tables::prelude::*;
 use serde_json::{Value, json};
 
-use crate::{operate, own_value, refusal};
+use crate::{operate, own_value};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -248,28 +250,30 @@ fn a_feed_has_every_write_also_of_an_operator() {
         Vec::from_iter(take(&mut test, "feed").iter().map(|it| it["key"].clone())),
         ["orders/1", "orders/2"]
     );
-    for (tables, replace) in [
-        (json!(["orders"]), true),
-        (json!(["orders", "feed"]), false),
-    ] {
-        let begun = operate(
-            &mut test,
-            json!({"begin_import": {"tables": tables, "replace": replace}}),
-        );
-        assert!(begun.unwrap_err().message.contains("feed the outbox feed"));
-    }
+    let begun = operate(
+        &mut test,
+        json!({"begin_import": {"tables": ["orders"], "replace": true}}),
+    );
+    assert!(
+        begun
+            .unwrap_err()
+            .message
+            .contains("no messages to the outbox feed")
+    );
 }
 
 #[test]
-fn an_operator_can_neither_stall_a_key_nor_break_its_order() {
+fn an_operator_can_neither_stall_a_key_nor_break_its_order_nor_repeat_a_message() {
     let mut test = Test::<Shop>::new();
-    (1..=3).for_each(|it| send(&mut test, "a", it));
+    [("b", 1), ("a", 2), ("a", 3), ("a", 4)]
+        .into_iter()
+        .for_each(|(key, it)| send(&mut test, key, it));
+    let id = take(&mut test, "mail")[0]["id"].clone();
     operate(
         &mut test,
-        json!({"delete": {"table": "mail", "key": "1501"}}),
+        json!({"delete": {"table": "mail", "key": "1502"}}),
     )
     .unwrap();
-    let id = "00000000-0000-4000-8000-000000000001";
     let row = |number| json!({"number": number, "id": id, "key": "a", "data": 0, "sent": "2020-01-01", "attempts": 0, "ready": 1_u64 << 50});
     let mut put = |number| {
         operate(
@@ -277,32 +281,84 @@ fn an_operator_can_neither_stall_a_key_nor_break_its_order() {
             json!({"put": {"table": "mail", "rows": [row(number)]}}),
         )
     };
-    assert_eq!(put(2).unwrap_err().code, DUPLICATE);
-    put(1).unwrap();
-    assert!(
-        own_value(&mut test, "outboxes")
-            .to_string()
-            .contains(r#""oldest_ms":1577836800000"#)
+    assert_eq!(
+        [put(2).unwrap_err().code, put(3).unwrap_err().code],
+        [NOT_FOUND; 2]
     );
-    for expected in [0, 2, 3] {
+    put(1).unwrap();
+    for expected in [0, 3, 4] {
         let taken = take(&mut test, "mail");
         assert_eq!(data(&taken), [expected]);
         ack(&mut test, &taken[0]);
     }
+    assert!(
+        own_value(&mut test, "outboxes")
+            .to_string()
+            .contains(r#""messages":0,"oldest_ms":null"#)
+    );
 }
 
 #[test]
-fn taking_messages_needs_no_room_in_the_quota() {
+fn no_call_of_a_consumer_needs_room_in_the_quota() {
     let mut test = Test::<Shop>::new();
-    test.advance(100 * SECOND);
-    (0..50).for_each(|it| send(&mut test, &(it % 10).to_string(), it));
-    let used = test.read(|db| db.usage().used_bytes);
-    for _ in 0..5 {
-        let taken = take(&mut test, "mail");
-        assert!(test.read(|db| db.usage().used_bytes) <= used);
-        taken.iter().for_each(|it| ack(&mut test, it));
+    (0..24).for_each(|it| send(&mut test, &(it % 12).to_string(), it));
+    test.host().set_quota(0);
+    let mut used = test.read(|db| db.usage().used_bytes);
+    let mut run = |test: &mut Test<Shop>, name: &str, arguments: Value| {
+        let result = call(test, name, arguments).unwrap();
+        let before = std::mem::replace(&mut used, test.read(|db| db.usage().used_bytes));
+        assert!(used <= before, "{name} needs {} bytes", used - before);
+        result["messages"].as_array().cloned().unwrap_or_default()
+    };
+    // Leases that end, then failures, each until the messages are dead.
+    for round in 0..8 {
+        test.advance(SECOND * 100_000_000);
+        let taken = run(&mut test, "mail_take", json!({"lease_ms": 86_400_000}));
+        let failed = taken
+            .iter()
+            .map(|it| json!({"receipt": it["receipt"], "error": "\"".repeat(300)}));
+        run(
+            &mut test,
+            "mail_fail",
+            json!({"messages": Vec::from_iter(failed.filter(|_| round > 3))}),
+        );
+        if round % 4 == 3 {
+            assert_eq!(backlog(&mut test), (24, 12));
+            run(&mut test, "mail_retry", json!({}));
+        }
+    }
+    for _ in 0..2 {
+        let taken = run(&mut test, "mail_take", json!({}));
+        run(
+            &mut test,
+            "mail_ack",
+            json!({"messages": Vec::from_iter(taken.iter().map(|it| json!({"receipt": it["receipt"]})))}),
+        );
     }
     assert_eq!(backlog(&mut test), (0, 0));
+}
+
+#[test]
+fn a_reply_that_exceeds_the_quota_fails_alone() {
+    let mut test = Test::<Shop>::new();
+    test.run(|tx| tx.send(Shop::CHARGE, &1)).unwrap();
+    let receipt = take(&mut test, "charge")[0]["receipt"].clone();
+    test.host().set_quota(0);
+    let acknowledged = call(
+        &mut test,
+        "charge_ack",
+        json!({"messages": [{"receipt": receipt, "reply": "x".repeat(1_000)}]}),
+    );
+    assert!(
+        acknowledged.unwrap()["refused"][0]["error"]
+            .as_str()
+            .unwrap()
+            .contains("quota")
+    );
+    assert_eq!(
+        (test.messages("charge").len(), test.messages("feed").len()),
+        (1, 0)
+    );
 }
 
 #[test]
@@ -346,32 +402,4 @@ fn random_consumers_get_every_message_in_the_order_of_its_key() {
         }
         assert!(waiting.is_empty(), "seed {seed}: {waiting:?}");
     }
-}
-
-#[test]
-fn a_renamed_outbox_keeps_its_messages_and_a_taken_name_is_refused() {
-    struct Renamed;
-    #[service(tables(Order), outboxes(post(data = u32, alias = mail)))]
-    impl Renamed {}
-
-    struct Forgetful;
-    #[service(tables(Order), outboxes(post = u32))]
-    impl Forgetful {}
-
-    struct Clashing;
-    #[service(tables(Order), outboxes(mail = u32))]
-    impl Clashing {
-        pub fn mail_take(tx: &mut Tx) -> Result<()> {
-            tx.send(Self::MAIL, &1)
-        }
-    }
-
-    let mut test = Test::<Shop>::new();
-    send(&mut test, "a", 1);
-    let mut renamed = test.activate::<Renamed>().unwrap();
-    renamed.run(|tx| tx.send(Renamed::POST, &2)).unwrap();
-    renamed.acknowledge("post", &()).unwrap();
-    assert_eq!(renamed.messages("post"), [2]);
-    assert!(refusal::<Forgetful>(&test).contains("the option `alias` of the outbox post"));
-    assert!(refusal::<Clashing>(&test).contains("adds the function mail_take"));
 }

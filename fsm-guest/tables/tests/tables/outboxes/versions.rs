@@ -1,0 +1,97 @@
+//! Outboxes across versions of a service.
+
+use super::*;
+use crate::refusal;
+
+#[test]
+fn a_version_that_would_misread_waiting_messages_is_refused_or_warns() {
+    struct Retyped;
+    #[service(tables(Order), outboxes(mail = String, charge(data = String, reply = Self::charged)))]
+    impl Retyped {
+        fn charged(_: &mut Tx, _: String, _: String) -> Result<()> {
+            Ok(())
+        }
+    }
+
+    let mut test = Test::<Shop>::new();
+    send(&mut test, "a", 1);
+    let retyped = test.activate::<Retyped>().unwrap();
+    assert!(
+        retyped.schema()["warnings"]
+            .to_string()
+            .contains("the messages that wait in mail keep their old data")
+    );
+    let back = retyped.activate::<Shop>().unwrap();
+    assert!(
+        back.schema()["warnings"]
+            .to_string()
+            .contains("the outbox feed lacks the changes")
+    );
+    test.run(|tx| tx.send(Shop::CHARGE, &1)).unwrap();
+    assert!(refusal::<Retyped>(&test).contains("the messages that wait in charge"));
+}
+
+#[test]
+fn the_changes_of_a_row_stay_in_order_when_its_table_is_renamed() {
+    #[table(purchases, alias = orders)]
+    struct Purchase {
+        #[key]
+        id: u32,
+        note: String,
+    }
+
+    struct Renamed;
+    #[service(tables(Purchase), outboxes(feed(changes(Purchase))))]
+    impl Renamed {}
+
+    let mut test = Test::<Shop>::new();
+    test.run(|tx| {
+        tx.put(&Order {
+            id: 1,
+            note: String::new(),
+        })
+    })
+    .unwrap();
+    let mut renamed = test.activate::<Renamed>().unwrap();
+    renamed
+        .run(|tx| {
+            tx.delete(&Purchase {
+                id: 1,
+                note: String::new(),
+            })
+        })
+        .unwrap();
+    let mut back = renamed.activate::<Shop>().unwrap();
+    assert_eq!(
+        (back.messages("feed").len(), take(&mut back, "feed").len()),
+        (2, 1)
+    );
+}
+
+#[test]
+fn a_renamed_outbox_keeps_its_messages_and_a_taken_name_is_refused() {
+    struct Renamed;
+    #[service(tables(Order), outboxes(post(data = u32, alias = mail)))]
+    impl Renamed {}
+
+    struct Forgetful;
+    #[service(tables(Order), outboxes(post = u32))]
+    impl Forgetful {}
+
+    struct Clashing;
+    #[service(tables(Order), outboxes(mail = u32))]
+    impl Clashing {
+        pub fn mail_take(tx: &mut Tx) -> Result<()> {
+            tx.send(Self::MAIL, &1)
+        }
+    }
+
+    let mut test = Test::<Shop>::new();
+    send(&mut test, "a", 1);
+    let mut renamed = test.activate::<Renamed>().unwrap();
+    renamed.run(|tx| tx.send(Renamed::POST, &2)).unwrap();
+    renamed.acknowledge("post", &()).unwrap();
+    assert_eq!(renamed.messages("post"), [2]);
+    assert!(refusal::<Forgetful>(&test).contains("the option `alias` of the outbox post"));
+    assert!(refusal::<Clashing>(&test).contains("adds the function mail_take"));
+}
