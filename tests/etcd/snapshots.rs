@@ -268,7 +268,6 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     let log = cluster.data_dir(1).join("member/wal/0.wal");
     assert_exit(&restore(&cluster, &older, None).await, 2, &["--wal-dir"]);
     fs::create_dir(log.parent().unwrap()).unwrap();
-    fs::write(log.with_extension("tmp"), "").unwrap();
     // One frame, with a put as entry 127.
     let frame = b"\x0d\0\0\0\0\0\0\x83\x08\x02\x1a\x09\x18\x7f\x22\x05\x22\x03\x0a\x01a\0\0\0";
     fs::write(&log, frame).unwrap();
@@ -279,13 +278,27 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
             &["from entry 127 on"],
         );
     }
+    let (member, moved) = (
+        cluster.data_dir(1).join("member"),
+        cluster.folder().join("moved"),
+    );
+    #[allow(clippy::disallowed_methods, reason = "no crash has to find it")]
+    fs::rename(&member, &moved).unwrap();
+    std::os::unix::fs::symlink(&moved, &member).unwrap();
     assert_exit(
         &restore(&unstarted(), &database, None).await,
         2,
         &["from entry 127 on"],
     );
-    // After a clean stop, the entry is a write that has changed nothing.
-    fs::remove_file(log.with_extension("tmp")).unwrap();
+    // Without a database, the log may be that of a restored etcd, which has numbered its entries anew.
+    fs::write(&database, "damaged").unwrap();
+    fs::write(&log, frame.map(|it| if it == 127 { 1 } else { it })).unwrap();
+    assert_exit(
+        &restore(&cluster, &older, None).await,
+        2,
+        &["from entry 1 on"],
+    );
+    fs::remove_file(&log).unwrap();
     assert_exit(&restore(&cluster, &older, None).await, 0, &["4 keys"]);
 }
 

@@ -308,7 +308,10 @@ impl Client {
             format!("POST {url}"),
             self.http.post(&url).body(arguments.to_owned()),
         );
-        opened.await.unwrap_or_else(|error| panic!("{error}"))
+        match opened.await {
+            Ok(stream) => stream,
+            Err(error) => panic!("{error}"),
+        }
     }
 
     async fn stream_of(

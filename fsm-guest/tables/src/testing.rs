@@ -140,7 +140,7 @@ impl<S: Service> Test<S> {
     /// If there is no message, and those of the function.
     pub fn acknowledge(&mut self, outbox: &str, reply: &impl Serialize) -> Result<()> {
         let reply = to_raw_value(reply).or_else(|error| refuse(MALFORMED, error.to_string()))?;
-        self.run(|tx| delivery::acknowledge_first(tx, outbox, reply))
+        self.run(|tx| delivery::acknowledge_first(tx, outbox, &reply))
     }
 
     /// Activates another version on a copy of the tables. That is also how a rollback works.

@@ -32,6 +32,8 @@ pub struct Checked {
     pub has_checksum: bool,
     /// The current revision.
     pub revision: u64,
+    /// The revision that etcd reports. After a compaction by etcd 3.4, `revision` can be one higher.
+    pub revision_in_etcd: u64,
     /// The index of the last entry of etcd's log that the file reflects.
     pub applied: u64,
     /// The oldest revision that can be read.
@@ -80,6 +82,7 @@ impl EtcdFile {
             has_change_at_first: false,
             has_checksum,
             revision: FIRST_REVISION,
+            revision_in_etcd: FIRST_REVISION,
             applied: 0,
             first: FIRST_REVISION,
             versions: 0,
@@ -111,6 +114,7 @@ impl EtcdFile {
             let note = "etcd had raised an alarm. If that was CORRUPT, compare the snapshots of its members";
             checked.notes.push(note.to_owned());
         }
+        checked.revision_in_etcd = checked.revision.max(checked.first);
         if checked.first > FIRST_REVISION && !checked.has_change_at_first {
             // A compaction of etcd 3.4 also drops the deletions at its own revision. The store would take a first revision
             // without changes for a copy of the revision before, and serve that one too.

@@ -33,7 +33,7 @@ pub use export::{Export, Now};
 pub use file::{Checked, EtcdFile};
 pub use import::{Counts, Import};
 pub use users::without_bcrypt;
-pub use wal::{ETCD_LOG, first_write_after, is_closed};
+pub use wal::{ETCD_LOG, first_write_after};
 
 /// The path of the database in a data directory of etcd.
 pub const ETCD_DATABASE: &str = "member/snap/db";

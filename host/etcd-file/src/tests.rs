@@ -129,9 +129,10 @@ fn random_histories_are_the_same_after_an_export() {
 #[test]
 fn a_compaction_that_has_dropped_its_own_changes_leaves_no_older_revision_readable() {
     let writes = [(2, "a", Some(("1", 0))), (5, "b", Some(("1", 0)))];
-    for (count, expected) in [(1, "revisions 5 to 5"), (2, "revisions 5 to 5")] {
-        let items = items_of(database(&writes[..count], 4, &[], &Auth::default())).unwrap();
-        assert_eq!(lines(&items)[0], expected);
+    for (count, in_etcd) in [(1, 4), (2, 5)] {
+        let file = || database(&writes[..count], 4, &[], &Auth::default());
+        assert_eq!(lines(&items_of(file()).unwrap())[0], "revisions 5 to 5");
+        assert_eq!(checked(file()).unwrap().revision_in_etcd, in_etcd);
     }
 }
 

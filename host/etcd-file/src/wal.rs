@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use prost::Message;
 
@@ -63,26 +63,13 @@ request! {
     grant_permission = "1203", revoke_permission = "1204"
 }
 
-fn files_of(folder: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
-    let mut paths = folder
-        .read_dir()?
-        .map(|it| Ok(it?.path()))
-        .collect::<io::Result<Vec<_>>>()?;
-    paths.retain(|it| it.extension() == Some(extension.as_ref()));
-    Ok(paths)
-}
-
-/// Whether etcd has closed the log in `folder`, as it does when it stops cleanly. A running etcd keeps a file ready for the next
-/// segment, and deletes that file when it closes the log.
-pub fn is_closed(folder: &Path) -> io::Result<bool> {
-    Ok(files_of(folder, "tmp")?.is_empty())
-}
-
 /// The index of the first entry after `applied` that may change keys, users or roles.
 ///
 /// An entry counts even if the log does not mark it as committed, because etcd does not sync that mark.
 pub fn first_write_after(folder: &Path, applied: u64) -> io::Result<Option<u64>> {
-    let mut paths = files_of(folder, "wal")?;
+    let paths = folder.read_dir()?.map(|it| Ok(it?.path()));
+    let mut paths = paths.collect::<io::Result<Vec<_>>>()?;
+    paths.retain(|it| it.extension() == Some("wal".as_ref()));
     paths.sort();
     let mut first = None;
     for path in paths {

@@ -358,7 +358,7 @@ pub(crate) fn waiting(db: &Db<'_>, outbox: &str) -> Result<Vec<Box<RawValue>>> {
 
 /// Acknowledges the oldest message, for tests.
 #[cfg(not(target_arch = "wasm32"))]
-pub(crate) fn acknowledge_first(tx: &mut Tx<'_>, outbox: &str, reply: Box<RawValue>) -> Result<()> {
+pub(crate) fn acknowledge_first(tx: &mut Tx<'_>, outbox: &str, reply: &RawValue) -> Result<()> {
     let table = tx.outbox(outbox)?;
     let Some(message) = first_messages(table, tx.scan(table, None, &[])?, 1).pop() else {
         return refuse(NOT_FOUND, format!("{outbox} has no message"));

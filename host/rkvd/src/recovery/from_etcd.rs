@@ -60,10 +60,17 @@ pub(super) fn expect_nothing_newer(
     snapshot: &Path,
     of_snapshot: impl FnOnce() -> Result<Position, RecoveryError>,
 ) -> Result<(), RecoveryError> {
-    let snapshot = snapshot.canonicalize()?;
+    let resolved = snapshot.canonicalize()?;
+    let is_home = |dir: &Path| {
+        dir.join(ETCD_DATABASE)
+            .canonicalize()
+            .is_ok_and(|it| it == resolved)
+    };
+    // The snapshot may be a link into a data directory, or a part of that directory may be a link.
     let home = snapshot
         .ancestors()
-        .find(|it| it.join(ETCD_DATABASE) == snapshot);
+        .chain(resolved.ancestors())
+        .find(|it| is_home(it));
     let mut dirs = Vec::from_iter(home.into_iter().chain([data_dir]));
     dirs.retain(|it| it.join("member").is_dir());
     if dirs.is_empty() {
@@ -72,7 +79,7 @@ pub(super) fn expect_nothing_newer(
     let own = of_snapshot()?;
     for dir in dirs {
         let path = dir.join(ETCD_DATABASE);
-        let found = match path.canonicalize().is_ok_and(|it| it == snapshot) {
+        let found = match is_home(dir) {
             true => Some(own),
             false => position_of(&path)?,
         };
@@ -84,25 +91,22 @@ pub(super) fn expect_nothing_newer(
     Ok(())
 }
 
-/// Fails if etcd's log has writes that are neither in the snapshot nor in the `database` beside that log.
+/// Fails if etcd's log may have writes that are neither in the snapshot nor in the `database` beside that log.
+///
+/// etcd 3.4 does not record the index of a write that has changed nothing. Such a write is refused too, because no file proves
+/// that etcd has applied it.
 fn expect_nothing_in_log(
     path: PathBuf,
     snapshot: Position,
     database: Option<Position>,
 ) -> Result<(), RecoveryError> {
-    // An etcd that was restored from the snapshot has numbered its entries anew.
+    // An etcd that was restored from the snapshot has numbered its entries anew, and only its database shows that.
     let applied = match database {
         Some(it) if it.revision == snapshot.revision => it.applied,
-        _ => snapshot.applied,
+        Some(_) => snapshot.applied,
+        None => 0,
     };
-    // After a clean stop the database is complete, but etcd 3.4 does not record the index of a write that has changed nothing.
-    let first = rkv_etcd_file::is_closed(&path).and_then(|is_closed| {
-        match is_closed && database.is_some() {
-            true => Ok(None),
-            false => rkv_etcd_file::first_write_after(&path, applied),
-        }
-    });
-    match first {
+    match rkv_etcd_file::first_write_after(&path, applied) {
         Ok(None) => Ok(()),
         Ok(Some(index)) => Err(RecoveryError::OlderThanEtcdLog { path, index }),
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
@@ -139,7 +143,7 @@ pub(super) struct Position {
 impl Position {
     pub(super) fn of(checked: &Checked) -> Self {
         Self {
-            revision: checked.revision,
+            revision: checked.revision_in_etcd,
             auth_revision: checked.auth.revision(),
             is_auth_enabled: checked.auth.enabled,
             applied: checked.applied,
