@@ -65,20 +65,22 @@ request! {
 
 /// The index of the first entry after `applied` that may change keys, users or roles.
 ///
-/// An entry counts even if the log does not mark it as committed, because etcd does not sync that mark.
+/// An entry counts even if the log does not mark it as committed, because etcd does not sync that mark. A log that ends before
+/// `applied` is damaged or belongs to another database, so all its entries count.
 pub fn first_write_after(folder: &Path, applied: u64) -> io::Result<Option<u64>> {
     let paths = folder.read_dir()?.map(|it| Ok(it?.path()));
     let mut paths = paths.collect::<io::Result<Vec<_>>>()?;
     paths.retain(|it| it.extension() == Some("wal".as_ref()));
     paths.sort();
-    let mut first = None;
-    for path in paths {
+    let (mut first, mut last) = (None, 0);
+    for path in &paths {
         let mut file = BufReader::new(File::open(path)?);
         while let Some(record) = next_record(&mut file)? {
             let entry = Entry::decode(&record.data[..]).ok();
             let Some(entry) = entry.filter(|_| record.kind == ENTRY_RECORD) else {
                 continue;
             };
+            last = entry.index;
             // A later leader has replaced the log from this index on.
             first.take_if(|first| *first >= entry.index);
             // A request of the v2 API, which etcd still uses internally, does not decode.
@@ -89,7 +91,8 @@ pub fn first_write_after(folder: &Path, applied: u64) -> io::Result<Option<u64>>
             }
         }
     }
-    Ok(first)
+    let is_short = !paths.is_empty() && last < applied.max(1);
+    Ok(if is_short { Some(1) } else { first })
 }
 
 /// `None` at the end of the file, in its preallocated part, and at a record that was not written completely.
@@ -145,6 +148,12 @@ mod tests {
         let firsts = [0, 1, 4, 5].map(|applied| first(&bytes, applied));
         assert_eq!(firsts, [Some(1), Some(4), Some(5), None]);
         assert_eq!(first(&[bytes, log(&[(4, b"")])].concat(), 1), None);
+    }
+
+    #[test]
+    fn a_log_that_ends_before_its_database_proves_nothing() {
+        assert_eq!(first(&log(&[(1, LEASE_GRANT), (2, PUT)]), 3), Some(1));
+        assert_eq!(first(&[0; 64], 0), Some(1));
     }
 
     #[test]

@@ -93,19 +93,16 @@ pub(super) fn expect_nothing_newer(
 
 /// Fails if etcd's log may have writes that are neither in the snapshot nor in the `database` beside that log.
 ///
-/// etcd 3.4 does not record the index of a write that has changed nothing. Such a write is refused too, because no file proves
+/// etcd 3.4 does not record the index of `auth enable`, or of a write that has changed nothing. Such a write is refused too, because no file proves
 /// that etcd has applied it.
 fn expect_nothing_in_log(
     path: PathBuf,
     snapshot: Position,
     database: Option<Position>,
 ) -> Result<(), RecoveryError> {
-    // An etcd that was restored from the snapshot has numbered its entries anew, and only its database shows that.
-    let applied = match database {
-        Some(it) if it.revision == snapshot.revision => it.applied,
-        Some(_) => snapshot.applied,
-        None => 0,
-    };
+    // An etcd that was restored from a snapshot has numbered its entries anew, so the snapshot's own index proves nothing.
+    let same = database.filter(|it| it.revision == snapshot.revision);
+    let applied = same.map_or(0, |it| it.applied);
     match rkv_etcd_file::first_write_after(&path, applied) {
         Ok(None) => Ok(()),
         Ok(Some(index)) => Err(RecoveryError::OlderThanEtcdLog { path, index }),
