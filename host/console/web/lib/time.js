@@ -41,21 +41,19 @@ export async function every(signal, ms, work) {
 }
 
 /**
- * Reads something now, and again after each of the events. Between two reads it pauses `factor` times as long as the first has
- * taken. A read that returns false has failed, and is repeated after a second.
- * @param {AbortSignal} signal @param {[EventTarget, string][]} events @param {() => Promise<boolean>} read
+ * Reads something now, and again after each `change` event of `source`. Between two reads it pauses `factor` times as long as the
+ * first has taken, unless a `write` event reports the user's own change. A read that returns false has failed, and is repeated.
+ * @param {AbortSignal} signal @param {EventTarget} source @param {() => Promise<boolean>} read
  */
-export async function refresh(signal, events, read, factor = 10) {
-  let isDue = false;
-  const note = () => {
-    isDue = true;
-  };
-  for (const [target, name] of events) target.addEventListener(name, note, { signal });
+export async function refresh(signal, source, read, factor = 10) {
+  const heard = new Set();
+  for (const name of ["change", "write"]) source.addEventListener(name, () => heard.add(name), { signal });
   do {
     const began = performance.now();
-    isDue = false;
+    heard.clear();
     const isDone = await read();
-    await wait(signal, Math.min(30_000, Math.max(isDone ? 100 : 1000, factor * (performance.now() - began))));
-    while (isDone && !isDue && !signal.aborted) await wait(signal, 60_000, events);
+    const pause = Math.min(30_000, Math.max(isDone ? 100 : 1000, factor * (performance.now() - began)));
+    if (!heard.has("write")) await wait(signal, pause, [[source, "write"]]);
+    while (isDone && !heard.has("change") && !signal.aborted) await wait(signal, 60_000, [[source, "change"]]);
   } while (await visible(signal));
 }

@@ -152,7 +152,7 @@ const service = (machine, schema) =>
     };
     // Only root may follow all changes of a service.
     if (forRoot()) every(signal, 1000, read);
-    else Promise.all([followRows(machine, signal), refresh(signal, [[rowChanges, "write"]], read)]);
+    else Promise.all([followRows(machine, signal), refresh(signal, rowChanges, read)]);
     draw();
     return [status, content];
   });

@@ -98,7 +98,7 @@ const page = (table, earlier, total) =>
     const noteOutdated = () => {
       outdatedAt = Math.min(outdatedAt, Date.now());
     };
-    rowChanges.addEventListener("write", noteOutdated, { signal });
+    rowChanges.addEventListener("change", noteOutdated, { signal });
     /** @param {string} after */
     const turn = (after) => go("machines", place(table, { after }));
     const next = () => {
@@ -127,7 +127,7 @@ const page = (table, earlier, total) =>
       const isLive = !hasFailed && Date.now() - outdatedAt < LIVE_MS;
       patch(age, readAt > 0 && (isLive ? badge("good", "Live") : badge("warn", `${duration(ms / 1000)} old`)));
     };
-    refresh(signal, [[rowChanges, "write"]], async () => {
+    refresh(signal, rowChanges, async () => {
       outdatedAt = Number.POSITIVE_INFINITY;
       try {
         known = await readPage(table, selection, signal);
@@ -168,7 +168,7 @@ const counter = (table) =>
       patch(element, found && !found.isExact && "at least ", text);
       return found !== null;
     };
-    refresh(signal, [[rowChanges, "write"]], count, 50);
+    refresh(signal, rowChanges, count, 50);
     return null;
   });
 

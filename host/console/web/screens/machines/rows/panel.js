@@ -71,7 +71,7 @@ export const rowPanel = (table, key, close) =>
           : empty("There is no such row", h("p", "", "It may have been deleted.")),
       );
     };
-    refresh(signal, [[rowChanges, "write"]], async () => {
+    refresh(signal, rowChanges, async () => {
       try {
         seen = await readRow(table, key, signal);
         fill(trouble);

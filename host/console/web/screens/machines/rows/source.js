@@ -10,16 +10,21 @@ export const PAGE_ROWS = 50;
 /** A request examines at most 50,000 rows. A page or a count ends after this many requests. */
 const MAX_REQUESTS = 20;
 
-/** Fires `write` when a row may have changed. */
+/** Fires `change` when a row may have changed, and then `write` if this page has changed it. */
 export const rowChanges = new EventTarget();
 
-export const noteRowWrite = () => rowChanges.dispatchEvent(new Event("write"));
+const noteChange = () => rowChanges.dispatchEvent(new Event("change"));
+
+export function noteRowWrite() {
+  noteChange();
+  rowChanges.dispatchEvent(new Event("write"));
+}
 
 /**
  * Reports the changes of a service until the signal ends. While the stream fails, it reports one after each attempt.
  * @param {string} machine @param {AbortSignal} signal
  */
-export const followRows = (machine, signal) => followLive(calls.changes(machine), signal, noteRowWrite, noteRowWrite);
+export const followRows = (machine, signal) => followLive(calls.changes(machine), signal, noteChange, noteChange);
 
 /**
  * The key of a row as a JSON array.
