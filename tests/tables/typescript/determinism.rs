@@ -25,7 +25,8 @@ async fn result(client: &Client, name: &str) -> Value {
 
 #[tokio::test]
 async fn a_mistake_fails_one_command_and_is_undone() {
-    let mut cluster = Cluster::start(2).await;
+    // On a busy machine, the endless loop takes longer than the default timeout to use its fuel.
+    let mut cluster = Cluster::start_with(2, &["--request-timeout-ms", "25000"]).await;
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
     add_script(
