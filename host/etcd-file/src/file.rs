@@ -7,6 +7,7 @@ use std::sync::Arc;
 use rkv_auth::Auth;
 use rkv_kv_api::Refusal;
 use rkv_kv_api::etcd::KeyValue;
+use sha2::{Digest, Sha256};
 
 use crate::bolt::{Bucket, Meta, Pair, Source, Walk};
 use crate::envelope;
@@ -34,6 +35,8 @@ pub struct Checked {
     pub revision: u64,
     /// The revision that etcd reports. After a compaction by etcd 3.4, `revision` can be one higher.
     pub revision_in_etcd: u64,
+    /// A hash of the users, the roles and the newest version. It tells two histories apart that have reached the same revision.
+    pub fingerprint: [u8; 32],
     /// The index of the last entry of etcd's log that the file reflects.
     pub applied: u64,
     /// The oldest revision that can be read.
@@ -83,6 +86,7 @@ impl EtcdFile {
             has_checksum,
             revision: FIRST_REVISION,
             revision_in_etcd: FIRST_REVISION,
+            fingerprint: [0; 32],
             applied: 0,
             first: FIRST_REVISION,
             versions: 0,
@@ -91,6 +95,7 @@ impl EtcdFile {
             notes: Vec::new(),
         };
         let (mut users, mut has_alarm) = (Users::default(), false);
+        let (mut hash, mut newest) = (Sha256::new(), Vec::new());
         // The compaction comes before the keys. In the order of their names, the roles come before the users.
         let mut buckets = Vec::from_iter(buckets);
         buckets.sort_by_key(|(name, _)| name != schema::META);
@@ -98,6 +103,11 @@ impl EtcdFile {
             walk.pairs(bucket, |pair| {
                 on_read(pair.value.len() as u64);
                 has_alarm |= name == schema::ALARMS;
+                match &name[..] {
+                    schema::KEYS => pair.value.clone_into(&mut newest),
+                    schema::ROLES | schema::USERS => hash.update(pair.value),
+                    _ => {}
+                }
                 match &name[..] {
                     schema::KEYS => checked.add_version(pair),
                     schema::LEASES => lease_of(pair).map(drop),
@@ -109,6 +119,7 @@ impl EtcdFile {
                 }
             })?;
         }
+        checked.fingerprint = hash.chain_update(newest).finalize().into();
         (checked.auth, checked.notes) = users.finish()?;
         if has_alarm {
             let note = "etcd had raised an alarm. If that was CORRUPT, compare the snapshots of its members";

@@ -137,6 +137,17 @@ fn a_compaction_that_has_dropped_its_own_changes_leaves_no_older_revision_readab
 }
 
 #[test]
+fn two_histories_with_the_same_revision_have_different_fingerprints() {
+    let of = |key, compacted| {
+        let writes = [(2, "a", Some(("1", 0))), (3, key, Some(("1", 0)))];
+        let file = database(&writes, compacted, &[], &Auth::default());
+        checked(file).unwrap().fingerprint
+    };
+    assert_ne!(of("b", 2), of("c", 2));
+    assert_eq!(of("b", 2), of("b", 3));
+}
+
+#[test]
 fn an_export_skips_lost_revisions_and_keeps_the_expiry_of_a_single_key() {
     let file = database(&[(2, "a", Some(("1", 8)))], 1, &[7, 8], &Auth::default());
     let mut items = items_of(file).unwrap();

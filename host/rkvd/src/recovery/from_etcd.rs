@@ -101,7 +101,8 @@ fn expect_nothing_in_log(
     database: Option<Position>,
 ) -> Result<(), RecoveryError> {
     // An etcd that was restored from a snapshot has numbered its entries anew, so the snapshot's own index proves nothing.
-    let same = database.filter(|it| it.revision == snapshot.revision);
+    let same = database
+        .filter(|it| (it.revision, it.fingerprint) == (snapshot.revision, snapshot.fingerprint));
     let applied = same.map_or(0, |it| it.applied);
     match rkv_etcd_file::first_write_after(&path, applied) {
         Ok(None) => Ok(()),
@@ -133,6 +134,7 @@ pub(super) struct Position {
     /// A change of users does not raise `revision`, and `auth enable` does not even raise this.
     auth_revision: u64,
     is_auth_enabled: bool,
+    fingerprint: [u8; 32],
     /// The index in etcd's log.
     applied: u64,
 }
@@ -143,6 +145,7 @@ impl Position {
             revision: checked.revision_in_etcd,
             auth_revision: checked.auth.revision(),
             is_auth_enabled: checked.auth.enabled,
+            fingerprint: checked.fingerprint,
             applied: checked.applied,
         }
     }
@@ -289,6 +292,7 @@ mod tests {
             revision: 5,
             auth_revision,
             is_auth_enabled,
+            fingerprint: [0; 32],
             applied: 9,
         };
         assert!(at(4, false).lack(&at(4, true)).is_some());
