@@ -32,7 +32,7 @@ def test_rows_and_answers_change_without_polling(node, console):
     expect(page.get_by_role("alert")).to_contain_text("code")
     call(node, "ledger", "open", account="a")
     call(node, "ledger", "deposit", account="a", amount=123)
-    expect(page.get_by_text(str(123))).to_be_visible()
+    expect(page.get_by_role("group", name="Answer", exact=True)).to_have_text("123")
 
     console.open(node, "machines", name="ledger", table="accounts")
     call(node, "ledger", "open", account="later")
