@@ -16,7 +16,7 @@ use crate::{Client, Error, Failure};
 pub struct Update<T> {
     /// The result reflects exactly the log entries up to this index. It never decreases.
     pub index: u64,
-    /// The query's result, or its refusal. The live query goes on after a refusal.
+    /// The result of the query, or the error that the service returned. Such an error does not end the live query.
     pub result: Result<T, Failure>,
 }
 

@@ -72,6 +72,7 @@ pub(super) fn expect_nothing_newer(
         .chain(resolved.ancestors())
         .find(|it| is_home(it));
     let mut dirs = Vec::from_iter(home.into_iter().chain([data_dir]));
+    dirs.dedup();
     dirs.retain(|it| it.join("member").is_dir());
     if dirs.is_empty() {
         return Ok(());
@@ -93,8 +94,8 @@ pub(super) fn expect_nothing_newer(
 
 /// Fails if etcd's log may have writes that are neither in the snapshot nor in the `database` beside that log.
 ///
-/// etcd 3.4 does not record the index of `auth enable`, or of a write that has changed nothing. Such a write is refused too, because no file proves
-/// that etcd has applied it.
+/// etcd 3.4 does not record the index of `auth enable`, or of a write that has changed nothing. Such a write is refused too,
+/// because no file proves that etcd has applied it.
 fn expect_nothing_in_log(
     path: PathBuf,
     snapshot: Position,
