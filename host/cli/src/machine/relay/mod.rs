@@ -4,6 +4,7 @@
 //! request. If the relay dies or loses an acknowledgement, the lease ends and the message is taken again.
 
 mod outbox;
+mod pace;
 mod receiver;
 
 use std::sync::Arc;
@@ -18,23 +19,12 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::args::Relay;
-use outbox::{Attempt, ERROR_PAUSE, Outbox, say, tolerate};
+use outbox::{Attempt, Outbox, say, tolerate};
+use pace::Pace;
 use receiver::{Receiver, Undelivered};
 
 /// A lease lasts this much longer than a request: half for taking the message, and half for acknowledging it.
 const LEASE_MARGIN: Duration = Duration::from_secs(10);
-
-/// An idle relay asks for messages this often, in case its live query has missed one.
-const IDLE_INTERVAL: Duration = Duration::from_secs(30);
-
-/// The pause after no message was found. It doubles, up to [`ERROR_PAUSE`], until the live query has news: the cluster's clock can
-/// lag behind this one.
-const EMPTY_PAUSE: Duration = Duration::from_millis(10);
-
-/// After this many failures in a row, the receiver seems to be down, and the relay pauses between its requests.
-const FAILURES_BEFORE_PAUSE: u32 = 32;
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
     let receiver = Arc::new(Receiver::new(args)?);
@@ -85,25 +75,15 @@ async fn relay(
     mut ready: watch::Receiver<Option<Instant>>,
 ) -> anyhow::Result<()> {
     let (mut requests, mut ended) = (JoinSet::<Attempt>::new(), Vec::new());
-    let (mut take_at, mut not_before, mut failures, mut fatal) =
-        (Instant::now(), Instant::now(), 0_u32, None);
-    let (mut empty_pause, mut batch) = (EMPTY_PAUSE, concurrency);
+    let (mut pace, mut fatal) = (Pace::new(Instant::now()), None);
     loop {
         while let Some(attempt) = requests.try_join_next() {
             ended.push(attempt?);
         }
         if !ended.is_empty() {
-            failures = ended.iter().fold(failures, |count, it| {
-                if it.1.is_ok() {
-                    0
-                } else {
-                    count.saturating_add(1)
-                }
-            });
+            let outcomes = Vec::from_iter(ended.iter().map(|it| it.1.is_ok()));
             fatal = fatal.or(outbox.report(std::mem::take(&mut ended)).await.err());
-            empty_pause = EMPTY_PAUSE;
-            // An acknowledgement lets the next message of its key follow.
-            (take_at, not_before) = (Instant::now(), Instant::now() + pause_after(failures));
+            pace.after_requests(&outcomes, Instant::now());
         }
         let is_stopping = *stop.borrow_and_update() || fatal.is_some();
         if is_stopping && requests.is_empty() {
@@ -114,12 +94,10 @@ async fn relay(
         } else {
             concurrency - requests.len()
         };
-        if room > 0 && take_at.max(not_before) <= Instant::now() {
+        if room > 0 && pace.due() <= Instant::now() {
             let asked = Instant::now();
-            match outbox
-                .take(room.min(batch), receiver.timeout + LEASE_MARGIN)
-                .await
-            {
+            let batch = pace.batch(room, asked);
+            match outbox.take(batch, receiver.timeout + LEASE_MARGIN).await {
                 Ok(messages) if asked.elapsed() > LEASE_MARGIN / 2 && !messages.is_empty() => {
                     // Another relay could take these messages, and their successors, while the requests are still running.
                     let late = || Undelivered {
@@ -133,12 +111,7 @@ async fn relay(
                 }
                 Ok(messages) => {
                     if messages.is_empty() {
-                        not_before = Instant::now() + empty_pause;
-                        empty_pause = ERROR_PAUSE.min(empty_pause * 2);
-                        take_at = ready
-                            .borrow_and_update()
-                            .unwrap_or(asked + IDLE_INTERVAL)
-                            .min(asked + IDLE_INTERVAL);
+                        pace.after_nothing(*ready.borrow_and_update(), Instant::now());
                     }
                     for message in messages {
                         let receiver = Arc::clone(&receiver);
@@ -148,33 +121,21 @@ async fn relay(
                         });
                     }
                 }
-                // The service has too little fuel or memory for so many messages.
-                Err(error) if error.code() == Some("trapped") && room.min(batch) > 1 => {
-                    batch = room.min(batch) / 2
+                Err(error) if error.code() == Some("trapped") && batch > 1 => {
+                    pace.after_trap(batch, Instant::now())
                 }
                 Err(error) => {
-                    (fatal, not_before) = (tolerate(error).err(), Instant::now() + ERROR_PAUSE)
+                    fatal = tolerate(error).err();
+                    pace.after_error(Instant::now());
                 }
             }
             continue;
         }
         tokio::select! {
             Some(attempt) = requests.join_next() => ended.push(attempt?),
-            () = sleep_until(take_at.max(not_before)), if room > 0 => {}
-            Ok(()) = ready.changed() => {
-                take_at = ready.borrow().unwrap_or(Instant::now() + IDLE_INTERVAL);
-                empty_pause = EMPTY_PAUSE;
-            }
+            () = sleep_until(pace.due()), if room > 0 => {}
+            Ok(()) = ready.changed() => pace.expect(*ready.borrow(), Instant::now()),
             Ok(()) = stop.changed() => {}
         }
-    }
-}
-
-fn pause_after(failures: u32) -> Duration {
-    match failures / FAILURES_BEFORE_PAUSE {
-        0 => Duration::ZERO,
-        rounds => FIRST_PAUSE
-            .saturating_mul(2_u32.saturating_pow(rounds - 1))
-            .min(MAX_PAUSE),
     }
 }
