@@ -55,8 +55,8 @@ pub enum RecoveryError {
     /// The log of etcd has writes that neither its database nor the snapshot has.
     #[error(
         "the snapshot may lack writes that {} has from entry {index} on, as after a crash of etcd; nothing was written: start \
-         etcd again, put any key, take a new snapshot and stop etcd, or move the files of that folder away to give up these \
-         writes",
+         etcd again, disarm its alarms, put any key, take a new snapshot and stop etcd, or move the files of that folder away \
+         to give up these writes",
         path.display()
     )]
     OlderThanEtcdLog {
