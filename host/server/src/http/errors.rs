@@ -81,13 +81,7 @@ impl From<LiveError> for Problem {
             }
             LiveError::TooLarge(_) => too_large(detail).limit(MAX_LIVE_BYTES as u64),
             LiveError::TooCostly(_) => too_large(detail),
-            LiveError::Behind => Self::new(
-                StatusCode::TOO_MANY_REQUESTS,
-                "overloaded",
-                "Too much in flight",
-                detail,
-            )
-            .retryable(),
+            LiveError::Behind => Self::busy(detail),
         }
     }
 }

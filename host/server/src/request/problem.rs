@@ -116,10 +116,13 @@ impl Problem {
     }
 
     pub(crate) fn overloaded(detail: impl Into<String>, limit: usize) -> Self {
+        Self::busy(detail).limit(limit as u64)
+    }
+
+    /// Like [`Self::overloaded`], where no count is the limit.
+    pub(crate) fn busy(detail: impl Into<String>) -> Self {
         let status = StatusCode::TOO_MANY_REQUESTS;
-        Self::new(status, "overloaded", "Too much in flight", detail)
-            .limit(limit as u64)
-            .retryable()
+        Self::new(status, "overloaded", "Too much in flight", detail).retryable()
     }
 
     pub(crate) fn not_leader(leader: NodeInfo, detail: String) -> Self {
