@@ -2,10 +2,11 @@
 
 use rkv_fsm::Context;
 use rkv_fsm::stored::{Map, Space};
+use rkv_tuple::{Element, numbered, skip};
 
 use crate::definition::{Definition, IndexInfo, TableInfo};
 use crate::failure::BUILDING;
-use crate::key::within;
+use crate::key::{span_of, within};
 use crate::layout::{Catalog, Place};
 use crate::scan::Scan;
 use crate::{Result, Steady, Timestamp, refuse, row};
@@ -105,6 +106,13 @@ impl<'a> Db<'a> {
 
     pub(crate) fn stored(&self, table: &TableInfo, key: &[u8]) -> Option<Vec<u8>> {
         self.map().get(&within(self.place(table).id, key))
+    }
+
+    /// The integer with which the first key of a table or index begins, or with `reverse` the last key.
+    pub(crate) fn first_number(&self, id: u32, reverse: bool) -> Option<u64> {
+        let mut page = self.map().page(&span_of(&numbered(id)), reverse, 1, 0);
+        let (key, _) = page.pairs.pop()?;
+        Element::take(&mut skip(&key, 1))?.as_u64()
     }
 
     pub(crate) fn map(&self) -> &Map {

@@ -6,12 +6,10 @@ use std::ops::Deref;
 
 use rkv_fsm::stored::Map;
 use rkv_fsm::{Context, Events};
-use rkv_tuple::{Element, numbered, skip};
 use serde::Serialize;
 
 use crate::db::Access;
 use crate::definition::{Definition, TableInfo};
-use crate::key::span_of;
 use crate::layout::{self, Catalog, LAST_ID, json, own_key};
 use crate::timers::DueTime;
 use crate::{Db, Result, Steady, Timestamp, Uuid};
@@ -72,12 +70,7 @@ impl<'a> Tx<'a> {
     /// higher than that of every row.
     pub fn next_id_in(&mut self, table: &TableInfo) -> u64 {
         let id = self.place(table).id;
-        let last = self
-            .map()
-            .page(&span_of(&numbered(id)), true, 1, 0)
-            .pairs
-            .pop();
-        let highest = last.and_then(|(key, _)| Element::take(&mut skip(&key, 1))?.as_u64());
+        let highest = self.first_number(id, true);
         self.count_up(own_key(LAST_ID, id), highest.unwrap_or_default())
     }
 

@@ -41,6 +41,9 @@ pub(crate) struct Stored {
     /// For an outbox, the fields that the data of its messages can have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) messages: Option<Columns>,
+    /// The stored names of the outboxes to which the latest module with this table has sent its writes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) feeds: BTreeSet<String>,
 }
 
 impl Stored {

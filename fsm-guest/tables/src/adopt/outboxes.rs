@@ -59,20 +59,24 @@ impl Adoption<'_> {
     /// `stored` must not be updated yet.
     pub(super) fn check_messages(&mut self, table: &TableInfo, stored: &mut Stored) {
         let (layout, name, is_known) = (table.layout, table.layout.name, stored.version > 0);
-        for feed in outbox::feeds(self.definition, layout)
-            .filter(|_| is_known && layout.version > stored.version)
-        {
-            self.warnings.push(format!(
-                "the conversion of {name} sends no messages to the outbox {}",
-                feed.layout.name
-            ));
+        let fed = std::mem::take(&mut stored.feeds);
+        for feed in outbox::feeds(self.definition, layout).map(|it| it.layout) {
+            stored.feeds.insert(feed.stored.to_owned());
+            if is_known && !fed.contains(feed.stored) {
+                self.warnings.push(format!(
+                    "the outbox {} lacks the changes of {name} from before this version",
+                    feed.name
+                ));
+            } else if is_known && layout.version > stored.version {
+                self.warnings.push(format!(
+                    "the conversion of {name} sends no messages to the outbox {}",
+                    feed.name
+                ));
+            }
         }
         let Some(info) = OutboxInfo::of(table) else {
             return;
         };
-        if is_known && !stored.is_used && !info.changes.is_empty() {
-            self.warnings.push(format!("the outbox {name} lacks the changes from the time in which the service did not have it"));
-        }
         let new = fields_of(info);
         let Some(old) = stored
             .messages

@@ -4,9 +4,9 @@ use rkv_fsm::stored::Map;
 
 use super::table;
 use crate::definition::Definition;
-use crate::failure::{BUILDING, MALFORMED};
+use crate::failure::BUILDING;
 use crate::layout::{Catalog, Import, LAST_ID, Place, own_key};
-use crate::{Result, outbox, refuse};
+use crate::{Result, refuse};
 
 /// Begins an import. It takes the place of an unfinished import only if it repeats that import, or replaces its rows.
 pub(super) fn begin(
@@ -35,13 +35,6 @@ pub(super) fn begin(
     }
     for name in tables {
         let layout = table(definition, name)?.layout;
-        let mut feeds = outbox::feeds(definition, layout).map(|it| it.layout.name);
-        if let Some(feed) = feeds.find(|feed| replace && !tables.iter().any(|it| it == feed)) {
-            let message = format!(
-                "emptying {name} would send no messages to the outbox {feed}: import without --replace, or replace both"
-            );
-            return refuse(MALFORMED, message);
-        }
         if replace {
             empty(map, catalog, layout.stored);
         }

@@ -14,7 +14,7 @@ use crate::key::{has_null, shown};
 use crate::layout::{self, Import, SHAPES, json};
 use crate::row::{self, Object, VERSION};
 use crate::write::check_length;
-use crate::{Db, Failure, Result, map_keys, members, refuse};
+use crate::{Db, Failure, Result, map_keys, members, outbox, refuse};
 
 /// The quota overhead of a key-value pair: 32 bytes that the host adds, and up to 3 for the id at the start of the key.
 const PAIR_BYTES: usize = 32 + 3;
@@ -157,7 +157,7 @@ impl Batch<'_> {
         }
         let replaces_all =
             self.replaces || self.import.is_some() && db.catalog.import == Some(Import::Replace);
-        let row = db.accept_message(table, row, old.as_deref(), replaces_all)?;
+        let row = outbox::operator::accept(db, table, row, old.as_deref(), replaces_all)?;
         Ok(Input { row, kept, old })
     }
 

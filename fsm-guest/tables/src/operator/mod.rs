@@ -14,13 +14,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::{brief, list};
 use crate::definition::{Definition, IndexInfo, TableInfo};
-use crate::failure::MALFORMED;
+use crate::failure::{MALFORMED, NOT_FOUND};
 use crate::jobs::{self, State};
 use crate::key::{entry, span_of};
 use crate::layout::{self, CATALOG, Catalog, LAST_ID, json, own_key};
 use crate::row::Object;
 use crate::timers::Timers;
-use crate::{Cursor, Db, Result, Tx, refuse, row, verify};
+use crate::{Cursor, Db, Result, Tx, outbox, refuse, row, verify};
 use input::{Batch, Input, expect_tag};
 
 pub(crate) const PROTOCOL: &str = "rkv:tables-operator@1";
@@ -195,8 +195,12 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
                 .iter()
                 .try_for_each(|it| imports::expect_running(tx.catalog, *it))?;
             for input in &batch.rows {
-                let Input { row, kept, old } = batch.read(tx, table, input)?;
                 let is_import = batch.import.is_some();
+                let Input { row, kept, old } = match batch.read(tx, table, input) {
+                    // A message that was delivered after the check of the import.
+                    Err(failure) if is_import && failure.code == NOT_FOUND => continue,
+                    read => read?,
+                };
                 if is_import {
                     batch.check_kept(tx, table.layout, &kept)?;
                 }
@@ -252,6 +256,15 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
             stale.push((table.layout.stored, index.stored));
         }
         Command::EndImport { import } => imports::expect_latest(tx.catalog, *import)?,
+        Command::BeginImport {
+            tables,
+            replace: true,
+            ..
+        } => {
+            for name in tables {
+                outbox::operator::check_replacement(tx, table(definition, name)?, tables)?;
+            }
+        }
         Command::BeginImport { .. } | Command::Resume {} => {}
     }
     Ok(())

@@ -2,21 +2,18 @@
 
 use std::time::Duration;
 
-use rkv_tuple::{Element, numbered, skip};
 use serde_json::value::RawValue;
 
 use super::calls::{
     Ack, Acknowledged, After, Discard, Fail, Handled, Leased, Nothing, Refused, Retry, Status,
     Take, Taken,
 };
-use super::{DEAD, ORDER, OutboxInfo, OutboxMessage, READY, backlog, packed, room};
+use super::{DEAD, ORDER, OutboxInfo, OutboxMessage, READY, backlog, decode, packed, room};
 use crate::call::brief;
 use crate::definition::TableInfo;
 use crate::failure::{MALFORMED, NOT_FOUND};
-use crate::key::span_of;
 use crate::scan::Found;
-use crate::typed::parse;
-use crate::{Db, Page, Result, Steady, Timestamp, Tx, Uuid, refuse, row};
+use crate::{Db, Page, Result, Steady, Timestamp, Tx, Uuid, refuse};
 
 /// The most messages of one call.
 const MAX_MESSAGES: u32 = 1_000;
@@ -102,7 +99,7 @@ fn first_messages(
 ) -> Vec<OutboxMessage> {
     let (mut messages, mut bytes) = (Vec::new(), 0);
     for found in rows.take(most as usize) {
-        messages.push(row::expect(table.layout, &found.key, parse(&found.json)));
+        messages.push(decode(table, &found.key, &found.json));
         bytes += found.json.len();
         if bytes >= FULL_BYTES {
             break;
@@ -315,12 +312,7 @@ pub(super) fn discard(
 pub(super) fn backlog(db: &Db<'_>, table: &'static TableInfo, _: Nothing) -> Result<Status> {
     let counts = backlog::of(db, table);
     let index = db.complete_index(table, &table.layout.indexes[READY])?;
-    let first = db
-        .map()
-        .page(&span_of(&numbered(index)), false, 1, 0)
-        .pairs
-        .pop();
-    let ready_ms = first.and_then(|(entry, _)| Element::take(&mut skip(&entry, 1))?.as_u64());
+    let ready_ms = db.first_number(index, false);
     Ok(Status {
         messages: counts.messages,
         dead: counts.dead,
@@ -338,9 +330,7 @@ pub(super) fn dead(
     let (rows, next) = db
         .scan(table, Some(DEAD), &[])?
         .page(asked.after, DEFAULT_MESSAGES as usize)?;
-    let items = rows
-        .iter()
-        .map(|it| row::expect(table.layout, &it.key, parse(&it.json)));
+    let items = rows.iter().map(|it| decode(table, &it.key, &it.json));
     Ok(Page {
         items: items.collect(),
         next,
@@ -351,9 +341,10 @@ pub(super) fn dead(
 #[cfg(not(target_arch = "wasm32"))]
 pub(crate) fn waiting(db: &Db<'_>, outbox: &str) -> Result<Vec<Box<RawValue>>> {
     let table = db.outbox(outbox)?;
-    let decode =
-        |it: Found| row::expect(table.layout, &it.key, parse::<OutboxMessage>(&it.json)).data;
-    Ok(db.scan(table, None, &[])?.map(decode).collect())
+    let rows = db.scan(table, None, &[])?;
+    Ok(rows
+        .map(|it| decode(table, &it.key, &it.json).data)
+        .collect())
 }
 
 /// Acknowledges the oldest message, for tests.

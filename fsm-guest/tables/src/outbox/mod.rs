@@ -6,6 +6,7 @@
 mod backlog;
 pub(crate) mod calls;
 pub(crate) mod delivery;
+pub(crate) mod operator;
 mod room;
 
 use std::any::Any;
@@ -20,7 +21,7 @@ use serde_json::value::RawValue;
 
 use crate::call::brief;
 use crate::definition::{Definition, Describe, Layout, Row, RowType, TableInfo};
-use crate::failure::{MALFORMED, NOT_FOUND, TOO_LONG};
+use crate::failure::{MALFORMED, TOO_LONG};
 use crate::key::{path_of, span_of, within};
 use crate::layout::{Import, json};
 use crate::typed::{self, parse, table_of};
@@ -334,11 +335,7 @@ impl Db<'_> {
 
     fn message(&self, table: &TableInfo, number: u64) -> Option<OutboxMessage> {
         let key = packed(number);
-        Some(row::expect(
-            table.layout,
-            &key,
-            parse(&self.stored(table, &key)?),
-        ))
+        Some(decode(table, &key, &self.stored(table, &key)?))
     }
 
     /// The number of the oldest message with a packed key.
@@ -360,46 +357,11 @@ impl Db<'_> {
         });
         first.is_none_or(|first| first >= message.number)
     }
+}
 
-    /// Adapts a row that an operator writes, if it is a message. Its `ready` may be from the clock of another machine.
-    ///
-    /// Unless all rows are replaced, only a waiting message can be written. Any other may have been acknowledged, and its reply
-    /// would then run twice.
-    pub(crate) fn accept_message(
-        &self,
-        table: &TableInfo,
-        row: Row,
-        old: Option<&[u8]>,
-        replaces_all: bool,
-    ) -> Result<Row> {
-        if OutboxInfo::of(table).is_none() {
-            return Ok(row);
-        }
-        let (name, mut message): (_, OutboxMessage) = (
-            table.layout.name,
-            row::expect(table.layout, &row.key, parse(&row.json)),
-        );
-        if !replaces_all
-            && old.is_none_or(|it| parse::<OutboxMessage>(it).is_ok_and(|it| it.id != message.id))
-        {
-            let id = message.id;
-            return refuse(
-                NOT_FOUND,
-                format!(
-                    "the message {id} does not wait in {name}, and may have been delivered: import with --replace, or with `--ignore {name}`"
-                ),
-            );
-        }
-        check_size(
-            name,
-            "key",
-            message.key.as_ref().map_or(0, String::len),
-            MAX_KEY_BYTES,
-        )?;
-        message.ready =
-            (message.dead.is_none() && self.is_first(table, &message)).then(|| self.now());
-        Ok(room::with_reserve(&message))
-    }
+/// Reads the row of a message.
+fn decode(table: &TableInfo, key: &[u8], json: &[u8]) -> OutboxMessage {
+    row::expect(table.layout, key, parse(json))
 }
 
 fn packed(number: u64) -> Vec<u8> {

@@ -1,5 +1,6 @@
 //! Outboxes: leases, order, retries, dead letters, replies and feeds.
 
+mod operator;
 mod versions;
 
 use std::collections::BTreeMap;
@@ -9,7 +10,7 @@ use rkv_tables::failure::{MALFORMED, NOT_FOUND, TOO_LONG};
 use rkv_tables::prelude::*;
 use serde_json::{Value, json};
 
-use crate::{operate, own_value};
+use crate::operate;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -259,42 +260,6 @@ fn a_feed_has_every_write_also_of_an_operator() {
             .unwrap_err()
             .message
             .contains("no messages to the outbox feed")
-    );
-}
-
-#[test]
-fn an_operator_can_neither_stall_a_key_nor_break_its_order_nor_repeat_a_message() {
-    let mut test = Test::<Shop>::new();
-    [("b", 1), ("a", 2), ("a", 3), ("a", 4)]
-        .into_iter()
-        .for_each(|(key, it)| send(&mut test, key, it));
-    let id = take(&mut test, "mail")[0]["id"].clone();
-    operate(
-        &mut test,
-        json!({"delete": {"table": "mail", "key": "1502"}}),
-    )
-    .unwrap();
-    let row = |number| json!({"number": number, "id": id, "key": "a", "data": 0, "sent": "2020-01-01", "attempts": 0, "ready": 1_u64 << 50});
-    let mut put = |number| {
-        operate(
-            &mut test,
-            json!({"put": {"table": "mail", "rows": [row(number)]}}),
-        )
-    };
-    assert_eq!(
-        [put(2).unwrap_err().code, put(3).unwrap_err().code],
-        [NOT_FOUND; 2]
-    );
-    put(1).unwrap();
-    for expected in [0, 3, 4] {
-        let taken = take(&mut test, "mail");
-        assert_eq!(data(&taken), [expected]);
-        ack(&mut test, &taken[0]);
-    }
-    assert!(
-        own_value(&mut test, "outboxes")
-            .to_string()
-            .contains(r#""messages":0,"oldest_ms":null"#)
     );
 }
 

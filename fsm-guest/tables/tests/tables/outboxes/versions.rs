@@ -21,14 +21,35 @@ fn a_version_that_would_misread_waiting_messages_is_refused_or_warns() {
             .to_string()
             .contains("the messages that wait in mail keep their old data")
     );
-    let back = retyped.activate::<Shop>().unwrap();
-    assert!(
-        back.schema()["warnings"]
-            .to_string()
-            .contains("the outbox feed lacks the changes")
-    );
     test.run(|tx| tx.send(Shop::CHARGE, &1)).unwrap();
     assert!(refusal::<Retyped>(&test).contains("the messages that wait in charge"));
+}
+
+#[test]
+fn a_feed_warns_of_the_writes_that_it_has_missed() {
+    #[table(notes)]
+    struct Note {
+        #[key]
+        id: u32,
+    }
+
+    struct Without;
+    #[service(tables(Order))]
+    impl Without {}
+
+    struct Other;
+    #[service(tables(Order, Note), outboxes(feed(changes(Note))))]
+    impl Other {}
+
+    fn warns<Next: rkv_tables::Service>(test: &Test<impl rkv_tables::Service>) -> bool {
+        let warnings = test.activate::<Next>().unwrap().schema()["warnings"].to_string();
+        warnings.contains("the outbox feed lacks the changes of")
+    }
+
+    let test = Test::<Shop>::new();
+    assert!(!warns::<Shop>(&test) && !warns::<Other>(&test));
+    assert!(warns::<Shop>(&test.activate::<Without>().unwrap()));
+    assert!(warns::<Shop>(&test.activate::<Other>().unwrap()));
 }
 
 #[test]
