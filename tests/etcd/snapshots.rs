@@ -251,6 +251,30 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
         2,
         &["auth revision 2"],
     );
+    // Its revision is higher, but its history is another one.
+    fs::copy(&older, &database).unwrap();
+    for number in 0..20 {
+        let role = json!({"name": format!("role-{number}")});
+        call(&newer.client(1), "", "auth/role/add", &role)
+            .await
+            .expect(200);
+    }
+    save(&newer.client(1), "", &of_rkv).await;
+    let backup = cluster.folder().join("backup");
+    fs::write(
+        &backup,
+        newer.client(1).get("/backup").await.expect(200).body,
+    )
+    .unwrap();
+    for file in [&of_rkv, &backup] {
+        assert_exit(
+            &restore(&cluster, file, None).await,
+            2,
+            &["if etcd has not been used since"],
+        );
+    }
+    let exit = restore(&cluster, &snapshot_of("3.4.23"), None).await;
+    assert_exit(&exit, 2, &["other keys or users"]);
     // A link to itself cannot be opened, not even by root.
     fs::remove_file(&database).unwrap();
     std::os::unix::fs::symlink(&database, &database).unwrap();

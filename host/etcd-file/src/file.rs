@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 use rkv_auth::Auth;
@@ -13,6 +14,7 @@ use crate::bolt::{Bucket, Meta, Pair, Source, Walk};
 use crate::envelope;
 use crate::error::{Error, Result, shown};
 use crate::schema::{self, FIRST_REVISION, Lease, Revision, decode};
+use crate::sorter::Sorter;
 use crate::users::Users;
 
 /// A snapshot of etcd, a copy of its file `db`, or a snapshot that rkv wrote for etcd.
@@ -29,14 +31,14 @@ pub struct Checked {
     pub(crate) keys: Bucket,
     pub(crate) leases: Option<Bucket>,
     has_change_at_first: bool,
+    /// The state of a hash after all users and roles.
+    of_users: Sha256,
     /// Whether the file has a checksum. Without one, damage inside a value goes unnoticed.
     pub has_checksum: bool,
     /// The current revision.
     pub revision: u64,
     /// The revision that etcd reports. After a compaction by etcd 3.4, `revision` can be one higher.
     pub revision_in_etcd: u64,
-    /// A hash of the users, the roles and the newest version. It tells two histories apart that have reached the same revision.
-    pub fingerprint: [u8; 32],
     /// The index of the last entry of etcd's log that the file reflects.
     pub applied: u64,
     /// The oldest revision that can be read.
@@ -83,10 +85,10 @@ impl EtcdFile {
             keys: bucket_of_keys(&buckets)?,
             leases: buckets.get(schema::LEASES).copied(),
             has_change_at_first: false,
+            of_users: Sha256::new(),
             has_checksum,
             revision: FIRST_REVISION,
             revision_in_etcd: FIRST_REVISION,
-            fingerprint: [0; 32],
             applied: 0,
             first: FIRST_REVISION,
             versions: 0,
@@ -95,7 +97,6 @@ impl EtcdFile {
             notes: Vec::new(),
         };
         let (mut users, mut has_alarm) = (Users::default(), false);
-        let (mut hash, mut newest) = (Sha256::new(), Vec::new());
         // The compaction comes before the keys. In the order of their names, the roles come before the users.
         let mut buckets = Vec::from_iter(buckets);
         buckets.sort_by_key(|(name, _)| name != schema::META);
@@ -103,10 +104,8 @@ impl EtcdFile {
             walk.pairs(bucket, |pair| {
                 on_read(pair.value.len() as u64);
                 has_alarm |= name == schema::ALARMS;
-                match &name[..] {
-                    schema::KEYS => pair.value.clone_into(&mut newest),
-                    schema::ROLES | schema::USERS => hash.update(pair.value),
-                    _ => {}
+                if matches!(&name[..], schema::ROLES | schema::USERS) {
+                    checked.of_users.update(pair.value);
                 }
                 match &name[..] {
                     schema::KEYS => checked.add_version(pair),
@@ -119,7 +118,6 @@ impl EtcdFile {
                 }
             })?;
         }
-        checked.fingerprint = hash.chain_update(newest).finalize().into();
         (checked.auth, checked.notes) = users.finish()?;
         if has_alarm {
             let note = "etcd had raised an alarm. If that was CORRUPT, compare the snapshots of its members";
@@ -149,6 +147,28 @@ fn bucket_of_keys(buckets: &BTreeMap<Vec<u8>, Bucket>) -> Result<Bucket> {
 }
 
 impl Checked {
+    /// A hash of the current keys with their revisions, of the users and roles, and of whether authentication is on. A compaction
+    /// does not change it. Sorts with a temporary file in `scratch`, or else in memory.
+    pub fn fingerprint(&self, scratch: Option<&Path>) -> Result<[u8; 32]> {
+        let mut current = Sorter::new(scratch)?;
+        self.file.walk().pairs(self.keys, |pair| {
+            if let (revision, Some(kv)) = version_of(pair)? {
+                let version = (!revision.is_deletion).then(|| Sha256::digest(pair.value));
+                current.set(&Sha256::digest(kv.key), version.as_ref().map(|it| &it[..]))?;
+            }
+            Ok(())
+        })?;
+        let mut hash = self
+            .of_users
+            .clone()
+            .chain_update([u8::from(self.auth.enabled)]);
+        current.scan(&[], |_, version| {
+            hash.update(version);
+            Ok(true)
+        })?;
+        Ok(hash.finalize().into())
+    }
+
     fn add_version(&mut self, pair: Pair<'_>) -> Result<()> {
         let (revision, kv) = version_of(pair)?;
         self.has_change_at_first |= revision.main == self.first && kv.is_some();

@@ -137,14 +137,29 @@ fn a_compaction_that_has_dropped_its_own_changes_leaves_no_older_revision_readab
 }
 
 #[test]
-fn two_histories_with_the_same_revision_have_different_fingerprints() {
-    let of = |key, compacted| {
-        let writes = [(2, "a", Some(("1", 0))), (3, key, Some(("1", 0)))];
-        let file = database(&writes, compacted, &[], &Auth::default());
-        checked(file).unwrap().fingerprint
+fn a_fingerprint_depends_on_the_current_keys_and_the_users_but_not_on_the_history() {
+    let of = |writes: &[Write<'_>], compacted, auth: &Auth| {
+        let file = checked(database(writes, compacted, &[], auth)).unwrap();
+        file.fingerprint(None).unwrap()
     };
-    assert_ne!(of("b", 2), of("c", 2));
-    assert_eq!(of("b", 2), of("b", 3));
+    let put = |revision, key, value| (revision, key, Some((value, 0)));
+    let (writes, mut auth) = (
+        [put(2, "a", "1"), put(3, "b", "1")],
+        some_users(&format!("$2a$04${}", "a".repeat(53))),
+    );
+    let own = of(&writes, 1, &auth);
+    assert_ne!(own, of(&[put(2, "a", "2"), writes[1]], 1, &auth));
+    assert_eq!(
+        own,
+        of(
+            &[writes[0], writes[1], put(4, "c", "1"), (5, "c", None)],
+            3,
+            &auth
+        )
+    );
+    assert_ne!(own, of(&writes, 1, &Auth::default()));
+    auth.enabled = !auth.enabled;
+    assert_ne!(own, of(&writes, 1, &auth));
 }
 
 #[test]

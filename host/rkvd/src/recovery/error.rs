@@ -52,6 +52,20 @@ pub enum RecoveryError {
         /// The change that is missing from the snapshot, as part of the message.
         lack: String,
     },
+    /// The database of etcd in the data directory has another history than the snapshot, or is from another member.
+    #[error(
+        "the snapshot has other keys or users than {}; nothing was written: start etcd again, take a new snapshot from this \
+         member and stop etcd, or move the folder `member` away to give up its data",
+        .0.display()
+    )]
+    OtherThanEtcd(PathBuf),
+    /// rkv has written the file, and the data directory has other data of etcd. Either can be the newer one.
+    #[error(
+        "this backup of rkv may lack data that etcd has in {}; nothing was written: if etcd has not been used since the move to \
+         rkv, move the folder `member` away. Otherwise restore a new snapshot of etcd",
+        .0.display()
+    )]
+    BesideEtcd(PathBuf),
     /// The log of etcd has writes that neither its database nor the snapshot has.
     #[error(
         "the snapshot may lack writes that {} has from entry {index} on, as after a crash of etcd; nothing was written: start \

@@ -1,5 +1,6 @@
 //! `rkvd restore` with a file of etcd: creates a cluster with the bundled store, and with etcd's keys and users.
 
+use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::fs::File;
 use std::io::{self, Write};
@@ -44,7 +45,7 @@ pub(super) fn restore(
     let checked = checked.map_err(RecoveryError::etcd(path))?;
     drop(progress);
     line(out, "etcd", describe(&checked))?;
-    expect_nothing_newer(data_dir, path, || Ok(Position::of(&checked)))?;
+    expect_nothing_newer(data_dir, path, || Ok(&checked))?;
 
     let size = checked.bytes + checked.versions * BYTES_PER_VERSION;
     let cluster = NewCluster::begin(data_dir, id, size)?;
@@ -55,10 +56,10 @@ pub(super) fn restore(
 
 /// Fails if etcd has changed keys or users after the file `snapshot` was taken: in `data_dir`, or in the data directory whose
 /// database that file is.
-pub(super) fn expect_nothing_newer(
+pub(super) fn expect_nothing_newer<C: Borrow<Checked>>(
     data_dir: &Path,
     snapshot: &Path,
-    of_snapshot: impl FnOnce() -> Result<Position, RecoveryError>,
+    of_snapshot: impl FnOnce() -> Result<C, RecoveryError>,
 ) -> Result<(), RecoveryError> {
     let resolved = snapshot.canonicalize()?;
     let is_home = |dir: &Path| {
@@ -79,45 +80,55 @@ pub(super) fn expect_nothing_newer(
     }
     let own = of_snapshot()?;
     for dir in dirs {
-        let path = dir.join(ETCD_DATABASE);
-        let found = match is_home(dir) {
-            true => Some(own),
-            false => position_of(&path)?,
+        let applied = match is_home(dir) {
+            true => Some(own.borrow().applied),
+            false => compare(own.borrow(), dir)?,
         };
-        if let Some(lack) = found.and_then(|it| own.lack(&it)) {
-            return Err(RecoveryError::OlderThanEtcd { path, lack });
-        }
-        expect_nothing_in_log(dir.join(ETCD_LOG), own, found)?;
+        expect_nothing_in_log(dir.join(ETCD_LOG), applied)?;
     }
     Ok(())
 }
 
-/// Fails if etcd's log may have writes that are neither in the snapshot nor in the `database` beside that log.
+/// Fails unless the database in `dir` is empty, or has the keys and users of the snapshot. Returns the index up to which the
+/// snapshot reflects the log in `dir`, or `None` without a database.
+///
+/// Revisions and indexes prove nothing, because etcd gives them out again after it was restored from a snapshot.
+fn compare(own: &Checked, dir: &Path) -> Result<Option<u64>, RecoveryError> {
+    let path = dir.join(ETCD_DATABASE);
+    let Some(found) = read_database(&path)? else {
+        return Ok(None);
+    };
+    if let Some(lack) = Position::of(own).lack(&Position::of(&found)) {
+        return Err(RecoveryError::OlderThanEtcd { path, lack });
+    }
+    let of = |file: &Checked| file.fingerprint(Some(dir)).map_err(RecoveryError::import);
+    if of(own)? == of(&found)? {
+        Ok(Some(found.applied))
+    } else if found.versions == 0 && found.auth.users.is_empty() && found.auth.roles.is_empty() {
+        Ok(Some(0))
+    } else {
+        Err(RecoveryError::OtherThanEtcd(path))
+    }
+}
+
+/// Fails if etcd's log may have writes after the index `applied` of the database beside that log.
 ///
 /// etcd 3.4 does not record the index of `auth enable`, or of a write that has changed nothing. Such a write is refused too,
 /// because no file proves that etcd has applied it.
-fn expect_nothing_in_log(
-    path: PathBuf,
-    snapshot: Position,
-    database: Option<Position>,
-) -> Result<(), RecoveryError> {
-    // An etcd that was restored from a snapshot has numbered its entries anew, so the snapshot's own index proves nothing.
-    let same = database
-        .filter(|it| (it.revision, it.fingerprint) == (snapshot.revision, snapshot.fingerprint));
-    let applied = same.map_or(0, |it| it.applied);
-    match rkv_etcd_file::first_write_after(&path, applied) {
+fn expect_nothing_in_log(path: PathBuf, applied: Option<u64>) -> Result<(), RecoveryError> {
+    match rkv_etcd_file::first_write_after(&path, applied.unwrap_or_default()) {
         Ok(None) => Ok(()),
         Ok(Some(index)) => Err(RecoveryError::OlderThanEtcdLog { path, index }),
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
             Err(RecoveryError::UnreadableEtcd { path, source })
         }
-        Err(_) if database.is_some() => Err(RecoveryError::NoEtcdLog(path)),
+        Err(_) if applied.is_some() => Err(RecoveryError::NoEtcdLog(path)),
         Err(_) => Ok(()),
     }
 }
 
 /// `None` if etcd's database is missing or damaged, since that is a reason to restore.
-fn position_of(path: &Path) -> Result<Option<Position>, RecoveryError> {
+fn read_database(path: &Path) -> Result<Option<Checked>, RecoveryError> {
     let path = path.to_owned();
     let file = match File::open(&path) {
         Ok(file) if is_in_use(&file) => return Err(RecoveryError::RunningEtcd(path)),
@@ -125,29 +136,23 @@ fn position_of(path: &Path) -> Result<Option<Position>, RecoveryError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(source) => return Err(RecoveryError::UnreadableEtcd { path, source }),
     };
-    Ok(file.and_then(|it| Some(Position::of(&it.check(|_| {}).ok()?))))
+    Ok(file.and_then(|it| it.check(|_| {}).ok()))
 }
 
 /// How far the changes in a file go.
-#[derive(Clone, Copy)]
-pub(super) struct Position {
+struct Position {
     revision: u64,
     /// A change of users does not raise `revision`, and `auth enable` does not even raise this.
     auth_revision: u64,
     is_auth_enabled: bool,
-    fingerprint: [u8; 32],
-    /// The index in etcd's log.
-    applied: u64,
 }
 
 impl Position {
-    pub(super) fn of(checked: &Checked) -> Self {
+    fn of(checked: &Checked) -> Self {
         Self {
             revision: checked.revision_in_etcd,
             auth_revision: checked.auth.revision(),
             is_auth_enabled: checked.auth.enabled,
-            fingerprint: checked.fingerprint,
-            applied: checked.applied,
         }
     }
 
@@ -176,7 +181,7 @@ impl Position {
 pub(super) fn describe(checked: &Checked) -> String {
     let (first, revision, auth) = (checked.first, checked.revision, &checked.auth);
     format!(
-        "{}, revisions {first} to {revision}, {} users, {} roles, authentication {}",
+        "{}, revisions {first} to {revision}, {} users, {} roles, authentication {}{}",
         match checked.has_checksum {
             true => "a snapshot",
             false => "a database without a checksum",
@@ -184,6 +189,11 @@ pub(super) fn describe(checked: &Checked) -> String {
         auth.users.len(),
         auth.roles.len(),
         if auth.enabled { "on" } else { "off" },
+        // An operator compares this between members. A change of users does not raise the revision.
+        match checked.has_checksum {
+            true => String::new(),
+            false => format!(", up to entry {} of its log", checked.applied),
+        },
     )
 }
 
@@ -293,8 +303,6 @@ mod tests {
             revision: 5,
             auth_revision,
             is_auth_enabled,
-            fingerprint: [0; 32],
-            applied: 9,
         };
         assert!(at(4, false).lack(&at(4, true)).is_some());
         assert_eq!(at(5, false).lack(&at(4, true)), None);
