@@ -23,6 +23,7 @@ use rkv_fsm::stored::Map;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::definition::Layout;
 use crate::jobs::{Job, Kind};
 
 pub(crate) const CATALOG: &[u8] = b"\x14\x02catalog\0";
@@ -106,6 +107,13 @@ pub(crate) struct Place {
 }
 
 impl Catalog {
+    /// Whether an import that has not ended writes to a table.
+    pub(crate) fn imports(&self, table: &Layout) -> bool {
+        self.imported
+            .iter()
+            .any(|it| it == table.name || it == table.stored)
+    }
+
     pub(crate) fn new_id(&mut self) -> u32 {
         self.last_id += 1;
         self.last_id

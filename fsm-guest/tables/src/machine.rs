@@ -78,7 +78,10 @@ impl<S: Service> StoredMachine for Machine<S> {
             expect_all_rows(tx)?;
             match function {
                 Function::Own(run) => run(tx, arguments),
-                Function::OfOutbox(run, table) => run(tx, table, arguments),
+                Function::OfOutbox(run, table) => {
+                    outbox::operator::expect_no_import(tx, table)?;
+                    run(tx, table, arguments)
+                }
             }
         })
     }

@@ -63,6 +63,9 @@ pub struct Outbox {
     pub attempts: u32,
     /// Whether a function of the service receives the replies.
     pub replies: bool,
+    /// Whether this or any earlier version has had such a function.
+    #[serde(default)]
+    pub ever_replies: bool,
     /// The tables whose writes become messages.
     pub changes: Vec<String>,
 }

@@ -41,6 +41,12 @@ pub(crate) struct Stored {
     /// For an outbox, the fields that the data of its messages can have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) messages: Option<Columns>,
+    /// How the latest change of [`Self::messages`] misreads the messages that waited then, unless the outbox was empty since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) misread: Option<String>,
+    /// Whether any module has had a function for the replies of this outbox.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_replies: bool,
     /// The stored names of the outboxes to which the latest module with this table has sent its writes.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) feeds: BTreeSet<String>,
@@ -200,11 +206,17 @@ impl Columns {
         names.map(String::as_str).collect()
     }
 
+    /// The fields of the latest module.
+    pub(crate) fn used(&self) -> impl Iterator<Item = &str> {
+        let used = self.0.iter().filter(|(_, column)| column.is_used);
+        used.map(|(name, _)| name.as_str())
+    }
+
     /// The fields of the latest module that are missing from `fields`.
     pub(crate) fn removed(&self, fields: &Fields) -> Vec<&str> {
-        let used = self.0.iter().filter(|(_, column)| column.is_used);
-        let names = used.filter(|(name, _)| !fields.contains_key(*name));
-        names.map(|(name, _)| name.as_str()).collect()
+        self.used()
+            .filter(|name| !fields.contains_key(*name))
+            .collect()
     }
 
     /// Records that a conversion reads only these fields.

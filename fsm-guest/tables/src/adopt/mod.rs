@@ -66,7 +66,11 @@ pub(crate) fn adopt(map: &mut Map, now: &Context, definition: &'static Definitio
     adoption.leave_tables(&mut shapes, &described);
     for (table, fields) in definition.tables.iter().zip(&mut described.tables) {
         let stored = shapes.tables.entry(table.layout.stored.to_owned());
-        adoption.take_table(table, fields, stored.or_default());
+        let stored = stored.or_default();
+        adoption.take_table(table, fields, stored);
+        if stored.has_replies {
+            described.schema["outboxes"][table.layout.name]["ever_replies"] = true.into();
+        }
     }
     if adoption.reasons.is_empty() {
         adoption.start_jobs();

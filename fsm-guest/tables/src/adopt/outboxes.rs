@@ -6,6 +6,7 @@ use serde_json::json;
 use super::Adoption;
 use super::columns::{Columns, Stored};
 use crate::definition::{Definition, TableInfo};
+use crate::outbox::operator::WHOLE_DATA;
 use crate::outbox::{self, OutboxInfo, calls};
 use crate::shape::{Fields, fields};
 
@@ -47,7 +48,7 @@ fn fields_of(info: &OutboxInfo) -> Fields {
     let own = fields(schema.as_value(), generator.definitions());
     match own.is_empty() {
         true => fields(
-            &json!({ "properties": { "data": schema }, "required": ["data"] }),
+            &json!({ "properties": { WHOLE_DATA: schema }, "required": [WHOLE_DATA] }),
             generator.definitions(),
         ),
         false => own,
@@ -77,13 +78,14 @@ impl Adoption<'_> {
         let Some(info) = OutboxInfo::of(table) else {
             return;
         };
+        stored.has_replies |= info.reply.is_some();
         let new = fields_of(info);
         let Some(old) = stored
             .messages
             .as_mut()
             .filter(|_| self.rows(layout.stored, 1) > 0)
         else {
-            stored.messages = Some(Columns::new(&new));
+            (stored.messages, stored.misread) = (Some(Columns::new(&new)), None);
             return;
         };
         let (added, removed) = (old.added(&new).join(", "), old.removed(&new).join(", "));
@@ -95,13 +97,16 @@ impl Adoption<'_> {
                 .into_iter()
                 .next(),
         };
+        // A version that adds a function for replies must not inherit a change that was only warned about.
+        let inherited = stored.misread.clone().filter(|_| info.reply.is_some());
+        stored.misread = misread.clone().or(stored.misread.take());
         // Without a function for replies, only the receiver reads the data, and may know both types.
         let messages = if info.reply.is_some() {
             &mut self.reasons
         } else {
             &mut self.warnings
         };
-        messages.extend(misread.map(|it| {
+        messages.extend(misread.or(inherited).map(|it| {
             format!("the messages that wait in {name} keep their old data, and {it}: deliver them first, or add another outbox")
         }));
         old.take_on(&new);

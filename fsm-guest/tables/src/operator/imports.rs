@@ -20,7 +20,13 @@ pub(super) fn begin(
     let has_emptied = matches!(catalog.import, Some(Import::Replace));
     let source = source.map(|it| rkv_tuple::tag(it.as_bytes()));
     let is_repetition = !has_emptied && source.is_some() && source == catalog.import_source;
-    let is_left_out = |name: &&String| !tables.contains(name) || !(replace || is_repetition);
+    // A table may have been renamed since the other import began.
+    let is_named = |name: &str| {
+        tables
+            .iter()
+            .any(|it| it == name || table(definition, it).is_ok_and(|it| it.layout.stored == name))
+    };
+    let is_left_out = |name: &&String| !is_named(name) || !(replace || is_repetition);
     if let Some(name) = catalog.imported.iter().find(is_left_out) {
         let (verb, repetition) = match (has_emptied, &catalog.import_source) {
             (true, _) => ("has emptied", " repeat it with --replace,"),

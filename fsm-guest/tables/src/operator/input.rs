@@ -12,6 +12,7 @@ use crate::definition::{Layout, Row, TableInfo};
 use crate::failure::{FIRST_OWN, MALFORMED};
 use crate::key::{has_null, shown};
 use crate::layout::{self, Import, SHAPES, json};
+use crate::outbox::OutboxInfo;
 use crate::row::{self, Object, VERSION};
 use crate::write::check_length;
 use crate::{Db, Failure, Result, map_keys, members, outbox, refuse};
@@ -36,7 +37,7 @@ pub(super) struct Batch<'a> {
     pub(super) replaces: bool,
     #[serde(borrow)]
     pub(super) rows: Vec<&'a RawValue>,
-    /// Read when the first row has a field of another version.
+    /// Read when the first row needs them.
     #[serde(skip)]
     shapes: OnceCell<Shapes>,
 }
@@ -155,17 +156,32 @@ impl Batch<'_> {
         if let Some(tag) = tag {
             expect_tag(layout, &row.key, old.as_deref(), tag.as_deref())?;
         }
-        let replaces_all =
-            self.replaces || self.import.is_some() && db.catalog.import == Some(Import::Replace);
-        let row = outbox::operator::accept(db, table, row, old.as_deref(), replaces_all)?;
+        let import = match self.replaces {
+            true => Some(Import::Replace),
+            false => self.import.and(db.catalog.import),
+        };
+        let row = match OutboxInfo::of(table) {
+            Some(_) => outbox::operator::accept(
+                db,
+                (table, self.shapes(db)),
+                &row,
+                old.as_deref(),
+                import,
+            )?,
+            None => row,
+        };
         Ok(Input { row, kept, old })
+    }
+
+    fn shapes(&self, db: &Db<'_>) -> &Shapes {
+        self.shapes.get_or_init(|| layout::read(db.map(), SHAPES))
     }
 
     /// Checks the fields that only other versions of the service know against the types that these versions have recorded.
     pub(super) fn check_kept(&self, db: &Db<'_>, layout: &Layout, kept: &Object<'_>) -> Result<()> {
         for (name, json) in kept {
-            let shapes = self.shapes.get_or_init(|| layout::read(db.map(), SHAPES));
-            let field = shapes
+            let field = self
+                .shapes(db)
                 .tables
                 .get(layout.stored)
                 .and_then(|it| it.columns.get(name));
@@ -240,6 +256,10 @@ impl Batch<'_> {
                 .sum::<i64>()
         };
         checked.growth += bytes(&row::to_stored(layout, &row.json, &kept), &row.values);
+        if !self.replaces {
+            db.check_feeds(layout, &row)?;
+            checked.growth += outbox::operator::fed_bytes(db, table, &row) as i64;
+        }
         if let Some(old) = old {
             let values = row::inspected(table, db.catalog, &old).map(|it| it.values);
             checked.growth -= bytes(&old, &values.unwrap_or_default());

@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::{brief, list};
 use crate::definition::{Definition, IndexInfo, TableInfo};
-use crate::failure::{MALFORMED, NOT_FOUND};
+use crate::failure::MALFORMED;
 use crate::jobs::{self, State};
 use crate::key::{entry, span_of};
-use crate::layout::{self, CATALOG, Catalog, LAST_ID, json, own_key};
+use crate::layout::{self, CATALOG, Catalog, LAST_ID, SHAPES, json, own_key};
 use crate::row::Object;
 use crate::timers::Timers;
 use crate::{Cursor, Db, Result, Tx, outbox, refuse, row, verify};
@@ -195,12 +195,8 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
                 .iter()
                 .try_for_each(|it| imports::expect_running(tx.catalog, *it))?;
             for input in &batch.rows {
+                let Input { row, kept, old } = batch.read(tx, table, input)?;
                 let is_import = batch.import.is_some();
-                let Input { row, kept, old } = match batch.read(tx, table, input) {
-                    // A message that was delivered after the check of the import.
-                    Err(failure) if is_import && failure.code == NOT_FOUND => continue,
-                    read => read?,
-                };
                 if is_import {
                     batch.check_kept(tx, table.layout, &kept)?;
                 }
@@ -223,6 +219,7 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
             if tag.is_some() {
                 expect_tag(table.layout, key, Some(&old), tag.as_deref())?;
             }
+            outbox::operator::expect_order(tx, table)?;
             let before = entries(tx, table, key, &old, stale);
             tx.erase(table, key, &before);
         }
@@ -261,8 +258,13 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
             replace: true,
             ..
         } => {
-            for name in tables {
-                outbox::operator::check_replacement(tx, table(definition, name)?, tables)?;
+            let all = tables.iter().map(|name| table(definition, name));
+            let (all, shapes) = (
+                all.collect::<Result<Vec<_>>>()?,
+                layout::read(tx.map(), SHAPES),
+            );
+            for table in &all {
+                outbox::operator::check_replacement(tx, (table, &shapes), &all)?;
             }
         }
         Command::BeginImport { .. } | Command::Resume {} => {}

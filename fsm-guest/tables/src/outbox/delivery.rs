@@ -34,16 +34,19 @@ const MAX_BACKOFF_MS: u32 = 5 * 60 * 1_000;
 struct Receipt {
     number: u64,
     until: Steady,
+    /// Whether the consumer was asked for a reply.
+    wants_reply: bool,
     id: Uuid,
 }
 
 impl Receipt {
     fn parse(text: &str) -> Result<Self> {
-        let mut parts = text.splitn(3, '.');
+        let mut parts = text.splitn(4, '.');
         let mut parsed = || {
             Some(Self {
                 number: parts.next()?.parse().ok()?,
                 until: Steady(parts.next()?.parse().ok()?),
+                wants_reply: parts.next()? == "r",
                 id: parts.next()?.parse().ok()?,
             })
         };
@@ -86,7 +89,7 @@ fn expect_few<T>(list: &[T]) -> Result<()> {
 }
 
 /// Fails while an operator rebuilds the index that keeps the messages of a key in order.
-fn expect_order(db: &Db<'_>, table: &TableInfo) -> Result<()> {
+pub(super) fn expect_order(db: &Db<'_>, table: &TableInfo) -> Result<()> {
     db.complete_index(table, &table.layout.indexes[ORDER])
         .map(drop)
 }
@@ -143,7 +146,12 @@ pub(super) fn take(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Take) -> R
             ready,
             ..
         } = message;
-        let receipt = format!("{number}.{}.{id}", until.0);
+        let wants_reply = info(table).reply.is_some();
+        let receipt = format!(
+            "{number}.{}.{}.{id}",
+            until.0,
+            if wants_reply { 'r' } else { 'n' }
+        );
         messages.extend(ready.map(|_| Leased {
             id,
             key,
@@ -151,7 +159,7 @@ pub(super) fn take(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Take) -> R
             sent,
             attempt,
             receipt,
-            wants_reply: info(table).reply.is_some(),
+            wants_reply,
         }));
     }
     Ok(Taken { messages })
@@ -164,7 +172,11 @@ pub(super) fn ack(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Ack) -> Res
     let mut refused = Vec::new();
     for delivered in asked.messages {
         let receipt = Receipt::parse(&delivered.receipt)?;
-        let Some(message) = receipt.message(tx, table) else {
+        // A restore may have brought back an earlier message of the key, whose reply must run first.
+        let Some(message) = receipt
+            .message(tx, table)
+            .filter(|it| tx.is_first(table, it))
+        else {
             continue;
         };
         let Some(function) = &info(table).reply else {
@@ -173,6 +185,12 @@ pub(super) fn ack(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Ack) -> Res
         };
         let before = tx.usage().used_bytes;
         let done = tx.attempt(|tx| {
+            if !receipt.wants_reply && delivered.reply.is_none() {
+                return refuse(
+                    0,
+                    "it is missing, because the outbox took no replies when the message was taken",
+                );
+            }
             tx.remove(table, &packed(message.number));
             (function.run)(
                 tx,

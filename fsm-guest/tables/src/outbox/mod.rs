@@ -273,21 +273,9 @@ impl Tx<'_> {
         room::insert(self, table, &message);
     }
 
-    /// Fails if a row is too large for an outbox that receives the writes of its table.
-    pub(crate) fn check_feeds(&self, layout: &Layout, row: &Row) -> Result<()> {
-        feeds(self.definition, layout)
-            .try_for_each(|it| check_size(it.layout.name, "data", row.json.len(), MAX_DATA_BYTES))
-    }
-
     /// Sends a change of the row with a packed key to the outboxes that receive the writes of its table.
     pub(crate) fn feed(&mut self, layout: &Layout, key: &[u8], change: &Change<'_>) {
-        // An import that replaces a table also replaces these outboxes.
-        if self.catalog.import == Some(Import::Replace)
-            && self.catalog.imported.iter().any(|it| it == layout.name)
-        {
-            return;
-        }
-        for table in feeds(self.definition, layout) {
+        for table in self.feeds(layout) {
             // With the stored name, the changes of a row stay in order after a rename. Rows whose long keys have the same
             // beginning share their order, which does no harm.
             let name = path_of(layout.stored, key);
@@ -320,6 +308,19 @@ impl Tx<'_> {
 }
 
 impl Db<'_> {
+    /// The outboxes that get a message for a write of a table now. An import that replaces the table also replaces them.
+    fn feeds(&self, layout: &Layout) -> impl Iterator<Item = &'static TableInfo> + use<> {
+        let is_replaced =
+            self.catalog.import == Some(Import::Replace) && self.catalog.imports(layout);
+        feeds(self.definition, layout).filter(move |_| !is_replaced)
+    }
+
+    /// Fails if a row is too large for an outbox that receives the writes of its table.
+    pub(crate) fn check_feeds(&self, layout: &Layout, row: &Row) -> Result<()> {
+        self.feeds(layout)
+            .try_for_each(|it| check_size(it.layout.name, "data", row.json.len(), MAX_DATA_BYTES))
+    }
+
     pub(crate) fn outbox(&self, name: &str) -> Result<&'static TableInfo> {
         let found = all(self.definition).find(|it| it.0.layout.name == name);
         found.map_or_else(

@@ -2,73 +2,161 @@
 
 use rkv_tuple::numbered;
 
-use super::{MAX_KEY_BYTES, OutboxInfo, OutboxMessage, check_size, decode, feeds, room};
+use super::{MAX_KEY_BYTES, OutboxInfo, OutboxMessage, check_size, decode, delivery, feeds, room};
+use crate::adopt::Shapes;
+use crate::call::brief;
 use crate::definition::{Row, TableInfo};
-use crate::failure::{MALFORMED, NOT_FOUND};
-use crate::key::span_of;
+use crate::failure::{BUILDING, MALFORMED, NOT_FOUND};
+use crate::key::{path_of, span_of};
+use crate::layout::Import;
 use crate::typed::parse;
-use crate::{Db, Result, refuse};
+use crate::{Db, Result, refuse, row};
 
-/// Adapts a row that an operator writes, if it is a message. Its `ready` may be from the clock of another machine.
+/// The most that a message about a change takes of the quota, without the row and its key.
+const CHANGE_BYTES: usize = 450;
+
+/// Adapts a message that an operator writes, by an import or else directly. Its `ready` may be from the clock of another machine.
 ///
-/// Unless all rows are replaced, only a waiting message can be written, because any other may have been acknowledged. The
-/// error then has the code [`NOT_FOUND`].
+/// Unless all rows are replaced, only a waiting message can be written, because any other may have been acknowledged.
 pub(crate) fn accept(
     db: &Db<'_>,
-    table: &TableInfo,
-    row: Row,
+    (table, shapes): (&TableInfo, &Shapes),
+    row: &Row,
     old: Option<&[u8]>,
-    replaces_all: bool,
+    import: Option<Import>,
 ) -> Result<Row> {
-    if OutboxInfo::of(table).is_none() {
-        return Ok(row);
-    }
     let (name, mut message) = (table.layout.name, decode(table, &row.key, &row.json));
     // A damaged row can be overwritten.
     let waiting = old.and_then(|it| parse::<OutboxMessage>(it).ok());
-    if !replaces_all && (old.is_none() || waiting.as_ref().is_some_and(|it| it.id != message.id)) {
-        return refuse(
-            NOT_FOUND,
-            format!(
-                "the message {} does not wait in {name}, and may have been delivered. Only the service sends new messages. \
-                 In an import, use `--ignore {name}`, or --replace to return to the state of the file",
-                message.id
-            ),
-        );
+    let is_other = old.is_none() || waiting.as_ref().is_some_and(|it| it.id != message.id);
+    if import != Some(Import::Replace) {
+        expect_order(db, table)?;
+        if is_other {
+            return refuse(
+                NOT_FOUND,
+                format!(
+                    "the message {} does not wait in {name}, and may have been delivered. Only the service sends new messages. \
+                     In an import, leave the outbox out with --ignore, or return to the state of the file with --replace",
+                    message.id
+                ),
+            );
+        }
     }
     let key_bytes = message.key.as_ref().map_or(0, String::len);
     check_size(name, "key", key_bytes, MAX_KEY_BYTES)?;
+    if waiting
+        .as_ref()
+        .is_none_or(|it| it.data.get() != message.data.get())
+    {
+        check_fields(table, shapes, &message)?;
+    }
     // A consumer may hold a lease.
-    let ready = waiting.and_then(|it| it.ready).unwrap_or(db.now());
+    let ready = waiting.as_ref().and_then(|it| it.ready).unwrap_or(db.now());
+    if let Some(it) = waiting.filter(|_| import == Some(Import::Merge)) {
+        (message.attempts, message.dead, message.error) = (it.attempts, it.dead, it.error);
+    }
     message.ready = (message.dead.is_none() && db.is_first(table, &message)).then_some(ready);
     Ok(room::with_reserve(&message))
 }
 
-/// Fails unless an import may replace `table` together with the tables that are named in `all`.
-pub(crate) fn check_replacement(db: &Db<'_>, table: &TableInfo, all: &[String]) -> Result<()> {
+/// Refuses data from before the rename of a field. The function for replies would get the field's default instead of its value.
+fn check_fields(table: &TableInfo, shapes: &Shapes, message: &OutboxMessage) -> Result<()> {
+    let stored = shapes.tables.get(table.layout.stored);
+    let columns = stored
+        .filter(|it| it.has_replies)
+        .and_then(|it| it.messages.as_ref());
+    let data = row::object(message.data.get().as_bytes()).ok();
+    let Some((columns, data)) = columns.zip(data) else {
+        return Ok(());
+    };
+    let unknown = data.keys().find(|name| columns.get(name).is_none());
+    let lacking = columns.used().find(|name| !data.contains_key(*name));
+    match unknown.zip(lacking) {
+        Some((unknown, lacking)) if lacking != WHOLE_DATA => refuse(
+            MALFORMED,
+            format!(
+                "the data of the message has `{}`, and lacks `{lacking}`: import it while the version that has sent it is active",
+                brief(unknown)
+            ),
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// The name under which data that is no plain object counts as one field.
+pub(crate) const WHOLE_DATA: &str = "$data";
+
+/// Fails if this is an outbox that cannot find the next message of a key at present.
+pub(crate) fn expect_order(db: &Db<'_>, table: &TableInfo) -> Result<()> {
+    OutboxInfo::of(table).map_or(Ok(()), |_| delivery::expect_order(db, table))
+}
+
+/// Holds the consumers of an outbox back while an import writes to it. The import would overwrite the effects of replies.
+pub(crate) fn expect_no_import(db: &Db<'_>, table: &TableInfo) -> Result<()> {
+    match db.catalog.imports(table.layout) {
+        true => refuse(
+            BUILDING,
+            "an import writes to this outbox: if it was interrupted, repeat it, or end it with `rkv machine retry`",
+        ),
+        false => Ok(()),
+    }
+}
+
+/// An upper bound of the quota that the messages about the write of a row take.
+pub(crate) fn fed_bytes(db: &Db<'_>, table: &TableInfo, row: &Row) -> usize {
+    // The key is in the message twice, and once in an index.
+    let of_message =
+        |_| CHANGE_BYTES + row.json.len() + 3 * path_of(table.layout.stored, &row.key).len();
+    feeds(db.definition, table.layout).map(of_message).sum()
+}
+
+/// Fails unless an import may replace `table` together with the tables `all`.
+pub(crate) fn check_replacement(
+    db: &Db<'_>,
+    (table, shapes): (&TableInfo, &Shapes),
+    all: &[&TableInfo],
+) -> Result<()> {
     let name = table.layout.name;
-    let is_left_out = |it: &&TableInfo| !all.iter().any(|name| name == it.layout.name);
-    if let Some(feed) = feeds(db.definition, table.layout).find(is_left_out) {
-        let feed = feed.layout.name;
+    let is_left_out = |stored: &str| all.iter().all(|it| it.layout.stored != stored);
+    if let Some(feed) = feeds(db.definition, table.layout).find(|it| is_left_out(it.layout.stored))
+    {
         let message = format!(
-            "emptying {name} would send no messages to the outbox {feed}: import without --replace, or replace both"
+            "emptying {name} would send no messages to the outbox {}: import without --replace, replace both, or import under a \
+             version without this feed",
+            feed.layout.name
         );
         return refuse(MALFORMED, message);
     }
-    if OutboxInfo::of(table).is_none_or(|it| it.reply.is_none()) {
-        return Ok(());
+    // This includes the tables and the replies that only other versions of the service have.
+    let has_replies = shapes
+        .tables
+        .get(table.layout.stored)
+        .is_some_and(|it| it.has_replies);
+    // A table may be empty because it is newer than the export, but also because a reply has deleted its rows.
+    let is_alone = all.iter().all(|it| OutboxInfo::of(it).is_some());
+    for (stored, other) in shapes
+        .tables
+        .iter()
+        .filter(|it| it.1.messages.is_none() && is_left_out(it.0))
+    {
+        let place = db.catalog.tables.get(stored);
+        let is_empty = place.is_none_or(|it| db.map().count(&span_of(&numbered(it.id)), 1) == 0);
+        let effect = match other.feeds.contains(table.layout.stored) {
+            _ if is_empty && !is_alone => continue,
+            _ if has_replies => "run replies again that may already have written to",
+            true => "lose changes of",
+            false => continue,
+        };
+        let message = format!(
+            "replacing the outbox {name} would {effect} {}: replace that table too, under a version that has it, or import the whole \
+             file into a new machine",
+            if other.name.is_empty() {
+                stored
+            } else {
+                &other.name
+            }
+        );
+        return refuse(MALFORMED, message);
     }
-    let mut others = db.definition.tables.iter().filter(is_left_out);
-    let has_rows = |it: &TableInfo| db.map().count(&span_of(&numbered(db.place(it).id)), 1) > 0;
-    match others.find(|it| OutboxInfo::of(it).is_none() && has_rows(it)) {
-        None => Ok(()),
-        Some(other) => refuse(
-            MALFORMED,
-            format!(
-                "the replies of the outbox {name} would run again, and may already have written to {}: replace that table \
-                 too, or leave the outbox out with `--ignore {name}`",
-                other.layout.name
-            ),
-        ),
-    }
+    Ok(())
 }

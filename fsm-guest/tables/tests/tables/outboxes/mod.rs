@@ -30,7 +30,7 @@ impl Shop {
     }
 }
 
-fn call(test: &mut Test<Shop>, name: &str, arguments: Value) -> Result<Value> {
+fn call(test: &mut Test<impl rkv_tables::Service>, name: &str, arguments: Value) -> Result<Value> {
     test.run(|_| Ok(())).unwrap();
     let (now, message) = (
         test.read(|db| db.context().clone()),

@@ -1,7 +1,9 @@
 //! An operator's writes to an outbox.
 
+use rkv_tables::failure::BUILDING;
+
 use super::*;
-use crate::own_value;
+use crate::{inquire, own_value};
 
 #[test]
 fn an_operator_can_neither_stall_a_key_nor_break_its_order_nor_repeat_a_message() {
@@ -41,40 +43,159 @@ fn an_operator_can_neither_stall_a_key_nor_break_its_order_nor_repeat_a_message(
     );
 }
 
-fn begin(test: &mut Test<Shop>, tables: &[&str], replace: bool) -> Result<()> {
+fn begin(test: &mut Test<impl rkv_tables::Service>, tables: &[&str], replace: bool) -> Result<()> {
     operate(
         test,
         json!({"begin_import": {"tables": tables, "replace": replace}}),
     )
 }
 
+/// The row of a message that a consumer has taken.
+fn row_of(number: u32, taken: &Value) -> Value {
+    json!({"number": number, "id": taken["id"], "key": taken["key"], "data": taken["data"], "sent": "2020-01-01", "attempts": 0})
+}
+
 #[test]
-fn an_outbox_with_replies_is_replaced_only_with_the_rows_that_they_may_have_written() {
+fn an_outbox_is_replaced_only_with_the_rows_that_depend_on_it() {
+    struct Bare;
+    #[service(outboxes(charge = u32))]
+    impl Bare {}
+
     let mut test = Test::<Shop>::new();
+    begin(&mut test, &["charge"], true).unwrap_err();
     test.run(|tx| tx.send(Shop::CHARGE, &1)).unwrap();
     test.acknowledge("charge", &"paid").unwrap();
-    let refusal = begin(&mut test, &["charge"], true).unwrap_err().message;
-    assert!(
-        refusal.contains("may already have written to orders"),
-        "{refusal}"
-    );
+    let mut bare = test.activate::<Bare>().unwrap();
+    assert_eq!(bare.schema()["outboxes"]["charge"]["ever_replies"], true);
+    for (refused, reason) in [
+        (
+            begin(&mut test, &["charge", "mail"], true),
+            "written to orders",
+        ),
+        (begin(&mut bare, &["charge"], true), "written to orders"),
+        (begin(&mut test, &["feed"], true), "lose changes of orders"),
+    ] {
+        assert!(refused.unwrap_err().message.contains(reason));
+    }
     begin(&mut test, &["mail"], true).unwrap();
     begin(&mut test, &["mail", "charge", "orders", "feed"], true).unwrap();
 }
 
 #[test]
-fn an_import_skips_a_message_that_is_delivered_meanwhile() {
+fn a_merge_holds_consumers_back_and_keeps_their_leases() {
     let mut test = Test::<Shop>::new();
     send(&mut test, "a", 1);
     let message = take(&mut test, "mail").remove(0);
     begin(&mut test, &["mail"], false).unwrap();
-    ack(&mut test, &message);
-    let row =
-        json!({"number": 1, "id": message["id"], "data": 1, "sent": "2020-01-01", "attempts": 0});
+    let held = call(
+        &mut test,
+        "mail_ack",
+        json!({"messages": [{"receipt": message["receipt"]}]}),
+    );
+    assert_eq!(held.unwrap_err().code, BUILDING);
+    let mut row = row_of(1, &message);
+    row["dead"] = json!("2020-01-02");
     operate(
         &mut test,
         json!({"put": {"table": "mail", "import": 1, "rows": [row]}}),
     )
     .unwrap();
-    assert_eq!(backlog(&mut test), (0, 0));
+    operate(&mut test, json!({"end_import": {"import": 1}})).unwrap();
+    let status = call(&mut test, "mail_backlog", json!({})).unwrap();
+    assert_eq!([&status["dead"], &status["ready_in_ms"]], [0, 5_000]);
+}
+
+#[test]
+fn a_late_acknowledgement_does_not_overtake_a_restored_message() {
+    let mut test = Test::<Shop>::new();
+    (1..=2).for_each(|it| send(&mut test, "a", it));
+    let first = take(&mut test, "mail").remove(0);
+    ack(&mut test, &first);
+    let second = take(&mut test, "mail").remove(0);
+    begin(&mut test, &["mail"], true).unwrap();
+    let rows = [row_of(1, &first), row_of(2, &second)];
+    operate(
+        &mut test,
+        json!({"put": {"table": "mail", "import": 1, "rows": rows}}),
+    )
+    .unwrap();
+    operate(&mut test, json!({"end_import": {"import": 1}})).unwrap();
+    ack(&mut test, &second);
+    assert_eq!(test.messages("mail"), [1, 2]);
+}
+
+#[test]
+fn no_message_is_deleted_while_the_order_is_rebuilt() {
+    let mut test = Test::<Shop>::new();
+    (1..=2).for_each(|it| send(&mut test, "a", it));
+    operate(
+        &mut test,
+        json!({"rebuild": {"table": "mail", "index": "order"}}),
+    )
+    .unwrap();
+    let deleted = operate(
+        &mut test,
+        json!({"delete": {"table": "mail", "key": "1501"}}),
+    );
+    assert_eq!(deleted.unwrap_err().code, BUILDING);
+}
+
+#[test]
+fn the_check_of_an_import_counts_the_messages_of_a_feed() {
+    let mut test = Test::<Shop>::new();
+    let batch = |note: String| json!({"table": "orders", "rows": [{"id": 1, "note": note}]});
+    let checked = inquire(&mut test, json!({"check": batch("x".repeat(1 << 20))}));
+    assert!(
+        checked["error"]
+            .as_str()
+            .unwrap()
+            .contains("a message for feed")
+    );
+    // The first message also adds the counters.
+    operate(&mut test, json!({"put": batch(String::new())})).unwrap();
+    let before = test.read(|db| db.usage().used_bytes);
+    let checked = inquire(&mut test, json!({"check": batch("x".repeat(100))}));
+    operate(&mut test, json!({"put": batch("x".repeat(100))})).unwrap();
+    let grown = test.read(|db| db.usage().used_bytes) - before;
+    assert!(
+        (grown..2 * grown).contains(&checked["growth"].as_u64().unwrap()),
+        "{grown} {checked}"
+    );
+}
+
+#[test]
+fn data_from_before_a_rename_is_not_imported_for_a_reply() {
+    #[data]
+    struct Payment {
+        #[serde(default)]
+        cents: u32,
+    }
+
+    struct Paying;
+    #[service(outboxes(pay(data = Payment, reply = Self::paid)))]
+    impl Paying {
+        fn paid(_: &mut Tx, _: Payment, _: String) -> Result<()> {
+            Ok(())
+        }
+    }
+
+    let mut test = Test::<Paying>::new();
+    let mut error = |data: Value| {
+        let row = row_of(
+            1,
+            &json!({"id": "00000000-0000-4000-8000-000000000001", "data": data}),
+        );
+        inquire(
+            &mut test,
+            json!({"check": {"table": "pay", "replaces": true, "rows": [row]}}),
+        )["error"]
+            .take()
+    };
+    assert!(
+        error(json!({"amount": 7}))
+            .as_str()
+            .unwrap()
+            .contains("lacks `cents`")
+    );
+    assert!(error(json!({})).is_null() && error(json!({"cents": 7, "removed": 1})).is_null());
 }

@@ -13,6 +13,10 @@ fn a_version_that_would_misread_waiting_messages_is_refused_or_warns() {
         }
     }
 
+    struct Asking;
+    #[service(tables(Order), outboxes(mail(data = String, reply = Retyped::charged)))]
+    impl Asking {}
+
     let mut test = Test::<Shop>::new();
     send(&mut test, "a", 1);
     let retyped = test.activate::<Retyped>().unwrap();
@@ -21,8 +25,38 @@ fn a_version_that_would_misread_waiting_messages_is_refused_or_warns() {
             .to_string()
             .contains("the messages that wait in mail keep their old data")
     );
+    assert!(refusal::<Asking>(&retyped).contains("the messages that wait in mail"));
     test.run(|tx| tx.send(Shop::CHARGE, &1)).unwrap();
     assert!(refusal::<Retyped>(&test).contains("the messages that wait in charge"));
+}
+
+#[test]
+fn a_consumer_that_was_not_asked_for_a_reply_gives_none() {
+    struct Asking;
+    #[service(tables(Order), outboxes(mail(data = u32, reply = Self::mailed)))]
+    impl Asking {
+        fn mailed(_: &mut Tx, _: u32, _: Option<String>) -> Result<()> {
+            Ok(())
+        }
+    }
+
+    let mut test = Test::<Shop>::new();
+    send(&mut test, "a", 1);
+    let receipt = take(&mut test, "mail").remove(0)["receipt"].take();
+    let mut asking = test.activate::<Asking>().unwrap();
+    let late = call(
+        &mut asking,
+        "mail_ack",
+        json!({"messages": [{"receipt": receipt}]}),
+    )
+    .unwrap();
+    assert_eq!(
+        (
+            &late["refused"][0]["receipt"],
+            asking.messages("mail").len()
+        ),
+        (&receipt, 1)
+    );
 }
 
 #[test]

@@ -5,12 +5,13 @@ use std::io::{BufRead, BufReader, BufWriter, Seek, Write};
 
 use anyhow::{Context, bail};
 use rkv_client::Client;
-use rkv_client::operator::{Batch, Selection};
+use rkv_client::operator::{self, Batch, Selection};
 use rkv_client::tables::Schema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::claims::Claims;
+use super::remarks::kept_outboxes;
 use super::source::{Row, Source};
 use super::wait_for_jobs;
 use crate::args::data::Import;
@@ -45,6 +46,15 @@ impl Rows {
         }
     }
 
+    async fn check(&self, client: &Client, replace: bool) -> anyhow::Result<operator::Checked> {
+        let checked = client.check_rows(&self.batch(None), replace).await;
+        let checked = checked.map_err(|error| self.locate(error))?;
+        if let (Some(reason), Some(line)) = (&checked.error, self.lines.get(checked.claims.len())) {
+            bail!("line {line}: {reason}");
+        }
+        Ok(checked)
+    }
+
     /// Adds the lines of these rows to an error.
     fn locate(&self, error: rkv_client::Error) -> anyhow::Error {
         let place = match self.lines[..] {
@@ -73,11 +83,7 @@ impl Checked {
         if rows.lines.is_empty() {
             return Ok(());
         }
-        let checked = client.check_rows(&rows.batch(None), replace).await;
-        let checked = checked.map_err(|error| rows.locate(error))?;
-        if let (Some(reason), Some(line)) = (&checked.error, rows.lines.get(checked.claims.len())) {
-            bail!("line {line}: {reason}");
-        }
+        let checked = rows.check(client, replace).await?;
         for (line, claims) in rows.lines.iter().zip(&checked.claims) {
             claims
                 .iter()
@@ -158,6 +164,18 @@ async fn check(
     Ok((file, checked.rows, checksum))
 }
 
+/// Checks the messages of a merge again, now that their consumers are held back. The rows of the file would overwrite the effect
+/// of a reply that has run since the first check.
+async fn check_messages(client: &Client, mut file: &File, schema: &Schema) -> anyhow::Result<()> {
+    for line in BufReader::new(file).lines() {
+        let rows: Rows = serde_json::from_str(&line?)?;
+        if schema.outboxes.contains_key(&rows.table) {
+            rows.check(client, false).await?;
+        }
+    }
+    Ok(file.rewind()?)
+}
+
 async fn write(
     client: &Client,
     file: File,
@@ -193,6 +211,7 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
     let (file, rows, checksum) = check(client, &mut source, args).await.context(UNCHANGED)?;
     source
         .warnings()
+        .chain(kept_outboxes(&schema, &tables, args.replace))
         .for_each(|it| eprintln!("warning: {}", shown(it.as_bytes())));
     if args.dry_run {
         if schema.import.is_some() {
@@ -214,7 +233,24 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
         bail!("{UNCHANGED}: replacing all rows of {names} needs confirmation (--yes)");
     }
     let written = match client.begin_import(&tables, args.replace, &checksum).await {
-        Ok(import) => write(client, file, &source, import, args.replace).await,
+        Ok(import) => {
+            let has_messages =
+                !args.replace && tables.iter().any(|it| schema.outboxes.contains_key(it));
+            let checked = match has_messages {
+                true => check_messages(client, &file, &schema).await,
+                false => Ok(()),
+            };
+            match checked {
+                Ok(()) => write(client, file, &source, import, args.replace).await,
+                // An earlier attempt may have written some rows, and must then stay unfinished.
+                Err(error)
+                    if schema.import.is_none() && client.end_import(import).await.is_ok() =>
+                {
+                    return Err(error).context(UNCHANGED);
+                }
+                Err(error) => Err(error),
+            }
+        }
         Err(error) if error.code() == Some("refused") => return Err(error).context(UNCHANGED),
         Err(error) => Err(error.into()),
     };

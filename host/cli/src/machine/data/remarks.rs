@@ -83,11 +83,55 @@ impl Remarks {
     }
 }
 
+/// Warns of the outboxes with replies that an import of these tables leaves in place. Their messages may not fit its rows.
+pub(super) fn kept_outboxes(schema: &Schema, tables: &[String], replace: bool) -> Vec<String> {
+    let with_replies = schema.outboxes.iter().filter(|it| it.1.ever_replies);
+    let mut warnings = Vec::new();
+    for (name, _) in with_replies.filter(|it| !(replace && tables.contains(it.0))) {
+        let stored = schema.tables.get(name).and_then(|it| it.stored.as_ref());
+        let backlog = schema.backlogs.get(stored.unwrap_or(name));
+        if let Some(messages) = backlog.map(|it| it.messages).filter(|it| *it > 0) {
+            warnings.push(format!(
+                "{messages} messages wait in the outbox {name}. If the rows of the file already have the effect of a reply, that \
+                 reply takes effect twice. A whole export with --replace avoids that"
+            ));
+        }
+        if replace {
+            warnings.push(format!(
+                "the outbox {name} is not imported, so replies that have changed these rows after the file was written do not \
+                 run again"
+            ));
+        }
+    }
+    warnings
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn an_import_warns_of_replies_unless_it_replaces_their_outbox() {
+        let schema = serde_json::from_value(json!({
+            "tables": {"pay": {"row": {}, "key": [], "version": 1, "indexes": {}, "stored": "old"}},
+            "outboxes": {"pay": {"attempts": 1, "replies": false, "ever_replies": true, "changes": []}},
+            "backlogs": {"old": {"messages": 2, "dead": 0}},
+            "commands": {}, "queries": {}, "events": {}, "types": {}, "jobs": [], "unused_tables": [], "set_aside": [],
+        }));
+        let schema = schema.unwrap();
+        let count =
+            |table: &str, replace| kept_outboxes(&schema, &[table.to_owned()], replace).len();
+        assert_eq!(
+            [
+                count("pay", false),
+                count("accounts", true),
+                count("pay", true)
+            ],
+            [1, 2, 0]
+        );
+    }
 
     #[test]
     fn only_timestamps_that_have_passed_are_overdue() {

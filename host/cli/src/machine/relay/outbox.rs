@@ -26,6 +26,9 @@ const MAX_ACK_BYTES: usize = 256 << 10;
 /// The code with which a service refuses calls for a while: during an import, or while an index is built.
 const BUILDING: u32 = 8;
 
+/// How often the outcome of a request is reported to a service that refuses calls for a while.
+const MAX_HELD_TRIES: u32 = 60;
+
 /// The outcome of one request.
 pub(super) type Attempt = (Message, Result<Body, Undelivered>);
 
@@ -33,13 +36,17 @@ pub(super) fn say(text: &str) {
     eprintln!("rkv: {}", shown(text.as_bytes()));
 }
 
+fn is_held(error: &Error) -> bool {
+    matches!(error, Error::Refused { problem, .. } if problem.failure.as_ref().is_some_and(|it| it.code == BUILDING))
+}
+
 /// Reports an error that can pass by itself. Returns any other error, such as a missing right.
 pub(super) fn tolerate(error: Error) -> Result<(), Error> {
     let is_lasting = match &error {
-        Error::Refused { problem, .. } => match &problem.failure {
-            Some(failure) => failure.code != BUILDING,
-            None => !matches!(&*problem.code, "trapped" | "full" | "too_large"),
-        },
+        Error::Refused { problem, .. } if problem.failure.is_some() => !is_held(&error),
+        Error::Refused { problem, .. } => {
+            !matches!(&*problem.code, "trapped" | "full" | "too_large")
+        }
         Error::Unavailable { .. } | Error::Unknown { .. } => false,
         _ => true,
     };
@@ -207,7 +214,18 @@ impl Outbox<'_> {
         struct Acknowledged {
             refused: Vec<Failed>,
         }
-        let result: Option<Acknowledged> = self.command(verb, &Messages { messages }).await?;
+        let mut tries = 1;
+        let result: Option<Acknowledged> = loop {
+            match self.command(verb, &Messages { messages }).await {
+                // Without its acknowledgement, a delivered message would use another attempt.
+                Err(error) if is_held(&error) && !messages.is_empty() && tries < MAX_HELD_TRIES => {
+                    tolerate(error)?
+                }
+                answer => break answer?,
+            }
+            tries += 1;
+            sleep(ERROR_PAUSE).await;
+        };
         result
             .iter()
             .flat_map(|it| &it.refused)

@@ -1,0 +1,82 @@
+//! Imports that meet the consumers of an outbox.
+
+use std::io::Write;
+
+use tokio::runtime::Handle;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reply_during_the_check_of_a_merge_is_not_overwritten() {
+    let cluster = start_post(1, &[]).await;
+    let (client, nodes) = (cluster.client(1), addresses(&cluster));
+    let call = async |name: &str, arguments: Value| {
+        let answer = client
+            .post(&format!("{POST}/commands/{name}"), arguments.to_string())
+            .await;
+        answer.expect(200).json::<Value>()
+    };
+    call("ask", json!({"numbers": [1]})).await;
+    for from in (0..3_000).step_by(500) {
+        call("post", json!({"from": from, "to": from + 500, "keys": 1})).await;
+    }
+    let export = said(&nodes, &["machine", "export", "post"], 0).await;
+    let import = rkv(&nodes, &["machine", "import", "post", "-"]);
+    let (mut import, mut input) =
+        Process::spawn_with_input(import, &cluster.folder().join("import")).expect("it starts");
+    // The letters follow the message in `asked`, and exceed the buffers. So that message is checked when this write ends.
+    input.write_all(export.as_bytes()).unwrap();
+    let receipt = call("asked_take", json!({})).await["messages"][0]["receipt"].take();
+    call(
+        "asked_ack",
+        json!({"messages": [{"receipt": receipt, "reply": "paid"}]}),
+    )
+    .await;
+    drop(input);
+    assert_exit(
+        &import.exit(3 * TIMEOUT).await,
+        1,
+        &["nothing was imported", "does not wait in asked"],
+    );
+    call("mail_take", json!({})).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_relay_reports_a_delivery_after_the_import_that_has_held_it_back() {
+    let cluster = start_post(1, &[]).await;
+    let (client, nodes) = (cluster.client(1), addresses(&cluster));
+    let post = rkv_client::Client::new([nodes[0].to_string()], TIMEOUT)
+        .expect("an address")
+        .machine("post");
+    post.command::<()>("post", &json!({"from": 0, "to": 1, "keys": 1}))
+        .await
+        .unwrap();
+    let receiver = Receiver::start(move |request| {
+        if request.headers["rkv-attempt"] == "1" {
+            let begin = async { post.begin_import(&["mail".to_owned()], false, "rows").await };
+            tokio::task::block_in_place(|| Handle::current().block_on(begin)).unwrap();
+        }
+        Some((OK, String::new()))
+    })
+    .await;
+    let relay = relay(&cluster, "mail", &receiver, "relay");
+    until("the relay is held back", TIMEOUT, async || {
+        check(
+            relay
+                .log()
+                .matches("an import writes to this outbox")
+                .count()
+                > 1,
+            || relay.log(),
+        )
+    })
+    .await;
+    said(&nodes, &["machine", "retry", "post"], 0).await;
+    expect_backlog(&client, "mail", (0, 0), TIMEOUT).await;
+    // On a slow machine, the first request can time out.
+    let log = relay.log();
+    assert!(
+        receiver.requests().len() == 1 || log.contains("has failed"),
+        "{log}"
+    );
+}
