@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::claims::Claims;
-use super::remarks::kept_outboxes;
 use super::source::{Row, Source};
 use super::wait_for_jobs;
 use crate::args::data::Import;
@@ -210,8 +209,7 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
     let tables = source.tables().context(UNCHANGED)?;
     let (file, rows, checksum) = check(client, &mut source, args).await.context(UNCHANGED)?;
     source
-        .warnings()
-        .chain(kept_outboxes(&schema, &tables, args.replace))
+        .warnings(&tables)
         .for_each(|it| eprintln!("warning: {}", shown(it.as_bytes())));
     if args.dry_run {
         if schema.import.is_some() {

@@ -84,7 +84,12 @@ impl Remarks {
 }
 
 /// Warns of the outboxes with replies that an import of these tables leaves in place. Their messages may not fit its rows.
-pub(super) fn kept_outboxes(schema: &Schema, tables: &[String], replace: bool) -> Vec<String> {
+pub(super) fn kept_outboxes(
+    schema: &Schema,
+    tables: &[String],
+    replace: bool,
+    is_export: bool,
+) -> Vec<String> {
     let with_replies = schema.outboxes.iter().filter(|it| it.1.ever_replies);
     let mut warnings = Vec::new();
     for (name, _) in with_replies.filter(|it| !(replace && tables.contains(it.0))) {
@@ -96,7 +101,7 @@ pub(super) fn kept_outboxes(schema: &Schema, tables: &[String], replace: bool) -
                  reply takes effect twice. A whole export with --replace avoids that"
             ));
         }
-        if replace {
+        if (replace || is_export) && !tables.contains(name) {
             warnings.push(format!(
                 "the outbox {name} is not imported, so replies that have changed these rows after the file was written do not \
                  run again"
@@ -121,16 +126,16 @@ mod tests {
             "commands": {}, "queries": {}, "events": {}, "types": {}, "jobs": [], "unused_tables": [], "set_aside": [],
         }));
         let schema = schema.unwrap();
-        let count =
-            |table: &str, replace| kept_outboxes(&schema, &[table.to_owned()], replace).len();
-        assert_eq!(
-            [
-                count("pay", false),
-                count("accounts", true),
-                count("pay", true)
-            ],
-            [1, 2, 0]
-        );
+        for (table, replace, is_export, count) in [
+            ("pay", false, true, 1),
+            ("pay", true, true, 0),
+            ("accounts", true, false, 2),
+            ("accounts", false, true, 2),
+            ("accounts", false, false, 1),
+        ] {
+            let warnings = kept_outboxes(&schema, &[table.to_owned()], replace, is_export);
+            assert_eq!(warnings.len(), count, "{table}: {warnings:?}");
+        }
     }
 
     #[test]

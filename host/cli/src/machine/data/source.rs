@@ -14,7 +14,7 @@ use super::csv;
 use super::header::Header;
 use super::ignored::IgnoredFields;
 use super::lines::Lines;
-use super::remarks::Remarks;
+use super::remarks::{Remarks, kept_outboxes};
 use crate::args::data::{Format, Import};
 
 /// A line of an export after its header.
@@ -190,13 +190,18 @@ impl<'a> Source<'a> {
     }
 
     /// What the user may not expect from the rows that were read so far.
-    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+    pub(super) fn warnings(&self, tables: &[String]) -> impl Iterator<Item = String> {
         let of_file = match &self.layout {
             Layout::Export(header) => header.warning(),
             Layout::Csv(_, reader) => reader.warning(),
             Layout::Plain(_) => None,
         };
-        of_file.into_iter().chain(self.remarks.warnings())
+        let is_export = matches!(self.layout, Layout::Export(_));
+        let of_outboxes = kept_outboxes(self.schema, tables, self.args.replace, is_export);
+        of_file
+            .into_iter()
+            .chain(self.remarks.warnings())
+            .chain(of_outboxes)
     }
 
     pub(super) fn next(&mut self) -> anyhow::Result<Option<Row>> {
