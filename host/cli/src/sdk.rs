@@ -87,6 +87,7 @@ const TABLES: Package = package!["tables" in "tables":
     "outbox/calls.rs",
     "outbox/delivery.rs",
     "outbox/mod.rs",
+    "outbox/operator.rs",
     "outbox/room.rs",
     "row.rs",
     "scan.rs",
