@@ -158,21 +158,26 @@ async fn check(
             "the rows need {needed} MiB, and the quota has room for {room}: raise it with `rkv machine activate NAME ID --quota-mb N`"
         );
     }
-    let mut file = checked.file.into_inner()?;
+    Ok((checked.file.into_inner()?, checked.rows, checksum))
+}
+
+/// Reads the checked rows from the start of their file.
+fn batches(mut file: &File) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Rows>>> {
     file.rewind()?;
-    Ok((file, checked.rows, checksum))
+    let lines = BufReader::new(file).lines();
+    Ok(lines.map(|line| Ok(serde_json::from_str(&line?)?)))
 }
 
 /// Checks the messages of a merge again, now that their consumers are held back. The rows of the file would overwrite the effect
 /// of a reply that has run since the first check.
-async fn check_messages(client: &Client, mut file: &File, schema: &Schema) -> anyhow::Result<()> {
-    for line in BufReader::new(file).lines() {
-        let rows: Rows = serde_json::from_str(&line?)?;
+async fn check_messages(client: &Client, file: &File, schema: &Schema) -> anyhow::Result<()> {
+    for rows in batches(file)? {
+        let rows = rows?;
         if schema.outboxes.contains_key(&rows.table) {
             rows.check(client, false).await?;
         }
     }
-    Ok(file.rewind()?)
+    Ok(())
 }
 
 async fn write(
@@ -192,8 +197,8 @@ async fn write(
             .import_counter(import, table.as_deref(), *last)
             .await?;
     }
-    for line in BufReader::new(file).lines() {
-        let rows: Rows = serde_json::from_str(&line?)?;
+    for rows in batches(&file)? {
+        let rows = rows?;
         client
             .put_rows(&rows.batch(Some(import)))
             .await
@@ -204,6 +209,8 @@ async fn write(
 
 pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyhow::Result<()> {
     const UNCHANGED: &str = "nothing was imported";
+    const INCOMPLETE: &str = "the import is incomplete: repeat it, or keep what was written with `rkv machine retry`. Until then \
+        no timer runs, and after --replace the service refuses all calls";
     let schema: Schema = client.schema().await?;
     let mut source = Source::open(args, &schema).context(UNCHANGED)?;
     let tables = source.tables().context(UNCHANGED)?;
@@ -230,32 +237,18 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
     {
         bail!("{UNCHANGED}: replacing all rows of {names} needs confirmation (--yes)");
     }
-    let written = match client.begin_import(&tables, args.replace, &checksum).await {
-        Ok(import) => {
-            let has_messages =
-                !args.replace && tables.iter().any(|it| schema.outboxes.contains_key(it));
-            let checked = match has_messages {
-                true => check_messages(client, &file, &schema).await,
-                false => Ok(()),
-            };
-            match checked {
-                Ok(()) => write(client, file, &source, import, args.replace).await,
-                // An earlier attempt may have written some rows, and must then stay unfinished.
-                Err(error)
-                    if schema.import.is_none() && client.end_import(import).await.is_ok() =>
-                {
-                    return Err(error).context(UNCHANGED);
-                }
-                Err(error) => Err(error),
-            }
-        }
+    let import = match client.begin_import(&tables, args.replace, &checksum).await {
         Err(error) if error.code() == Some("refused") => return Err(error).context(UNCHANGED),
-        Err(error) => Err(error.into()),
+        begun => begun.context(INCOMPLETE)?,
     };
-    written.context(
-        "the import is incomplete: repeat it, or keep what was written with `rkv machine retry`. Until then no timer runs, \
-         and after --replace the service refuses all calls",
-    )?;
+    let has_messages = !args.replace && tables.iter().any(|it| schema.outboxes.contains_key(it));
+    if has_messages && let Err(error) = check_messages(client, &file, &schema).await {
+        // An earlier attempt may have written some rows, and must then stay unfinished.
+        let is_ended = schema.import.is_none() && client.end_import(import).await.is_ok();
+        return Err(error.context(if is_ended { UNCHANGED } else { INCOMPLETE }));
+    }
+    let written = write(client, file, &source, import, args.replace).await;
+    written.context(INCOMPLETE)?;
     Ok(output.print(&json!({ "imported": rows }), |_| {
         format!("{rows} rows imported")
     })?)
