@@ -148,7 +148,7 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
     );
 
     fs::create_dir_all(own.join("member/snap")).expect("a folder");
-    fs::write(own.join("member/snap/db"), "").expect("a file");
+    let database = own.join("member/snap/db");
     nodes.node(second).spec_mut().data_dir = own;
     nodes.start_node(second);
     assert_exit(
@@ -156,13 +156,16 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
         1,
         &["data of etcd", "rkvd restore"],
     );
+    // A link to itself cannot be read, not even by root.
+    std::os::unix::fs::symlink(&database, &database).expect("a link");
     let named = std::mem::take(&mut nodes.node(second).spec_mut().flags);
     nodes.node(second).start();
     assert_exit(
         &nodes.node(second).exit(TIMEOUT).await,
         1,
-        &["data of etcd"],
+        &["data of etcd", "rkvd restore"],
     );
+    fs::remove_file(&database).expect("it exists");
     nodes.node(second).spec_mut().flags = named;
     let snapshots = Path::new(env!("CARGO_MANIFEST_DIR")).join("etcd/snapshots");
     let mut restore = NodeSpec::bare_command();
@@ -177,7 +180,15 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
 
     // The move was given up, and etcd has run again.
     nodes.node(second).kill9();
-    let of_etcd = fs::File::create(nodes.cluster.data_dir(second).join("member/snap/db"));
+    std::os::unix::fs::symlink(&database, &database).expect("a link");
+    nodes.start_node(second);
+    assert_exit(
+        &nodes.node(second).exit(TIMEOUT).await,
+        1,
+        &["cannot tell whether"],
+    );
+    fs::remove_file(&database).expect("it exists");
+    let of_etcd = fs::File::create(&database);
     let written = nodes.cluster.data_dir(second).join("log.wal").metadata();
     let later = written.and_then(|it| it.modified()).expect("a log") + Duration::from_secs(1);
     of_etcd

@@ -188,7 +188,15 @@ async fn a_damaged_snapshot_is_refused_and_an_interrupted_import_can_be_repeated
     // Like etcd's file `db`, this copy has no checksum.
     fs::write(&copy, &good[..good.len() - 32]).unwrap();
     let exit = restore(&cluster, &copy, None).await;
-    assert_exit(&exit, 0, &["without a checksum", "4 keys, 1 leases"]);
+    assert_exit(
+        &exit,
+        0,
+        &[
+            "without a checksum",
+            "up to entry 24 of its log",
+            "4 keys, 1 leases",
+        ],
+    );
     expect_content(&start(&mut cluster).await).await;
 }
 
@@ -270,7 +278,7 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
         assert_exit(
             &restore(&cluster, file, None).await,
             2,
-            &["if etcd has not been used since"],
+            &["if no client has written to etcd"],
         );
     }
     let exit = restore(&cluster, &snapshot_of("3.4.23"), None).await;
@@ -279,7 +287,17 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     fs::remove_file(&database).unwrap();
     std::os::unix::fs::symlink(&database, &database).unwrap();
     assert_exit(&restore(&cluster, &older, None).await, 2, &["may be newer"]);
+    assert_exit(
+        &restore(&cluster, &backup, None).await,
+        2,
+        &["may lack data"],
+    );
     fs::remove_file(&database).unwrap();
+    assert_exit(
+        &restore(&cluster, &backup, None).await,
+        2,
+        &["may lack data"],
+    );
     fs::copy(&older, &database).unwrap();
     let running = fs::File::open(&database).unwrap();
     running.lock().unwrap();

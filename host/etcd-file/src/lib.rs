@@ -35,5 +35,8 @@ pub use import::{Counts, Import};
 pub use users::without_bcrypt;
 pub use wal::{ETCD_LOG, first_write_after};
 
+/// The folder that has all files of etcd in its data directory. Only its owner can look into it.
+pub const ETCD_FOLDER: &str = "member";
+
 /// The path of the database in a data directory of etcd.
 pub const ETCD_DATABASE: &str = "member/snap/db";

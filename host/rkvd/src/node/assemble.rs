@@ -104,6 +104,17 @@ pub enum StartError {
          files out of the data directory of every node, and import a new snapshot"
     )]
     OlderThanEtcd(String),
+    /// The data directory has data of etcd whose age is unknown.
+    #[error(
+        "cannot tell whether the data of etcd in {path} is newer than that of this node: {source}; give the user of rkvd access \
+         to the folder `member` and its subfolders, or move that folder out of the directory"
+    )]
+    UnreadableEtcd {
+        /// The data directory.
+        path: String,
+        /// The cause.
+        source: std::io::Error,
+    },
     /// A running member has this node's name.
     #[error(transparent)]
     NameInUse(rkv_raft::ChangeError),

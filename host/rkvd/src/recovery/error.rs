@@ -61,8 +61,9 @@ pub enum RecoveryError {
     OtherThanEtcd(PathBuf),
     /// rkv has written the file, and the data directory has other data of etcd. Either can be the newer one.
     #[error(
-        "this backup of rkv may lack data that etcd has in {}; nothing was written: if etcd has not been used since the move to \
-         rkv, move the folder `member` away. Otherwise restore a new snapshot of etcd",
+        "this backup of rkv may lack data that etcd has in {}; nothing was written: if no client has written to etcd since the \
+         move to rkv, move the folder `member` away. Otherwise choose: moving that folder gives up the writes to etcd, and \
+         restoring a new snapshot of etcd gives up the writes to rkv",
         .0.display()
     )]
     BesideEtcd(PathBuf),

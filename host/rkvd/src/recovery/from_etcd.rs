@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rkv_etcd_file::{Checked, Counts, ETCD_DATABASE, ETCD_LOG, EtcdFile, Import};
+use rkv_etcd_file::{Checked, Counts, ETCD_DATABASE, ETCD_FOLDER, ETCD_LOG, EtcdFile, Import};
 use rkv_kv_api::snapshot::REVISIONS_PER_ENTRY;
 use rkv_machine::FirstSnapshot;
 use rkv_map::{Flushing, Maps, OsFolder};
@@ -74,7 +74,7 @@ pub(super) fn expect_nothing_newer<C: Borrow<Checked>>(
         .find(|it| is_home(it));
     let mut dirs = Vec::from_iter(home.into_iter().chain([data_dir]));
     dirs.dedup();
-    dirs.retain(|it| it.join("member").is_dir());
+    dirs.retain(|it| it.join(ETCD_FOLDER).is_dir());
     if dirs.is_empty() {
         return Ok(());
     }

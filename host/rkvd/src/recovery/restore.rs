@@ -11,7 +11,7 @@ use super::new_cluster::NewCluster;
 use super::report::line;
 use super::{Outcome, from_etcd};
 use crate::progress::Progress;
-use rkv_etcd_file::ETCD_DATABASE;
+use rkv_etcd_file::ETCD_FOLDER;
 use rkv_machine::Backup;
 use rkv_storage::{Restoration, SnapshotFile};
 use rkv_types::clock::now_ms;
@@ -55,9 +55,9 @@ pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome
 fn from_file(options: &RestoreOptions, out: &mut impl Write) -> Result<(), RecoveryError> {
     let (path, data_dir) = (&options.file, &options.data_dir);
     failpoint::crash_at("restore-before-check");
-    let of_etcd = data_dir.join(ETCD_DATABASE);
+    let of_etcd = data_dir.join(ETCD_FOLDER);
     match AnyBackup::open(path)? {
-        AnyBackup::OfRkv(_) if of_etcd.exists() => Err(RecoveryError::BesideEtcd(of_etcd)),
+        AnyBackup::OfRkv(_) if of_etcd.is_dir() => Err(RecoveryError::BesideEtcd(of_etcd)),
         AnyBackup::OfRkv(file) => from_backup(file, options, out),
         AnyBackup::ForEtcd(for_etcd, file) => {
             from_etcd::expect_nothing_newer(data_dir, path, || {
