@@ -55,6 +55,14 @@ pub struct Schema {
     pub backlogs: BTreeMap<String, Backlog>,
 }
 
+impl Schema {
+    /// The name under which a table or an outbox of the active version is stored.
+    pub fn stored_name<'a>(&'a self, table: &'a str) -> &'a str {
+        let stored = self.tables.get(table).and_then(|it| it.stored.as_deref());
+        stored.unwrap_or(table)
+    }
+}
+
 /// An outbox.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]

@@ -21,7 +21,7 @@ async fn a_reply_during_the_check_of_a_merge_is_not_overwritten() {
         call("post", json!({"from": from, "to": from + 500, "keys": 1})).await;
     }
     let export = said(&nodes, &["machine", "export", "post"], 0).await;
-    let import = rkv(&nodes, &["machine", "import", "post", "-"]);
+    let import = rkv(&nodes, &["machine", "import", "post", "-", "--yes"]);
     let (mut import, mut input) =
         Process::spawn_with_input(import, &cluster.folder().join("import")).expect("it starts");
     // The letters follow the message in `asked`, and exceed the buffers. So that message is checked when this write ends.
@@ -39,6 +39,37 @@ async fn a_reply_during_the_check_of_a_merge_is_not_overwritten() {
         &["nothing was imported", "does not wait in asked"],
     );
     call("mail_take", json!({})).await;
+}
+
+#[tokio::test]
+async fn a_merge_beside_messages_that_wait_for_replies_needs_confirmation() {
+    let cluster = start_post(1, &[]).await;
+    let (client, nodes) = (cluster.client(1), addresses(&cluster));
+    let ask = json!({"numbers": [1]}).to_string();
+    client
+        .post(&format!("{POST}/commands/ask"), ask)
+        .await
+        .expect(200);
+    let rows = cluster.folder().join("rows.csv");
+    std::fs::write(&rows, "number,text\n1,paid\n").unwrap();
+    let import = [
+        "machine",
+        "import",
+        "post",
+        rows.to_str().unwrap(),
+        "--table",
+        "replies",
+        "--yes",
+    ];
+    let refusal = warned(&nodes, &import[..6], 1).await;
+    assert!(
+        refusal.contains("wait in the outbox asked") && refusal.contains("--yes"),
+        "{refusal}"
+    );
+    let export = ["machine", "export", "post"];
+    assert!(!said(&nodes, &export, 0).await.contains("paid"));
+    warned(&nodes, &import, 0).await;
+    assert!(said(&nodes, &export, 0).await.contains("paid"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

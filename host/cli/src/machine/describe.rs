@@ -20,7 +20,7 @@ fn text(schema: &Schema) -> String {
     let mut lines = Vec::new();
     for (name, table) in &schema.tables {
         match schema.outboxes.get(name) {
-            Some(outbox) => lines.extend(outbox_lines(schema, name, table, outbox)),
+            Some(outbox) => lines.extend(outbox_lines(schema, name, outbox)),
             None => lines.extend(table_lines(schema, name, table)),
         }
     }
@@ -86,8 +86,8 @@ fn text(schema: &Schema) -> String {
     lines.join("\n")
 }
 
-fn outbox_lines(schema: &Schema, name: &str, table: &Table, outbox: &Outbox) -> Vec<String> {
-    let backlog = schema.backlogs.get(table.stored.as_deref().unwrap_or(name));
+fn outbox_lines(schema: &Schema, name: &str, outbox: &Outbox) -> Vec<String> {
+    let backlog = schema.backlogs.get(schema.stored_name(name));
     let (messages, dead) = backlog.map_or((0, 0), |it| (it.messages, it.dead));
     let mut lines = vec![format!(
         "outbox {name}: backlog {messages}, dead letters {dead}, attempts {}",

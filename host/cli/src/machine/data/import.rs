@@ -210,13 +210,16 @@ async fn write(
 pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyhow::Result<()> {
     const UNCHANGED: &str = "nothing was imported";
     const INCOMPLETE: &str = "the import is incomplete: repeat it, or keep what was written with `rkv machine retry`. Until then \
-        no timer runs, and after --replace the service refuses all calls";
+        no timer runs, the outboxes of the file deliver nothing, and after --replace the service refuses all calls";
     let schema: Schema = client.schema().await?;
     let mut source = Source::open(args, &schema).context(UNCHANGED)?;
     let tables = source.tables().context(UNCHANGED)?;
     let (file, rows, checksum) = check(client, &mut source, args).await.context(UNCHANGED)?;
+    let reply_warnings = source.reply_warnings(&tables);
+    let may_change_replies = !reply_warnings.is_empty();
     source
-        .warnings(&tables)
+        .warnings()
+        .chain(reply_warnings)
         .for_each(|it| eprintln!("warning: {}", shown(it.as_bytes())));
     if args.dry_run {
         if schema.import.is_some() {
@@ -236,6 +239,12 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
         ))?
     {
         bail!("{UNCHANGED}: replacing all rows of {names} needs confirmation (--yes)");
+    }
+    if may_change_replies
+        && !args.yes
+        && !confirm("Import, although this may repeat or undo replies?")?
+    {
+        bail!("{UNCHANGED}: an import that may repeat or undo replies needs confirmation (--yes)");
     }
     let import = match client.begin_import(&tables, args.replace, &checksum).await {
         Err(error) if error.code() == Some("refused") => return Err(error).context(UNCHANGED),

@@ -91,10 +91,15 @@ pub(super) fn kept_outboxes(
     is_export: bool,
 ) -> Vec<String> {
     let with_replies = schema.outboxes.iter().filter(|it| it.1.ever_replies);
+    // The schema does not tell whether an outbox of another version takes replies.
+    let unused = schema.backlogs.keys();
+    let unused = unused.filter(|it| schema.unused_tables.contains(it));
     let mut warnings = Vec::new();
-    for (name, _) in with_replies.filter(|it| !(replace && tables.contains(it.0))) {
-        let stored = schema.tables.get(name).and_then(|it| it.stored.as_ref());
-        let backlog = schema.backlogs.get(stored.unwrap_or(name));
+    for name in with_replies.map(|it| it.0).chain(unused) {
+        if replace && tables.contains(name) {
+            continue;
+        }
+        let backlog = schema.backlogs.get(schema.stored_name(name));
         if let Some(messages) = backlog.map(|it| it.messages).filter(|it| *it > 0) {
             warnings.push(format!(
                 "{messages} messages wait in the outbox {name}. If the rows of the file already have the effect of a reply, that \
@@ -136,6 +141,19 @@ mod tests {
             let warnings = kept_outboxes(&schema, &[table.to_owned()], replace, is_export);
             assert_eq!(warnings.len(), count, "{table}: {warnings:?}");
         }
+    }
+
+    #[test]
+    fn an_import_warns_of_an_outbox_that_the_active_version_lacks() {
+        let schema = serde_json::from_value(json!({
+            "tables": {}, "unused_tables": ["notes", "pay"], "backlogs": {"pay": {"messages": 2, "dead": 0}},
+            "commands": {}, "queries": {}, "events": {}, "types": {}, "jobs": [], "set_aside": [],
+        }));
+        let warnings = kept_outboxes(&schema.unwrap(), &["accounts".to_owned()], false, false);
+        assert!(
+            matches!(&warnings[..], [it] if it.starts_with("2 messages wait in the outbox pay")),
+            "{warnings:?}"
+        );
     }
 
     #[test]

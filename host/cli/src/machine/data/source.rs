@@ -190,18 +190,19 @@ impl<'a> Source<'a> {
     }
 
     /// What the user may not expect from the rows that were read so far.
-    pub(super) fn warnings(&self, tables: &[String]) -> impl Iterator<Item = String> {
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let of_file = match &self.layout {
             Layout::Export(header) => header.warning(),
             Layout::Csv(_, reader) => reader.warning(),
             Layout::Plain(_) => None,
         };
+        of_file.into_iter().chain(self.remarks.warnings())
+    }
+
+    /// The ways in which an import of these tables may repeat or undo the effect of a reply.
+    pub(super) fn reply_warnings(&self, tables: &[String]) -> Vec<String> {
         let is_export = matches!(self.layout, Layout::Export(_));
-        let of_outboxes = kept_outboxes(self.schema, tables, self.args.replace, is_export);
-        of_file
-            .into_iter()
-            .chain(self.remarks.warnings())
-            .chain(of_outboxes)
+        kept_outboxes(self.schema, tables, self.args.replace, is_export)
     }
 
     pub(super) fn next(&mut self) -> anyhow::Result<Option<Row>> {
