@@ -20,11 +20,13 @@
 use std::collections::BTreeMap;
 
 use rkv_fsm::stored::Map;
+use rkv_tuple::numbered;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::definition::Layout;
 use crate::jobs::{Job, Kind};
+use crate::key::span_of;
 
 pub(crate) const CATALOG: &[u8] = b"\x14\x02catalog\0";
 pub(crate) const LAST_ID: &[u8] = b"\x14\x02id\0";
@@ -38,7 +40,7 @@ pub(crate) const TIMERS: &[u8] = b"\x14\x02timers\0";
 
 /// The key of a value that belongs to one table or index. `kind` is one of the constants above.
 pub(crate) fn own_key(kind: &[u8], id: u32) -> Vec<u8> {
-    [kind, &rkv_tuple::numbered(id)].concat()
+    [kind, &numbered(id)].concat()
 }
 
 /// Reads one of the JSON values listed above, or returns the default if it is missing.
@@ -112,6 +114,12 @@ impl Catalog {
         self.imported
             .iter()
             .any(|it| it == table.name || it == table.stored)
+    }
+
+    /// The number of rows in the table with this stored name, up to `at_most`.
+    pub(crate) fn rows(&self, map: &Map, table: &str, at_most: u64) -> u64 {
+        let place = self.tables.get(table);
+        place.map_or(0, |it| map.count(&span_of(&numbered(it.id)), at_most))
     }
 
     pub(crate) fn new_id(&mut self) -> u32 {

@@ -41,7 +41,10 @@ pub(crate) struct Stored {
     /// For an outbox, the fields that the data of its messages can have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) messages: Option<Columns>,
-    /// How the latest change of [`Self::messages`] misreads the messages that waited then, unless the outbox was empty since.
+    /// The highest number among the messages that waited at the latest activation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) last_message: Option<u64>,
+    /// How an accepted change of [`Self::messages`] misreads the messages that waited then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) misread: Option<String>,
     /// Whether any module has had a function for the replies of this outbox.
@@ -217,6 +220,12 @@ impl Columns {
         self.used()
             .filter(|name| !fields.contains_key(*name))
             .collect()
+    }
+
+    /// Records that the latest module has written all rows.
+    pub(crate) fn forget_earlier_modules(&mut self) {
+        self.0.retain(|_, column| column.is_used);
+        self.0.values_mut().for_each(|it| it.is_in_all_rows = true);
     }
 
     /// Records that a conversion reads only these fields.

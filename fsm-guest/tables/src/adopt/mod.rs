@@ -11,19 +11,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rkv_fsm::stored::{Map, Span};
 use rkv_fsm::{Context, log};
-use rkv_tuple::numbered;
 use serde_json::json;
 
 use crate::definition::{Definition, Layout, TableInfo};
 use crate::failure::FOREIGN_SNAPSHOT;
 use crate::jobs::{self, Job, Kind, State};
-use crate::key::span_of;
 use crate::layout::{self, CATALOG, Catalog, LAST_ID, Place, SCHEMA, SHAPES, json, own_key};
 use crate::schema::{self, Described, TableFields};
 use crate::timers::Timers;
 use crate::{Result, Tx, refuse};
-pub(crate) use columns::Shapes;
-use columns::{Columns, Stored, broken_calls};
+pub(crate) use columns::{Columns, Shapes};
+use columns::{Stored, broken_calls};
 
 /// The number of rows that the activation itself migrates, while commands wait. Larger jobs run in the background.
 const AT_ONCE: u64 = 10_000;
@@ -170,10 +168,8 @@ impl Adoption<'_> {
         place.or_default()
     }
 
-    /// The number of rows in the table with this stored name, up to `at_most`.
     fn rows(&self, table: &str, at_most: u64) -> u64 {
-        let place = self.catalog.tables.get(table);
-        place.map_or(0, |it| self.map.count(&span_of(&numbered(it.id)), at_most))
+        self.catalog.rows(self.map, table, at_most)
     }
 
     fn take_table(

@@ -1,12 +1,14 @@
 //! The checks of an activation for outboxes.
 
+use rkv_tuple::{numbered, skip};
 use schemars::SchemaGenerator;
 use serde_json::json;
 
 use super::Adoption;
 use super::columns::{Columns, Stored};
 use crate::definition::{Definition, TableInfo};
-use crate::outbox::operator::WHOLE_DATA;
+use crate::key::span_of;
+use crate::outbox::operator::{WHOLE_DATA, renamed_field};
 use crate::outbox::{self, OutboxInfo, calls};
 use crate::shape::{Fields, fields};
 
@@ -56,6 +58,13 @@ fn fields_of(info: &OutboxInfo) -> Fields {
 }
 
 impl Adoption<'_> {
+    /// The number and the row of the oldest or the newest message in the outbox with this stored name.
+    fn waiting(&self, outbox: &str, is_newest: bool) -> Option<(u64, Vec<u8>)> {
+        let keys = span_of(&numbered(self.catalog.tables.get(outbox)?.id));
+        let (key, row) = self.map.page(&keys, is_newest, 1, 0).pairs.pop()?;
+        Some((outbox::number_of(skip(&key, 1)), row))
+    }
+
     /// Warns about writes that a feed misses, and compares the type of an outbox's data with that of the waiting messages.
     /// `stored` must not be updated yet.
     pub(super) fn check_messages(&mut self, table: &TableInfo, stored: &mut Stored) {
@@ -78,28 +87,36 @@ impl Adoption<'_> {
         let Some(info) = OutboxInfo::of(table) else {
             return;
         };
-        stored.has_replies |= info.reply.is_some();
+        let adds_replies = info.reply.is_some() && !stored.has_replies;
+        stored.has_replies |= adds_replies;
         let new = fields_of(info);
-        let Some(old) = stored
-            .messages
-            .as_mut()
-            .filter(|_| self.rows(layout.stored, 1) > 0)
-        else {
+        let [waiting, newest] = [false, true].map(|it| self.waiting(layout.stored, it));
+        let earlier = std::mem::replace(&mut stored.last_message, newest.map(|it| it.0));
+        let Some((old, (oldest, row))) = stored.messages.as_mut().zip(waiting) else {
             (stored.messages, stored.misread) = (Some(Columns::new(&new)), None);
             return;
         };
+        if earlier.is_none_or(|it| it < oldest) {
+            old.forget_earlier_modules();
+            stored.misread = None;
+        }
         let (added, removed) = (old.added(&new).join(", "), old.removed(&new).join(", "));
         let is_rename = !added.is_empty() && !removed.is_empty();
-        let misread = match is_rename {
-            true => Some(format!("{name} loses {removed} and gains {added}")),
-            false => old
-                .misreadings(name, &new, self.definition.language)
-                .into_iter()
-                .next(),
+        let misreadings = match is_rename {
+            true => vec![format!("{name} loses {removed} and gains {added}")],
+            false => old.misreadings(name, &new, self.definition.language),
         };
+        old.take_on(&new);
         // A version that adds a function for replies must not inherit a change that was only warned about.
         let inherited = stored.misread.clone().filter(|_| info.reply.is_some());
-        stored.misread = misread.clone().or(stored.misread.take());
+        // A later activation finds these again, unless its type has corrected them.
+        let recurring = old.misreadings(name, &new, self.definition.language);
+        let lasting = misreadings.iter().find(|it| !recurring.contains(it));
+        stored.misread = lasting.cloned().or(stored.misread.take());
+        // So far, an import has accepted any data. Its messages are the oldest ones.
+        let imported = renamed_field(old, &row).filter(|_| adds_replies);
+        let imported = imported.map(|it| format!("the oldest one {it}"));
+        let misread = misreadings.into_iter().next().or(imported);
         // Without a function for replies, only the receiver reads the data, and may know both types.
         let messages = if info.reply.is_some() {
             &mut self.reasons
@@ -109,6 +126,5 @@ impl Adoption<'_> {
         messages.extend(misread.or(inherited).map(|it| {
             format!("the messages that wait in {name} keep their old data, and {it}: deliver them first, or add another outbox")
         }));
-        old.take_on(&new);
     }
 }

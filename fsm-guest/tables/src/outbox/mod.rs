@@ -371,7 +371,7 @@ fn packed(number: u64) -> Vec<u8> {
     key
 }
 
-fn number_of(mut key: &[u8]) -> u64 {
+pub(crate) fn number_of(mut key: &[u8]) -> u64 {
     Element::take(&mut key)
         .and_then(|it| it.as_u64())
         .unwrap_or_default()

@@ -1,13 +1,11 @@
 //! The rules for an operator who writes to an outbox. They keep a reply from running twice on the same rows.
 
-use rkv_tuple::numbered;
-
 use super::{MAX_KEY_BYTES, OutboxInfo, OutboxMessage, check_size, decode, delivery, feeds, room};
-use crate::adopt::Shapes;
+use crate::adopt::{Columns, Shapes};
 use crate::call::brief;
 use crate::definition::{Row, TableInfo};
 use crate::failure::{BUILDING, MALFORMED, NOT_FOUND};
-use crate::key::{path_of, span_of};
+use crate::key::path_of;
 use crate::layout::Import;
 use crate::typed::parse;
 use crate::{Db, Result, refuse, row};
@@ -48,7 +46,7 @@ pub(crate) fn accept(
         .as_ref()
         .is_none_or(|it| it.data.get() != message.data.get())
     {
-        check_fields(table, shapes, &message)?;
+        check_fields(table, shapes, row)?;
     }
     // A consumer may hold a lease.
     let ready = waiting.as_ref().and_then(|it| it.ready).unwrap_or(db.now());
@@ -60,27 +58,29 @@ pub(crate) fn accept(
 }
 
 /// Refuses data from before the rename of a field. The function for replies would get the field's default instead of its value.
-fn check_fields(table: &TableInfo, shapes: &Shapes, message: &OutboxMessage) -> Result<()> {
+fn check_fields(table: &TableInfo, shapes: &Shapes, row: &Row) -> Result<()> {
     let stored = shapes.tables.get(table.layout.stored);
     let columns = stored
         .filter(|it| it.has_replies)
         .and_then(|it| it.messages.as_ref());
-    let data = row::object(message.data.get().as_bytes()).ok();
-    let Some((columns, data)) = columns.zip(data) else {
-        return Ok(());
-    };
-    let unknown = data.keys().find(|name| columns.get(name).is_none());
-    let lacking = columns.used().find(|name| !data.contains_key(*name));
-    match unknown.zip(lacking) {
-        Some((unknown, lacking)) if lacking != WHOLE_DATA => refuse(
+    match columns.and_then(|it| renamed_field(it, &row.json)) {
+        Some(difference) => refuse(
             MALFORMED,
             format!(
-                "the data of the message has `{}`, and lacks `{lacking}`: import it while the version that has sent it is active",
-                brief(unknown)
+                "the data of the message {difference}: import it while the version that has sent it is active"
             ),
         ),
-        _ => Ok(()),
+        None => Ok(()),
     }
+}
+
+/// If the data in the row of a message has an unknown field and lacks a declared one, that difference as text.
+pub(crate) fn renamed_field(columns: &Columns, row: &[u8]) -> Option<String> {
+    let message = parse::<OutboxMessage>(row).ok()?;
+    let data = row::object(message.data.get().as_bytes()).ok()?;
+    let unknown = data.keys().find(|name| columns.get(name).is_none())?;
+    let lacking = columns.used().find(|name| !data.contains_key(*name))?;
+    (lacking != WHOLE_DATA).then(|| format!("has `{}`, and lacks `{lacking}`", brief(unknown)))
 }
 
 /// The name under which data that is no plain object counts as one field.
@@ -134,22 +134,24 @@ pub(crate) fn check_replacement(
         .is_some_and(|it| it.has_replies);
     // A table may be empty because it is newer than the export, but also because a reply has deleted its rows.
     let is_alone = all.iter().all(|it| OutboxInfo::of(it).is_some());
-    for (stored, other) in shapes
-        .tables
-        .iter()
-        .filter(|it| it.1.messages.is_none() && is_left_out(it.0))
-    {
-        let place = db.catalog.tables.get(stored);
-        let is_empty = place.is_none_or(|it| db.map().count(&span_of(&numbered(it.id)), 1) == 0);
-        let effect = match other.feeds.contains(table.layout.stored) {
-            _ if is_empty && !is_alone => continue,
-            _ if has_replies => "run replies again that may already have written to",
-            true => "lose changes of",
-            false => continue,
+    let has_rows = |stored: &str| db.catalog.rows(db.map(), stored, 1) > 0;
+    // The rows of an unfinished replacement are from its file, and must not keep it from being repeated.
+    let is_repeated =
+        db.catalog.import == Some(Import::Replace) && db.catalog.imports(table.layout);
+    let has_messages = !is_repeated && has_rows(table.layout.stored);
+    for (stored, other) in shapes.tables.iter().filter(|it| is_left_out(it.0)) {
+        let may_have_effects = has_rows(stored) || (is_alone && other.messages.is_none());
+        let is_fed = other.feeds.contains(table.layout.stored);
+        let effect = if has_replies && may_have_effects {
+            "run replies again that may already have written to"
+        } else if is_fed && (may_have_effects || has_messages) {
+            "lose changes of"
+        } else {
+            continue;
         };
         let message = format!(
             "replacing the outbox {name} would {effect} {}: replace that table too, under a version that has it, or import the whole \
-             file into a new machine",
+             file into a new machine. If that table is empty or an outbox, first deliver the waiting messages",
             if other.name.is_empty() {
                 stored
             } else {

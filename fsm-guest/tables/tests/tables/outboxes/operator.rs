@@ -3,7 +3,7 @@
 use rkv_tables::failure::BUILDING;
 
 use super::*;
-use crate::{inquire, own_value};
+use crate::{inquire, own_value, refusal};
 
 #[test]
 fn an_operator_can_neither_stall_a_key_nor_break_its_order_nor_repeat_a_message() {
@@ -69,16 +69,67 @@ fn an_outbox_is_replaced_only_with_the_rows_that_depend_on_it() {
     assert_eq!(bare.schema()["outboxes"]["charge"]["ever_replies"], true);
     for (refused, reason) in [
         (
-            begin(&mut test, &["charge", "mail"], true),
+            begin(&mut test, &["charge", "mail", "feed"], true),
             "written to orders",
         ),
-        (begin(&mut bare, &["charge"], true), "written to orders"),
+        (begin(&mut bare, &["charge"], true), "written to feed"),
         (begin(&mut test, &["feed"], true), "lose changes of orders"),
     ] {
         assert!(refused.unwrap_err().message.contains(reason));
     }
     begin(&mut test, &["mail"], true).unwrap();
     begin(&mut test, &["mail", "charge", "orders", "feed"], true).unwrap();
+}
+
+#[test]
+fn a_replacement_neither_repeats_nor_loses_the_messages_of_a_table_that_it_leaves_out() {
+    #[table(notes)]
+    struct Note {
+        #[key]
+        id: u32,
+    }
+
+    struct Both;
+    #[service(tables(Order, Note), outboxes(feed(changes(Order, Note))))]
+    impl Both {}
+
+    let mut test = Test::<Shop>::new();
+    send(&mut test, "a", 1);
+    let refused = begin(&mut test, &["charge", "orders", "feed"], true);
+    assert!(refused.unwrap_err().message.contains("written to mail"));
+
+    let mut test = Test::<Both>::new();
+    let mut interrupted = test.activate::<Both>().unwrap();
+    test.run(|tx| {
+        tx.put(&Order {
+            id: 1,
+            note: String::new(),
+        })
+    })
+    .unwrap();
+    let message = call(&mut test, "feed_take", json!({})).unwrap()["messages"][0].take();
+    begin(&mut interrupted, &["orders", "feed"], true).unwrap();
+    operate(
+        &mut interrupted,
+        json!({"put": {"table": "feed", "import": 1, "rows": [row_of(1, &message)]}}),
+    )
+    .unwrap();
+    begin(&mut interrupted, &["orders", "feed"], true).unwrap();
+
+    let mut test = Test::<Both>::new();
+    test.run(|tx| tx.put(&Note { id: 1 })).unwrap();
+    operate(
+        &mut test,
+        json!({"delete": {"table": "notes", "key": "1501"}}),
+    )
+    .unwrap();
+    let refused = begin(&mut test, &["orders", "feed"], true);
+    assert!(
+        refused
+            .unwrap_err()
+            .message
+            .contains("lose changes of notes")
+    );
 }
 
 #[test]
@@ -164,7 +215,7 @@ fn the_check_of_an_import_counts_the_messages_of_a_feed() {
 }
 
 #[test]
-fn data_from_before_a_rename_is_not_imported_for_a_reply() {
+fn data_from_before_a_rename_does_not_reach_a_function_for_replies() {
     #[data]
     struct Payment {
         #[serde(default)]
@@ -178,6 +229,21 @@ fn data_from_before_a_rename_is_not_imported_for_a_reply() {
             Ok(())
         }
     }
+
+    struct Telling;
+    #[service(outboxes(pay = Payment))]
+    impl Telling {}
+
+    let mut telling = Test::<Telling>::new();
+    let old = json!({"id": "00000000-0000-4000-8000-000000000001", "data": {"amount": 7}});
+    begin(&mut telling, &["pay"], true).unwrap();
+    operate(
+        &mut telling,
+        json!({"put": {"table": "pay", "import": 1, "rows": [row_of(1, &old)]}}),
+    )
+    .unwrap();
+    operate(&mut telling, json!({"end_import": {"import": 1}})).unwrap();
+    assert!(refusal::<Paying>(&telling).contains("the oldest one has `amount`"));
 
     let mut test = Test::<Paying>::new();
     let mut error = |data: Value| {

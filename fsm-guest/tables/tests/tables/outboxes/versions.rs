@@ -31,6 +31,73 @@ fn a_version_that_would_misread_waiting_messages_is_refused_or_warns() {
 }
 
 #[test]
+fn a_change_of_the_data_no_longer_counts_when_the_older_messages_are_delivered() {
+    struct Retyped;
+    #[service(tables(Order), outboxes(mail = String))]
+    impl Retyped {}
+
+    struct Asking;
+    #[service(tables(Order), outboxes(mail(data = String, reply = Self::mailed)))]
+    impl Asking {
+        fn mailed(_: &mut Tx, _: String, _: String) -> Result<()> {
+            Ok(())
+        }
+    }
+
+    let mut test = Test::<Shop>::new();
+    send(&mut test, "a", 1);
+    let mut retyped = test.activate::<Retyped>().unwrap();
+    retyped
+        .run(|tx| tx.send(Retyped::MAIL, &"new".to_owned()))
+        .unwrap();
+    assert!(
+        refusal::<Asking>(&retyped.activate::<Retyped>().unwrap()).contains("keep their old data")
+    );
+    retyped.acknowledge("mail", &()).unwrap();
+    assert_eq!(
+        retyped.activate::<Asking>().unwrap().messages("mail"),
+        ["new"]
+    );
+}
+
+#[test]
+fn a_version_without_a_required_field_can_return_while_messages_wait() {
+    #[data]
+    struct Short {
+        to: u32,
+    }
+
+    #[data]
+    struct Long {
+        to: u32,
+        subject: String,
+    }
+
+    struct Asking;
+    #[service(outboxes(mail(data = Short, reply = Self::mailed)))]
+    impl Asking {
+        fn mailed(_: &mut Tx, _: Short, _: String) -> Result<()> {
+            Ok(())
+        }
+    }
+
+    struct Telling;
+    #[service(outboxes(mail = Long))]
+    impl Telling {}
+
+    let mut test = Test::<Asking>::new();
+    test.run(|tx| tx.send(Asking::MAIL, &Short { to: 1 }))
+        .unwrap();
+    let telling = test.activate::<Telling>().unwrap();
+    assert!(
+        telling.schema()["warnings"]
+            .to_string()
+            .contains("mail.subject is required")
+    );
+    telling.activate::<Asking>().unwrap();
+}
+
+#[test]
 fn a_consumer_that_was_not_asked_for_a_reply_gives_none() {
     struct Asking;
     #[service(tables(Order), outboxes(mail(data = u32, reply = Self::mailed)))]
