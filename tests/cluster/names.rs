@@ -200,6 +200,11 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
         1,
         &["may be outdated"],
     );
+    // Only the log of etcd is left.
+    let log = nodes.cluster.data_dir(second).join("member/wal");
+    fs::create_dir(&log).expect("a folder");
+    fs::hard_link(&database, log.join("0.wal")).expect("a link");
+    fs::remove_file(&database).expect("it exists");
     let spec = nodes.node(second).spec_mut();
     (spec.id, spec.flags) = (1, Vec::new());
     nodes.node(second).start();

@@ -338,9 +338,18 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     assert_exit(
         &restore(&cluster, &older, None).await,
         2,
-        &["from entry 1 on"],
+        &["missing, damaged or empty"],
     );
     fs::remove_file(&log).unwrap();
+    // The volume behind the link is not mounted.
+    fs::remove_dir_all(&moved).unwrap();
+    assert_exit(&restore(&cluster, &older, None).await, 2, &["may be newer"]);
+    assert_exit(
+        &restore(&cluster, &backup, None).await,
+        2,
+        &["may lack data"],
+    );
+    fs::create_dir(&moved).unwrap();
     assert_exit(&restore(&cluster, &older, None).await, 0, &["4 keys"]);
 }
 

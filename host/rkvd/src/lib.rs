@@ -3,6 +3,7 @@
 pub mod allocator;
 pub mod check;
 pub mod cli;
+mod etcd_folder;
 mod memory;
 pub mod node;
 pub mod probe;

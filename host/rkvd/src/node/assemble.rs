@@ -99,7 +99,7 @@ pub enum StartError {
     DataOfEtcd(String),
     /// etcd has used the data directory after this node.
     #[error(
-        "the file member/snap/db of etcd in {0} is newer than the log of rkv, so the data of this node may be outdated. If no \
+        "a file of etcd in {0}/member is newer than the log of rkv, so the data of this node may be outdated. If no \
          client has written to etcd since the move, move the folder `member` out of that directory. Otherwise, move all other \
          files out of the data directory of every node, and import a new snapshot"
     )]

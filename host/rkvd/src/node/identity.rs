@@ -1,13 +1,10 @@
 //! Gives a data directory its node: by `--id`, or by asking the nodes of `--initial-cluster`.
 
-use std::io;
-use std::path::PathBuf;
-
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::assemble::StartError;
-use rkv_etcd_file::{ETCD_DATABASE, ETCD_FOLDER};
+use crate::etcd_folder;
 use rkv_net::node_tls::NodeTls;
 use rkv_raft::{Entrance, Newcomer, Search};
 use rkv_server::Sockets;
@@ -53,17 +50,15 @@ pub(super) fn by_id(
 /// after a trial. Kubernetes would delete all that it does not find in its store. An empty node may
 /// start if it cannot found a cluster.
 pub(super) fn expect_no_etcd_data(dir: &DataDir, may_found: bool) -> Result<(), StartError> {
-    if !dir.path().join(ETCD_FOLDER).is_dir() {
+    if etcd_folder::find(dir.path()).is_none() {
         return Ok(());
     }
-    let written = |path: PathBuf| path.metadata().and_then(|it| it.modified());
+    let own = dir.log().metadata().and_then(|it| it.modified()).ok();
     let path = dir.path().display().to_string();
-    match (written(dir.path().join(ETCD_DATABASE)), written(dir.log())) {
-        (_, Err(_)) if may_found => Err(StartError::DataOfEtcd(path)),
-        (Err(source), _) if source.kind() != io::ErrorKind::NotFound => {
-            Err(StartError::UnreadableEtcd { path, source })
-        }
-        (Ok(of_etcd), Ok(own)) if of_etcd > own => Err(StartError::OlderThanEtcd(path)),
+    match (etcd_folder::last_write(dir.path()), own) {
+        (_, None) if may_found => Err(StartError::DataOfEtcd(path)),
+        (Err(source), _) => Err(StartError::UnreadableEtcd { path, source }),
+        (Ok(Some(of_etcd)), Some(own)) if of_etcd > own => Err(StartError::OlderThanEtcd(path)),
         _ => Ok(()),
     }
 }

@@ -80,6 +80,14 @@ pub enum RecoveryError {
         /// The first entry that is missing from the snapshot.
         index: u64,
     },
+    /// The log of etcd has writes, and no database tells which of them the snapshot has.
+    #[error(
+        "the database of etcd is missing, damaged or empty, so the writes in {} cannot be compared with the snapshot; nothing was \
+         written: take a new snapshot from another member if one is left, since this member would serve only the writes of \
+         its log. Then move the files of that folder away, which gives up any writes that the snapshot lacks",
+        .0.display()
+    )]
+    OnlyEtcdLog(PathBuf),
     /// The data directory has a database of etcd, but not the log that may have later writes.
     #[error(
         "the log of etcd is not in {}, and may have writes that the snapshot lacks; nothing was written: make that path a \

@@ -24,8 +24,8 @@ use super::any_backup::is_in_use;
 use super::error::RecoveryError;
 use super::new_cluster::NewCluster;
 use super::report::line;
-use crate::memory;
 use crate::progress::Progress;
+use crate::{etcd_folder, memory};
 
 /// About how much more a version takes in the store than in etcd's file, in bytes.
 const BYTES_PER_VERSION: u64 = 150;
@@ -74,12 +74,15 @@ pub(super) fn expect_nothing_newer<C: Borrow<Checked>>(
         .find(|it| is_home(it));
     let mut dirs = Vec::from_iter(home.into_iter().chain([data_dir]));
     dirs.dedup();
-    dirs.retain(|it| it.join(ETCD_FOLDER).is_dir());
+    dirs.retain(|it| etcd_folder::find(it).is_some());
     if dirs.is_empty() {
         return Ok(());
     }
     let own = of_snapshot()?;
     for dir in dirs {
+        let path = dir.join(ETCD_FOLDER);
+        path.metadata()
+            .map_err(|source| RecoveryError::UnreadableEtcd { path, source })?;
         let applied = match is_home(dir) {
             true => Some(own.borrow().applied),
             false => compare(own.borrow(), dir)?,
@@ -118,6 +121,7 @@ fn compare(own: &Checked, dir: &Path) -> Result<Option<u64>, RecoveryError> {
 fn expect_nothing_in_log(path: PathBuf, applied: Option<u64>) -> Result<(), RecoveryError> {
     match rkv_etcd_file::first_write_after(&path, applied.unwrap_or_default()) {
         Ok(None) => Ok(()),
+        Ok(Some(_)) if applied.is_none_or(|it| it == 0) => Err(RecoveryError::OnlyEtcdLog(path)),
         Ok(Some(index)) => Err(RecoveryError::OlderThanEtcdLog { path, index }),
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
             Err(RecoveryError::UnreadableEtcd { path, source })

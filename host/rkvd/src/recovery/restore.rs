@@ -10,8 +10,8 @@ use super::first_index::first_index_after;
 use super::new_cluster::NewCluster;
 use super::report::line;
 use super::{Outcome, from_etcd};
+use crate::etcd_folder;
 use crate::progress::Progress;
-use rkv_etcd_file::ETCD_FOLDER;
 use rkv_machine::Backup;
 use rkv_storage::{Restoration, SnapshotFile};
 use rkv_types::clock::now_ms;
@@ -55,10 +55,11 @@ pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome
 fn from_file(options: &RestoreOptions, out: &mut impl Write) -> Result<(), RecoveryError> {
     let (path, data_dir) = (&options.file, &options.data_dir);
     failpoint::crash_at("restore-before-check");
-    let of_etcd = data_dir.join(ETCD_FOLDER);
     match AnyBackup::open(path)? {
-        AnyBackup::OfRkv(_) if of_etcd.is_dir() => Err(RecoveryError::BesideEtcd(of_etcd)),
-        AnyBackup::OfRkv(file) => from_backup(file, options, out),
+        AnyBackup::OfRkv(file) => match etcd_folder::find(data_dir) {
+            Some(folder) => Err(RecoveryError::BesideEtcd(folder)),
+            None => from_backup(file, options, out),
+        },
         AnyBackup::ForEtcd(for_etcd, file) => {
             from_etcd::expect_nothing_newer(data_dir, path, || {
                 for_etcd.check(|_| {}).map_err(RecoveryError::etcd(path))
