@@ -106,12 +106,13 @@ pub enum StartError {
     OlderThanEtcd(String),
     /// The data directory has data of etcd whose age is unknown.
     #[error(
-        "cannot tell whether the data of etcd in {path} is newer than that of this node: {source}; give the user of rkvd access \
-         to the folder `member` and its subfolders, or move that folder out of the directory"
+        "cannot tell whether the data of etcd is newer than that of this node: {}: {source}; give the user of rkvd access to that \
+         path, or mount its volume if it is a link. If you no longer need etcd, move the folder `member` away",
+        path.display()
     )]
     UnreadableEtcd {
-        /// The data directory.
-        path: String,
+        /// The file or folder of etcd.
+        path: std::path::PathBuf,
         /// The cause.
         source: std::io::Error,
     },

@@ -4,7 +4,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::assemble::StartError;
-use crate::etcd_folder;
+use crate::etcd_folder::{self, Unreadable};
 use rkv_net::node_tls::NodeTls;
 use rkv_raft::{Entrance, Newcomer, Search};
 use rkv_server::Sockets;
@@ -57,7 +57,7 @@ pub(super) fn expect_no_etcd_data(dir: &DataDir, may_found: bool) -> Result<(), 
     let path = dir.path().display().to_string();
     match (etcd_folder::last_write(dir.path()), own) {
         (_, None) if may_found => Err(StartError::DataOfEtcd(path)),
-        (Err(source), _) => Err(StartError::UnreadableEtcd { path, source }),
+        (Err(Unreadable { path, source }), _) => Err(StartError::UnreadableEtcd { path, source }),
         (Ok(Some(of_etcd)), Some(own)) if of_etcd > own => Err(StartError::OlderThanEtcd(path)),
         _ => Ok(()),
     }

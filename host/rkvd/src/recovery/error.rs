@@ -30,8 +30,8 @@ pub enum RecoveryError {
     },
     /// The data directory has data of etcd that cannot be compared with the snapshot.
     #[error(
-        "cannot open {}, which may be newer than the snapshot: {source}; nothing was written: restore as its owner, or move \
-         the folder `member` away",
+        "cannot open {}, which may be newer than the snapshot: {source}; nothing was written: restore as its owner, mount \
+         its volume if it is a link, or move the folder `member` away to give up its data",
         path.display()
     )]
     UnreadableEtcd {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rkv_etcd_file::{Checked, Counts, ETCD_DATABASE, ETCD_FOLDER, ETCD_LOG, EtcdFile, Import};
+use rkv_etcd_file::{Checked, Counts, ETCD_DATABASE, ETCD_LOG, EtcdFile, Import};
 use rkv_kv_api::snapshot::REVISIONS_PER_ENTRY;
 use rkv_machine::FirstSnapshot;
 use rkv_map::{Flushing, Maps, OsFolder};
@@ -24,8 +24,9 @@ use super::any_backup::is_in_use;
 use super::error::RecoveryError;
 use super::new_cluster::NewCluster;
 use super::report::line;
+use crate::etcd_folder::{self, Unreadable};
+use crate::memory;
 use crate::progress::Progress;
-use crate::{etcd_folder, memory};
 
 /// About how much more a version takes in the store than in etcd's file, in bytes.
 const BYTES_PER_VERSION: u64 = 150;
@@ -80,9 +81,10 @@ pub(super) fn expect_nothing_newer<C: Borrow<Checked>>(
     }
     let own = of_snapshot()?;
     for dir in dirs {
-        let path = dir.join(ETCD_FOLDER);
-        path.metadata()
-            .map_err(|source| RecoveryError::UnreadableEtcd { path, source })?;
+        // From here on, a file that is not found does not exist.
+        etcd_folder::last_write(dir).map_err(|Unreadable { path, source }| {
+            RecoveryError::UnreadableEtcd { path, source }
+        })?;
         let applied = match is_home(dir) {
             true => Some(own.borrow().applied),
             false => compare(own.borrow(), dir)?,
