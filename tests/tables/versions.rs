@@ -7,9 +7,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rkv_tests::command_line::{addresses, said, warned};
+use rkv_tests::command_line::{self, addresses, said, warned};
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{guest_target, share_macros};
+use rkv_tests::{guest_target, run_program, share_macros};
 
 use super::*;
 
@@ -57,7 +57,10 @@ fn package(name: &str) -> PathBuf {
 }
 
 async fn build(folder: &Path) -> Bytes {
-    let path = said(&[], &["module", "build", &folder.display().to_string()], 0).await;
+    let mut build = command_line::command(&[], &["module", "build", &folder.display().to_string()]);
+    // Another workspace has other flags, and would make cargo compile all modules of this checkout again.
+    build.env_remove("CARGO_TARGET_DIR");
+    let path = run_program(build).await;
     fs::read(path.trim()).expect("a component").into()
 }
 
@@ -234,6 +237,7 @@ async fn billing_writes_one_invoice_for_each_month_through_versions_rollbacks_an
 async fn a_module_of_the_last_release_takes_turns_with_its_source_built_again() {
     let released = guest_target().with_file_name("released-sdk");
     unpack("", &released);
+    share_macros(&released.join("target").join(rkv_guest_build::SHARED_FOLDER));
     let old = build(&released.join("fsm-guest/examples/seats")).await;
     let mut built = Bytes::new();
     for example in ["ledger", "queue", "seats"] {
