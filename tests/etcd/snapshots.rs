@@ -327,11 +327,13 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     #[allow(clippy::disallowed_methods, reason = "no crash has to find it")]
     fs::rename(&member, &moved).unwrap();
     std::os::unix::fs::symlink(&moved, &member).unwrap();
-    assert_exit(
-        &restore(&unstarted(), &database, None).await,
-        2,
-        &["from entry 127 on"],
-    );
+    for snapshot in [&database, &moved.join("snap/db")] {
+        assert_exit(
+            &restore(&unstarted(), snapshot, None).await,
+            2,
+            &["from entry 127 on"],
+        );
+    }
     // Without a database, the log may be that of a restored etcd, which has numbered its entries anew.
     fs::write(&database, "damaged").unwrap();
     fs::write(&log, frame.map(|it| if it == 127 { 1 } else { it })).unwrap();

@@ -76,7 +76,12 @@ pub(super) fn expect_nothing_newer<C: Borrow<Checked>>(
     let mut dirs = Vec::from_iter(home.into_iter().chain([data_dir]));
     dirs.dedup();
     dirs.retain(|it| etcd_folder::find(it).is_some());
-    if dirs.is_empty() {
+    // If `member` is a link, its target can have any name.
+    let own_log = resolved.ancestors().nth(2).map(|it| it.join("wal"));
+    let own_log = own_log.filter(|it| {
+        home.is_none() && resolved.ends_with("snap/db") && it.symlink_metadata().is_ok()
+    });
+    if dirs.is_empty() && own_log.is_none() {
         return Ok(());
     }
     let own = of_snapshot()?;
@@ -91,7 +96,9 @@ pub(super) fn expect_nothing_newer<C: Borrow<Checked>>(
         };
         expect_nothing_in_log(dir.join(ETCD_LOG), applied)?;
     }
-    Ok(())
+    own_log.map_or(Ok(()), |log| {
+        expect_nothing_in_log(log, Some(own.borrow().applied))
+    })
 }
 
 /// Fails unless the database in `dir` is empty, or has the keys and users of the snapshot. Returns the index up to which the
