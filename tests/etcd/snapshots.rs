@@ -334,6 +334,11 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
             &["from entry 127 on"],
         );
     }
+    let other = cluster.folder().join("other");
+    fs::create_dir_all(other.join("snap")).unwrap();
+    fs::copy(&database, other.join("snap/db")).unwrap();
+    let exit = restore(&unstarted(), &other.join("snap/db"), None).await;
+    assert_exit(&exit, 2, &["other/wal", "--wal-dir"]);
     // Without a database, the log may be that of a restored etcd, which has numbered its entries anew.
     fs::write(&database, "damaged").unwrap();
     fs::write(&log, frame.map(|it| if it == 127 { 1 } else { it })).unwrap();

@@ -77,10 +77,10 @@ pub(super) fn expect_nothing_newer<C: Borrow<Checked>>(
     dirs.dedup();
     dirs.retain(|it| etcd_folder::find(it).is_some());
     // If `member` is a link, its target can have any name.
-    let own_log = resolved.ancestors().nth(2).map(|it| it.join("wal"));
-    let own_log = own_log.filter(|it| {
-        home.is_none() && resolved.ends_with("snap/db") && it.symlink_metadata().is_ok()
-    });
+    let database = [snapshot, &resolved]
+        .into_iter()
+        .find(|it| home.is_none() && it.ends_with("snap/db"));
+    let own_log = database.and_then(|it| Some(it.parent()?.with_file_name("wal")));
     if dirs.is_empty() && own_log.is_none() {
         return Ok(());
     }
