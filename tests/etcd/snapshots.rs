@@ -194,6 +194,7 @@ async fn a_damaged_snapshot_is_refused_and_an_interrupted_import_can_be_repeated
         &[
             "without a checksum",
             "up to entry 24 of its log",
+            "etcd's log was not found",
             "4 keys, 1 leases",
         ],
     );
@@ -347,7 +348,8 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
         2,
         &["missing, damaged or empty"],
     );
-    fs::remove_file(&log).unwrap();
+    fs::remove_dir_all(log.parent().unwrap()).unwrap();
+    assert_exit(&restore(&cluster, &older, None).await, 2, &["--wal-dir"]);
     // The volume behind the link is not mounted.
     fs::remove_dir_all(&moved).unwrap();
     assert_exit(&restore(&cluster, &older, None).await, 2, &["may be newer"]);

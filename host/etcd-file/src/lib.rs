@@ -38,5 +38,5 @@ pub use wal::{ETCD_LOG, first_write_after};
 /// The folder that has all files of etcd in its data directory. Only its owner can look into it.
 pub const ETCD_FOLDER: &str = "member";
 
-/// The path of the database in a data directory of etcd.
-pub const ETCD_DATABASE: &str = "member/snap/db";
+/// The path of the database in [`ETCD_FOLDER`].
+pub const ETCD_DATABASE: &str = "snap/db";

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use prost::Message;
 
-/// The path of the log in a data directory of etcd.
-pub const ETCD_LOG: &str = "member/wal";
+/// The path of the log in [`ETCD_FOLDER`](crate::ETCD_FOLDER).
+pub const ETCD_LOG: &str = "wal";
 
 /// A frame begins with its length. The highest byte of that number has the padding.
 const LENGTH_BITS: u32 = 56;
@@ -66,11 +66,18 @@ request! {
 /// The index of the first entry after `applied` that may change keys, users or roles.
 ///
 /// An entry counts even if the log does not mark it as committed, because etcd does not sync that mark. A log that ends before
-/// `applied` is damaged or belongs to another database, so all its entries count.
+/// `applied` is damaged or belongs to another database, so all its entries count. If `folder` has other folders instead of a
+/// log, as after a link to the wrong level, the log counts as not found.
 pub fn first_write_after(folder: &Path, applied: u64) -> io::Result<Option<u64>> {
     let paths = folder.read_dir()?.map(|it| Ok(it?.path()));
     let mut paths = paths.collect::<io::Result<Vec<_>>>()?;
+    let has_folders = paths
+        .iter()
+        .any(|it| it.is_dir() && !it.ends_with("lost+found"));
     paths.retain(|it| it.extension() == Some("wal".as_ref()));
+    if paths.is_empty() && has_folders {
+        return Err(io::ErrorKind::NotFound.into());
+    }
     paths.sort();
     let (mut first, mut last) = (None, 0);
     for path in &paths {
@@ -154,6 +161,16 @@ mod tests {
     fn a_log_that_ends_before_its_database_proves_nothing() {
         assert_eq!(first(&log(&[(1, LEASE_GRANT), (2, PUT)]), 3), Some(1));
         assert_eq!(first(&[0; 64], 0), Some(1));
+    }
+
+    #[test]
+    fn a_folder_above_the_log_is_no_empty_log() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::create_dir(folder.path().join("lost+found")).unwrap();
+        assert_eq!(first_write_after(folder.path(), 1).unwrap(), None);
+        std::fs::create_dir(folder.path().join("etcd")).unwrap();
+        let error = first_write_after(folder.path(), 1).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::NotFound);
     }
 
     #[test]

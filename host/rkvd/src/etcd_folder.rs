@@ -20,12 +20,32 @@ pub(crate) fn find(dir: &Path) -> Option<PathBuf> {
     (!found.is_file()).then_some(folder)
 }
 
-/// The latest change of etcd's database or log in `dir`, or `None` if the folder of etcd has neither.
-pub(crate) fn last_write(dir: &Path) -> Result<Option<SystemTime>, Unreadable> {
+/// Whether `file` is the database in this folder of etcd, also through links.
+pub(crate) fn has_database(folder: &Path, file: &Path) -> bool {
+    let both = (
+        folder.join(ETCD_DATABASE).canonicalize(),
+        file.canonicalize(),
+    );
+    matches!(both, (Ok(database), Ok(file)) if database == file)
+}
+
+/// The folder of etcd whose database is `file`.
+pub(crate) fn around(file: &Path) -> io::Result<Option<PathBuf>> {
+    // The file may be a link into a data directory, or a part of that directory may be a link.
+    let (absolute, resolved) = (std::path::absolute(file)?, file.canonicalize()?);
+    let above = || absolute.ancestors().chain(resolved.ancestors());
+    let named = above().map(|it| it.join(ETCD_FOLDER));
+    // If `member` is a link, its target can have any name.
+    let mut folders = named.chain(above().map(Path::to_owned));
+    Ok(folders.find(|it| has_database(it, file)))
+}
+
+/// The latest change of the database or the log in a folder of etcd, or `None` if the folder has neither.
+pub(crate) fn last_write(folder: &Path) -> Result<Option<SystemTime>, Unreadable> {
     let written = |path: &Path| read(path, |it| it.metadata()?.modified());
     let files = |log: &Path| log.read_dir()?.map(|it| Ok(it?.path())).collect();
-    let log: Option<Vec<PathBuf>> = read(&dir.join(ETCD_LOG), files)?;
-    let mut last = written(&dir.join(ETCD_DATABASE))?;
+    let log: Option<Vec<PathBuf>> = read(&folder.join(ETCD_LOG), files)?;
+    let mut last = written(&folder.join(ETCD_DATABASE))?;
     for file in log.unwrap_or_default() {
         last = last.max(written(&file)?);
     }
@@ -56,14 +76,14 @@ mod tests {
 
     #[test]
     fn a_link_that_leads_nowhere_is_not_a_missing_file() {
-        for name in [ETCD_FOLDER, "member/snap", ETCD_DATABASE, ETCD_LOG] {
+        for name in ["member", "member/snap", "member/snap/db", "member/wal"] {
             let dir = tempfile::tempdir().unwrap();
-            let link = dir.path().join(name);
+            let (link, folder) = (dir.path().join(name), dir.path().join(ETCD_FOLDER));
             fs::create_dir_all(link.parent().unwrap()).unwrap();
-            assert_eq!(last_write(dir.path()).unwrap(), None);
+            assert_eq!(last_write(&folder).unwrap(), None);
             std::os::unix::fs::symlink("unmounted", &link).unwrap();
             assert!(find(dir.path()).is_some());
-            assert_eq!(last_write(dir.path()).unwrap_err().path, link);
+            assert_eq!(last_write(&folder).unwrap_err().path, link);
         }
     }
 }

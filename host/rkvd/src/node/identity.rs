@@ -50,12 +50,12 @@ pub(super) fn by_id(
 /// after a trial. Kubernetes would delete all that it does not find in its store. An empty node may
 /// start if it cannot found a cluster.
 pub(super) fn expect_no_etcd_data(dir: &DataDir, may_found: bool) -> Result<(), StartError> {
-    if etcd_folder::find(dir.path()).is_none() {
+    let Some(folder) = etcd_folder::find(dir.path()) else {
         return Ok(());
-    }
+    };
     let own = dir.log().metadata().and_then(|it| it.modified()).ok();
     let path = dir.path().display().to_string();
-    match (etcd_folder::last_write(dir.path()), own) {
+    match (etcd_folder::last_write(&folder), own) {
         (_, None) if may_found => Err(StartError::DataOfEtcd(path)),
         (Err(Unreadable { path, source }), _) => Err(StartError::UnreadableEtcd { path, source }),
         (Ok(Some(of_etcd)), Some(own)) if of_etcd > own => Err(StartError::OlderThanEtcd(path)),

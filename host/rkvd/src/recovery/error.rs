@@ -31,7 +31,7 @@ pub enum RecoveryError {
     /// The data directory has data of etcd that cannot be compared with the snapshot.
     #[error(
         "cannot open {}, which may be newer than the snapshot: {source}; nothing was written: restore as its owner, mount \
-         its volume if it is a link, or move the folder `member` away to give up its data",
+         its volume if it is a link, or give up its data: move that path away, or else etcd's folder `member`",
         path.display()
     )]
     UnreadableEtcd {
@@ -91,7 +91,7 @@ pub enum RecoveryError {
     /// The data directory has a database of etcd, but not the log that may have later writes.
     #[error(
         "the log of etcd is not in {}, and may have writes that the snapshot lacks; nothing was written: make that path a \
-         link to etcd's --wal-dir, or create an empty folder there to restore without the log",
+         link to etcd's --wal-dir, or an empty folder without subfolders to restore without the log",
         .0.display()
     )]
     NoEtcdLog(PathBuf),

@@ -46,7 +46,12 @@ pub(super) fn restore(
     let checked = checked.map_err(RecoveryError::etcd(path))?;
     drop(progress);
     line(out, "etcd", describe(&checked))?;
-    expect_nothing_newer(data_dir, path, || Ok(&checked))?;
+    let is_compared = expect_nothing_newer(data_dir, path, || Ok(&checked))?;
+    if !is_compared && !checked.has_checksum {
+        let note = "etcd's log was not found. After a crash of etcd, this database may lack its last writes: to check that, \
+                    restore etcd's own member/snap/db, by its full path, into another --data-dir";
+        line(out, "note", note)?;
+    }
 
     let size = checked.bytes + checked.versions * BYTES_PER_VERSION;
     let cluster = NewCluster::begin(data_dir, id, size)?;
@@ -56,64 +61,50 @@ pub(super) fn restore(
 }
 
 /// Fails if etcd has changed keys or users after the file `snapshot` was taken: in `data_dir`, or in the data directory whose
-/// database that file is.
+/// database that file is. Returns whether the snapshot was compared with a log.
 pub(super) fn expect_nothing_newer<C: Borrow<Checked>>(
     data_dir: &Path,
     snapshot: &Path,
     of_snapshot: impl FnOnce() -> Result<C, RecoveryError>,
-) -> Result<(), RecoveryError> {
-    let resolved = snapshot.canonicalize()?;
-    let is_home = |dir: &Path| {
-        dir.join(ETCD_DATABASE)
-            .canonicalize()
-            .is_ok_and(|it| it == resolved)
-    };
-    // The snapshot may be a link into a data directory, or a part of that directory may be a link.
-    let home = snapshot
-        .ancestors()
-        .chain(resolved.ancestors())
-        .find(|it| is_home(it));
-    let mut dirs = Vec::from_iter(home.into_iter().chain([data_dir]));
-    dirs.dedup();
-    dirs.retain(|it| etcd_folder::find(it).is_some());
-    // If `member` is a link, its target can have any name.
-    let database = [snapshot, &resolved]
-        .into_iter()
-        .find(|it| home.is_none() && it.ends_with("snap/db"));
-    let own_log = database.and_then(|it| Some(it.parent()?.with_file_name("wal")));
-    if dirs.is_empty() && own_log.is_none() {
-        return Ok(());
+) -> Result<bool, RecoveryError> {
+    let folders = [etcd_folder::around(snapshot)?, etcd_folder::find(data_dir)];
+    let mut folders = Vec::from_iter(folders.into_iter().flatten());
+    folders.dedup_by_key(|it| std::path::absolute(it).ok());
+    if folders.is_empty() {
+        return Ok(false);
     }
-    let own = of_snapshot()?;
-    for dir in dirs {
+    let (own, mut is_compared) = (of_snapshot()?, false);
+    for folder in folders {
         // From here on, a file that is not found does not exist.
-        etcd_folder::last_write(dir).map_err(|Unreadable { path, source }| {
+        etcd_folder::last_write(&folder).map_err(|Unreadable { path, source }| {
             RecoveryError::UnreadableEtcd { path, source }
         })?;
-        let applied = match is_home(dir) {
+        let applied = match etcd_folder::has_database(&folder, snapshot) {
             true => Some(own.borrow().applied),
-            false => compare(own.borrow(), dir)?,
+            false => compare(own.borrow(), &folder, data_dir)?,
         };
-        expect_nothing_in_log(dir.join(ETCD_LOG), applied)?;
+        expect_nothing_in_log(folder.join(ETCD_LOG), applied)?;
+        is_compared |= applied.is_some_and(|it| it > 0);
     }
-    own_log.map_or(Ok(()), |log| {
-        expect_nothing_in_log(log, Some(own.borrow().applied))
-    })
+    Ok(is_compared)
 }
 
-/// Fails unless the database in `dir` is empty, or has the keys and users of the snapshot. Returns the index up to which the
-/// snapshot reflects the log in `dir`, or `None` without a database.
+/// Fails unless the database in `folder` is empty, or has the keys and users of the snapshot. Returns the index up to which the
+/// snapshot reflects the log in `folder`, or `None` without a database. Temporary files go into `scratch`.
 ///
 /// Revisions and indexes prove nothing, because etcd gives them out again after it was restored from a snapshot.
-fn compare(own: &Checked, dir: &Path) -> Result<Option<u64>, RecoveryError> {
-    let path = dir.join(ETCD_DATABASE);
+fn compare(own: &Checked, folder: &Path, scratch: &Path) -> Result<Option<u64>, RecoveryError> {
+    let path = folder.join(ETCD_DATABASE);
     let Some(found) = read_database(&path)? else {
         return Ok(None);
     };
     if let Some(lack) = Position::of(own).lack(&Position::of(&found)) {
         return Err(RecoveryError::OlderThanEtcd { path, lack });
     }
-    let of = |file: &Checked| file.fingerprint(Some(dir)).map_err(RecoveryError::import);
+    let of = |file: &Checked| {
+        file.fingerprint(Some(scratch))
+            .map_err(RecoveryError::import)
+    };
     if of(own)? == of(&found)? {
         Ok(Some(found.applied))
     } else if found.versions == 0 && found.auth.users.is_empty() && found.auth.roles.is_empty() {
@@ -135,7 +126,8 @@ fn expect_nothing_in_log(path: PathBuf, applied: Option<u64>) -> Result<(), Reco
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
             Err(RecoveryError::UnreadableEtcd { path, source })
         }
-        Err(_) if applied.is_some() => Err(RecoveryError::NoEtcdLog(path)),
+        // etcd creates the folder of its database also if the log is elsewhere.
+        Err(_) if path.with_file_name("snap").exists() => Err(RecoveryError::NoEtcdLog(path)),
         Err(_) => Ok(()),
     }
 }
