@@ -116,6 +116,11 @@ impl Catalog {
             .any(|it| it == table.name || it == table.stored)
     }
 
+    /// Whether an import that has not ended replaces all rows of a table.
+    pub(crate) fn replaces(&self, table: &Layout) -> bool {
+        self.import == Some(Import::Replace) && self.imports(table)
+    }
+
     /// The number of rows in the table with this stored name, up to `at_most`.
     pub(crate) fn rows(&self, map: &Map, table: &str, at_most: u64) -> u64 {
         let place = self.tables.get(table);

@@ -50,6 +50,9 @@ pub(crate) struct Stored {
     /// Whether any module has had a function for the replies of this outbox.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_replies: bool,
+    /// Whether the latest module with this outbox has such a function.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) takes_replies: bool,
     /// The stored names of the outboxes to which the latest module with this table has sent its writes.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) feeds: BTreeSet<String>,
@@ -176,7 +179,12 @@ impl Columns {
                 return Some(format!("in {owner}.{name}, {change} where it is missing"));
             }
             let reason = match (old.map(|it| &it.field), &new.default) {
-                _ if old.is_some_and(|it| it.is_in_all_rows) => return None,
+                _ if old.is_some_and(|it| it.is_in_all_rows && !it.field.may_be_omitted) => {
+                    return None;
+                }
+                (Some(old), None) if old.may_be_omitted => {
+                    "is required, and may have been omitted".to_owned()
+                }
                 (_, None) => format!(
                     "is required, and stored rows may lack it ({} reads them)",
                     language.optional()

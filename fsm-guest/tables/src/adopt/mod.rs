@@ -185,6 +185,7 @@ impl Adoption<'_> {
         }
         let (layout, name, fields) = (table.layout, table.layout.name, &new.fields);
         self.check_untagged(layout, new, stored);
+        self.warn_of_missed_writes(layout, stored);
         self.check_messages(table, stored);
         let is_new = stored.version == 0;
         if is_new {

@@ -1,16 +1,31 @@
 //! The checks of an activation for outboxes.
 
+use rkv_fsm::stored::Span;
 use rkv_tuple::{numbered, skip};
 use schemars::SchemaGenerator;
 use serde_json::json;
 
 use super::Adoption;
 use super::columns::{Columns, Stored};
-use crate::definition::{Definition, TableInfo};
+use crate::definition::{Definition, Layout, TableInfo};
 use crate::key::span_of;
 use crate::outbox::operator::{WHOLE_DATA, renamed_field};
 use crate::outbox::{self, OutboxInfo, calls};
-use crate::shape::{Fields, fields};
+use crate::shape::{Fields, fields, referred};
+
+/// The most waiting messages, and bytes, that an activation reads of one outbox.
+const READ_MESSAGES: u32 = 1_000;
+const READ_BYTES: u32 = 1 << 20;
+
+/// The keywords with which the schema of an object has more fields than its `properties`, as for a map or a flattened enum.
+const OTHER_FIELDS: [&str; 6] = [
+    "$ref",
+    "oneOf",
+    "anyOf",
+    "allOf",
+    "patternProperties",
+    "additionalProperties",
+];
 
 /// The reasons for refusing the outboxes of a service.
 pub(super) fn refusals(definition: &Definition) -> Vec<String> {
@@ -47,28 +62,39 @@ pub(super) fn refusals(definition: &Definition) -> Vec<String> {
 fn fields_of(info: &OutboxInfo) -> Fields {
     let mut generator = SchemaGenerator::default();
     let schema = (info.data)(&mut generator);
-    let own = fields(schema.as_value(), generator.definitions());
-    match own.is_empty() {
-        true => fields(
+    let (schema, types) = (schema.as_value(), generator.definitions());
+    let own = referred(schema, types).map_or(schema, |it| it.1);
+    let has_other_fields = |keyword: &&str| own.get(keyword).is_some_and(|it| it != false);
+    match own["type"] == "object" && !OTHER_FIELDS.iter().any(has_other_fields) {
+        true => {
+            let mut all = fields(schema, types);
+            for (name, field) in &mut all {
+                field.allow_omission(&own["properties"][name]);
+            }
+            all
+        }
+        false => fields(
             &json!({ "properties": { WHOLE_DATA: schema }, "required": [WHOLE_DATA] }),
-            generator.definitions(),
+            types,
         ),
-        false => own,
     }
 }
 
 impl Adoption<'_> {
-    /// The number and the row of the oldest or the newest message in the outbox with this stored name.
-    fn waiting(&self, outbox: &str, is_newest: bool) -> Option<(u64, Vec<u8>)> {
-        let keys = span_of(&numbered(self.catalog.tables.get(outbox)?.id));
-        let (key, row) = self.map.page(&keys, is_newest, 1, 0).pairs.pop()?;
-        Some((outbox::number_of(skip(&key, 1)), row))
+    fn keys_of(&self, outbox: &Layout) -> Option<Span> {
+        let place = self.catalog.tables.get(outbox.stored)?;
+        Some(span_of(&numbered(place.id)))
     }
 
-    /// Warns about writes that a feed misses, and compares the type of an outbox's data with that of the waiting messages.
-    /// `stored` must not be updated yet.
-    pub(super) fn check_messages(&mut self, table: &TableInfo, stored: &mut Stored) {
-        let (layout, name, is_known) = (table.layout, table.layout.name, stored.version > 0);
+    /// The number of the oldest or the newest message in an outbox.
+    fn waiting(&self, outbox: &Layout, is_newest: bool) -> Option<u64> {
+        let mut page = self.map.page(&self.keys_of(outbox)?, is_newest, 1, 0);
+        Some(outbox::number_of(skip(&page.pairs.pop()?.0, 1)))
+    }
+
+    /// Warns about the writes of a table that a feed misses. `stored` must not be updated yet.
+    pub(super) fn warn_of_missed_writes(&mut self, layout: &Layout, stored: &mut Stored) {
+        let (name, is_known) = (layout.name, stored.version > 0);
         let fed = std::mem::take(&mut stored.feeds);
         for feed in outbox::feeds(self.definition, layout).map(|it| it.layout) {
             stored.feeds.insert(feed.stored.to_owned());
@@ -84,15 +110,21 @@ impl Adoption<'_> {
                 ));
             }
         }
+    }
+
+    /// Compares the type of an outbox's data with that of the waiting messages. `stored` must not be updated yet.
+    pub(super) fn check_messages(&mut self, table: &TableInfo, stored: &mut Stored) {
         let Some(info) = OutboxInfo::of(table) else {
             return;
         };
-        let adds_replies = info.reply.is_some() && !stored.has_replies;
+        let (name, language) = (table.layout.name, self.definition.language);
+        let adds_replies = info.reply.is_some() && !stored.takes_replies;
+        stored.takes_replies = info.reply.is_some();
         stored.has_replies |= adds_replies;
         let new = fields_of(info);
-        let [waiting, newest] = [false, true].map(|it| self.waiting(layout.stored, it));
-        let earlier = std::mem::replace(&mut stored.last_message, newest.map(|it| it.0));
-        let Some((old, (oldest, row))) = stored.messages.as_mut().zip(waiting) else {
+        let [oldest, newest] = [false, true].map(|it| self.waiting(table.layout, it));
+        let earlier = std::mem::replace(&mut stored.last_message, newest);
+        let Some((old, oldest)) = stored.messages.as_mut().zip(oldest) else {
             (stored.messages, stored.misread) = (Some(Columns::new(&new)), None);
             return;
         };
@@ -100,23 +132,20 @@ impl Adoption<'_> {
             old.forget_earlier_modules();
             stored.misread = None;
         }
-        let (added, removed) = (old.added(&new).join(", "), old.removed(&new).join(", "));
-        let is_rename = !added.is_empty() && !removed.is_empty();
-        let misreadings = match is_rename {
-            true => vec![format!("{name} loses {removed} and gains {added}")],
-            false => old.misreadings(name, &new, self.definition.language),
-        };
+        let may_rename = adds_replies || !old.used().eq(new.keys());
+        let mut misreadings = old.misreadings(name, &new, language);
+        if old.removed(&new).contains(&WHOLE_DATA) {
+            misreadings.push("their type becomes a plain object".to_owned());
+        }
         old.take_on(&new);
+        let renamed = may_rename.then(|| self.renamed(table.layout, old, &new));
         // A version that adds a function for replies must not inherit a change that was only warned about.
         let inherited = stored.misread.clone().filter(|_| info.reply.is_some());
         // A later activation finds these again, unless its type has corrected them.
-        let recurring = old.misreadings(name, &new, self.definition.language);
+        let recurring = old.misreadings(name, &new, language);
         let lasting = misreadings.iter().find(|it| !recurring.contains(it));
         stored.misread = lasting.cloned().or(stored.misread.take());
-        // So far, an import has accepted any data. Its messages are the oldest ones.
-        let imported = renamed_field(old, &row).filter(|_| adds_replies);
-        let imported = imported.map(|it| format!("the oldest one {it}"));
-        let misread = misreadings.into_iter().next().or(imported);
+        let misread = renamed.flatten().or(misreadings.into_iter().next());
         // Without a function for replies, only the receiver reads the data, and may know both types.
         let messages = if info.reply.is_some() {
             &mut self.reasons
@@ -127,4 +156,44 @@ impl Adoption<'_> {
             format!("the messages that wait in {name} keep their old data, and {it}: deliver them first, or add another outbox")
         }));
     }
+
+    /// Describes a waiting message that may be from before the rename of a field. `columns` must have taken on `new`.
+    ///
+    /// The types alone do not tell, because a rename can take several versions, and an import brings the data of any version.
+    fn renamed(&self, outbox: &Layout, columns: &Columns, new: &Fields) -> Option<String> {
+        let keys = self.keys_of(outbox)?;
+        let page = self.map.page(&keys, false, READ_MESSAGES, READ_BYTES);
+        let found = page.pairs.iter().find_map(|(key, row)| {
+            let (number, it) = (
+                outbox::number_of(skip(key, 1)),
+                renamed_field(columns, row)?,
+            );
+            Some(format!("number {number} {it}"))
+        });
+        let found = found.or_else(|| renamed_default(columns, new));
+        if found.is_some() || !page.more {
+            return found;
+        }
+        let has_imported = self.catalog.last_import.is_some();
+        let has_unread = !columns.unread(new).is_empty();
+        let (lacking, _) = new.iter().find(|(name, field)| {
+            (has_unread && !columns.is_in_all_rows(name))
+                || (has_imported && field.default.is_some())
+        })?;
+        Some(format!(
+            "one of them may have another field instead of `{lacking}`"
+        ))
+    }
+}
+
+/// Describes a former field that messages may omit, if a later field has another default. The messages do not show such a rename.
+fn renamed_default(columns: &Columns, new: &Fields) -> Option<String> {
+    columns.unread(new).into_iter().find_map(|former| {
+        let old = columns.get(former).filter(|it| it.may_be_omitted)?;
+        let mut later = new.iter().filter(|it| !columns.is_in_all_rows(it.0));
+        let (name, _) = later.find(|it| it.1.default != old.default)?;
+        Some(format!(
+            "`{former}` may have become `{name}`, with another default"
+        ))
+    })
 }

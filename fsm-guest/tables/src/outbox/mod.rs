@@ -23,7 +23,7 @@ use crate::call::brief;
 use crate::definition::{Definition, Describe, Layout, Row, RowType, TableInfo};
 use crate::failure::{MALFORMED, TOO_LONG};
 use crate::key::{path_of, span_of, within};
-use crate::layout::{Import, json};
+use crate::layout::json;
 use crate::typed::{self, parse, table_of};
 use crate::{Db, Result, Steady, Table, Timestamp, Tx, Uuid, refuse, row, table};
 
@@ -310,8 +310,7 @@ impl Tx<'_> {
 impl Db<'_> {
     /// The outboxes that get a message for a write of a table now. An import that replaces the table also replaces them.
     fn feeds(&self, layout: &Layout) -> impl Iterator<Item = &'static TableInfo> + use<> {
-        let is_replaced =
-            self.catalog.import == Some(Import::Replace) && self.catalog.imports(layout);
+        let is_replaced = self.catalog.replaces(layout);
         feeds(self.definition, layout).filter(move |_| !is_replaced)
     }
 

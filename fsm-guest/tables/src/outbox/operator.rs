@@ -61,26 +61,33 @@ pub(crate) fn accept(
 fn check_fields(table: &TableInfo, shapes: &Shapes, row: &Row) -> Result<()> {
     let stored = shapes.tables.get(table.layout.stored);
     let columns = stored
-        .filter(|it| it.has_replies)
+        .filter(|it| it.takes_replies)
         .and_then(|it| it.messages.as_ref());
     match columns.and_then(|it| renamed_field(it, &row.json)) {
         Some(difference) => refuse(
             MALFORMED,
             format!(
-                "the data of the message {difference}: import it while the version that has sent it is active"
+                "the data of the message {difference}: import it while the version that has sent it is active, or correct the file"
             ),
         ),
         None => Ok(()),
     }
 }
 
-/// If the data in the row of a message has an unknown field and lacks a declared one, that difference as text.
+/// If the data in the row of a message has an unknown field and lacks a declared one, or has no fields, that difference as text.
 pub(crate) fn renamed_field(columns: &Columns, row: &[u8]) -> Option<String> {
+    if columns.used().any(|it| it == WHOLE_DATA) {
+        return None;
+    }
     let message = parse::<OutboxMessage>(row).ok()?;
-    let data = row::object(message.data.get().as_bytes()).ok()?;
-    let unknown = data.keys().find(|name| columns.get(name).is_none())?;
+    let Ok(data) = row::object(message.data.get().as_bytes()) else {
+        return Some("is no object".to_owned());
+    };
+    let unknown = data
+        .keys()
+        .find(|name| columns.used().all(|it| it != *name))?;
     let lacking = columns.used().find(|name| !data.contains_key(*name))?;
-    (lacking != WHOLE_DATA).then(|| format!("has `{}`, and lacks `{lacking}`", brief(unknown)))
+    Some(format!("has `{}`, and lacks `{lacking}`", brief(unknown)))
 }
 
 /// The name under which data that is no plain object counts as one field.
@@ -136,9 +143,7 @@ pub(crate) fn check_replacement(
     let is_alone = all.iter().all(|it| OutboxInfo::of(it).is_some());
     let has_rows = |stored: &str| db.catalog.rows(db.map(), stored, 1) > 0;
     // The rows of an unfinished replacement are from its file, and must not keep it from being repeated.
-    let is_repeated =
-        db.catalog.import == Some(Import::Replace) && db.catalog.imports(table.layout);
-    let has_messages = !is_repeated && has_rows(table.layout.stored);
+    let has_messages = !db.catalog.replaces(table.layout) && has_rows(table.layout.stored);
     for (stored, other) in shapes.tables.iter().filter(|it| is_left_out(it.0)) {
         let may_have_effects = has_rows(stored) || (is_alone && other.messages.is_none());
         let is_fed = other.feeds.contains(table.layout.stored);

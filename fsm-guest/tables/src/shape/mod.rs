@@ -68,6 +68,9 @@ pub(crate) struct Field {
     /// The enums that are keys of maps, at any depth.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) map_keys: notes::MapKeys,
+    /// Whether stored values may lack this field although their writer knew it. Only for the data of messages.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) may_be_omitted: bool,
 }
 
 pub(crate) type Fields = BTreeMap<String, Field>;
@@ -86,6 +89,7 @@ pub(crate) fn fields(schema: &Value, types: &Types) -> Fields {
                 default,
                 inner_types: notes::field_types(&parts),
                 map_keys: notes::map_keys(&parts),
+                may_be_omitted: false,
             },
         )
     };

@@ -34,6 +34,15 @@ impl Defaults {
 }
 
 impl Field {
+    /// Records that this field can be omitted if it has a default. `schema` is that of the field.
+    pub(crate) fn allow_omission(&mut self, schema: &Value) {
+        if let Some(noted) = schema[notes::DEFAULT].as_str() {
+            let default = serde_json::from_str(noted).unwrap_or_else(|_| Value::from(noted));
+            self.default = Some(default.to_string());
+        }
+        self.may_be_omitted = self.default.is_some();
+    }
+
     /// If a missing nested field would be read as another value than by `old`, that change as text.
     pub(crate) fn changed_default(&self, old: &Self) -> Option<String> {
         // A module of an earlier release has left no notes at all.

@@ -1,6 +1,7 @@
 //! Outboxes: leases, order, retries, dead letters, replies and feeds.
 
 mod operator;
+mod renames;
 mod versions;
 
 use std::collections::BTreeMap;

@@ -43,7 +43,11 @@ fn an_operator_can_neither_stall_a_key_nor_break_its_order_nor_repeat_a_message(
     );
 }
 
-fn begin(test: &mut Test<impl rkv_tables::Service>, tables: &[&str], replace: bool) -> Result<()> {
+pub(super) fn begin(
+    test: &mut Test<impl rkv_tables::Service>,
+    tables: &[&str],
+    replace: bool,
+) -> Result<()> {
     operate(
         test,
         json!({"begin_import": {"tables": tables, "replace": replace}}),
@@ -51,7 +55,7 @@ fn begin(test: &mut Test<impl rkv_tables::Service>, tables: &[&str], replace: bo
 }
 
 /// The row of a message that a consumer has taken.
-fn row_of(number: u32, taken: &Value) -> Value {
+pub(super) fn row_of(number: u32, taken: &Value) -> Value {
     json!({"number": number, "id": taken["id"], "key": taken["key"], "data": taken["data"], "sent": "2020-01-01", "attempts": 0})
 }
 
@@ -243,7 +247,7 @@ fn data_from_before_a_rename_does_not_reach_a_function_for_replies() {
     )
     .unwrap();
     operate(&mut telling, json!({"end_import": {"import": 1}})).unwrap();
-    assert!(refusal::<Paying>(&telling).contains("the oldest one has `amount`"));
+    assert!(refusal::<Paying>(&telling).contains("number 1 has `amount`"));
 
     let mut test = Test::<Paying>::new();
     let mut error = |data: Value| {

@@ -217,3 +217,54 @@ fn a_renamed_outbox_keeps_its_messages_and_a_taken_name_is_refused() {
     assert!(refusal::<Forgetful>(&test).contains("the option `alias` of the outbox post"));
     assert!(refusal::<Clashing>(&test).contains("adds the function mail_take"));
 }
+
+#[test]
+fn the_default_of_a_skipped_field_is_part_of_a_waiting_message() {
+    #[data]
+    struct Skipped {
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        currency: String,
+    }
+
+    #[data]
+    struct Defaulted {
+        #[serde(default = "euro")]
+        currency: String,
+    }
+
+    #[data]
+    struct Renamed {
+        #[serde(default = "euro")]
+        unit: String,
+    }
+
+    #[data]
+    struct Required {
+        currency: String,
+    }
+
+    fn euro() -> String {
+        "EUR".to_owned()
+    }
+
+    struct Before;
+    #[service(outboxes(pay = Skipped))]
+    impl Before {}
+
+    macro_rules! warnings {
+        ($test:expr, $data:ident) => {{
+            struct After;
+            #[service(outboxes(pay = $data))]
+            impl After {}
+            $test.activate::<After>().unwrap().schema()["warnings"].to_string()
+        }};
+    }
+
+    let (mut test, currency) = (Test::<Before>::new(), String::new());
+    test.run(|tx| tx.send(Before::PAY, &Skipped { currency }))
+        .unwrap();
+    assert!(!warnings!(test, Skipped).contains("keep their old data"));
+    assert!(warnings!(test, Defaulted).contains("pay.currency would read as"));
+    assert!(warnings!(test, Renamed).contains("`currency` may have become `unit`"));
+    assert!(warnings!(test, Required).contains("may have been omitted"));
+}

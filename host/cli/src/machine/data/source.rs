@@ -174,8 +174,7 @@ impl<'a> Source<'a> {
 
     /// The table of the service for a table of the export. `None` if the user has left the table out.
     fn target(&self, header: &Header, table: &str) -> anyhow::Result<Option<&'a str>> {
-        const ADVICE: &str =
-            ": leave it out with --ignore, and import it with --table under a version that has it";
+        const ADVICE: &str = ": leave it out with --ignore, or activate a version that has it and import the whole file (with --replace for an outbox)";
         let target = header.target(self.schema, table);
         if !is_chosen(self.args, table, target) {
             return Ok(None);

@@ -1,0 +1,165 @@
+//! A field of the data that is renamed in several steps, while the outbox takes replies.
+
+use super::operator::{begin, row_of};
+use super::*;
+use crate::{inquire, refusal};
+
+macro_rules! version {
+    ($name:ident, $data:ident { $($field:ident),+ }) => {
+        #[data]
+        #[derive(Default)]
+        struct $data {
+            $($field: Option<u32>,)+
+        }
+
+        struct $name;
+        #[service(outboxes(pay(data = $data, reply = Self::paid)))]
+        impl $name {
+            pub fn send(tx: &mut Tx) -> Result<()> {
+                tx.send(Self::PAY, &<$data>::default())
+            }
+
+            fn paid(_: &mut Tx, _: $data, _: String) -> Result<()> {
+                Ok(())
+            }
+        }
+    };
+}
+
+version!(First, Old { amount });
+version!(Second, Both { amount, cents });
+version!(
+    Third,
+    More {
+        amount,
+        cents,
+        note
+    }
+);
+version!(Other, Noted { amount, note });
+version!(Last, New { cents });
+
+struct Telling;
+#[service(outboxes(pay = New))]
+impl Telling {}
+
+fn with_an_old_message() -> Test<First> {
+    let mut first = Test::<First>::new();
+    first.run(First::send).unwrap();
+    first
+}
+
+fn old_row() -> Value {
+    let id = "00000000-0000-4000-8000-000000000001";
+    row_of(1, &json!({"id": id, "data": {"amount": 5}}))
+}
+
+#[test]
+fn the_last_step_waits_for_the_messages_from_before_the_first_step() {
+    let mut second = with_an_old_message().activate::<Second>().unwrap();
+    second.run(Second::send).unwrap();
+    assert!(refusal::<Last>(&second).contains("number 1 has `amount`, and lacks `cents`"));
+    second.acknowledge("pay", &"paid").unwrap();
+    let mut last = second.activate::<Last>().unwrap();
+
+    let check = json!({"check": {"table": "pay", "replaces": true, "rows": [old_row()]}});
+    let error = inquire(&mut last, check)["error"].to_string();
+    assert!(error.contains("has `amount`, and lacks `cents`"), "{error}");
+}
+
+#[test]
+fn the_last_step_waits_for_imported_messages() {
+    let mut second = Test::<Second>::new();
+    begin(&mut second, &["pay"], true).unwrap();
+    let put = json!({"put": {"table": "pay", "import": 1, "rows": [old_row()]}});
+    operate(&mut second, put).unwrap();
+    operate(&mut second, json!({"end_import": {"import": 1}})).unwrap();
+    assert!(refusal::<Last>(&second).contains("number 1 has `amount`"));
+
+    // Without replies, the rename is only warned about.
+    let mut telling = second.activate::<Telling>().unwrap();
+    let check = json!({"check": {"table": "pay", "replaces": true, "rows": [old_row()]}});
+    assert_eq!(inquire(&mut telling, check)["error"], Value::Null);
+    assert!(refusal::<Last>(&telling).contains("number 1 has `amount`"));
+}
+
+#[test]
+fn the_types_decide_for_messages_that_are_too_many_to_read() {
+    let mut second = Test::<Second>::new();
+    second
+        .run(|tx| (0..1_000).try_for_each(|_| Second::send(tx)))
+        .unwrap();
+    second.activate::<Last>().unwrap();
+    let mut first = second.activate::<First>().unwrap();
+    first.run(First::send).unwrap();
+    assert!(refusal::<Last>(&first).contains("may have another field instead of `cents`"));
+}
+
+#[test]
+fn a_rollback_is_no_rename() {
+    let second = with_an_old_message().activate::<Second>().unwrap();
+    let mut third = second.activate::<Third>().unwrap();
+    third.run(Third::send).unwrap();
+    third.activate::<Second>().unwrap();
+}
+
+#[test]
+fn only_versions_that_have_sent_a_message_count() {
+    let mut second = with_an_old_message().activate::<Second>().unwrap();
+    second.activate::<Other>().unwrap();
+    second.run(Second::send).unwrap();
+    assert!(refusal::<Other>(&second).contains("number 2 has `cents`, and lacks `note`"));
+}
+
+#[test]
+fn data_that_is_no_plain_object_is_compared_as_a_whole() {
+    #[data]
+    struct Flat {
+        id: u32,
+        #[serde(flatten)]
+        rest: BTreeMap<String, u32>,
+    }
+
+    #[data]
+    struct Plain {
+        id: u32,
+    }
+
+    struct Open;
+    #[service(outboxes(pay = Flat))]
+    impl Open {}
+
+    struct Closed;
+    #[service(outboxes(pay = Plain))]
+    impl Closed {}
+
+    let (mut open, rest) = (Test::<Open>::new(), BTreeMap::new());
+    open.run(|tx| tx.send(Open::PAY, &Flat { id: 1, rest }))
+        .unwrap();
+    let warnings = open.activate::<Closed>().unwrap().schema()["warnings"].to_string();
+    assert!(warnings.contains("pay.id is required"), "{warnings}");
+}
+
+#[test]
+fn an_empty_type_can_get_a_field_and_an_optional_type_is_another_type() {
+    #[data]
+    struct Nothing {}
+
+    struct Empty;
+    #[service(outboxes(pay = Nothing))]
+    impl Empty {}
+
+    type Maybe = Option<New>;
+
+    struct Optional;
+    #[service(outboxes(pay = Maybe))]
+    impl Optional {}
+
+    let mut empty = Test::<Empty>::new();
+    empty.run(|tx| tx.send(Empty::PAY, &Nothing {})).unwrap();
+    empty.activate::<Last>().unwrap();
+    let mut optional = Test::<Optional>::new();
+    let data = Some(New::default());
+    optional.run(|tx| tx.send(Optional::PAY, &data)).unwrap();
+    assert!(refusal::<Last>(&optional).contains("becomes a plain object"));
+}
