@@ -167,6 +167,8 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
     );
     fs::remove_file(&database).expect("it exists");
     nodes.node(second).spec_mut().flags = named;
+    let log = nodes.cluster.data_dir(second).join("member/wal");
+    fs::create_dir(&log).expect("a folder");
     let snapshots = Path::new(env!("CARGO_MANIFEST_DIR")).join("etcd/snapshots");
     let mut restore = NodeSpec::bare_command();
     restore
@@ -201,8 +203,6 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
         &["may be outdated"],
     );
     // Only the log of etcd is left.
-    let log = nodes.cluster.data_dir(second).join("member/wal");
-    fs::create_dir(&log).expect("a folder");
     fs::hard_link(&database, log.join("0.wal")).expect("a link");
     fs::remove_file(&database).expect("it exists");
     let spec = nodes.node(second).spec_mut();
