@@ -90,6 +90,8 @@ impl Outbox {
             .map_or(quote!(#info::ATTEMPTS), |it| quote!(#it));
         let reply = self.reply.as_ref().map_or(quote!(None), |function| quote!(Some(::rkv_tables::untyped::Reply {
             describe: &|generator| ::rkv_tables::generated::describe_reply::<#data, _>(#function, generator),
+            read: &|json| ::rkv_tables::generated::parse::<#data>(json.as_bytes()).map(|_| ()),
+            check: &::rkv_tables::generated::check_data::<#data>,
             run: &|tx, json| ::rkv_tables::generated::run_reply::<#data, _>(#function, tx, json),
         })));
         Ok(quote!(::rkv_tables::untyped::TableInfo {

@@ -107,6 +107,7 @@ const TABLES: Package = package!["tables" in "tables":
     "typed/arguments.rs",
     "typed/former.rs",
     "typed/mod.rs",
+    "typed/round_trip.rs",
     "typed/rows.rs",
     "typed/strict.rs",
     "values/bytes.rs",

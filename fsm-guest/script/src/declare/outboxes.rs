@@ -87,8 +87,14 @@ fn reply_of(outbox: &'static str, types: [&'static Type; 2], callback: u32) -> R
         })
         .map(drop)
     };
+    let read = move |json: &str, origin: Origin| -> Result<(), String> {
+        types[0].accept(Data::parse(json.as_bytes())?, origin)?;
+        Ok(())
+    };
     Reply {
         describe: describing(types[1]),
+        read: leak(move |json: &str| read(json, Origin::Stored)),
+        check: leak(move |json: &str| read(json, Origin::Input).map(|()| false)),
         run: leak(run),
     }
 }

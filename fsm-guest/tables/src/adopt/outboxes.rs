@@ -3,15 +3,15 @@
 use rkv_fsm::stored::Span;
 use rkv_tuple::{numbered, skip};
 use schemars::SchemaGenerator;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Adoption;
 use super::columns::{Columns, Stored};
 use crate::definition::{Definition, Layout, TableInfo};
 use crate::key::span_of;
-use crate::outbox::operator::{WHOLE_DATA, renamed_field};
-use crate::outbox::{self, OutboxInfo, calls};
-use crate::shape::{Fields, fields, referred};
+use crate::outbox::operator::{WHOLE_DATA, misreading_of_row};
+use crate::outbox::{self, OutboxInfo, Reply, calls};
+use crate::shape::{ALIASES, Field, Fields, Types, fields, referred};
 
 /// The most waiting messages, and bytes, that an activation reads of one outbox.
 const READ_MESSAGES: u32 = 1_000;
@@ -59,10 +59,7 @@ pub(super) fn refusals(definition: &Definition) -> Vec<String> {
 }
 
 /// The fields of the data of messages. Data that is no plain object counts as one field.
-fn fields_of(info: &OutboxInfo) -> Fields {
-    let mut generator = SchemaGenerator::default();
-    let schema = (info.data)(&mut generator);
-    let (schema, types) = (schema.as_value(), generator.definitions());
+fn fields_of(schema: &Value, types: &Types) -> Fields {
     let own = referred(schema, types).map_or(schema, |it| it.1);
     let has_other_fields = |keyword: &&str| own.get(keyword).is_some_and(|it| it != false);
     match own["type"] == "object" && !OTHER_FIELDS.iter().any(has_other_fields) {
@@ -118,11 +115,20 @@ impl Adoption<'_> {
             return;
         };
         let (name, language) = (table.layout.name, self.definition.language);
+        let [oldest, newest] = [false, true].map(|it| self.waiting(table.layout, it));
+        if (stored.takes_replies || oldest.is_none()) && !self.catalog.imports(table.layout) {
+            stored.checked_import = self.catalog.last_import;
+        }
         let adds_replies = info.reply.is_some() && !stored.takes_replies;
         stored.takes_replies = info.reply.is_some();
         stored.has_replies |= adds_replies;
-        let new = fields_of(info);
-        let [oldest, newest] = [false, true].map(|it| self.waiting(table.layout, it));
+        let mut generator = SchemaGenerator::default();
+        let schema = (info.data)(&mut generator).to_value();
+        let new = fields_of(&schema, generator.definitions());
+        let aliased = Some(json!([schema, generator.definitions()]).to_string())
+            .filter(|it| it.contains(ALIASES));
+        let may_change_aliases = aliased != stored.aliased_schema;
+        stored.aliased_schema = aliased;
         let earlier = std::mem::replace(&mut stored.last_message, newest);
         let Some((old, oldest)) = stored.messages.as_mut().zip(oldest) else {
             (stored.messages, stored.misread) = (Some(Columns::new(&new)), None);
@@ -132,20 +138,28 @@ impl Adoption<'_> {
             old.forget_earlier_modules();
             stored.misread = None;
         }
-        let may_rename = adds_replies || !old.used().eq(new.keys());
+        let may_rename = adds_replies || may_change_aliases || changes_fields(old, &new);
+        let removed = match adds_replies {
+            true => old.unread(&new),
+            false => old.removed(&new),
+        };
+        self.warnings.extend(removed.iter().filter(|_| info.reply.is_some()).map(|field| {
+            format!("the function for replies no longer gets `{field}` of the messages that wait in {name}")
+        }));
         let mut misreadings = old.misreadings(name, &new, language);
         if old.removed(&new).contains(&WHOLE_DATA) {
             misreadings.push("their type becomes a plain object".to_owned());
         }
         old.take_on(&new);
-        let renamed = may_rename.then(|| self.renamed(table.layout, old, &new));
+        let has_unchecked = adds_replies && stored.checked_import != self.catalog.last_import;
+        let renamed = may_rename.then(|| self.renamed(table, old, &new, has_unchecked));
         // A version that adds a function for replies must not inherit a change that was only warned about.
         let inherited = stored.misread.clone().filter(|_| info.reply.is_some());
         // A later activation finds these again, unless its type has corrected them.
         let recurring = old.misreadings(name, &new, language);
         let lasting = misreadings.iter().find(|it| !recurring.contains(it));
         stored.misread = lasting.cloned().or(stored.misread.take());
-        let misread = renamed.flatten().or(misreadings.into_iter().next());
+        let misread = misreadings.into_iter().next().or(renamed.flatten());
         // Without a function for replies, only the receiver reads the data, and may know both types.
         let messages = if info.reply.is_some() {
             &mut self.reasons
@@ -157,33 +171,49 @@ impl Adoption<'_> {
         }));
     }
 
-    /// Describes a waiting message that may be from before the rename of a field. `columns` must have taken on `new`.
+    /// Describes a waiting message that may be from before the rename of a field, or that the function for replies cannot read.
+    /// `columns` must have taken on `new`. `has_unchecked` tells whether messages may have been imported without such a function.
     ///
     /// The types alone do not tell, because a rename can take several versions, and an import brings the data of any version.
-    fn renamed(&self, outbox: &Layout, columns: &Columns, new: &Fields) -> Option<String> {
-        let keys = self.keys_of(outbox)?;
+    fn renamed(
+        &self,
+        outbox: &TableInfo,
+        columns: &Columns,
+        new: &Fields,
+        has_unchecked: bool,
+    ) -> Option<String> {
+        let keys = self.keys_of(outbox.layout)?;
         let page = self.map.page(&keys, false, READ_MESSAGES, READ_BYTES);
         let found = page.pairs.iter().find_map(|(key, row)| {
-            let (number, it) = (
-                outbox::number_of(skip(key, 1)),
-                renamed_field(columns, row)?,
-            );
-            Some(format!("number {number} {it}"))
+            let it = misreading_of_row(columns, Reply::of(outbox), row)?;
+            Some(format!("number {} {it}", outbox::number_of(skip(key, 1))))
         });
         let found = found.or_else(|| renamed_default(columns, new));
         if found.is_some() || !page.more {
             return found;
         }
         let has_imported = self.catalog.last_import.is_some();
+        if has_unchecked {
+            return Some("too many of them may be from an import to be checked".to_owned());
+        }
         let has_unread = !columns.unread(new).is_empty();
         let (lacking, _) = new.iter().find(|(name, field)| {
-            (has_unread && !columns.is_in_all_rows(name))
-                || (has_imported && field.default.is_some())
+            (has_unread && (!columns.is_in_all_rows(name) || field.shape.defaults() > 0))
+                || (has_imported && (field.default.is_some() || field.shape.defaults() > 0))
         })?;
         Some(format!(
             "one of them may have another field instead of `{lacking}`"
         ))
     }
+}
+
+/// Whether a version has other top-level fields than the latest one, or adds a nested field.
+fn changes_fields(old: &Columns, new: &Fields) -> bool {
+    let adds_nested = |(name, new): (&String, &Field)| {
+        old.get(name)
+            .is_some_and(|it| it.shape.defaults() < new.shape.defaults())
+    };
+    !old.used().eq(new.keys()) || new.iter().any(adds_nested)
 }
 
 /// Describes a former field that messages may omit, if a later field has another default. The messages do not show such a rename.

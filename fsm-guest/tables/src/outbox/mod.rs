@@ -91,8 +91,19 @@ pub struct OutboxInfo {
 pub struct Reply {
     /// The schema of a reply.
     pub describe: Describe,
+    /// Fails if `run` could not read this data of a message.
+    pub read: &'static dyn Fn(&str) -> Result<(), String>,
+    /// Fails unless the function would get all of this data of a message, at any depth. Returns false if the type may need
+    /// an alias for that.
+    pub check: &'static dyn Fn(&str) -> Result<bool, String>,
     /// Takes the data of the message and the reply, as JSON.
     pub run: &'static dyn Fn(&mut Tx<'_>, [&str; 2]) -> Result<()>,
+}
+
+impl Reply {
+    pub(crate) fn of(table: &TableInfo) -> Option<&'static Self> {
+        OutboxInfo::of(table)?.reply.as_ref()
+    }
 }
 
 impl OutboxInfo {
@@ -217,23 +228,45 @@ impl Tx<'_> {
     ///
     /// # Errors
     ///
-    /// [`TOO_LONG`] if the data has more than 1 MiB.
-    pub fn send<T: Serialize>(&mut self, outbox: Outbox<T>, data: &T) -> Result<()> {
-        self.send_json(outbox.name, None, json(data))
+    /// [`TOO_LONG`] if the data has more than 1 MiB. [`MALFORMED`] if the data could not be read back.
+    pub fn send<T: Serialize + DeserializeOwned>(
+        &mut self,
+        outbox: Outbox<T>,
+        data: &T,
+    ) -> Result<()> {
+        self.send_typed(outbox.name, None, data)
     }
 
     /// Like [`send`](Self::send). The message is delivered only after all earlier messages with this key were acknowledged.
     ///
     /// # Errors
     ///
-    /// [`TOO_LONG`] if the data has more than 1 MiB, or the key more than 1 KiB.
-    pub fn send_in_order<T: Serialize>(
+    /// As [`send`](Self::send), and [`TOO_LONG`] if the key has more than 1 KiB.
+    pub fn send_in_order<T: Serialize + DeserializeOwned>(
         &mut self,
         outbox: Outbox<T>,
         key: impl Display,
         data: &T,
     ) -> Result<()> {
-        self.send_json(outbox.name, Some(key.to_string()), json(data))
+        self.send_typed(outbox.name, Some(key.to_string()), data)
+    }
+
+    fn send_typed<T: Serialize + DeserializeOwned>(
+        &mut self,
+        outbox: &str,
+        key: Option<String>,
+        data: &T,
+    ) -> Result<()> {
+        match typed::encode_data(data) {
+            Ok(data) => self.send_json(outbox, key, data),
+            Err(reason) => refuse(
+                MALFORMED,
+                format!(
+                    "the data of a message for {outbox} could not be read back: {reason}. Use serde attributes that apply \
+                     in both directions, and skip only the default of a field"
+                ),
+            ),
+        }
     }
 
     /// Sends a message without Rust types.

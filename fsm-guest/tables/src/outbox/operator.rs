@@ -1,12 +1,14 @@
 //! The rules for an operator who writes to an outbox. They keep a reply from running twice on the same rows.
 
-use super::{MAX_KEY_BYTES, OutboxInfo, OutboxMessage, check_size, decode, delivery, feeds, room};
+use super::{
+    MAX_KEY_BYTES, OutboxInfo, OutboxMessage, Reply, check_size, decode, delivery, feeds, room,
+};
 use crate::adopt::{Columns, Shapes};
 use crate::call::brief;
 use crate::definition::{Row, TableInfo};
 use crate::failure::{BUILDING, MALFORMED, NOT_FOUND};
 use crate::key::path_of;
-use crate::layout::Import;
+use crate::layout::{Import, json};
 use crate::typed::parse;
 use crate::{Db, Result, refuse, row};
 
@@ -46,7 +48,7 @@ pub(crate) fn accept(
         .as_ref()
         .is_none_or(|it| it.data.get() != message.data.get())
     {
-        check_fields(table, shapes, row)?;
+        check_data(table, shapes, message.data.get())?;
     }
     // A consumer may hold a lease.
     let ready = waiting.as_ref().and_then(|it| it.ready).unwrap_or(db.now());
@@ -57,13 +59,13 @@ pub(crate) fn accept(
     Ok(room::with_reserve(&message))
 }
 
-/// Refuses data from before the rename of a field. The function for replies would get the field's default instead of its value.
-fn check_fields(table: &TableInfo, shapes: &Shapes, row: &Row) -> Result<()> {
+/// Refuses data that the function for replies would misread. After a rename, it would get a field's default instead of its value.
+fn check_data(table: &TableInfo, shapes: &Shapes, data: &str) -> Result<()> {
     let stored = shapes.tables.get(table.layout.stored);
-    let columns = stored
-        .filter(|it| it.takes_replies)
-        .and_then(|it| it.messages.as_ref());
-    match columns.and_then(|it| renamed_field(it, &row.json)) {
+    let both = stored
+        .and_then(|it| it.messages.as_ref())
+        .zip(Reply::of(table));
+    match both.and_then(|(columns, reply)| misreading(columns, Some(reply), data)) {
         Some(difference) => refuse(
             MALFORMED,
             format!(
@@ -74,20 +76,51 @@ fn check_fields(table: &TableInfo, shapes: &Shapes, row: &Row) -> Result<()> {
     }
 }
 
-/// If the data in the row of a message has an unknown field and lacks a declared one, or has no fields, that difference as text.
-pub(crate) fn renamed_field(columns: &Columns, row: &[u8]) -> Option<String> {
-    if columns.used().any(|it| it == WHOLE_DATA) {
-        return None;
+/// Like [`misreading`], for the row of a message.
+pub(crate) fn misreading_of_row(
+    columns: &Columns,
+    reply: Option<&Reply>,
+    row: &[u8],
+) -> Option<String> {
+    misreading(columns, reply, parse::<OutboxMessage>(row).ok()?.data.get())
+}
+
+/// Describes data that has an unknown field and lacks a declared one at any depth, or that `reply` would not get whole.
+fn misreading(columns: &Columns, reply: Option<&Reply>, data: &str) -> Option<String> {
+    let misfit = |declared: &str| {
+        let reply = reply?;
+        let reason = (reply.read)(data)
+            .and_then(|()| (reply.check)(declared))
+            .err()?;
+        Some(format!("does not fit its type ({reason})"))
+    };
+    let is_declared = |name: &str| columns.used().any(|it| it == name);
+    if is_declared(WHOLE_DATA) {
+        return misfit(data);
     }
-    let message = parse::<OutboxMessage>(row).ok()?;
-    let Ok(data) = row::object(message.data.get().as_bytes()) else {
+    let Ok(mut fields) = row::object(data.as_bytes()) else {
         return Some("is no object".to_owned());
     };
-    let unknown = data
-        .keys()
-        .find(|name| columns.used().all(|it| it != *name))?;
-    let lacking = columns.used().find(|name| !data.contains_key(*name))?;
-    Some(format!("has `{}`, and lacks `{lacking}`", brief(unknown)))
+    let Some(unknown) = fields.keys().find(|name| !is_declared(name)) else {
+        return misfit(data);
+    };
+    // The schema lacks the tag of a struct. An alias is no such excuse, because a later version can drop it.
+    if reply.is_some_and(|it| (it.check)(data) == Ok(true)) {
+        return None;
+    }
+    let lacking = columns.used().find_map(|name| match fields.get(name) {
+        Some(value) => columns
+            .get(name)?
+            .shape
+            .lacking_in(&parse(value.get().as_bytes()).ok()?),
+        None => Some(name),
+    });
+    if let Some(lacking) = lacking {
+        return Some(format!("has `{}`, and lacks `{lacking}`", brief(unknown)));
+    }
+    // A version may remove a top-level field while messages wait.
+    fields.retain(|name, _| is_declared(name));
+    misfit(&String::from_utf8_lossy(&json(&fields)))
 }
 
 /// The name under which data that is no plain object counts as one field.

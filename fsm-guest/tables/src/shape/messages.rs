@@ -34,7 +34,7 @@ impl Shape {
         }))
     }
 
-    /// The form that has probably replaced `old`: it has the same type, and reads the most of its parts.
+    /// The form that has probably replaced `old`: it has the same type, if possible the same tag, and reads the most of its parts.
     fn most_like(&self, old: &Form) -> Option<&Form> {
         let shares_parts = |new: &&Form| new.parts.keys().any(|name| old.parts.contains_key(name));
         let read_parts = |new: &&Form| {
@@ -42,7 +42,10 @@ impl Shape {
                 .parts
                 .iter()
                 .filter_map(|(name, it)| Some((it, old.parts.get(name)?)));
-            both.filter(|(new, old)| new.reads(old)).count()
+            let read = both.filter(|(new, old)| new.reads(old));
+            let is_tag =
+                |it: &Self| matches!(&it.0[..], [only] if only.rules.contains_key("const"));
+            (read.clone().any(|(_, old)| is_tag(old)), read.count())
         };
         let forms = self
             .0

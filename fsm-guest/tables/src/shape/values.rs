@@ -1,4 +1,4 @@
-//! Checks a value against a shape, for a field whose type the active module does not have.
+//! Checks a value against a shape, where the type itself is not available or does not tell.
 
 use rkv_tuple::Kind;
 use serde_json::Value;
@@ -15,9 +15,44 @@ impl Shape {
     pub(crate) fn admits(&self, value: &Value) -> bool {
         self.0.iter().any(|it| it.admits(value))
     }
+
+    /// A field at any depth that the value lacks.
+    pub(crate) fn lacking_in(&self, value: &Value) -> Option<&str> {
+        match self.0.iter().find(|it| it.admits(value)) {
+            Some(form) => form.lacking_in(value),
+            // The type may read the value through an alias.
+            None => self.0.iter().find_map(|it| it.lacking_in(value)),
+        }
+    }
+
+    /// The number of fields at any depth that a value can lack.
+    pub(crate) fn defaults(&self) -> usize {
+        let of_form = |form: &Form| -> usize {
+            let parts = form.parts.iter();
+            parts
+                .map(|(part, it)| usize::from(form.default_rule(part).is_some()) + it.defaults())
+                .sum()
+        };
+        self.0.iter().map(of_form).sum()
+    }
 }
 
 impl Form {
+    fn lacking_in(&self, value: &Value) -> Option<&str> {
+        self.parts.iter().find_map(|(part, shape)| {
+            match part.split_once('/').unwrap_or((part, "")) {
+                ("properties", name) => value
+                    .get(name)
+                    .map_or(Some(name), |it| shape.lacking_in(it)),
+                ("prefixItems", at) => shape.lacking_in(value.get(at.parse::<usize>().ok()?)?),
+                ("anyOf" | "oneOf", _) if self.admits(value) && !shape.admits(value) => None,
+                ("$ref" | "allOf" | "anyOf" | "oneOf", _) => shape.lacking_in(value),
+                _ => (items(value).chain(entries(value).map(|it| it.1)))
+                    .find_map(|it| shape.lacking_in(it)),
+            }
+        })
+    }
+
     fn admits(&self, value: &Value) -> bool {
         let is_admitted = |shape: &Shape| shape.admits(value);
         let has_variant = |keyword| {

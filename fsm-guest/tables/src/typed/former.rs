@@ -6,7 +6,8 @@ use schemars::{Schema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Marks, Table, encode, parse, read_back};
+use super::round_trip::{encode, read_back};
+use super::{Marks, Table, parse};
 use crate::map_keys::{self, Reader};
 use crate::members::may_be_nested;
 

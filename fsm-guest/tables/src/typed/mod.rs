@@ -3,6 +3,7 @@
 mod ambiguous;
 mod arguments;
 mod former;
+mod round_trip;
 mod rows;
 mod strict;
 
@@ -15,19 +16,19 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::call::brief;
 use crate::definition::{Layout, Row, RowType, TableInfo};
 use crate::failure::MALFORMED;
 use crate::key::shown;
 use crate::layout::json;
-use crate::members::without_order;
-use crate::row::Object;
 use crate::scan::Scan;
 use crate::{Db, Parts, Prefix, Result, Tx, refuse, row};
 use ambiguous::Marks;
 pub use ambiguous::mark;
 pub use arguments::{Outcome, arguments, reply};
 pub use former::{Former, Rewriter, WithoutSerialize};
+pub use round_trip::check_data;
+pub(crate) use round_trip::encode_data;
+use round_trip::read_back;
 pub use rows::{Page, Rows};
 
 /// The schema of a type, or a `$ref` to it.
@@ -102,57 +103,19 @@ fn key_of(row: &impl Table) -> Vec<u8> {
 }
 
 pub(crate) fn untyped<T: Table>(row: &T) -> Row {
+    with_json(row, json(row))
+}
+
+fn with_json<T: Table>(row: &T, json: Vec<u8>) -> Row {
     let of_index = |index| {
         let mut values = Vec::new();
         row.pack_index(index, &mut values).map(|()| values)
     };
     Row {
-        json: json(row),
+        json,
         key: key_of(row),
         values: (0..T::LAYOUT.indexes.len()).map(of_index).collect(),
     }
-}
-
-/// Encodes a row, and checks that decoding it gives the same row. Types can fail that in many ways: maps with integer
-/// keys in a tagged enum, deep nesting, or a `try_from` that changes the value.
-fn read_back<T: Table>(row: &T) -> Result<Row, String> {
-    let written = encode(row)?;
-    let read = parse::<T>(&written)?;
-    if let Some(lost) = Marks::of(row).lost_in(&read) {
-        return Err(format!(
-            "{lost} has the JSON of another value: use an enum with tags"
-        ));
-    }
-    let read = untyped(&read);
-    if read.json == written {
-        return Ok(read);
-    }
-    let (before, after) = (row::object(&written)?, row::object(&read.json)?);
-    let value =
-        |row: &Object<'_>, name: &str| row.get(name).map(|it| without_order(it.get().as_bytes()));
-    match after
-        .iter()
-        .find(|it| value(&before, it.0) != value(&after, it.0))
-    {
-        Some((name, value)) => Err(format!("{name} would be read as {}", brief(value.get()))),
-        None => Ok(read),
-    }
-}
-
-/// Fails for a value that JSON cannot hold, such as a map whose keys are tuples.
-fn encode(row: &impl Serialize) -> Result<Vec<u8>, String> {
-    serde_json::to_vec(row).map_err(|error| {
-        let located =
-            serde_path_to_error::serialize(row, &mut serde_json::Serializer::new(std::io::sink()));
-        let reason = located
-            .err()
-            .map_or_else(|| error.to_string(), |it| it.to_string());
-        let advice = match reason.contains("key must be") {
-            true => "use a list of pairs in place of this map",
-            false => "use a value that its type can write as JSON",
-        };
-        format!("{}: {advice}", brief(&reason))
-    })
 }
 
 impl<T: Table> RowType for Typed<T> {

@@ -1,5 +1,6 @@
 //! Outboxes: leases, order, retries, dead letters, replies and feeds.
 
+mod data;
 mod operator;
 mod renames;
 mod versions;
