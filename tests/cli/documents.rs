@@ -129,8 +129,6 @@ async fn follow_tutorial(page: &str, folder: &std::path::Path) {
     let (_, shipping) = page.split_once("## Ship it").expect("a section");
     for (command, shown) in transcript(shipping) {
         let command = command.replace(PORTS[0], &nodes[0].to_string());
-        // A debug build on a busy machine compiles a module for longer than the default timeout.
-        let command = command.replace("rkv machine ", "rkv --timeout 2m machine ");
         let printed = run_program(shell(&nodes, &command, folder)).await;
         // Ids and times differ.
         let plain = |text: &str| text.trim().replace(|it: char| it.is_ascii_digit(), "");

@@ -134,7 +134,12 @@ impl Connection {
 
     /// A client without a password or a token.
     pub(crate) fn anonymous(&self) -> anyhow::Result<Client> {
-        let client = Client::connect(&self.nodes)?.with_timeout(self.timeout());
+        let client = Client::connect(&self.nodes)?;
+        // Only the client's default timeout leaves further time for compiling a module.
+        let client = match self.settings.timeout {
+            Some(timeout) => client.with_timeout(timeout),
+            None => client,
+        };
         self.with_certificate(&self.with_ca(&client)?)
     }
 

@@ -5,7 +5,6 @@ use serde_json::json;
 
 use crate::args::{Module, SharedModule};
 use crate::component::Component;
-use crate::keys::read;
 use crate::output::Output;
 use crate::{Outcome, author, daemon, dev, script, uploads};
 
@@ -60,7 +59,7 @@ pub(crate) async fn run_shared(
         }
         SharedModule::Dev { source } => return dev::run(output, &source).await,
         SharedModule::Upload { source } => {
-            let module = client.upload(read(Component::of(&source)?.path())?).await?;
+            let (module, _) = uploads::send(client, Component::of(&source)?.path()).await?;
             output.print(&module, |module| module.module.clone())?;
         }
         SharedModule::Ls => {

@@ -1,10 +1,13 @@
 //! Uploaded modules and their ids.
 
+use std::io::{IsTerminal, stderr};
 use std::path::Path;
+use std::pin::pin;
+use std::time::Duration;
 
 use anyhow::bail;
-use rkv_client::Client;
 use rkv_client::machine::Module;
+use rkv_client::{Client, Error};
 
 use crate::keys::read;
 use crate::output::Output;
@@ -15,6 +18,8 @@ const ID_DIGITS: usize = 64;
 
 /// The shortest accepted abbreviation of an id.
 const MIN_DIGITS: usize = 6;
+
+const NOTICEABLE_DELAY: Duration = Duration::from_secs(5);
 
 pub(crate) fn describe(module: &Module) -> String {
     let description = module.description.clone().unwrap_or_default();
@@ -31,9 +36,37 @@ pub(crate) struct Uploaded {
     pub(crate) is_new: bool,
 }
 
+/// Uploads a component. Also returns whether the module is new.
+pub(crate) async fn send(client: &Client, file: &Path) -> anyhow::Result<(Module, bool)> {
+    let sent = noting_delay(client.upload_if_missing(read(file)?)).await;
+    sent.map_err(advise_repeating)
+}
+
+/// Awaits a request that may have to compile a module, and explains a long wait on a terminal.
+pub(crate) async fn noting_delay<T>(request: impl Future<Output = T>) -> T {
+    let mut request = pin!(request);
+    if let Ok(done) = tokio::time::timeout(NOTICEABLE_DELAY, &mut request).await {
+        return done;
+    }
+    if stderr().is_terminal() {
+        eprintln!("waiting for the cluster, which may still be compiling the module");
+    }
+    request.await
+}
+
+/// Names the way out of an unknown outcome, for a request that is idempotent.
+pub(crate) fn advise_repeating(error: Error) -> anyhow::Error {
+    match error {
+        Error::Unknown { .. } => anyhow::Error::from(error).context(
+            "it is safe to repeat this command (if the nodes compile slowly, with --timeout 10m)",
+        ),
+        error => error.into(),
+    }
+}
+
 /// Uploads a component, and reports that on standard error.
 pub(crate) async fn upload(client: &Client, file: &Path) -> anyhow::Result<Uploaded> {
-    let (module, is_new) = client.upload_if_missing(read(file)?).await?;
+    let (module, is_new) = send(client, file).await?;
     eprintln!("uploaded {}", describe(&module).replace('\t', " "));
     Ok(Uploaded {
         id: module.module,

@@ -103,7 +103,14 @@ impl Client {
             }
             let node = nodes.current().ok_or(Error::NoNodes)?;
             let limit = self.limit(&call, repeat, deadline);
-            let sent = self.send(&node, &call, limit).await;
+            let (sent, limit) = match call.may_compile && self.waits_for_compiler {
+                // Boxed, so that the futures of other requests stay small. The checks of a late answer need a new limit.
+                true => (
+                    Box::pin(self.send_patiently(&node, &call, limit)).await,
+                    Limit::of(self.timeout),
+                ),
+                false => (self.send(&node, &call, limit).await, limit),
+            };
             is_hopeless &= matches!(&sent, Err(silence) if silence.is_untrusted);
             let failed = match sent {
                 Err(silence) => Failed::from(silence),

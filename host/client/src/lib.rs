@@ -26,6 +26,7 @@ pub mod browse;
 mod call;
 pub mod cluster;
 mod commands;
+mod compiling;
 mod error;
 mod failure;
 mod identity;
@@ -81,6 +82,8 @@ pub struct Client {
     shared: Arc<Shared>,
     identity: Arc<Identity>,
     timeout: Duration,
+    /// Whether compiling a module may exceed the timeout. False if the caller has chosen the timeout.
+    waits_for_compiler: bool,
     is_single_round: bool,
     /// Whether a request may spend time on refreshing the list of members.
     finds_members: bool,
@@ -108,7 +111,7 @@ impl Shared {
 
 impl Client {
     /// A client for the nodes at these HTTP addresses: `host:port`, or `https://host:port` for TLS, several with
-    /// commas.
+    /// commas. A request has 15 s. An upload, a dry run or an activation has two more minutes for compiling the module.
     ///
     /// # Errors
     /// [`Error::Address`], or [`Error::NoNodes`] if there is none.
@@ -117,7 +120,10 @@ impl Client {
         let client = Self::new(addresses.filter(|addr| !addr.is_empty()), TIMEOUT)?;
         match client.shared.nodes.is_empty() {
             true => Err(Error::NoNodes),
-            false => Ok(client),
+            false => Ok(Self {
+                waits_for_compiler: true,
+                ..client
+            }),
         }
     }
 
@@ -140,6 +146,7 @@ impl Client {
             shared: Shared::new(nodes, Trust::new(trust)),
             identity: Arc::default(),
             timeout,
+            waits_for_compiler: false,
             is_single_round: false,
             finds_members: true,
             machine: None,
@@ -147,11 +154,12 @@ impl Client {
         })
     }
 
-    /// Returns a client with another timeout for each request.
+    /// Returns a client with another timeout for each request, and without the further minutes for compiling a module.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
             timeout,
+            waits_for_compiler: false,
             ..self.clone()
         }
     }

@@ -181,7 +181,9 @@ impl Client {
         &self,
         module: impl Into<Bytes>,
     ) -> Result<(Module, bool), Error> {
-        let call = Call::post("/fsm/modules", module).slow(self.timeout);
+        let call = Call::post("/fsm/modules", module)
+            .slow(self.timeout)
+            .compiling();
         let answer = self.call(call, Repeat::Safe).await?;
         Ok((answer.json()?, answer.status == StatusCode::CREATED))
     }
@@ -257,7 +259,9 @@ impl Client {
         if let Some(commands) = commands {
             target += &format!("?commands={commands}");
         }
-        let call = Call::new(Method::POST, target).slow(self.timeout);
+        let call = Call::new(Method::POST, target)
+            .slow(self.timeout)
+            .compiling();
         let answer = self.call(call, Repeat::Read).await?.body;
         let all: Value = parse(&answer)?;
         Ok(Trial {

@@ -82,7 +82,9 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn upload_bundled(&self) -> Result<Module, Error> {
-        let call = Call::post("/fsm/bundled", Vec::new()).slow(self.timeout);
+        let call = Call::post("/fsm/bundled", Vec::new())
+            .slow(self.timeout)
+            .compiling();
         self.call(call, Repeat::Safe).await?.json()
     }
 }

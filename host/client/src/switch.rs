@@ -324,7 +324,7 @@ impl Client {
     }
 
     async fn switch(&self, method: Method, target: String) -> Result<Activated, Error> {
-        let call = Call::new(method, target);
+        let call = Call::new(method, target).compiling();
         self.call(call, Repeat::Unsafe).await?.json()
     }
 }

@@ -262,7 +262,9 @@ impl Client {
         struct Uploaded {
             description: Option<Described>,
         }
-        let call = Call::post("/fsm/modules", module).slow(self.timeout);
+        let call = Call::post("/fsm/modules", module)
+            .slow(self.timeout)
+            .compiling();
         let Uploaded { description } = self.call(call, Repeat::Safe).await?.json()?;
         Ok(description.and_then(Described::service))
     }

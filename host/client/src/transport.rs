@@ -86,6 +86,8 @@ pub(crate) struct Call {
     pub(crate) hold: Duration,
     /// Added to the timeout of the whole request.
     pub(crate) extra: Duration,
+    /// Whether nodes may have to compile a module before the response.
+    pub(crate) may_compile: bool,
 }
 
 impl Call {
@@ -98,6 +100,7 @@ impl Call {
             is_stream: false,
             hold: Duration::ZERO,
             extra: Duration::ZERO,
+            may_compile: false,
         }
     }
 
@@ -122,6 +125,13 @@ impl Call {
     /// Allows a slow response. Failing over early would only make another node start the same work again.
     pub(crate) fn slow(self, hold: Duration) -> Self {
         Self { hold, ..self }
+    }
+
+    pub(crate) fn compiling(self) -> Self {
+        Self {
+            may_compile: true,
+            ..self
+        }
     }
 
     /// With an idempotency key: it takes effect once, however often it is sent.
@@ -157,7 +167,7 @@ impl Silence {
         Self::new(true, reason)
     }
 
-    fn new(was_not_sent: bool, reason: String) -> Self {
+    pub(crate) fn new(was_not_sent: bool, reason: String) -> Self {
         Self {
             was_not_sent,
             is_untrusted: false,

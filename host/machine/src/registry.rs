@@ -154,6 +154,8 @@ impl Registry {
         let compile = move || {
             let unready = &registry.shared.unready;
             unready.lock().insert(module, None);
+            // Tests sleep here, in place of a slow compiler.
+            failpoint::is_armed("compile-before");
             match registry.load(module) {
                 Ok(_) => drop(unready.lock().remove(&module)),
                 Err(error) => {

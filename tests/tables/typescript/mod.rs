@@ -6,6 +6,8 @@ mod switching;
 
 use std::path::{Path, PathBuf};
 
+use rkv_tests::command_line::{addresses, said, warned};
+
 use super::*;
 
 fn file(name: &str) -> PathBuf {
@@ -44,4 +46,77 @@ async fn the_shortest_service_runs_as_it_stands() {
         json!({"code": 10, "message": "this seat is free"})
     );
     get(&client, "openapi.json").await;
+}
+
+/// The first script of a cluster makes each node compile the interpreter, which can take longer than the 15 s of other requests.
+#[tokio::test]
+async fn adding_a_service_waits_for_a_follower_that_compiles_it() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.set_failpoints(Some("compile-before=sleep(20000)".to_owned()));
+    cluster.grow_to(2).await;
+    let (nodes, script) = (addresses(&cluster), file("contract.ts"));
+    let add = [
+        "machine",
+        "add",
+        "seats",
+        script.to_str().unwrap(),
+        "--unchecked",
+    ];
+    assert!(said(&nodes, &add, 0).await.ends_with(" is active\n"));
+}
+
+#[tokio::test]
+async fn a_chosen_timeout_ends_the_wait_for_the_compiler_with_advice() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.set_failpoints(Some("compile-before=pause".to_owned()));
+    cluster.grow_to(2).await;
+    let (nodes, script) = (addresses(&cluster), file("contract.ts"));
+    let module = said(&nodes, &["module", "upload", script.to_str().unwrap()], 0).await;
+    let add = [
+        "machine",
+        "add",
+        "seats",
+        module.trim(),
+        "--unchecked",
+        "--timeout",
+        "5s",
+    ];
+    let told = warned(&nodes, &add, 5).await;
+    assert!(told.contains("safe to repeat this command"), "{told}");
+    cluster.restart_with(2, None).await;
+    said(&nodes, &add[..5], 0).await;
+}
+
+#[tokio::test]
+async fn an_import_refuses_a_message_with_an_unknown_nested_field() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    add_script(&cluster.client(1), "payments", "payments.ts", "").await;
+    let charge = [
+        "machine",
+        "call",
+        "payments",
+        "charge",
+        r#"{"cents":9007199254740993}"#,
+    ];
+    said(&nodes, &charge, 0).await;
+    let export = said(&nodes, &["machine", "export", "payments"], 0).await;
+    let path = cluster.folder().join("export.ndjson");
+    let import = [
+        "machine",
+        "import",
+        "payments",
+        path.to_str().unwrap(),
+        "--replace",
+        "--yes",
+    ];
+    std::fs::write(
+        &path,
+        export.replace(r#"{"price":{"cents""#, r#"{"price":{"amount""#),
+    )
+    .unwrap();
+    let told = warned(&nodes, &import, 1).await;
+    assert!(told.contains("price.amount"), "{told}");
+    std::fs::write(&path, export).unwrap();
+    said(&nodes, &import, 0).await;
 }

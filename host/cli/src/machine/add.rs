@@ -10,7 +10,9 @@ use crate::args::{Add, LimitFlags};
 use crate::component::Component;
 use crate::daemon::warn_of_check;
 use crate::output::Output;
-use crate::uploads::{Uploaded, full_id, id_in, undo_upload, upload};
+use crate::uploads::{
+    Uploaded, advise_repeating, full_id, id_in, noting_delay, undo_upload, upload,
+};
 
 pub(super) async fn run(
     client: &Client,
@@ -51,16 +53,14 @@ pub(super) async fn add_machine(
     limits: &LimitFlags,
 ) -> anyhow::Result<()> {
     let client = Advice::for_activation(output.syntax, name).attach(client);
-    let added = client
-        .add_machine_as(name, &module.id, limits.options())
-        .await;
+    let added = noting_delay(client.add_machine_as(name, &module.id, limits.options())).await;
     // After an unknown outcome, the machine may still appear and need its module.
     if !matches!(added, Ok(_) | Err(Error::Unknown { .. })) {
         let client = client.single_round();
         warn_if_left_empty(&client, name).await;
         undo_upload(&client, output, module).await;
     }
-    Ok(report(output, &added?)?)
+    Ok(report(output, &added.map_err(advise_repeating)?)?)
 }
 
 /// The leader removes a machine whose first module is refused, unless it loses its leadership first. The CLI must not

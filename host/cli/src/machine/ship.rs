@@ -17,7 +17,7 @@ use crate::component::Component;
 use crate::daemon;
 use crate::output::{Output, ask_on_terminal, shown};
 use crate::syntax::Syntax;
-use crate::uploads::{undo_upload, upload};
+use crate::uploads::{noting_delay, undo_upload, upload};
 
 /// The local steps: builds the component and checks it.
 pub(crate) fn checked_component(ship: &Ship) -> anyhow::Result<Component> {
@@ -73,9 +73,7 @@ async fn replace(target: &Target, output: Output, module: &str, ship: &Ship) -> 
     // A reset has no state to take over, and a start from a snapshot must not call the old module.
     let is_confirmed = match ship.how.start() {
         Start::State => {
-            let tried = target
-                .client
-                .trial(module, ship.commands)
+            let tried = noting_delay(target.client.trial(module, ship.commands))
                 .await
                 .map_err(in_dry_run)?;
             match &tried.dry_run.reason {
@@ -94,7 +92,7 @@ async fn replace(target: &Target, output: Output, module: &str, ship: &Ship) -> 
 fn in_dry_run(error: Error) -> anyhow::Error {
     match error {
         Error::Unavailable { .. } => anyhow::Error::from(error)
-            .context("the dry run has not ended, and nothing was changed (a large state may need a longer --timeout)"),
+            .context("the dry run has not ended, and nothing was changed (a large state may need a longer --timeout, such as 10m)"),
         error => error.into(),
     }
 }

@@ -11,6 +11,7 @@ use rkv_client::{Client, Error};
 use super::advice::{Advice, with_flags};
 use crate::args::{LimitFlags, Replace, Rollback};
 use crate::output::{Output, ask_on_terminal, shown};
+use crate::uploads::noting_delay;
 
 /// A machine whose module is about to be replaced.
 pub(crate) struct Target {
@@ -99,7 +100,7 @@ impl Target {
             .options()
             .start(how.start())
             .confirm(is_confirmed);
-        let done = self.client.activate_with(module, options).await;
+        let done = noting_delay(self.client.activate_with(module, options)).await;
         report(self.output, &done.map_err(|error| self.explain(error))?)?;
         if how.start() == Start::Empty {
             // There is no rollback state if the old module could not write its state.
@@ -155,9 +156,7 @@ impl Target {
             None => false,
         };
         let options = Options::default().force(how.force).confirm(is_confirmed);
-        let done = client
-            .roll_back_with(&self.seen, how.previous, options)
-            .await;
+        let done = noting_delay(client.roll_back_with(&self.seen, how.previous, options)).await;
         Ok(report(
             self.output,
             &done.map_err(|error| self.explain(error))?,

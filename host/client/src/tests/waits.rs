@@ -186,3 +186,28 @@ async fn a_dry_run_is_not_given_up_after_the_share_of_one_attempt() {
     let (tried, _) = tokio::join!(client.dry_run("m"), node);
     assert!(tried.unwrap().accepted);
 }
+
+#[tokio::test]
+async fn a_node_that_answers_no_probe_gets_no_time_for_compiling() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = Client {
+        timeout: 4 * BRIEF,
+        ..Client::connect(&listener.local_addr().unwrap().to_string()).unwrap()
+    };
+    let activate = || ends(client.activate("abcdef", machine::Start::State));
+    let answer_once = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        assert!(stream.read(&mut [0; 1_024]).await.unwrap() > 0);
+        stream
+            .write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
+            .await
+            .unwrap();
+        stream
+    };
+    let (activated, _open) = tokio::join!(activate(), answer_once);
+    assert!(
+        matches!(activated, Err(Error::Unknown { .. })),
+        "{activated:?}"
+    );
+    assert!(is_unavailable(activate().await));
+}

@@ -1,0 +1,14 @@
+import { command, outbox, service, t } from "rkv";
+
+const pay = outbox("pay", {
+  data: t.object({ price: t.object({ cents: t.optional(t.u64) }) }),
+  reply: { type: t.string, run() {} },
+});
+
+export default service({
+  name: "payments",
+  outboxes: [pay],
+  commands: {
+    charge: command({ cents: t.u64 }, (tx, price) => tx.send(pay, { price })),
+  },
+});
