@@ -47,9 +47,6 @@ pub(crate) struct Stored {
     /// How an accepted change of [`Self::messages`] misreads the messages that waited then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) misread: Option<String>,
-    /// The schema of the latest module's data, if it has an alias. Imported messages may need the alias, and shapes lack it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) aliased_schema: Option<String>,
     /// The number of an import up to which all imported messages were checked against their type, or are delivered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) checked_import: Option<u64>,

@@ -3,7 +3,7 @@
 use rkv_fsm::stored::Span;
 use rkv_tuple::{numbered, skip};
 use schemars::SchemaGenerator;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::Adoption;
 use super::columns::{Columns, Stored};
@@ -11,7 +11,7 @@ use crate::definition::{Definition, Layout, TableInfo};
 use crate::key::span_of;
 use crate::outbox::operator::{WHOLE_DATA, misreading_of_row};
 use crate::outbox::{self, OutboxInfo, Reply, calls};
-use crate::shape::{ALIASES, Field, Fields, Types, fields, referred};
+use crate::shape::{Field, Fields, fields, referred};
 
 /// The most waiting messages, and bytes, that an activation reads of one outbox.
 const READ_MESSAGES: u32 = 1_000;
@@ -59,7 +59,10 @@ pub(super) fn refusals(definition: &Definition) -> Vec<String> {
 }
 
 /// The fields of the data of messages. Data that is no plain object counts as one field.
-fn fields_of(schema: &Value, types: &Types) -> Fields {
+fn fields_of(info: &OutboxInfo) -> Fields {
+    let mut generator = SchemaGenerator::default();
+    let schema = (info.data)(&mut generator);
+    let (schema, types) = (schema.as_value(), generator.definitions());
     let own = referred(schema, types).map_or(schema, |it| it.1);
     let has_other_fields = |keyword: &&str| own.get(keyword).is_some_and(|it| it != false);
     match own["type"] == "object" && !OTHER_FIELDS.iter().any(has_other_fields) {
@@ -122,13 +125,7 @@ impl Adoption<'_> {
         let adds_replies = info.reply.is_some() && !stored.takes_replies;
         stored.takes_replies = info.reply.is_some();
         stored.has_replies |= adds_replies;
-        let mut generator = SchemaGenerator::default();
-        let schema = (info.data)(&mut generator).to_value();
-        let new = fields_of(&schema, generator.definitions());
-        let aliased = Some(json!([schema, generator.definitions()]).to_string())
-            .filter(|it| it.contains(ALIASES));
-        let may_change_aliases = aliased != stored.aliased_schema;
-        stored.aliased_schema = aliased;
+        let new = fields_of(info);
         let earlier = std::mem::replace(&mut stored.last_message, newest);
         let Some((old, oldest)) = stored.messages.as_mut().zip(oldest) else {
             (stored.messages, stored.misread) = (Some(Columns::new(&new)), None);
@@ -138,7 +135,7 @@ impl Adoption<'_> {
             old.forget_earlier_modules();
             stored.misread = None;
         }
-        let may_rename = adds_replies || may_change_aliases || changes_fields(old, &new);
+        let may_rename = adds_replies || changes_fields(old, &new);
         let removed = match adds_replies {
             true => old.unread(&new),
             false => old.removed(&new),
@@ -152,14 +149,17 @@ impl Adoption<'_> {
         }
         old.take_on(&new);
         let has_unchecked = adds_replies && stored.checked_import != self.catalog.last_import;
-        let renamed = may_rename.then(|| self.renamed(table, old, &new, has_unchecked));
+        let renamed = match may_rename {
+            true => self.renamed(table, old, &new, has_unchecked),
+            false => self.dropped_alias(table, old),
+        };
         // A version that adds a function for replies must not inherit a change that was only warned about.
         let inherited = stored.misread.clone().filter(|_| info.reply.is_some());
         // A later activation finds these again, unless its type has corrected them.
         let recurring = old.misreadings(name, &new, language);
         let lasting = misreadings.iter().find(|it| !recurring.contains(it));
         stored.misread = lasting.cloned().or(stored.misread.take());
-        let misread = misreadings.into_iter().next().or(renamed.flatten());
+        let misread = misreadings.into_iter().next().or(renamed);
         // Without a function for replies, only the receiver reads the data, and may know both types.
         let messages = if info.reply.is_some() {
             &mut self.reasons
@@ -169,6 +169,30 @@ impl Adoption<'_> {
         messages.extend(misread.or(inherited).map(|it| {
             format!("the messages that wait in {name} keep their old data, and {it}: deliver them first, or add another outbox")
         }));
+    }
+
+    /// Describes one of the oldest messages that would be misread, and tells whether further messages wait.
+    fn read_oldest(&self, outbox: &TableInfo, columns: &Columns) -> Option<(Option<String>, bool)> {
+        let keys = self.keys_of(outbox.layout)?;
+        let page = self.map.page(&keys, false, READ_MESSAGES, READ_BYTES);
+        let found = page.pairs.iter().find_map(|(key, row)| {
+            let it = misreading_of_row(columns, Reply::of(outbox), row)?;
+            Some(format!("number {} {it}", outbox::number_of(skip(key, 1))))
+        });
+        Some((found, page.more))
+    }
+
+    /// Describes an imported or edited message that needs a nested alias which this version lacks. Schemas do not list all aliases.
+    fn dropped_alias(&mut self, outbox: &TableInfo, columns: &Columns) -> Option<String> {
+        Reply::of(outbox)?;
+        let (found, has_more) = self.read_oldest(outbox, columns)?;
+        if has_more && self.catalog.last_import.is_some() {
+            self.warnings.push(format!(
+                "only the oldest messages in {} were checked: keep the aliases in their data until all imported ones are delivered",
+                outbox.layout.name
+            ));
+        }
+        found
     }
 
     /// Describes a waiting message that may be from before the rename of a field, or that the function for replies cannot read.
@@ -182,14 +206,9 @@ impl Adoption<'_> {
         new: &Fields,
         has_unchecked: bool,
     ) -> Option<String> {
-        let keys = self.keys_of(outbox.layout)?;
-        let page = self.map.page(&keys, false, READ_MESSAGES, READ_BYTES);
-        let found = page.pairs.iter().find_map(|(key, row)| {
-            let it = misreading_of_row(columns, Reply::of(outbox), row)?;
-            Some(format!("number {} {it}", outbox::number_of(skip(key, 1))))
-        });
+        let (found, has_more) = self.read_oldest(outbox, columns)?;
         let found = found.or_else(|| renamed_default(columns, new));
-        if found.is_some() || !page.more {
+        if found.is_some() || !has_more {
             return found;
         }
         let has_imported = self.catalog.last_import.is_some();

@@ -109,14 +109,15 @@ fn misreading(columns: &Columns, reply: Option<&Reply>, data: &str) -> Option<St
         return None;
     }
     let lacking = columns.used().find_map(|name| match fields.get(name) {
-        Some(value) => columns
-            .get(name)?
-            .shape
-            .lacking_in(&parse(value.get().as_bytes()).ok()?),
-        None => Some(name),
+        Some(value) => {
+            let value = parse(value.get().as_bytes()).ok()?;
+            let nested = columns.get(name)?.shape.lacking_in(&value)?;
+            Some(format!("`{nested}` in `{name}`"))
+        }
+        None => Some(format!("`{name}`")),
     });
     if let Some(lacking) = lacking {
-        return Some(format!("has `{}`, and lacks `{lacking}`", brief(unknown)));
+        return Some(format!("has `{}`, and lacks {lacking}", brief(unknown)));
     }
     // A version may remove a top-level field while messages wait.
     fields.retain(|name, _| is_declared(name));

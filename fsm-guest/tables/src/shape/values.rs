@@ -21,7 +21,10 @@ impl Shape {
         match self.0.iter().find(|it| it.admits(value)) {
             Some(form) => form.lacking_in(value),
             // The type may read the value through an alias.
-            None => self.0.iter().find_map(|it| it.lacking_in(value)),
+            None if value.is_object() || value.is_array() => {
+                self.0.iter().find_map(|it| it.lacking_in(value))
+            }
+            None => None,
         }
     }
 

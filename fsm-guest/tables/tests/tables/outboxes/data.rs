@@ -147,6 +147,8 @@ fn only_an_import_without_replies_counts_for_messages_that_are_too_many_to_read(
         .run(|tx| (0..1_001).try_for_each(|_| tx.send(AsksSkipped::PAY, &data)))
         .unwrap();
     import(&mut asking, 1);
+    let warnings = asking.activate::<AsksSkipped>().unwrap().schema()["warnings"].to_string();
+    assert!(warnings.contains("keep the aliases"), "{warnings}");
     let mut telling = asking.activate::<TellsSkipped>().unwrap();
     telling.activate::<AsksSkipped>().unwrap();
     import(&mut telling, 2);
@@ -179,6 +181,20 @@ fn an_alias_cannot_be_dropped_while_a_message_needs_it() {
     operate(&mut test, json!({"end_import": {"import": 1}})).unwrap();
     test.activate::<Asking>().unwrap();
     assert!(refusal::<AsksNested>(&test).contains("unknown field `price.amount`"));
+
+    let mut edited = Test::<Asking>::new();
+    let (price, note) = (Aliased { cents: None }, None);
+    edited
+        .run(|tx| tx.send(Asking::PAY, &Outer { price, note }))
+        .unwrap();
+    let mut taken = take(&mut edited, "pay").remove(0);
+    taken["data"] = json!({"price": {"amount": 5}});
+    operate(
+        &mut edited,
+        json!({"put": {"table": "pay", "rows": [row_of(1, &taken)]}}),
+    )
+    .unwrap();
+    assert!(refusal::<AsksNested>(&edited).contains("unknown field `price.amount`"));
 }
 
 #[test]
@@ -225,14 +241,14 @@ fn a_field_cannot_move_into_another_field() {
     test.run(|tx| tx.send(First::PAY, &Before { cents: 5, lines }))
         .unwrap();
     assert!(refusal::<Merging>(&test).contains("does not fit its type"));
-    assert!(refusal::<Moving>(&test).contains("and lacks `cents`"));
+    assert!(refusal::<Moving>(&test).contains("and lacks `cents` in `lines`"));
     let removing = test.activate::<Removing>().unwrap();
     assert!(
         removing.schema()["warnings"]
             .to_string()
             .contains("no longer gets `cents`")
     );
-    assert!(refusal::<Moving>(&removing).contains("and lacks `cents`"));
+    assert!(refusal::<Moving>(&removing).contains("and lacks `cents` in `lines`"));
 }
 
 #[test]

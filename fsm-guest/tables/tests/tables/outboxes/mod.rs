@@ -50,7 +50,7 @@ fn send(test: &mut Test<Shop>, key: &str, number: u32) {
         .unwrap();
 }
 
-fn take(test: &mut Test<Shop>, outbox: &str) -> Vec<Value> {
+fn take(test: &mut Test<impl rkv_tables::Service>, outbox: &str) -> Vec<Value> {
     let taken = call(test, &format!("{outbox}_take"), json!({"lease_ms": 5_000})).unwrap();
     taken["messages"].as_array().unwrap().clone()
 }
