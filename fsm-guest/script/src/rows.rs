@@ -19,13 +19,9 @@ pub(crate) struct Rows {
     pub(crate) timers: Vec<Option<u32>>,
 }
 
-fn read(row: &Type, json: &[u8], origin: Origin) -> Result<Data, Fault> {
-    row.accept(Data::parse(json)?, origin)
-}
-
 impl Rows {
     pub(crate) fn decode(&self, json: &[u8]) -> Result<Data, Fault> {
-        read(self.row, json, Origin::Stored)
+        self.row.read(json, Origin::Stored)
     }
 
     /// Encodes a row that its type has accepted.
@@ -75,14 +71,14 @@ impl RowType for Rows {
     }
 
     fn read_strictly(&self, json: &str) -> Result<Row, String> {
-        Ok(self.encode(&read(self.row, json.as_bytes(), Origin::Input)?))
+        Ok(self.encode(&self.row.read(json.as_bytes(), Origin::Input)?))
     }
 
     fn convert(&self, json: &[u8]) -> Result<Vec<u8>, String> {
         let (former, callback) = self
             .former
             .ok_or("the module has no `from` for the previous version")?;
-        let old = read(former, json, Origin::Stored)?;
+        let old = former.read(json, Origin::Stored)?;
         let name = format_args!("the conversion of {}", self.layout.name);
         let new = engine::call((callback, name), Access::None, &old, |new| {
             Ok(self.row.accept(values().to_data(new)?, Origin::Converted)?)
@@ -93,7 +89,7 @@ impl RowType for Rows {
     fn check_former(&self, json: &str) -> Result<(), String> {
         let checked = self
             .former
-            .map(|it| read(it.0, json.as_bytes(), Origin::Input));
+            .map(|it| it.0.read(json.as_bytes(), Origin::Input));
         Ok(checked.transpose().map(drop)?)
     }
 

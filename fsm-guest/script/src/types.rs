@@ -97,6 +97,8 @@ impl Integer {
 pub(crate) enum Origin {
     /// A client or a function. An unknown field is refused.
     Input,
+    /// The data of a waiting message. An unknown field is refused, and so is the former name of a field.
+    Message,
     /// A stored row, which may have the fields of other versions.
     Stored,
     /// A conversion. A missing field is refused too, because its default would replace the values of all rows.
@@ -156,6 +158,11 @@ impl Type {
             Kind::Variants(None, variants) => variants.iter().all(|it| it.content.is_none()),
             _ => false,
         }
+    }
+
+    /// Like [`accept`](Self::accept), for JSON.
+    pub(crate) fn read(&self, json: &[u8], origin: Origin) -> Result<Data, Fault> {
+        self.accept(Data::parse(json)?, origin)
     }
 
     /// Returns the value in the one form that this type gives it, with all fields in their declared order.
@@ -304,6 +311,10 @@ fn accept_fields(fields: Fields, members: Members, origin: Origin) -> Result<Mem
         {
             Some(at) if given[at].is_some() => {
                 return Err(Fault::new("is given twice").within(name));
+            }
+            Some(at) if origin == Origin::Message && fields[at].0 != name => {
+                let reason = format!("is the former name of {}", fields[at].0);
+                return Err(Fault::new(reason).within(name));
             }
             Some(at) => given[at] = Some(value),
             None if origin == Origin::Stored => {}

@@ -59,6 +59,9 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
             let mut has_aliases = false;
             for variant in &mut it.variants {
                 has_aliases |= notes::add_aliases(&mut variant.attrs);
+                for field in &mut variant.fields {
+                    notes::add_aliases(&mut field.attrs);
+                }
             }
             if has_aliases {
                 it.attrs.push(

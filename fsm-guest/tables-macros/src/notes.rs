@@ -62,10 +62,25 @@ pub(crate) fn add_fields<'a>(
                     .filter(|_| has_schemas)
                     .map(|it| (format!("x-note keys {name}"), it)),
             );
+            notes.extend(
+                flattened_fields(field)
+                    .filter(|_| {
+                        has_schemas && !is_conditional(of_variant) && !is_conditional(&field.attrs)
+                    })
+                    .map(|it| (format!("x-note flattened {name}"), it)),
+            );
             // schemars gives no defaults for tuples, whose last fields an earlier version may have skipped.
             // A field's own serializer would write the same default differently from an earlier version's note.
             let options = ["skip_serializing_if", "with", "serialize_with"];
             let is_needed = is_tuple || has_option(&field.attrs, &options);
+            let has_default =
+                has_option(&field.attrs, &["default"]) || has_option(attributes, &["default"]);
+            let has_deserializer = has_option(&field.attrs, &["with", "deserialize_with"]);
+            if has_deserializer && !has_default && field.ident.is_some() {
+                field
+                    .attrs
+                    .push(parse_quote!(#[schemars(extend("x-note required" = true))]));
+            }
             let note = default_of(attributes, field, &member)
                 .and_then(|value| default_note(field, &value, generics, is_needed));
             if let Some(note) = note {
@@ -176,6 +191,18 @@ fn map_keys(field: &Field) -> Option<TokenStream> {
         }
     }
     (!keys.is_empty()).then(|| quote!((::std::vec![#(#keys),*])))
+}
+
+/// The expression for the fields of a flattened `Option`. schemars leaves out which of them are required.
+fn flattened_fields(field: &Field) -> Option<TokenStream> {
+    let ty = &field.ty;
+    let is_flattened = has_option(&field.attrs, &["flatten"]) && !replaces_schema(&field.attrs);
+    is_flattened.then(|| quote!((::rkv_tables::generated::flattened_fields::<#ty>())))
+}
+
+/// Whether the types below these attributes may not exist in this build.
+fn is_conditional(attributes: &[Attribute]) -> bool {
+    attributes.iter().any(|it| it.path().is_ident("cfg"))
 }
 
 /// Whether the types below these attributes need not have schemas.

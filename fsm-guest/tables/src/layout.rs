@@ -106,6 +106,9 @@ pub(crate) struct Place {
     /// The fields of [`Self::kept`] that an import may have written, so that no type has read their values yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) unchecked: Vec<String>,
+    /// For an outbox, the highest number of a message whose data may be from any version, because an operator has written it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) last_edited: Option<u64>,
 }
 
 impl Catalog {

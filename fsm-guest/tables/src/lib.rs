@@ -135,6 +135,7 @@ pub mod failure {
 pub mod generated {
     pub use crate::key::pack_variant;
     pub use crate::outbox::{describe_reply, run_reply};
+    pub use crate::shape::flattened::flattened_fields;
     pub use crate::shape::notes::{Noted, Printed, Unwritable, key_names, list_variants};
     pub use crate::shape::untagged::note_checked;
     pub use crate::typed::{

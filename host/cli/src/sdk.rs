@@ -92,6 +92,7 @@ const TABLES: Package = package!["tables" in "tables":
     "row.rs",
     "scan.rs",
     "schema.rs",
+    "shape/flattened.rs",
     "shape/messages.rs",
     "shape/mod.rs",
     "shape/notes.rs",

@@ -176,6 +176,11 @@ impl Export {
     }
 }
 
+fn table_parameters(tables: &[String]) -> String {
+    let all = tables.iter().map(|it| format!("table={}", encoded(it)));
+    all.collect::<Vec<_>>().join("&")
+}
+
 impl Client {
     /// Up to `limit` of the selected rows. `after` is the `next` of the page before. A page can be short or empty even if
     /// more rows follow.
@@ -309,18 +314,26 @@ impl Client {
         replace: bool,
         source: &str,
     ) -> Result<u64, Error> {
-        let tables: String = tables
-            .iter()
-            .map(|it| format!("&table={}", encoded(it)))
-            .collect();
+        let tables = table_parameters(tables);
         let call = Call::new(
             Method::POST,
             self.named(&format!(
-                "import?replace={replace}&source={}{tables}",
+                "import?replace={replace}&source={}&{tables}",
                 encoded(source)
             )),
         );
         self.call(call.once(), Repeat::Safe).await?.json()
+    }
+
+    /// Checks whether an import may replace `tables` and keep all others. An outbox can tie tables together.
+    ///
+    /// # Errors
+    /// See [`Error`]. The module refuses with code 1 if [`begin_import`](Self::begin_import) would refuse these tables.
+    pub async fn check_replacement(&self, tables: &[String]) -> Result<(), Error> {
+        let target = format!("import/check?{}", table_parameters(tables));
+        self.call(Call::get(self.named(&target)), Repeat::Read)
+            .await
+            .map(drop)
     }
 
     /// Ends an import, and runs the timers and jobs that have failed again.

@@ -72,6 +72,40 @@ async fn a_merge_beside_messages_that_wait_for_replies_needs_confirmation() {
     assert!(said(&nodes, &export, 0).await.contains("paid"));
 }
 
+#[tokio::test]
+async fn a_dry_run_tells_that_an_outbox_cannot_be_replaced_alone() {
+    let cluster = start_post(1, &[]).await;
+    let nodes = addresses(&cluster);
+    said(
+        &nodes,
+        &["machine", "call", "post", "ask", r#"{"numbers":[1]}"#],
+        0,
+    )
+    .await;
+    let path = cluster.folder().join("export.ndjson");
+    std::fs::write(&path, said(&nodes, &["machine", "export", "post"], 0).await).unwrap();
+    let import = [
+        "machine",
+        "import",
+        "post",
+        path.to_str().unwrap(),
+        "--replace",
+        "--dry-run",
+        "--table",
+        "asked",
+    ];
+    let refusal = warned(&nodes, &import, 1).await;
+    assert!(
+        refusal.contains("replacing the outbox asked would"),
+        "{refusal}"
+    );
+    assert!(
+        said(&nodes, &import[..6], 0)
+            .await
+            .contains("can be imported")
+    );
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_relay_reports_a_delivery_after_the_import_that_has_held_it_back() {
     let cluster = start_post(1, &[]).await;

@@ -88,7 +88,7 @@ async fn a_chosen_timeout_ends_the_wait_for_the_compiler_with_advice() {
 }
 
 #[tokio::test]
-async fn an_import_refuses_a_message_with_an_unknown_nested_field() {
+async fn an_import_refuses_a_message_with_an_unknown_or_former_nested_field() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     add_script(&cluster.client(1), "payments", "payments.ts", "").await;
@@ -110,13 +110,15 @@ async fn an_import_refuses_a_message_with_an_unknown_nested_field() {
         "--replace",
         "--yes",
     ];
-    std::fs::write(
-        &path,
-        export.replace(r#"{"price":{"cents""#, r#"{"price":{"amount""#),
-    )
-    .unwrap();
-    let told = warned(&nodes, &import, 1).await;
-    assert!(told.contains("price.amount"), "{told}");
+    for (name, reason) in [("sum", "unknown field"), ("amount", "former name of cents")] {
+        let renamed = format!(r#"{{"price":{{"{name}""#);
+        std::fs::write(&path, export.replace(r#"{"price":{"cents""#, &renamed)).unwrap();
+        let told = warned(&nodes, &import, 1).await;
+        assert!(
+            told.contains(&format!("price.{name}")) && told.contains(reason),
+            "{told}"
+        );
+    }
     std::fs::write(&path, export).unwrap();
     said(&nodes, &import, 0).await;
 }

@@ -1,7 +1,7 @@
 import { command, outbox, service, t } from "rkv";
 
 const pay = outbox("pay", {
-  data: t.object({ price: t.object({ cents: t.optional(t.u64) }) }),
+  data: t.object({ price: t.object({ cents: t.optional(t.u64).alias("amount") }) }),
   reply: { type: t.string, run() {} },
 });
 

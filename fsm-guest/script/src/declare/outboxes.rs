@@ -75,8 +75,7 @@ fn reply_of(outbox: &'static str, types: [&'static Type; 2], callback: u32) -> R
     let run = move |tx: &mut Tx<'_>, json: [&str; 2]| {
         // Unknown fields are ignored, because the receiver of a message is another program.
         let read = |at: usize, what: &str| {
-            let value = Data::parse(json[at].as_bytes())
-                .and_then(|it| types[at].accept(it, Origin::Stored));
+            let value = types[at].read(json[at].as_bytes(), Origin::Stored);
             value.or_else(|fault| refuse(MALFORMED, format!("{what}: {fault}")))
         };
         let both = Data::List(vec![read(0, "the data")?, read(1, "the reply")?]);
@@ -88,13 +87,13 @@ fn reply_of(outbox: &'static str, types: [&'static Type; 2], callback: u32) -> R
         .map(drop)
     };
     let read = move |json: &str, origin: Origin| -> Result<(), String> {
-        types[0].accept(Data::parse(json.as_bytes())?, origin)?;
+        types[0].read(json.as_bytes(), origin)?;
         Ok(())
     };
     Reply {
         describe: describing(types[1]),
         read: leak(move |json: &str| read(json, Origin::Stored)),
-        check: leak(move |json: &str| read(json, Origin::Input).map(|()| false)),
+        check: leak(move |json: &str| read(json, Origin::Message)),
         run: leak(run),
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::call::brief;
 use crate::definition::{FieldInfo, Layout, is_builtin};
 use crate::language::Language;
+use crate::shape::flattened::Flattened;
 use crate::shape::{Field, Fields};
 
 /// The tables that all modules so far have declared, and the calls of the latest module.
@@ -47,9 +48,12 @@ pub(crate) struct Stored {
     /// How an accepted change of [`Self::messages`] misreads the messages that waited then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) misread: Option<String>,
-    /// The number of an import up to which all imported messages were checked against their type, or are delivered.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) checked_import: Option<u64>,
+    /// The fields of [`Self::messages`] in which waiting messages may lack a nested field that a later module has added.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) extended: BTreeSet<String>,
+    /// The flattened `Option`s among the fields of the data, in the latest module with this outbox.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) flattened: Vec<Flattened>,
     /// Whether any module has had a function for the replies of this outbox.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_replies: bool,
@@ -180,6 +184,9 @@ impl Columns {
             }
             if let Some(change) = old.and_then(|it| new.changed_default(&it.field)) {
                 return Some(format!("in {owner}.{name}, {change} where it is missing"));
+            }
+            if let Some(loss) = old.and_then(|it| new.flattened_loss(&it.field)) {
+                return Some(format!("in {owner}.{name}, {loss}"));
             }
             let reason = match (old.map(|it| &it.field), &new.default) {
                 _ if old.is_some_and(|it| it.is_in_all_rows && !it.field.may_be_omitted) => {

@@ -1,5 +1,7 @@
 //! The checks of an activation for outboxes.
 
+use std::collections::BTreeSet;
+
 use rkv_fsm::stored::Span;
 use rkv_tuple::{numbered, skip};
 use schemars::SchemaGenerator;
@@ -11,6 +13,7 @@ use crate::definition::{Definition, Layout, TableInfo};
 use crate::key::span_of;
 use crate::outbox::operator::{WHOLE_DATA, misreading_of_row};
 use crate::outbox::{self, OutboxInfo, Reply, calls};
+use crate::shape::flattened::Flattened;
 use crate::shape::{Field, Fields, fields, referred};
 
 /// The most waiting messages, and bytes, that an activation reads of one outbox.
@@ -58,14 +61,14 @@ pub(super) fn refusals(definition: &Definition) -> Vec<String> {
     reasons
 }
 
-/// The fields of the data of messages. Data that is no plain object counts as one field.
-fn fields_of(info: &OutboxInfo) -> Fields {
+/// The fields of the data of messages, and the flattened `Option`s among them. Data that is no plain object counts as one field.
+fn fields_of(info: &OutboxInfo) -> (Fields, Vec<Flattened>) {
     let mut generator = SchemaGenerator::default();
     let schema = (info.data)(&mut generator);
     let (schema, types) = (schema.as_value(), generator.definitions());
     let own = referred(schema, types).map_or(schema, |it| it.1);
     let has_other_fields = |keyword: &&str| own.get(keyword).is_some_and(|it| it != false);
-    match own["type"] == "object" && !OTHER_FIELDS.iter().any(has_other_fields) {
+    let fields = match own["type"] == "object" && !OTHER_FIELDS.iter().any(has_other_fields) {
         true => {
             let mut all = fields(schema, types);
             for (name, field) in &mut all {
@@ -77,7 +80,8 @@ fn fields_of(info: &OutboxInfo) -> Fields {
             &json!({ "properties": { WHOLE_DATA: schema }, "required": [WHOLE_DATA] }),
             types,
         ),
-    }
+    };
+    (fields, Flattened::in_parts(&[own]))
 }
 
 impl Adoption<'_> {
@@ -119,23 +123,29 @@ impl Adoption<'_> {
         };
         let (name, language) = (table.layout.name, self.definition.language);
         let [oldest, newest] = [false, true].map(|it| self.waiting(table.layout, it));
-        if (stored.takes_replies || oldest.is_none()) && !self.catalog.imports(table.layout) {
-            stored.checked_import = self.catalog.last_import;
-        }
         let adds_replies = info.reply.is_some() && !stored.takes_replies;
         stored.takes_replies = info.reply.is_some();
         stored.has_replies |= adds_replies;
-        let new = fields_of(info);
+        let (new, flattened) = fields_of(info);
+        let former = std::mem::replace(&mut stored.flattened, flattened);
         let earlier = std::mem::replace(&mut stored.last_message, newest);
-        let Some((old, oldest)) = stored.messages.as_mut().zip(oldest) else {
+        if oldest.is_none() {
             (stored.messages, stored.misread) = (Some(Columns::new(&new)), None);
+            stored.extended.clear();
+            self.place(table.layout).last_edited = None;
             return;
-        };
-        if earlier.is_none_or(|it| it < oldest) {
+        }
+        // A module of an earlier release erases these records, and leaves the messages.
+        let is_forgotten = stored.messages.is_none();
+        let old = stored.messages.get_or_insert_with(|| Columns::new(&new));
+        if earlier < oldest {
             old.forget_earlier_modules();
             stored.misread = None;
+            stored.extended.clear();
         }
-        let may_rename = adds_replies || changes_fields(old, &new);
+        let extended: Vec<_> = extended_fields(old, &new).collect();
+        let may_rename = adds_replies || !old.used().eq(new.keys()) || !extended.is_empty();
+        stored.extended.extend(extended);
         let removed = match adds_replies {
             true => old.unread(&new),
             false => old.removed(&new),
@@ -147,11 +157,29 @@ impl Adoption<'_> {
         if old.removed(&new).contains(&WHOLE_DATA) {
             misreadings.push("their type becomes a plain object".to_owned());
         }
+        let options = stored.flattened.iter();
+        misreadings
+            .extend(options.filter_map(|it| it.loss(|name| old.get(name).is_some(), &former)));
         old.take_on(&new);
-        let has_unchecked = adds_replies && stored.checked_import != self.catalog.last_import;
-        let renamed = match may_rename {
-            true => self.renamed(table, old, &new, has_unchecked),
-            false => self.dropped_alias(table, old),
+        let read = self.read_oldest(table, old);
+        let last_edited = &mut self.place(table.layout).last_edited;
+        let has_edited = read.unread_after.is_some() && read.unread_after < *last_edited;
+        if is_forgotten {
+            *last_edited = newest;
+            self.warnings.extend(read.unread_after.map(|it| {
+                format!("the type of the messages in {name} is not known: check the messages after number {it} with `rkv machine rows`")
+            }));
+        }
+        let renamed = match read.misreading {
+            Some(it) => (may_rename || info.reply.is_some() || is_forgotten).then_some(it),
+            None if !may_rename => None,
+            None if has_edited && adds_replies => {
+                Some("too many of them may be from an import or an edit to be checked".to_owned())
+            }
+            None => renamed_default(old, &stored.extended, &new).or_else(|| {
+                read.unread_after?;
+                possible_rename(old, &new, has_edited)
+            }),
         };
         // A version that adds a function for replies must not inherit a change that was only warned about.
         let inherited = stored.misread.clone().filter(|_| info.reply.is_some());
@@ -171,78 +199,73 @@ impl Adoption<'_> {
         }));
     }
 
-    /// Describes one of the oldest messages that would be misread, and tells whether further messages wait.
-    fn read_oldest(&self, outbox: &TableInfo, columns: &Columns) -> Option<(Option<String>, bool)> {
-        let keys = self.keys_of(outbox.layout)?;
+    /// Reads the oldest messages with the type of this version, which `columns` must have taken on.
+    fn read_oldest(&self, outbox: &TableInfo, columns: &Columns) -> Oldest {
+        let Some(keys) = self.keys_of(outbox.layout) else {
+            return Oldest::default();
+        };
         let page = self.map.page(&keys, false, READ_MESSAGES, READ_BYTES);
-        let found = page.pairs.iter().find_map(|(key, row)| {
-            let it = misreading_of_row(columns, Reply::of(outbox), row)?;
-            Some(format!("number {} {it}", outbox::number_of(skip(key, 1))))
-        });
-        Some((found, page.more))
-    }
-
-    /// Describes an imported or edited message that needs a nested alias which this version lacks. Schemas do not list all aliases.
-    fn dropped_alias(&mut self, outbox: &TableInfo, columns: &Columns) -> Option<String> {
-        Reply::of(outbox)?;
-        let (found, has_more) = self.read_oldest(outbox, columns)?;
-        if has_more && self.catalog.last_import.is_some() {
-            self.warnings.push(format!(
-                "only the oldest messages in {} were checked: keep the aliases in their data until all imported ones are delivered",
-                outbox.layout.name
-            ));
+        let number = |key: &[u8]| outbox::number_of(skip(key, 1));
+        Oldest {
+            misreading: page.pairs.iter().find_map(|(key, row)| {
+                let it = misreading_of_row(columns, Reply::of(outbox), row)?;
+                Some(format!("number {} {it}", number(key)))
+            }),
+            unread_after: page
+                .pairs
+                .last()
+                .filter(|_| page.more)
+                .map(|it| number(&it.0)),
         }
-        found
-    }
-
-    /// Describes a waiting message that may be from before the rename of a field, or that the function for replies cannot read.
-    /// `columns` must have taken on `new`. `has_unchecked` tells whether messages may have been imported without such a function.
-    ///
-    /// The types alone do not tell, because a rename can take several versions, and an import brings the data of any version.
-    fn renamed(
-        &self,
-        outbox: &TableInfo,
-        columns: &Columns,
-        new: &Fields,
-        has_unchecked: bool,
-    ) -> Option<String> {
-        let (found, has_more) = self.read_oldest(outbox, columns)?;
-        let found = found.or_else(|| renamed_default(columns, new));
-        if found.is_some() || !has_more {
-            return found;
-        }
-        let has_imported = self.catalog.last_import.is_some();
-        if has_unchecked {
-            return Some("too many of them may be from an import to be checked".to_owned());
-        }
-        let has_unread = !columns.unread(new).is_empty();
-        let (lacking, _) = new.iter().find(|(name, field)| {
-            (has_unread && (!columns.is_in_all_rows(name) || field.shape.defaults() > 0))
-                || (has_imported && (field.default.is_some() || field.shape.defaults() > 0))
-        })?;
-        Some(format!(
-            "one of them may have another field instead of `{lacking}`"
-        ))
     }
 }
 
-/// Whether a version has other top-level fields than the latest one, or adds a nested field.
-fn changes_fields(old: &Columns, new: &Fields) -> bool {
-    let adds_nested = |(name, new): (&String, &Field)| {
+/// What an activation has found in the oldest messages of an outbox.
+#[derive(Default)]
+struct Oldest {
+    /// Describes a message that may be from before the rename of a field, or that the function for replies cannot read.
+    misreading: Option<String>,
+    /// The number of the last message that was read, if further messages wait.
+    unread_after: Option<u64>,
+}
+
+/// The fields to which a version adds a nested field.
+fn extended_fields<'a>(old: &'a Columns, new: &'a Fields) -> impl Iterator<Item = String> + 'a {
+    let adds_nested = |(name, new): &(&String, &Field)| {
         old.get(name)
             .is_some_and(|it| it.shape.defaults() < new.shape.defaults())
     };
-    !old.used().eq(new.keys()) || new.iter().any(adds_nested)
+    new.iter().filter(adds_nested).map(|it| it.0.clone())
 }
 
-/// Describes a former field that messages may omit, if a later field has another default. The messages do not show such a rename.
-fn renamed_default(columns: &Columns, new: &Fields) -> Option<String> {
+/// Describes a field that a message may have under another name, for the messages that were not read. A rename can take several
+/// versions, so any mixture of their fields counts. With `has_edited`, a message may have any fields.
+fn possible_rename(columns: &Columns, new: &Fields, has_edited: bool) -> Option<String> {
+    let has_unread = !columns.unread(new).is_empty();
+    let (lacking, _) = new.iter().find(|(name, field)| {
+        (has_unread && (!columns.is_in_all_rows(name) || field.shape.defaults() > 0))
+            || (has_edited && (field.default.is_some() || field.shape.defaults() > 0))
+    })?;
+    Some(format!(
+        "one of them may have another field instead of `{lacking}`"
+    ))
+}
+
+/// Describes a former field that messages may omit, if a later field may have another default. The messages do not show such a rename.
+fn renamed_default(columns: &Columns, extended: &BTreeSet<String>, new: &Fields) -> Option<String> {
     columns.unread(new).into_iter().find_map(|former| {
         let old = columns.get(former).filter(|it| it.may_be_omitted)?;
-        let mut later = new.iter().filter(|it| !columns.is_in_all_rows(it.0));
-        let (name, _) = later.find(|it| it.1.default != old.default)?;
-        Some(format!(
-            "`{former}` may have become `{name}`, with another default"
-        ))
+        new.iter().find_map(|(name, field)| {
+            let change = if !columns.is_in_all_rows(name) && field.default != old.default {
+                "become"
+            } else if extended.contains(name) {
+                "moved into"
+            } else {
+                return None;
+            };
+            Some(format!(
+                "`{former}` may have {change} `{name}`, with another default"
+            ))
+        })
     })
 }

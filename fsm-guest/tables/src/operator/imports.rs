@@ -5,8 +5,19 @@ use rkv_fsm::stored::Map;
 use super::table;
 use crate::definition::Definition;
 use crate::failure::BUILDING;
-use crate::layout::{Catalog, Import, LAST_ID, Place, own_key};
-use crate::{Result, refuse};
+use crate::layout::{self, Catalog, Import, LAST_ID, Place, SHAPES, own_key};
+use crate::{Db, Result, outbox, refuse};
+
+/// Fails unless an import may replace these tables, and keep all others.
+pub(super) fn check_replacement(db: &Db<'_>, tables: &[String]) -> Result<()> {
+    let all = tables.iter().map(|name| table(db.definition, name));
+    let (all, shapes) = (
+        all.collect::<Result<Vec<_>>>()?,
+        layout::read(db.map(), SHAPES),
+    );
+    all.iter()
+        .try_for_each(|it| outbox::operator::check_replacement(db, (it, &shapes), &all))
+}
 
 /// Begins an import. It takes the place of an unfinished import only if it repeats that import, or replaces its rows.
 pub(super) fn begin(
@@ -66,7 +77,7 @@ fn empty(map: &mut Map, catalog: &mut Catalog, stored: &str) {
             .map(|name| (name, catalog.new_id()))
             .collect(),
         kept: old.kept,
-        unchecked: Vec::new(),
+        ..Place::default()
     };
     // The counter continues, so that no number is given out twice.
     if let Some(last) = map.get(&own_key(LAST_ID, old.id)) {

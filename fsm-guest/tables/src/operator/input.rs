@@ -49,6 +49,8 @@ pub(super) struct Input<'a> {
     pub(super) kept: Object<'a>,
     /// The stored row with the same key.
     pub(super) old: Option<Vec<u8>>,
+    /// The number of a message whose data may be from any version.
+    pub(super) edited: Option<u64>,
 }
 
 /// Fails unless the stored row has the `expected` tag. `None` expects that there is no row.
@@ -160,7 +162,7 @@ impl Batch<'_> {
             true => Some(Import::Replace),
             false => self.import.and(db.catalog.import),
         };
-        let row = match OutboxInfo::of(table) {
+        let (row, edited) = match OutboxInfo::of(table) {
             Some(_) => outbox::operator::accept(
                 db,
                 (table, self.shapes(db)),
@@ -168,9 +170,14 @@ impl Batch<'_> {
                 old.as_deref(),
                 import,
             )?,
-            None => row,
+            None => (row, None),
         };
-        Ok(Input { row, kept, old })
+        Ok(Input {
+            row,
+            kept,
+            old,
+            edited,
+        })
     }
 
     fn shapes(&self, db: &Db<'_>) -> &Shapes {
@@ -226,7 +233,7 @@ impl Batch<'_> {
         input: &RawValue,
         checked: &mut Checked,
     ) -> Result<()> {
-        let (layout, Input { row, kept, old }) = (table.layout, self.read(db, table, input)?);
+        let (layout, Input { row, kept, old, .. }) = (table.layout, self.read(db, table, input)?);
         self.check_kept(db, layout, &kept)?;
         check_length(layout, "the key", row.key.len())?;
         let mut claims = vec![format!("key {}", rkv_tuple::to_json(&row.key))];

@@ -17,7 +17,7 @@ use crate::definition::{Definition, IndexInfo, TableInfo};
 use crate::failure::MALFORMED;
 use crate::jobs::{self, State};
 use crate::key::{entry, span_of};
-use crate::layout::{self, CATALOG, Catalog, LAST_ID, SHAPES, json, own_key};
+use crate::layout::{self, CATALOG, Catalog, LAST_ID, json, own_key};
 use crate::row::Object;
 use crate::timers::Timers;
 use crate::{Cursor, Db, Result, Tx, outbox, refuse, row, verify};
@@ -70,6 +70,8 @@ enum Command<'a> {
 enum Query<'a> {
     /// Checks rows without writing them.
     Check(#[serde(borrow)] Batch<'a>),
+    /// Fails unless an import may replace these tables together.
+    CheckReplacement { tables: Vec<String> },
     /// Checks the next rows of a table, or the next entries of one of its indexes.
     Verify {
         table: String,
@@ -121,6 +123,14 @@ fn position(table: &TableInfo, index: &str) -> Result<usize> {
 /// The indexes that a command leaves with wrong entries, by the stored names of table and index.
 type Stale = Vec<(&'static str, &'static str)>;
 
+/// The changes of the catalog that follow from the rows that a command has written.
+#[derive(Default)]
+struct Effects {
+    stale: Stale,
+    /// The highest number of a message whose data may now be from any version.
+    last_edited: Option<u64>,
+}
+
 pub(crate) fn apply(
     map: &mut Map,
     now: &Context,
@@ -128,19 +138,22 @@ pub(crate) fn apply(
     message: &[u8],
     events: &mut Events,
 ) -> Result<Vec<u8>> {
-    let (command, mut stale) = (parse(message)?, Stale::new());
+    let (command, mut effects) = (parse(message)?, Effects::default());
     let mut catalog: Catalog = layout::read(map, CATALOG);
     let mut tx = Tx::new(map, now, definition, &catalog);
-    write(&mut tx, &command, &mut stale)?;
+    write(&mut tx, &command, &mut effects)?;
     tx.finish(events);
-    for (table, index) in stale {
+    for (table, index) in effects.stale {
         catalog.rebuild(table, index);
     }
     match &command {
-        Command::Put(batch) if batch.import.is_some() => {
+        Command::Put(batch) => {
             let stored = table(definition, &batch.table)?.layout.stored;
             let place = catalog.tables.entry(stored.to_owned()).or_default();
-            place.unchecked.clone_from(&place.kept);
+            place.last_edited = place.last_edited.max(effects.last_edited);
+            if batch.import.is_some() {
+                place.unchecked.clone_from(&place.kept);
+            }
         }
         Command::BeginImport {
             tables,
@@ -182,8 +195,8 @@ pub(crate) fn apply(
 }
 
 /// The part of a command that leaves the catalog as it is.
-fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()> {
-    let definition = tx.definition;
+fn write(tx: &mut Tx<'_>, command: &Command<'_>, effects: &mut Effects) -> Result<()> {
+    let (definition, Effects { stale, last_edited }) = (tx.definition, effects);
     match command {
         Command::Put(batch) => {
             let table = table(definition, &batch.table)?;
@@ -195,7 +208,12 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
                 .iter()
                 .try_for_each(|it| imports::expect_running(tx.catalog, *it))?;
             for input in &batch.rows {
-                let Input { row, kept, old } = batch.read(tx, table, input)?;
+                let Input {
+                    row,
+                    kept,
+                    old,
+                    edited,
+                } = batch.read(tx, table, input)?;
                 let is_import = batch.import.is_some();
                 if is_import {
                     batch.check_kept(tx, table.layout, &kept)?;
@@ -205,6 +223,7 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
                     .map(|old| entries(tx, table, &row.key, old, stale));
                 let kept = merge_kept(tx, table, old.as_deref(), kept, is_import)?;
                 tx.replace(table, &row, &before.unwrap_or_default(), &kept)?;
+                *last_edited = edited.max(*last_edited);
             }
         }
         Command::Delete {
@@ -257,16 +276,7 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, stale: &mut Stale) -> Result<()
             tables,
             replace: true,
             ..
-        } => {
-            let all = tables.iter().map(|name| table(definition, name));
-            let (all, shapes) = (
-                all.collect::<Result<Vec<_>>>()?,
-                layout::read(tx.map(), SHAPES),
-            );
-            for table in &all {
-                outbox::operator::check_replacement(tx, (table, &shapes), &all)?;
-            }
-        }
+        } => imports::check_replacement(tx, tables)?,
         Command::BeginImport { .. } | Command::Resume {} => {}
     }
     Ok(())
@@ -353,6 +363,9 @@ pub(crate) fn query(db: &Db<'_>, message: &[u8]) -> Result<Vec<u8>> {
     let (table, index, after) = match parse(message)? {
         Query::Check(batch) => {
             return Ok(json(&batch.check(db, table(db.definition, &batch.table)?)));
+        }
+        Query::CheckReplacement { tables } => {
+            return imports::check_replacement(db, &tables).map(|()| json(&()));
         }
         Query::Verify {
             table: name,

@@ -93,9 +93,9 @@ pub struct Reply {
     pub describe: Describe,
     /// Fails if `run` could not read this data of a message.
     pub read: &'static dyn Fn(&str) -> Result<(), String>,
-    /// Fails unless the function would get all of this data of a message, at any depth. Returns false if the type may need
-    /// an alias for that.
-    pub check: &'static dyn Fn(&str) -> Result<bool, String>,
+    /// Fails unless the function would get all of this data of a message, at any depth, and without the alias of a field. A later
+    /// version could drop such an alias, or give it to another field.
+    pub check: &'static dyn Fn(&str) -> Result<(), String>,
     /// Takes the data of the message and the reply, as JSON.
     pub run: &'static dyn Fn(&mut Tx<'_>, [&str; 2]) -> Result<()>,
 }

@@ -17,14 +17,15 @@ const CHANGE_BYTES: usize = 450;
 
 /// Adapts a message that an operator writes, by an import or else directly. Its `ready` may be from the clock of another machine.
 ///
-/// Unless all rows are replaced, only a waiting message can be written, because any other may have been acknowledged.
+/// Unless all rows are replaced, only a waiting message can be written, because any other may have been acknowledged. Also returns
+/// the number of the message if its data is new, and not known to be data that the active version could have sent.
 pub(crate) fn accept(
     db: &Db<'_>,
     (table, shapes): (&TableInfo, &Shapes),
     row: &Row,
     old: Option<&[u8]>,
     import: Option<Import>,
-) -> Result<Row> {
+) -> Result<(Row, Option<u64>)> {
     let (name, mut message) = (table.layout.name, decode(table, &row.key, &row.json));
     // A damaged row can be overwritten.
     let waiting = old.and_then(|it| parse::<OutboxMessage>(it).ok());
@@ -44,11 +45,11 @@ pub(crate) fn accept(
     }
     let key_bytes = message.key.as_ref().map_or(0, String::len);
     check_size(name, "key", key_bytes, MAX_KEY_BYTES)?;
-    if waiting
-        .as_ref()
-        .is_none_or(|it| it.data.get() != message.data.get())
-    {
-        check_data(table, shapes, message.data.get())?;
+    let data = message.data.get();
+    let is_edited = waiting.as_ref().is_none_or(|it| it.data.get() != data)
+        && Reply::of(table).is_none_or(|it| (it.check)(data).is_err());
+    if is_edited {
+        check_data(table, shapes, data)?;
     }
     // A consumer may hold a lease.
     let ready = waiting.as_ref().and_then(|it| it.ready).unwrap_or(db.now());
@@ -56,7 +57,10 @@ pub(crate) fn accept(
         (message.attempts, message.dead, message.error) = (it.attempts, it.dead, it.error);
     }
     message.ready = (message.dead.is_none() && db.is_first(table, &message)).then_some(ready);
-    Ok(room::with_reserve(&message))
+    Ok((
+        room::with_reserve(&message),
+        is_edited.then_some(message.number),
+    ))
 }
 
 /// Refuses data that the function for replies would misread. After a rename, it would get a field's default instead of its value.
@@ -69,7 +73,7 @@ fn check_data(table: &TableInfo, shapes: &Shapes, data: &str) -> Result<()> {
         Some(difference) => refuse(
             MALFORMED,
             format!(
-                "the data of the message {difference}: import it while the version that has sent it is active, or correct the file"
+                "the data of the message {difference}: write it while the version that has sent it is active, or correct it"
             ),
         ),
         None => Ok(()),
@@ -87,27 +91,22 @@ pub(crate) fn misreading_of_row(
 
 /// Describes data that has an unknown field and lacks a declared one at any depth, or that `reply` would not get whole.
 fn misreading(columns: &Columns, reply: Option<&Reply>, data: &str) -> Option<String> {
-    let misfit = |declared: &str| {
-        let reply = reply?;
-        let reason = (reply.read)(data)
-            .and_then(|()| (reply.check)(declared))
-            .err()?;
-        Some(format!("does not fit its type ({reason})"))
+    let misfit = |reason: String| format!("does not fit its type ({reason})");
+    let whole = match reply.map(|it| (it.check)(data)) {
+        // Such data can have a field that the schema lacks, like the tag of a struct.
+        Some(Ok(())) => return None,
+        checked => checked.and_then(Result::err).map(misfit),
     };
     let is_declared = |name: &str| columns.used().any(|it| it == name);
     if is_declared(WHOLE_DATA) {
-        return misfit(data);
+        return whole;
     }
     let Ok(mut fields) = row::object(data.as_bytes()) else {
         return Some("is no object".to_owned());
     };
     let Some(unknown) = fields.keys().find(|name| !is_declared(name)) else {
-        return misfit(data);
+        return whole;
     };
-    // The schema lacks the tag of a struct. An alias is no such excuse, because a later version can drop it.
-    if reply.is_some_and(|it| (it.check)(data) == Ok(true)) {
-        return None;
-    }
     let lacking = columns.used().find_map(|name| match fields.get(name) {
         Some(value) => {
             let value = parse(value.get().as_bytes()).ok()?;
@@ -121,7 +120,10 @@ fn misreading(columns: &Columns, reply: Option<&Reply>, data: &str) -> Option<St
     }
     // A version may remove a top-level field while messages wait.
     fields.retain(|name, _| is_declared(name));
-    misfit(&String::from_utf8_lossy(&json(&fields)))
+    let (reply, declared) = (reply?, json(&fields));
+    let checked =
+        (reply.read)(data).and_then(|()| (reply.check)(&String::from_utf8_lossy(&declared)));
+    checked.err().map(misfit)
 }
 
 /// The name under which data that is no plain object counts as one field.

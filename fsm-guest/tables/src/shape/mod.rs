@@ -1,5 +1,6 @@
 //! The shape of a type: which JSON values it can read. It is the type's schema without type names and documentation.
 
+pub(crate) mod flattened;
 mod messages;
 pub(crate) mod notes;
 mod skipped;
@@ -68,6 +69,9 @@ pub(crate) struct Field {
     /// The enums that are keys of maps, at any depth.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) map_keys: notes::MapKeys,
+    /// The flattened `Option`s at any depth.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    flattened: Vec<flattened::Flattened>,
     /// Whether stored values may lack this field although their writer knew it. Only for the data of messages.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_be_omitted: bool,
@@ -89,6 +93,7 @@ pub(crate) fn fields(schema: &Value, types: &Types) -> Fields {
                 default,
                 inner_types: notes::field_types(&parts),
                 map_keys: notes::map_keys(&parts),
+                flattened: flattened::Flattened::in_parts(&parts),
                 may_be_omitted: false,
             },
         )
@@ -143,7 +148,7 @@ fn parts<'a>(schema: &'a Value, types: &'a Types) -> Vec<&'a Value> {
 }
 
 /// The values that a schema lists.
-fn constants(schema: &Value) -> Vec<&Value> {
+pub(crate) fn constants(schema: &Value) -> Vec<&Value> {
     items(&schema["enum"]).chain(schema.get("const")).collect()
 }
 
@@ -227,6 +232,21 @@ impl Shape {
         readers(old)
             .next()
             .is_some_and(|first| all.all(|it| is_same(first, it)))
+    }
+
+    /// Applies `change` to each form of `old` at any depth, after the form of this shape that reads it.
+    fn find_change(
+        &self,
+        old: &Self,
+        change: &dyn Fn(&Form, &Form) -> Option<String>,
+    ) -> Option<String> {
+        old.0.iter().find_map(|old| {
+            let new = self.0.iter().find(|it| it.reads(old))?;
+            let mut parts = old.parts.iter();
+            change(new, old).or_else(|| {
+                parts.find_map(|(part, it)| new.parts.get(part)?.find_change(it, change))
+            })
+        })
     }
 
     pub(crate) fn has_null(&self) -> bool {

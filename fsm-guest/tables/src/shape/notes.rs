@@ -13,7 +13,10 @@ use super::{ALIASES, constants, entries, items, referred, untagged};
 const PREFIX: &str = "x-note ";
 
 /// The keyword for the default of a field in a tuple or with `skip_serializing_if`, which schemars leaves out.
-pub(super) const DEFAULT: &str = "x-note default";
+pub(crate) const DEFAULT: &str = "x-note default";
+
+/// The keyword for a field that serde requires even if it is an `Option`.
+pub(super) const REQUIRED: &str = "x-note required";
 
 /// Notes by the names of their fields.
 pub(crate) type Notes = BTreeMap<String, String>;
@@ -44,7 +47,7 @@ pub(super) fn map_keys(parts: &[&Value]) -> MapKeys {
 }
 
 /// The notes in the parts of a schema, without their prefix.
-fn all<'a>(parts: &[&'a Value]) -> impl Iterator<Item = (&'a str, &'a Value)> {
+pub(super) fn all<'a>(parts: &[&'a Value]) -> impl Iterator<Item = (&'a str, &'a Value)> {
     let keywords = parts.iter().flat_map(|it| entries(it));
     keywords.filter_map(|(keyword, value)| Some((keyword.strip_prefix(PREFIX)?, value)))
 }

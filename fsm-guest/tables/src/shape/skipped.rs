@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Field, Form, Shape, entries, items, notes};
+use super::{Field, Form, entries, items, notes};
 use crate::call::brief;
 
 /// The skipped defaults of a struct or a tuple as JSON, under the names of its parts.
@@ -46,22 +46,14 @@ impl Field {
     /// If a missing nested field would be read as another value than by `old`, that change as text.
     pub(crate) fn changed_default(&self, old: &Self) -> Option<String> {
         // A module of an earlier release has left no notes at all.
-        (!old.inner_types.is_empty()).then(|| in_shape(&self.shape, &old.shape))?
+        (!old.inner_types.is_empty()).then(|| self.shape.find_change(&old.shape, &in_form))?
     }
 }
 
-fn in_shape(new: &Shape, old: &Shape) -> Option<String> {
-    let mut forms = old.0.iter();
-    forms.find_map(|old| in_form(new.0.iter().find(|it| it.reads(old))?, old))
-}
-
 fn in_form(new: &Form, old: &Form) -> Option<String> {
-    old.parts.iter().find_map(|(part, shape)| {
+    old.parts.keys().find_map(|part| {
         let name = part.split_once('/').map_or(&**part, |it| it.1);
-        match change(new, old, part) {
-            Some(change) => Some(format!("`{name}` {change}")),
-            None => in_shape(new.parts.get(part)?, shape),
-        }
+        Some(format!("`{name}` {}", change(new, old, part)?))
     })
 }
 

@@ -20,7 +20,7 @@ impl Shape {
     pub(crate) fn lacking_in(&self, value: &Value) -> Option<&str> {
         match self.0.iter().find(|it| it.admits(value)) {
             Some(form) => form.lacking_in(value),
-            // The type may read the value through an alias.
+            // The type may still read the value, for example with a deserializer of its own.
             None if value.is_object() || value.is_array() => {
                 self.0.iter().find_map(|it| it.lacking_in(value))
             }

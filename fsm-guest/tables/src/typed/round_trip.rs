@@ -3,9 +3,8 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
-use super::{Marks, Table, check, parse, with_json};
+use super::{Marks, Table, parse, strict, with_json};
 use crate::call::brief;
 use crate::definition::Row;
 use crate::layout::json;
@@ -24,34 +23,22 @@ pub(crate) fn encode_data<T: Serialize + DeserializeOwned>(data: &T) -> Result<V
     expect_same(data, &written, &parse::<T>(&written)?).map(|_| written)
 }
 
-/// Like [`check`], but also accepts the fields that `T` writes without reading them, such as the tag of a struct. Returns whether
-/// `T` writes all fields of the data again.
+/// Fails unless `T` reads all of the data of a message without the alias of a field. Accepts the fields that `T` writes without
+/// reading them, such as the tag of a struct.
 ///
 /// # Errors
 ///
 /// The message names the field.
-pub fn check_data<T: Serialize + DeserializeOwned + JsonSchema>(
-    data: &str,
-) -> Result<bool, String> {
+pub fn check_data<T: Serialize + DeserializeOwned + JsonSchema>(data: &str) -> Result<(), String> {
     let again = encode(&parse::<T>(data.as_bytes())?)?;
     // A set can be written in another order.
-    let is_same = difference(data.as_bytes(), &again).is_none();
-    match is_same || contains(&parse(&again)?, &parse(data.as_bytes())?) {
-        true => Ok(true),
-        false => check::<T>(data).map(|()| false),
+    if difference(data.as_bytes(), &again).is_none() {
+        return Ok(());
     }
-}
-
-/// Whether `whole` equals `part`, apart from further members of its objects. The parser has bounded the depth of both.
-fn contains(whole: &Value, part: &Value) -> bool {
-    match (whole, part) {
-        (Value::Object(whole), Value::Object(part)) => part
-            .iter()
-            .all(|(name, part)| whole.get(name).is_some_and(|it| contains(it, part))),
-        (Value::Array(whole), Value::Array(part)) => {
-            whole.len() == part.len() && whole.iter().zip(part).all(|it| contains(it.0, it.1))
-        }
-        _ => whole == part,
+    let again = parse(&again)?;
+    match strict::contains(&again, &parse(data.as_bytes())?) {
+        true => Ok(()),
+        false => strict::expect_declared::<T>(data, &again),
     }
 }
 
@@ -64,17 +51,14 @@ fn expect_same<T: Serialize>(value: &T, written: &[u8], read: &T) -> Result<Vec<
         ));
     }
     let again = json(read);
-    match (again != written)
-        .then(|| difference(written, &again))
-        .flatten()
-    {
-        Some(difference) => Err(difference),
-        None => Ok(again),
-    }
+    difference(written, &again).map_or(Ok(again), Err)
 }
 
 /// Describes how the JSON of a decoded value differs from the JSON that was decoded, apart from the order.
 fn difference(written: &[u8], read: &[u8]) -> Option<String> {
+    if written == read {
+        return None;
+    }
     let (Ok(before), Ok(after)) = (row::object(written), row::object(read)) else {
         return (without_order(written) != without_order(read)).then(|| {
             format!(

@@ -290,3 +290,70 @@ fn a_default_without_json_is_checked_or_not_skipped() {
         assert!(reason.starts_with(expected), "{reason}");
     }
 }
+
+/// serde reads such an `Option` as `None`, so the next write of the row would lose `x`.
+#[test]
+fn a_new_field_in_a_flattened_option_needs_a_default() {
+    macro_rules! with_point {
+        ($module:ident { $($fields:tt)* }) => {
+            version!($module { #[key] pub id: u8, pub places: Vec<Place> }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub enum Place { Shop { name: String, #[serde(flatten)] point: Option<Point> } }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub struct Point { x: u8, $($fields)* }
+            );
+        };
+    }
+    with_point!(line {});
+    with_point!(plane { y: u8 });
+    with_point!(defaulted {
+        #[serde(default)]
+        y: u8
+    });
+    with_point!(custom { #[serde(deserialize_with = "rkv_tables::serde::Deserialize::deserialize")] y: Option<u8> });
+    with_point!(recursive { next: Option<Box<Place>> });
+    version!(named { #[key] pub id: u8, pub places: Vec<Place> }
+        #[data] #[derive(Debug, Clone, PartialEq)]
+        pub enum Place { Shop { name: String } }
+    );
+    let test = Test::<line::V>::new();
+    let reason = refusal::<plane::V>(&test);
+    assert!(
+        reason.contains("would lose `x`, because it needs a default for `y`"),
+        "{reason}"
+    );
+    assert_eq!(refusal::<custom::V>(&test), reason);
+    test.activate::<defaulted::V>().unwrap();
+    test.activate::<recursive::V>().unwrap();
+    Test::<named::V>::new().activate::<plane::V>().unwrap();
+}
+
+#[test]
+fn a_field_of_a_flattened_option_neither_moves_to_another_one_nor_gets_a_stricter_type() {
+    macro_rules! with_options {
+        ($module:ident { $($first:tt)* } { $($second:tt)* }) => {
+            version!($module { #[key] pub id: u8, pub all: Vec<Outer> }
+                type Maybe = Option<Second>;
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub struct Outer { #[serde(flatten)] first: Option<First>, #[serde(flatten)] second: Maybe }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub struct First { $($first)* }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub struct Second { $($second)* }
+            );
+        };
+    }
+    with_options!(before { #[serde(rename = "X")] x: u8, z: u8 } { y: u8 });
+    with_options!(moved { #[serde(rename = "X")] x: u8 } { y: u8, z: u8 });
+    with_options!(stricter { #[serde(rename = "X")] x: Level, z: u8 } { y: u8 });
+    with_options!(respelled { #[serde(rename = "X")] x: super::Level, z: u8 } { y: u8 });
+    let test = Test::<before::V>::new().activate::<before::V>().unwrap();
+    assert!(refusal::<moved::V>(&test).contains("would lose `y`"));
+    assert!(refusal::<stricter::V>(&test).contains("wherever `x` is no valid `Level`"));
+    Test::<stricter::V>::new()
+        .activate::<respelled::V>()
+        .unwrap();
+}
+
+/// Stands for a type that has the schema of a `u8`, and may refuse some numbers.
+type Level = u8;

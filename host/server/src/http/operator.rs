@@ -219,6 +219,17 @@ pub(super) async fn begin_import(
     Ok((JSON, ask_small(&api, &machine, command, client).await?).into_response())
 }
 
+pub(super) async fn check_replacement(
+    api: Api,
+    Target(machine): Target,
+    parameters: Parameters,
+) -> Result<(), Problem> {
+    let query = json!({ "check_replacement": { "tables": parameters.texts("table")? } });
+    let grant = authorize(&api, &machine).await?;
+    grant.query_as_operator(query.to_string().into()).await?;
+    Ok(())
+}
+
 pub(super) async fn end_import(
     api: Api,
     Target(machine): Target,

@@ -184,6 +184,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/machines/{machine}/tables/{name}/rebuild" ROOT, &["index"] => operator::rebuild: "Builds an index again";
         GET "/machines/{machine}/export" ROOT, &["table", "consistency"] => rows::export: "Returns the rows and counters of a service at one moment";
         POST "/machines/{machine}/import" ROOT, &["table", "replace", "source"] => operator::begin_import: "Pauses the timers of a service for an import, and can empty its tables";
+        GET "/machines/{machine}/import/check" ROOT, &["table"] => operator::check_replacement: "Checks whether an import may replace these tables of a service together";
         DELETE "/machines/{machine}/import" ROOT, &["import"] => operator::end_import: "Ends one import";
         POST "/machines/{machine}/retry" ROOT, &[] => operator::retry: "Ends any import, and runs failed timers and jobs again";
         PUT "/machines/{machine}/counter" ROOT, &["table", "last", "force", "import"] => operator::set_counter: "Sets a counter of a service";

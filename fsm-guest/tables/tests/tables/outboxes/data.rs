@@ -1,21 +1,8 @@
 //! The function for replies gets the data that was sent.
 
-use super::operator::{begin, row_of};
+use super::operator::{import, import_error};
 use super::*;
-use crate::{inquire, refusal};
-
-/// Declares a service with replies.
-macro_rules! asking {
-    ($asking:ident, $data:ty) => {
-        struct $asking;
-        #[service(outboxes(pay(data = $data, reply = Self::paid)))]
-        impl $asking {
-            fn paid(_: &mut Tx, _: $data, _: String) -> Result<()> {
-                Ok(())
-            }
-        }
-    };
-}
+use crate::refusal;
 
 #[data]
 struct Skipped {
@@ -58,11 +45,6 @@ struct TellsNested;
 #[service(outboxes(pay = Nested))]
 impl TellsNested {}
 
-fn row_with(data: &Value) -> Value {
-    let id = "00000000-0000-4000-8000-000000000001";
-    row_of(1, &json!({"id": id, "data": data}))
-}
-
 #[test]
 fn data_that_would_come_back_changed_is_not_sent() {
     struct Telling;
@@ -99,10 +81,7 @@ fn a_field_without_a_default_cannot_be_omitted() {
 #[test]
 fn imported_data_is_checked_at_any_depth() {
     let mut test = Test::<AsksNested>::new();
-    let mut error = |data: Value| {
-        let check = json!({"check": {"table": "pay", "replaces": true, "rows": [row_with(&data)]}});
-        inquire(&mut test, check)["error"].to_string()
-    };
+    let mut error = |data: Value| import_error(&mut test, &data).to_string();
     assert!(error(json!({"price": {"amount": 5}})).contains("unknown field `price.amount`"));
     assert!(
         error(json!({"price": {"amount": 5, "cents": 5}, "note": null, "removed": 1}))
@@ -121,80 +100,9 @@ fn imported_data_is_checked_at_any_depth() {
 
 #[test]
 fn a_version_that_adds_replies_checks_imported_data() {
-    let (mut test, row) = (
-        Test::<TellsNested>::new(),
-        row_with(&json!({"price": {"amount": 5}})),
-    );
-    begin(&mut test, &["pay"], true).unwrap();
-    operate(
-        &mut test,
-        json!({"put": {"table": "pay", "import": 1, "rows": [row]}}),
-    )
-    .unwrap();
-    operate(&mut test, json!({"end_import": {"import": 1}})).unwrap();
+    let mut test = Test::<TellsNested>::new();
+    import(&mut test, &json!({"price": {"amount": 5}})).unwrap();
     assert!(refusal::<AsksNested>(&test).contains("unknown field `price.amount`"));
-}
-
-#[test]
-fn only_an_import_without_replies_counts_for_messages_that_are_too_many_to_read() {
-    fn import(test: &mut Test<impl rkv_tables::Service>, number: u64) {
-        begin(test, &["pay"], false).unwrap();
-        operate(test, json!({"end_import": {"import": number}})).unwrap();
-    }
-
-    let (mut asking, data) = (Test::<AsksSkipped>::new(), Skipped { currency: euro() });
-    asking
-        .run(|tx| (0..1_001).try_for_each(|_| tx.send(AsksSkipped::PAY, &data)))
-        .unwrap();
-    import(&mut asking, 1);
-    let warnings = asking.activate::<AsksSkipped>().unwrap().schema()["warnings"].to_string();
-    assert!(warnings.contains("keep the aliases"), "{warnings}");
-    let mut telling = asking.activate::<TellsSkipped>().unwrap();
-    telling.activate::<AsksSkipped>().unwrap();
-    import(&mut telling, 2);
-    assert!(refusal::<AsksSkipped>(&telling).contains("may be from an import"));
-}
-
-#[test]
-fn an_alias_cannot_be_dropped_while_a_message_needs_it() {
-    #[data]
-    struct Aliased {
-        #[serde(alias = "amount")]
-        cents: Option<u32>,
-    }
-
-    #[data]
-    struct Outer {
-        price: Aliased,
-        #[serde(alias = "comment")]
-        note: Option<String>,
-    }
-
-    asking!(Asking, Outer);
-
-    let mut test = Test::<Asking>::new();
-    let put =
-        |data: Value| json!({"put": {"table": "pay", "import": 1, "rows": [row_with(&data)]}});
-    begin(&mut test, &["pay"], true).unwrap();
-    operate(&mut test, put(json!({"price": {}, "comment": "soon"}))).unwrap_err();
-    operate(&mut test, put(json!({"price": {"amount": 5}}))).unwrap();
-    operate(&mut test, json!({"end_import": {"import": 1}})).unwrap();
-    test.activate::<Asking>().unwrap();
-    assert!(refusal::<AsksNested>(&test).contains("unknown field `price.amount`"));
-
-    let mut edited = Test::<Asking>::new();
-    let (price, note) = (Aliased { cents: None }, None);
-    edited
-        .run(|tx| tx.send(Asking::PAY, &Outer { price, note }))
-        .unwrap();
-    let mut taken = take(&mut edited, "pay").remove(0);
-    taken["data"] = json!({"price": {"amount": 5}});
-    operate(
-        &mut edited,
-        json!({"put": {"table": "pay", "rows": [row_of(1, &taken)]}}),
-    )
-    .unwrap();
-    assert!(refusal::<AsksNested>(&edited).contains("unknown field `price.amount`"));
 }
 
 #[test]
@@ -281,23 +189,120 @@ fn a_refusal_names_the_field_that_a_variant_has_lost_to_another_variant() {
 }
 
 #[test]
-fn an_alias_does_not_hide_a_moved_field_from_an_import() {
+fn an_omitted_field_cannot_move_into_another_field() {
     #[data]
-    struct Aliased {
-        #[serde(alias = "amount")]
+    struct Cents {
         cents: u32,
-        currency: Option<String>,
     }
 
     #[data]
-    struct Outer {
-        price: Aliased,
+    struct Money {
+        cents: u32,
+        #[serde(default = "euro")]
+        currency: String,
     }
 
-    asking!(Asking, Outer);
+    #[data]
+    struct Before {
+        price: Cents,
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        currency: String,
+    }
 
-    let row = row_with(&json!({"price": {"amount": 5}, "currency": "USD"}));
-    let check = json!({"check": {"table": "pay", "replaces": true, "rows": [row]}});
-    let error = inquire(&mut Test::<Asking>::new(), check)["error"].to_string();
-    assert!(error.contains("has `currency`, and lacks"), "{error}");
+    #[data]
+    struct Both {
+        price: Money,
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        currency: String,
+    }
+
+    #[data]
+    struct Moved {
+        price: Money,
+    }
+
+    asking!(First, Before);
+    asking!(Second, Both);
+    asking!(Last, Moved);
+
+    const REASON: &str = "`currency` may have moved into `price`";
+    let (price, currency) = (Cents { cents: 5 }, String::new());
+    let mut first = Test::<First>::new();
+    first
+        .run(|tx| tx.send(First::PAY, &Before { price, currency }))
+        .unwrap();
+    assert!(refusal::<Last>(&first).contains(REASON));
+
+    let mut second = first.activate::<Second>().unwrap();
+    let (price, currency) = (
+        Money {
+            cents: 5,
+            currency: euro(),
+        },
+        String::new(),
+    );
+    second
+        .run(|tx| tx.send(Second::PAY, &Both { price, currency }))
+        .unwrap();
+    assert!(refusal::<Last>(&second).contains(REASON));
+    second.acknowledge("pay", &"paid").unwrap();
+    second.activate::<Last>().unwrap();
+}
+
+#[test]
+fn a_variant_can_be_renamed_beside_values_that_their_schema_describes_badly() {
+    use rkv_tables::serde::{Deserialize, Deserializer, Serializer, de::Error};
+
+    fn text<S: Serializer>(number: &impl ToString, to: S) -> std::result::Result<S::Ok, S::Error> {
+        to.serialize_str(&number.to_string())
+    }
+
+    fn number<'a, D: Deserializer<'a>>(from: D) -> std::result::Result<u64, D::Error> {
+        String::deserialize(from)?.parse().map_err(D::Error::custom)
+    }
+
+    #[data]
+    #[serde(untagged)]
+    enum Ids {
+        Numbers(Vec<u32>),
+        Names(Vec<String>),
+    }
+
+    #[data]
+    enum Old {
+        Coins,
+    }
+
+    #[data]
+    enum New {
+        #[serde(alias = "Coins")]
+        Cash,
+    }
+
+    #[data]
+    struct Payment<T> {
+        method: T,
+        #[serde(serialize_with = "text", deserialize_with = "number")]
+        id: u64,
+        ids: Ids,
+    }
+
+    type Before = Payment<Old>;
+    type After = Payment<New>;
+    asking!(First, Before);
+    asking!(Second, After);
+
+    let (mut test, ids) = (Test::<First>::new(), Ids::Names(vec!["a".to_owned()]));
+    test.run(|tx| {
+        tx.send(
+            First::PAY,
+            &Payment {
+                method: Old::Coins,
+                id: 5,
+                ids,
+            },
+        )
+    })
+    .unwrap();
+    test.activate::<Second>().unwrap();
 }

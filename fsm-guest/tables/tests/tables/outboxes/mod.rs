@@ -1,6 +1,21 @@
 //! Outboxes: leases, order, retries, dead letters, replies and feeds.
 
+/// Declares a service with replies.
+macro_rules! asking {
+    ($asking:ident, $data:ty) => {
+        struct $asking;
+        #[service(outboxes(pay(data = $data, reply = Self::paid)))]
+        impl $asking {
+            fn paid(_: &mut Tx, _: $data, _: String) -> Result<()> {
+                Ok(())
+            }
+        }
+    };
+}
+
 mod data;
+mod edits;
+mod flattened;
 mod operator;
 mod renames;
 mod versions;

@@ -54,6 +54,29 @@ pub(super) fn begin(
     )
 }
 
+/// Replaces the messages of the outbox `pay` by one with this data. It must be the first import.
+pub(super) fn import(test: &mut Test<impl rkv_tables::Service>, data: &Value) -> Result<()> {
+    begin(test, &["pay"], true)?;
+    operate(
+        test,
+        json!({"put": {"table": "pay", "import": 1, "rows": [row_with(data)]}}),
+    )?;
+    operate(test, json!({"end_import": {"import": 1}}))
+}
+
+/// Why [`import`] would be refused, or null.
+pub(super) fn import_error(test: &mut Test<impl rkv_tables::Service>, data: &Value) -> Value {
+    let check = json!({"check": {"table": "pay", "replaces": true, "rows": [row_with(data)]}});
+    inquire(test, check)["error"].take()
+}
+
+fn row_with(data: &Value) -> Value {
+    row_of(
+        1,
+        &json!({"id": "00000000-0000-4000-8000-000000000001", "data": data}),
+    )
+}
+
 /// The row of a message that a consumer has taken.
 pub(super) fn row_of(number: u32, taken: &Value) -> Value {
     json!({"number": number, "id": taken["id"], "key": taken["key"], "data": taken["data"], "sent": "2020-01-01", "attempts": 0})
@@ -226,41 +249,18 @@ fn data_from_before_a_rename_does_not_reach_a_function_for_replies() {
         cents: u32,
     }
 
-    struct Paying;
-    #[service(outboxes(pay(data = Payment, reply = Self::paid)))]
-    impl Paying {
-        fn paid(_: &mut Tx, _: Payment, _: String) -> Result<()> {
-            Ok(())
-        }
-    }
+    asking!(Paying, Payment);
 
     struct Telling;
     #[service(outboxes(pay = Payment))]
     impl Telling {}
 
     let mut telling = Test::<Telling>::new();
-    let old = json!({"id": "00000000-0000-4000-8000-000000000001", "data": {"amount": 7}});
-    begin(&mut telling, &["pay"], true).unwrap();
-    operate(
-        &mut telling,
-        json!({"put": {"table": "pay", "import": 1, "rows": [row_of(1, &old)]}}),
-    )
-    .unwrap();
-    operate(&mut telling, json!({"end_import": {"import": 1}})).unwrap();
+    import(&mut telling, &json!({"amount": 7})).unwrap();
     assert!(refusal::<Paying>(&telling).contains("number 1 has `amount`"));
 
     let mut test = Test::<Paying>::new();
-    let mut error = |data: Value| {
-        let row = row_of(
-            1,
-            &json!({"id": "00000000-0000-4000-8000-000000000001", "data": data}),
-        );
-        inquire(
-            &mut test,
-            json!({"check": {"table": "pay", "replaces": true, "rows": [row]}}),
-        )["error"]
-            .take()
-    };
+    let mut error = |data: Value| import_error(&mut test, &data);
     assert!(
         error(json!({"amount": 7}))
             .as_str()

@@ -1,8 +1,8 @@
 //! A field of the data that is renamed in several steps, while the outbox takes replies.
 
-use super::operator::{begin, row_of};
+use super::operator::{import, import_error};
 use super::*;
-use crate::{inquire, refusal};
+use crate::refusal;
 
 macro_rules! version {
     ($name:ident, $data:ident { $($field:ident),+ }) => {
@@ -49,9 +49,8 @@ fn with_an_old_message() -> Test<First> {
     first
 }
 
-fn old_row() -> Value {
-    let id = "00000000-0000-4000-8000-000000000001";
-    row_of(1, &json!({"id": id, "data": {"amount": 5}}))
+fn old_data() -> Value {
+    json!({"amount": 5})
 }
 
 #[test]
@@ -62,24 +61,19 @@ fn the_last_step_waits_for_the_messages_from_before_the_first_step() {
     second.acknowledge("pay", &"paid").unwrap();
     let mut last = second.activate::<Last>().unwrap();
 
-    let check = json!({"check": {"table": "pay", "replaces": true, "rows": [old_row()]}});
-    let error = inquire(&mut last, check)["error"].to_string();
+    let error = import_error(&mut last, &old_data()).to_string();
     assert!(error.contains("has `amount`, and lacks `cents`"), "{error}");
 }
 
 #[test]
 fn the_last_step_waits_for_imported_messages() {
     let mut second = Test::<Second>::new();
-    begin(&mut second, &["pay"], true).unwrap();
-    let put = json!({"put": {"table": "pay", "import": 1, "rows": [old_row()]}});
-    operate(&mut second, put).unwrap();
-    operate(&mut second, json!({"end_import": {"import": 1}})).unwrap();
+    import(&mut second, &old_data()).unwrap();
     assert!(refusal::<Last>(&second).contains("number 1 has `amount`"));
 
     // Without replies, the rename is only warned about.
     let mut telling = second.activate::<Telling>().unwrap();
-    let check = json!({"check": {"table": "pay", "replaces": true, "rows": [old_row()]}});
-    assert_eq!(inquire(&mut telling, check)["error"], Value::Null);
+    assert_eq!(import_error(&mut telling, &old_data()), Value::Null);
     assert!(refusal::<Last>(&telling).contains("number 1 has `amount`"));
 }
 

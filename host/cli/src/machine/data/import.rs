@@ -222,6 +222,9 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
         .chain(reply_warnings)
         .for_each(|it| eprintln!("warning: {}", shown(it.as_bytes())));
     if args.dry_run {
+        if args.replace {
+            client.check_replacement(&tables).await.context(UNCHANGED)?;
+        }
         if schema.import.is_some() {
             eprintln!(
                 "warning: an earlier import has not ended, so this import is refused unless it repeats or replaces that one"

@@ -1,0 +1,286 @@
+//! The data of messages that an operator has imported or edited.
+
+use rkv_tables::rkv_fsm::stored::Span;
+use rkv_tables::schemars::JsonSchema;
+use rkv_tables::serde::{Deserialize, Serialize};
+
+use super::operator::{import, import_error};
+use super::*;
+use crate::{own_value, refusal, tamper};
+
+#[data]
+#[derive(Default)]
+struct Price {
+    #[serde(alias = "amount", skip_serializing_if = "Option::is_none")]
+    cents: Option<u32>,
+}
+
+/// Without `#[data]`, the schema lists no alias.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(crate = "rkv_tables::serde")]
+#[schemars(crate = "rkv_tables::schemars")]
+enum Foreign {
+    #[serde(alias = "Old")]
+    Unit,
+    Fields {
+        #[serde(alias = "amount")]
+        cents: u32,
+    },
+}
+
+#[data]
+enum Method {
+    #[serde(alias = "Coins")]
+    Cash,
+    #[serde(alias = "Cheque")]
+    Card {
+        #[serde(alias = "amount")]
+        cents: Option<u32>,
+    },
+}
+
+#[data]
+#[serde(tag = "kind")]
+enum Tagged {
+    #[serde(alias = "Cheque")]
+    Card {
+        #[serde(alias = "amount")]
+        cents: Option<u32>,
+    },
+}
+
+#[data]
+#[derive(Default)]
+struct Payment {
+    price: Option<Price>,
+    #[serde(default)]
+    methods: Vec<Method>,
+    tagged: Option<Tagged>,
+    foreign: Option<Foreign>,
+    at: Option<Timestamp>,
+    #[serde(alias = "comment")]
+    note: Option<String>,
+    refund: Option<Box<Payment>>,
+}
+
+asking!(Asking, Payment);
+
+struct Telling;
+#[service(outboxes(pay = Payment))]
+impl Telling {}
+
+#[data]
+#[derive(Default)]
+struct Short {
+    cents: Option<u32>,
+}
+
+#[data]
+struct Long {
+    cents: Option<u32>,
+    note: Option<String>,
+}
+
+asking!(AsksShort, Short);
+asking!(AsksLong, Long);
+
+struct TellsShort;
+#[service(outboxes(pay = Short))]
+impl TellsShort {}
+
+/// Sends one message more than an activation reads.
+fn send_many(test: &mut Test<impl rkv_tables::Service>) {
+    test.run(|tx| (0..1_001).try_for_each(|_| tx.send(AsksShort::PAY, &Short::default())))
+        .unwrap();
+}
+
+/// Replaces the data of a waiting message.
+fn edit(test: &mut Test<impl rkv_tables::Service>, number: u32, data: Value) -> Result<()> {
+    let pairs = test
+        .host()
+        .map()
+        .page(&Span::all(), false, 2_000, 1 << 20)
+        .pairs;
+    let mut rows = pairs
+        .iter()
+        .filter_map(|it| serde_json::from_slice::<Value>(&it.1).ok());
+    let mut row = rows.find(|it| it["number"] == number).unwrap();
+    row["data"] = data;
+    operate(test, json!({"put": {"table": "pay", "rows": [row]}}))
+}
+
+/// A later version could drop the alias or give it to another field, and the function for replies would get a default.
+#[test]
+fn data_that_needs_the_alias_of_a_field_is_refused() {
+    let mut test = Test::<Asking>::new();
+    for (data, place) in [
+        (json!({"comment": "soon"}), "`comment`"),
+        (json!({"price": {"amount": 5}}), "`price.amount`"),
+        (json!({"price": [5]}), "`price`"),
+        (
+            json!({"methods": [{"Card": {"amount": 5}}]}),
+            "`methods.0.Card.amount`",
+        ),
+        (
+            json!({"methods": [{"Cheque": {"amount": 5}}]}),
+            "`methods.0.Cheque.amount`",
+        ),
+        (
+            json!({"tagged": {"kind": "Cheque", "amount": 5}}),
+            "`tagged.amount`",
+        ),
+        (
+            json!({"foreign": {"Fields": {"amount": 5}}}),
+            "`foreign.Fields`",
+        ),
+        (json!({"foreign": "Old"}), "`foreign`"),
+        (
+            json!({"refund": {"refund": {"comment": "soon"}}}),
+            "`refund.refund.comment`",
+        ),
+    ] {
+        let error = import_error(&mut test, &data).to_string();
+        assert!(error.contains(place), "{data}: {error}");
+    }
+
+    test.run(|tx| tx.send(Asking::PAY, &Payment::default()))
+        .unwrap();
+    let refused = edit(&mut test, 1, json!({"price": {"amount": 5}})).unwrap_err();
+    assert!(
+        refused.message.contains("`price.amount` has a former"),
+        "{refused:?}"
+    );
+    edit(&mut test, 1, json!({"price": {"cents": 5}})).unwrap();
+    assert_eq!(test.messages("pay"), [json!({"price": {"cents": 5}})]);
+}
+
+/// An activation compares the aliases of variants, so they cannot be dropped unnoticed.
+#[test]
+fn data_may_have_the_alias_of_a_variant_and_other_spellings_of_its_values() {
+    let data = json!({
+        "price": {"cents": null},
+        "methods": ["Coins", "Cash", {"Cheque": {"cents": 5}}],
+        "tagged": {"kind": "Cheque", "cents": 5},
+        "foreign": "Unit",
+        "at": "2020-01-01",
+        "refund": {"note": "late", "foreign": {"Fields": {"cents": 5}}},
+    });
+    let mut test = Test::<Asking>::new();
+    import(&mut test, &data).unwrap();
+    let telling = test.activate::<Telling>().unwrap();
+    assert_eq!(
+        telling.activate::<Asking>().unwrap().messages("pay"),
+        [data]
+    );
+}
+
+#[test]
+fn the_alias_of_a_variant_is_refused_where_no_activation_compares_it() {
+    #[data]
+    #[derive(PartialEq, Eq, PartialOrd, Ord)]
+    enum Key {
+        /// With a comment, the schema of a map does not list this key.
+        #[serde(alias = "Coins")]
+        Cash,
+        Card,
+    }
+
+    #[data]
+    enum Open {
+        #[serde(alias = "Coins")]
+        Cash,
+        #[serde(untagged)]
+        Other(String),
+    }
+
+    #[data]
+    struct Listed {
+        methods: Vec<Open>,
+    }
+
+    asking!(Listing, Listed);
+
+    let mut test = Test::<Listing>::new();
+    let error = import_error(&mut test, &json!({"methods": ["Cash", "Card", "Coins"]}));
+    assert!(
+        error.to_string().contains("`methods.2` has a former name"),
+        "{error}"
+    );
+
+    #[data]
+    struct Sums {
+        sums: BTreeMap<Key, u32>,
+        #[serde(flatten)]
+        method: Tagged,
+    }
+
+    asking!(Summing, Sums);
+
+    let mut test = Test::<Summing>::new();
+    let mut error = |sums: Value, kind: &str| {
+        import_error(&mut test, &json!({"sums": sums, "kind": kind})).to_string()
+    };
+    assert_eq!(error(json!({"Cash": 5}), "Card"), "null");
+    assert!(
+        error(json!({"Cash": 5, "Coins": 7}), "Card").contains("`sums.Coins` has a former name")
+    );
+    assert!(error(json!({}), "Cheque").contains("has a former name"));
+}
+
+#[test]
+fn a_version_that_adds_replies_refuses_a_message_that_needs_an_alias() {
+    let mut test = Test::<Telling>::new();
+    import(&mut test, &json!({"price": {"amount": 5}})).unwrap();
+    assert!(refusal::<Asking>(&test).contains("`price.amount` has a former"));
+}
+
+#[test]
+fn an_edited_message_counts_until_an_activation_can_read_it() {
+    let mut telling = Test::<TellsShort>::new();
+    send_many(&mut telling);
+    edit(&mut telling, 1_000, json!({"cents": 5})).unwrap();
+    telling.activate::<AsksShort>().unwrap();
+    edit(&mut telling, 1_001, json!({"amount": 5})).unwrap();
+    assert!(refusal::<AsksShort>(&telling).contains("may be from an import or an edit"));
+    telling.acknowledge("pay", &()).unwrap();
+    assert!(refusal::<AsksShort>(&telling).contains("number 1001 has `amount`"));
+
+    let mut asking = Test::<AsksShort>::new();
+    send_many(&mut asking);
+    edit(&mut asking, 1_001, json!({"cents": 5})).unwrap();
+    asking.activate::<AsksLong>().unwrap();
+    let mut telling = asking.activate::<TellsShort>().unwrap();
+    edit(&mut telling, 1_001, json!({"cents": 5})).unwrap();
+    telling.activate::<AsksShort>().unwrap();
+    edit(&mut asking, 1_001, json!({"cents": 5, "remark": "soon"})).unwrap();
+    asking.activate::<AsksShort>().unwrap();
+    assert!(refusal::<AsksLong>(&asking).contains("may have another field"));
+}
+
+#[test]
+fn an_import_no_longer_counts_behind_the_messages_that_an_activation_reads() {
+    let mut test = Test::<TellsShort>::new();
+    import(&mut test, &json!({"cents": 5})).unwrap();
+    send_many(&mut test);
+    test.activate::<AsksLong>().unwrap();
+}
+
+#[test]
+fn messages_are_read_after_an_earlier_release_has_erased_their_type() {
+    fn forget(test: &mut Test<impl rkv_tables::Service>) {
+        let mut shapes = own_value(test, "shapes");
+        let stored = shapes["tables"]["pay"].as_object_mut().unwrap();
+        stored.retain(|name, _| !name.contains("message") && !name.contains("replies"));
+        tamper(test, b"\x14\x02shapes\0", Some(&shapes.to_string()));
+    }
+
+    let mut test = Test::<AsksShort>::new();
+    send_many(&mut test);
+    forget(&mut test);
+    assert!(refusal::<Asking>(&test).contains("number 1 has `cents`"));
+    let warnings = test.activate::<AsksShort>().unwrap().schema()["warnings"].to_string();
+    assert!(
+        warnings.contains("messages after number 1000"),
+        "{warnings}"
+    );
+}

@@ -1,0 +1,90 @@
+//! Data with a flattened `Option`, which serde reads as `None` after any error.
+
+use super::operator::import_error;
+use super::*;
+use crate::refusal;
+
+#[test]
+fn a_flattened_option_does_not_swallow_the_fields_of_a_message() {
+    #[data]
+    struct Cents {
+        cents: u32,
+    }
+
+    #[data]
+    struct Money {
+        cents: u32,
+        currency: String,
+    }
+
+    #[data]
+    struct Before {
+        #[serde(flatten)]
+        price: Option<Cents>,
+    }
+
+    #[data]
+    struct After {
+        #[serde(flatten)]
+        price: Option<Money>,
+    }
+
+    asking!(First, Before);
+    asking!(Second, After);
+
+    let mut test = Test::<First>::new();
+    test.run(|tx| tx.send(First::PAY, &Before { price: None }))
+        .unwrap();
+    assert!(refusal::<Second>(&test).contains("would lose `cents`"));
+    let error = |data: Value| import_error(&mut Test::<Second>::new(), &data).to_string();
+    assert!(error(json!({"cents": 5})).contains("is not read"));
+    assert!(error(json!({"cents": -5, "currency": "EUR"})).contains("is not read"));
+    assert_eq!(error(json!({"cents": 5, "currency": "EUR"})), "null");
+}
+
+#[test]
+fn a_flattened_option_can_be_added_and_can_skip_a_field() {
+    #[data]
+    struct Tags {
+        owner: u8,
+        #[serde(default)]
+        tags: Vec<u8>,
+    }
+
+    #[data]
+    struct Skipping {
+        owner: u8,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        tags: Vec<u8>,
+    }
+
+    #[data]
+    struct Plain {
+        id: u8,
+    }
+
+    #[data]
+    struct With<T> {
+        id: u8,
+        #[serde(flatten)]
+        tags: Option<T>,
+    }
+
+    asking!(First, Plain);
+    asking!(Second, With<Tags>);
+    asking!(Last, With<Skipping>);
+
+    let mut first = Test::<First>::new();
+    first
+        .run(|tx| tx.send(First::PAY, &Plain { id: 1 }))
+        .unwrap();
+    let mut second = first.activate::<Second>().unwrap();
+    let tags = Some(Tags {
+        owner: 1,
+        tags: vec![],
+    });
+    second
+        .run(|tx| tx.send(Second::PAY, &With { id: 2, tags }))
+        .unwrap();
+    second.activate::<Last>().unwrap();
+}
