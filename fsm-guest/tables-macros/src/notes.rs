@@ -62,13 +62,7 @@ pub(crate) fn add_fields<'a>(
                     .filter(|_| has_schemas)
                     .map(|it| (format!("x-note keys {name}"), it)),
             );
-            notes.extend(
-                flattened_fields(field)
-                    .filter(|_| {
-                        has_schemas && !is_conditional(of_variant) && !is_conditional(&field.attrs)
-                    })
-                    .map(|it| (format!("x-note flattened {name}"), it)),
-            );
+            attributes.extend(flattened_note(field, &name, of_variant).filter(|_| has_schemas));
             // schemars gives no defaults for tuples, whose last fields an earlier version may have skipped.
             // A field's own serializer would write the same default differently from an earlier version's note.
             let options = ["skip_serializing_if", "with", "serialize_with"];
@@ -193,16 +187,21 @@ fn map_keys(field: &Field) -> Option<TokenStream> {
     (!keys.is_empty()).then(|| quote!((::std::vec![#(#keys),*])))
 }
 
-/// The expression for the fields of a flattened `Option`. schemars leaves out which of them are required.
-fn flattened_fields(field: &Field) -> Option<TokenStream> {
-    let ty = &field.ty;
-    let is_flattened = has_option(&field.attrs, &["flatten"]) && !replaces_schema(&field.attrs);
-    is_flattened.then(|| quote!((::rkv_tables::generated::flattened_fields::<#ty>())))
-}
-
-/// Whether the types below these attributes may not exist in this build.
-fn is_conditional(attributes: &[Attribute]) -> bool {
-    attributes.iter().any(|it| it.path().is_ident("cfg"))
+/// The attribute that describes a flattened `Option`. schemars leaves out which of its fields are required.
+fn flattened_note(field: &Field, name: &str, of_variant: &[Attribute]) -> Option<Attribute> {
+    if !has_option(&field.attrs, &["flatten"]) || replaces_schema(&field.attrs) {
+        return None;
+    }
+    // The type may exist only in the builds that have the field.
+    let attributes = of_variant.iter().chain(&field.attrs);
+    let conditions = attributes
+        .filter(|it| it.path().is_ident("cfg"))
+        .filter_map(|it| Some(&it.meta.require_list().ok()?.tokens));
+    let (ty, keyword) = (&field.ty, format!("x-note flattened {name}"));
+    // Without its owner, so that the struct or variant around the `Option` can be renamed.
+    let (name, type_name) = (field.ident.as_ref()?.to_string(), type_name(ty));
+    let note = quote!((::rkv_tables::generated::flattened_fields::<#ty>(#name, #type_name)));
+    Some(parse_quote!(#[cfg_attr(all(#(#conditions),*), schemars(extend(#keyword = #note)))]))
 }
 
 /// Whether the types below these attributes need not have schemas.

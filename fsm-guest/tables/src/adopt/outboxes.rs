@@ -160,6 +160,7 @@ impl Adoption<'_> {
         let options = stored.flattened.iter();
         misreadings
             .extend(options.filter_map(|it| it.loss(|name| old.get(name).is_some(), &former)));
+        misreadings.extend(Flattened::retyping(&stored.flattened, &former));
         old.take_on(&new);
         let read = self.read_oldest(table, old);
         let last_edited = &mut self.place(table.layout).last_edited;

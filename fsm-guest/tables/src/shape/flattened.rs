@@ -2,13 +2,12 @@
 //! it reads `None` and drops all of them without an error.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Field, Form, entries, items, notes, referred};
+use super::{Field, Form, entries, items, notes, parts, referred};
 use crate::definition::is_builtin;
 
 /// The fields of the struct in a flattened `Option`.
@@ -16,13 +15,13 @@ use crate::definition::is_builtin;
 pub(crate) struct Flattened {
     all: Vec<String>,
     required: Vec<String>,
-    /// The types of the fields, by their names in Rust.
+    /// The type of the `Option`, and of the fields in it at any depth, under names such as `Contact.email`.
     types: notes::Notes,
 }
 
-/// The note for a flattened field of the type `T`. Null unless `T` is an `Option`.
+/// The note for the flattened field `name`, whose type `T` is written as `type_name`. Null unless `T` is an `Option`.
 #[must_use]
-pub fn flattened_fields<T: JsonSchema>() -> Value {
+pub fn flattened_fields<T: JsonSchema>(name: &str, type_name: &str) -> Value {
     thread_local! {
         /// `T` can contain the type whose schema needs this note.
         static IS_NESTED: Cell<bool> = const { Cell::new(false) };
@@ -41,12 +40,10 @@ pub fn flattened_fields<T: JsonSchema>() -> Value {
     let required = fields().filter(|(name, field)| {
         field[notes::REQUIRED] == true || items(&schema["required"]).any(|it| it == *name)
     });
-    let types = notes::field_types(&[schema]);
-    let types = types
-        .iter()
-        .filter_map(|(name, it)| Some((name.rsplit_once('.')?.1, it)));
+    let mut types = notes::field_types(&parts(&option, generator.definitions()));
+    types.insert(name.to_owned(), type_name.to_owned());
     json!({
-        "types": types.collect::<BTreeMap<_, _>>(),
+        "types": types,
         "all": fields().map(|it| it.0).collect::<Vec<_>>(),
         "required": required.map(|it| it.0).collect::<Vec<_>>(),
     })
@@ -68,53 +65,64 @@ impl Flattened {
         was_declared: impl Fn(&str) -> bool,
         former: &[Self],
     ) -> Option<String> {
-        if former.contains(self) {
+        if former.contains(self) && self.all.iter().all(|it| was_declared(it)) {
             return None;
         }
         let mut stored = self.all.iter().filter(|it| was_declared(it));
         stored.find_map(|stored| {
             let is_own = |it: &&Self| it.all.contains(stored) && it.all.iter().all(|it| was_declared(it));
-            let own = former.iter().find(is_own);
+            let own = former.iter().filter(is_own).max_by_key(|it| it.all.len());
             let may_lack = |name: &&String| {
                 !was_declared(name) || own.is_some_and(|it| !it.required.contains(name))
             };
             let mut others = self.required.iter().filter(|it| *it != stored);
-            let Some(added) = others.find(may_lack) else {
-                return self.retyped(own?);
-            };
+            let added = others.find(may_lack)?;
             Some(format!("a flattened `Option` would lose `{stored}`, because it needs a default for `{added}`"))
         })
     }
 
-    /// A type of the author can be stricter than its schema. Reading the stored values would not show that here.
-    fn retyped(&self, old: &Self) -> Option<String> {
-        self.types.iter().find_map(|(name, new)| {
-            let old = old.types.get(name)?;
-            let new = own_types(new).find(|new| own_types(old).all(|old| old != *new))?;
-            Some(format!(
-                "a flattened `Option` would be `None` wherever `{name}` is no valid `{new}` (its stored type is `{old}`)"
-            ))
-        })
+    /// Describes a field in the `former` options that is renamed, or gets another type of the author. Such a type can be stricter
+    /// than its schema, and reading the stored values would not show that here.
+    pub(crate) fn retyping(options: &[Self], former: &[Self]) -> Option<String> {
+        // Types in different modules can have the same name, so first pair the options that have not changed.
+        let (mut changed, mut stored) = (options.iter().collect::<Vec<_>>(), Vec::new());
+        for old in former {
+            match changed.iter().position(|it| *it == old) {
+                Some(at) => _ = changed.remove(at),
+                None => stored.extend(&old.types),
+            }
+        }
+        let (name, old) = stored.into_iter().find(|(name, old)| {
+            let mut types = changed.iter().filter_map(|it| it.types.get(*name));
+            !changed.is_empty() && !types.any(|new| own_types(new).eq(own_types(old)))
+        })?;
+        Some(format!(
+            "a flattened `Option` would hide the values that its new types cannot read, so `{name}: {old}` must keep these names"
+        ))
     }
 }
 
-/// The author's types in the name of a type, without their modules.
-fn own_types(name: &str) -> impl Iterator<Item = &str> {
+/// The types in the name of a type, without their modules. A type that is not the author's is `None`.
+fn own_types(name: &str) -> impl Iterator<Item = Option<&str>> {
     let paths = name.split(|it: char| !it.is_alphanumeric() && !"_:".contains(it));
     let names = paths.filter_map(|it| it.rsplit(':').next());
-    names.filter(|it| !is_builtin(it))
+    let is_own = |it: &&str| !is_builtin(it) && !["BTreeMap", "HashMap", "VecDeque"].contains(it);
+    names
+        .filter(|it| !["", "Option", "Box"].contains(it))
+        .map(move |it| Some(it).filter(is_own))
 }
 
 impl Field {
     /// If a flattened `Option` of this field could drop values of `old`, the cause as text.
     pub(crate) fn flattened_loss(&self, old: &Self) -> Option<String> {
         let has = |form: &Form, name: &str| form.parts.contains_key(&format!("properties/{name}"));
-        self.flattened.iter().find_map(|option| {
+        let loss = self.flattened.iter().find_map(|option| {
             let in_form = |new: &Form, stored: &Form| {
                 let is_here = option.all.iter().all(|it| has(new, it));
                 is_here.then(|| option.loss(|it| has(stored, it), &old.flattened))?
             };
             self.shape.find_change(&old.shape, &in_form)
-        })
+        });
+        loss.or_else(|| Flattened::retyping(&self.flattened, &old.flattened))
     }
 }

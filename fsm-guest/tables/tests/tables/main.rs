@@ -6,6 +6,7 @@ mod calls;
 mod changes;
 mod conversions;
 mod defaults;
+mod flattened;
 mod histories;
 mod jobs;
 mod layout;

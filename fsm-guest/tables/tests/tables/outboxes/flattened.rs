@@ -43,7 +43,7 @@ fn a_flattened_option_does_not_swallow_the_fields_of_a_message() {
 }
 
 #[test]
-fn a_flattened_option_can_be_added_and_can_skip_a_field() {
+fn a_flattened_option_can_be_added_and_skip_a_field_but_not_become_stricter() {
     #[data]
     struct Tags {
         owner: u8,
@@ -51,11 +51,24 @@ fn a_flattened_option_can_be_added_and_can_skip_a_field() {
         tags: Vec<u8>,
     }
 
-    #[data]
-    struct Skipping {
-        owner: u8,
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        tags: Vec<u8>,
+    mod skipping {
+        #[rkv_tables::data]
+        pub struct Tags {
+            owner: u8,
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            tags: Vec<u8>,
+        }
+    }
+
+    mod stricter {
+        type Owner = u8;
+
+        #[rkv_tables::data]
+        pub struct Tags {
+            owner: Owner,
+            #[serde(default)]
+            tags: Vec<u8>,
+        }
     }
 
     #[data]
@@ -72,7 +85,8 @@ fn a_flattened_option_can_be_added_and_can_skip_a_field() {
 
     asking!(First, Plain);
     asking!(Second, With<Tags>);
-    asking!(Last, With<Skipping>);
+    asking!(Last, With<skipping::Tags>);
+    asking!(Stricter, With<stricter::Tags>);
 
     let mut first = Test::<First>::new();
     first
@@ -87,4 +101,5 @@ fn a_flattened_option_can_be_added_and_can_skip_a_field() {
         .run(|tx| tx.send(Second::PAY, &With { id: 2, tags }))
         .unwrap();
     second.activate::<Last>().unwrap();
+    assert!(refusal::<Stricter>(&second).contains("`Tags.owner: u8` must keep"));
 }

@@ -1,0 +1,142 @@
+//! Rows with a flattened `Option`, which serde reads as `None` after any error.
+
+use rkv_tables::Test;
+
+use crate::{refusal, version};
+
+/// serde reads such an `Option` as `None`, so the next write of the row would lose `x`.
+#[test]
+fn a_new_field_in_a_flattened_option_needs_a_default() {
+    macro_rules! with_point {
+        ($module:ident { $($fields:tt)* }) => {
+            version!($module { #[key] pub id: u8, pub places: Vec<Place> }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub enum Place { Shop {
+                    name: String,
+                    #[cfg(test)] #[serde(flatten)] point: Option<Point>,
+                    #[cfg(not(test))] #[serde(flatten)] other: Option<Undefined>,
+                } }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub struct Point { x: u8, $($fields)* }
+            );
+        };
+    }
+    with_point!(line {});
+    with_point!(plane { y: u8 });
+    with_point!(defaulted {
+        #[serde(default)]
+        y: u8
+    });
+    with_point!(custom { #[serde(deserialize_with = "rkv_tables::serde::Deserialize::deserialize")] y: Option<u8> });
+    with_point!(recursive { next: Option<Box<Place>> });
+    version!(named { #[key] pub id: u8, pub places: Vec<Place> }
+        #[data] #[derive(Debug, Clone, PartialEq)]
+        pub enum Place { Shop { name: String } }
+    );
+    let test = Test::<line::V>::new();
+    let reason = refusal::<plane::V>(&test);
+    assert!(
+        reason.contains("would lose `x`, because it needs a default for `y`"),
+        "{reason}"
+    );
+    assert_eq!(refusal::<custom::V>(&test), reason);
+    test.activate::<defaulted::V>().unwrap();
+    test.activate::<recursive::V>().unwrap();
+    Test::<named::V>::new().activate::<plane::V>().unwrap();
+}
+
+#[test]
+fn a_field_of_a_flattened_option_neither_moves_to_another_one_nor_gets_a_stricter_type() {
+    macro_rules! with_options {
+        ($module:ident { $($first:tt)* } { $($second:tt)* }) => {
+            version!($module { #[key] pub id: u8, pub all: Vec<Outer> }
+                type Maybe = Option<Second>;
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub struct Outer { #[serde(flatten)] first: Option<First>, #[serde(flatten)] second: Maybe }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub struct First { $($first)* }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub struct Second { $($second)* }
+            );
+        };
+    }
+    with_options!(before { #[serde(rename = "X")] x: u8, z: u8 } { y: u8 });
+    with_options!(moved { #[serde(rename = "X")] x: u8 } { y: u8, z: u8 });
+    with_options!(stricter { #[serde(rename = "X")] x: Level, z: u8 } { y: u8 });
+    with_options!(respelled { #[serde(rename = "X")] x: super::Level, z: u8 } { y: u8 });
+    let test = Test::<before::V>::new().activate::<before::V>().unwrap();
+    assert!(refusal::<moved::V>(&test).contains("would lose `y`"));
+    assert!(refusal::<stricter::V>(&test).contains("`First.x: u8` must keep"));
+    Test::<stricter::V>::new()
+        .activate::<respelled::V>()
+        .unwrap();
+}
+
+/// Stands for a type that has the schema of a `u8`, and may refuse some numbers.
+type Level = u8;
+
+#[test]
+fn no_type_in_a_flattened_option_becomes_stricter_unnoticed() {
+    macro_rules! with_types {
+        ($module:ident, $nested:ty, $of_variant:ty, $argument:ty, $second:ty) => {
+            version!($module { #[key] pub id: u8, pub all: Vec<Outer> }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub enum Outer {
+                    First { #[serde(flatten)] it: Option<Point<$argument>> },
+                    Second { #[serde(flatten)] it: Option<$second> },
+                    Third { #[serde(flatten)] it: Option<Kind> },
+                }
+                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Line { x: u8 }
+                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Point<T> { x: T, inner: Inner }
+                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Inner { level: $nested, line: Line }
+                #[data] #[derive(Debug, Clone, PartialEq)] pub enum Kind { Plain { level: $of_variant } }
+            );
+        };
+    }
+    with_types!(before, u8, u8, u8, Line);
+    with_types!(wider, u16, u8, u8, Box<Line>);
+    with_types!(nested, Level, u8, u8, Line);
+    with_types!(variant, u8, Level, u8, Line);
+    with_types!(argument, u8, u8, Level, Line);
+    with_types!(longer, u8, u8, u8, Point<u8>);
+    let test = Test::<before::V>::new();
+    test.activate::<wider::V>().unwrap();
+    for (reason, expected) in [
+        (refusal::<nested::V>(&test), "`Inner.level: u8`"),
+        (refusal::<variant::V>(&test), "`Kind::Plain.level: u8`"),
+        (refusal::<argument::V>(&test), "`it: Option<Point<u8>>`"),
+        (refusal::<longer::V>(&test), "would lose `x`"),
+    ] {
+        assert!(reason.contains(expected), "{reason}");
+    }
+}
+
+#[test]
+fn flattened_options_may_have_types_of_one_name_and_a_renamed_owner() {
+    macro_rules! with_owner {
+        ($module:ident, $owner:ident, $pair:ty) => {
+            version!($module { #[key] pub id: u8, pub all: Vec<$owner> }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub enum $owner {
+                    First { #[serde(flatten)] it: Option<Address> },
+                    Second { #[serde(flatten)] it: Option<other::Address> },
+                }
+                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Address { zip: $pair }
+            );
+        };
+    }
+    with_owner!(before, Outer, (u8, Level));
+    with_owner!(renamed, Place, (u8, Level));
+    with_owner!(stricter, Outer, (Level, Level));
+    let test = Test::<before::V>::new().activate::<before::V>().unwrap();
+    test.activate::<renamed::V>().unwrap();
+    assert!(refusal::<stricter::V>(&test).contains("`Address.zip: (u8,Level)`"));
+}
+
+mod other {
+    #[rkv_tables::data]
+    #[derive(Debug, Clone, PartialEq)]
+    pub struct Address {
+        zip: String,
+    }
+}
