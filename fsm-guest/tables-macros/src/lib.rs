@@ -1,6 +1,7 @@
 //! The macros of `rkv-tables`, which exports them. An error points at the author's token, and names the fix.
 
 mod data;
+mod flattened;
 mod notes;
 mod outbox;
 mod service;

@@ -11,7 +11,7 @@ use syn::{
 };
 
 use crate::outbox::Outbox;
-use crate::{constant, misplaced, name_of};
+use crate::{constant, flattened, misplaced, name_of};
 
 const FIRST_PARAMETER: &str =
     "a command begins with `tx: &mut Tx`, and a query with `db: &Db`; remove `pub` from a helper";
@@ -205,8 +205,10 @@ fn call(
             let names = parameters.iter().map(|it| argument(it));
             let names = names.collect::<Result<Vec<&Ident>>>()?;
             let fields = parameters.iter().zip(&names);
-            let fields =
-                fields.map(|(PatType { attrs, ty, .. }, name)| quote!(#(#attrs)* #name: #ty));
+            let fields = fields.map(|(PatType { attrs, ty, .. }, name)| {
+                let reader = flattened::reader(attrs);
+                quote!(#(#attrs)* #reader #name: #ty)
+            });
             structs.push(quote! {
                 #[derive(::rkv_tables::serde::Deserialize, ::rkv_tables::schemars::JsonSchema)]
                 #[serde(crate = "::rkv_tables::serde", deny_unknown_fields, expecting = "an object")]

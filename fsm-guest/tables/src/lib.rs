@@ -140,7 +140,7 @@ pub mod generated {
     pub use crate::shape::untagged::note_checked;
     pub use crate::typed::{
         Former, Outcome, Rewriter, Timer, WithoutSerialize, arguments, check, check_data, inline,
-        mark, parse, referenced, reply, table_of,
+        mark, parse, read_flattened, referenced, reply, table_of,
     };
     pub use crate::values::Time;
 }

@@ -106,6 +106,7 @@ const TABLES: Package = package!["tables" in "tables":
     "tx.rs",
     "typed/ambiguous.rs",
     "typed/arguments.rs",
+    "typed/flattened.rs",
     "typed/former.rs",
     "typed/mod.rs",
     "typed/round_trip.rs",
@@ -127,7 +128,7 @@ const TUPLE: Package = package!["tuple" in "tuple":
     "time.rs"
 ];
 
-const MACROS: Package = package!["tables-macros" in "tables-macros": "data.rs", "lib.rs", "notes.rs", "outbox.rs", "service.rs", "syntax.rs", "table.rs", "untagged.rs"];
+const MACROS: Package = package!["tables-macros" in "tables-macros": "data.rs", "flattened.rs", "lib.rs", "notes.rs", "outbox.rs", "service.rs", "syntax.rs", "table.rs", "untagged.rs"];
 
 /// Writes a copy of the SDK that does not depend on a checkout of rkv.
 pub(crate) fn write(folder: &Path) -> io::Result<()> {

@@ -221,7 +221,7 @@ impl Adoption<'_> {
     }
 }
 
-/// What an activation has found in the oldest messages of an outbox.
+/// The result of reading the oldest messages of an outbox.
 #[derive(Default)]
 struct Oldest {
     /// Describes a message that may be from before the rename of a field, or that the function for replies cannot read.

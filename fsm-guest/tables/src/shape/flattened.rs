@@ -1,5 +1,4 @@
-//! Flattened `Option`s. The schema shows their fields as optional, but if serde cannot read one of them, or misses a required one,
-//! it reads `None` and drops all of them without an error.
+//! The checks of an activation for flattened `Option`s. The schema shows their fields as optional, even the required ones.
 
 use std::cell::Cell;
 
@@ -82,7 +81,7 @@ impl Flattened {
     }
 
     /// Describes a field in the `former` options that is renamed, or gets another type of the author. Such a type can be stricter
-    /// than its schema, and reading the stored values would not show that here.
+    /// than its schema. An `Option` of an untagged enum, or with a deserializer of the author, would then read `None` without an error.
     pub(crate) fn retyping(options: &[Self], former: &[Self]) -> Option<String> {
         // Types in different modules can have the same name, so first pair the options that have not changed.
         let (mut changed, mut stored) = (options.iter().collect::<Vec<_>>(), Vec::new());
@@ -97,7 +96,7 @@ impl Flattened {
             !changed.is_empty() && !types.any(|new| own_types(new).eq(own_types(old)))
         })?;
         Some(format!(
-            "a flattened `Option` would hide the values that its new types cannot read, so `{name}: {old}` must keep these names"
+            "a flattened `Option` could hide the values that its new types cannot read, so `{name}: {old}` must keep these names"
         ))
     }
 }

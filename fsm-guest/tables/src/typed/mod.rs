@@ -2,6 +2,7 @@
 
 mod ambiguous;
 mod arguments;
+mod flattened;
 mod former;
 mod round_trip;
 mod rows;
@@ -25,6 +26,7 @@ use crate::{Db, Parts, Prefix, Result, Tx, refuse, row};
 use ambiguous::Marks;
 pub use ambiguous::mark;
 pub use arguments::{Outcome, arguments, reply};
+pub use flattened::read_flattened;
 pub use former::{Former, Rewriter, WithoutSerialize};
 pub use round_trip::check_data;
 pub(crate) use round_trip::encode_data;

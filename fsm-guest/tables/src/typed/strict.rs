@@ -158,13 +158,15 @@ impl<'a> Walk<'a> {
                 (Some((_, own)), _) if is_exact && has_alias(own, name) => true,
                 // `fits` has checked the tag, whose aliases are listed with its variant.
                 (Some((_, own)), _) if own.get("const").is_some() => false,
-                // A flattened `Option` or an untagged enum ignores a declared field that it cannot read.
+                // A flattened `Option` or an untagged enum can ignore a declared field that it cannot read.
                 (Some((_, own)), _) => {
                     (is_unwritten && !is_default(own, member) && self.is_ignored(schema, name))
                         || self.has_unknown(own, member, written)
                 }
                 (None, Some(own)) => is_unwritten || self.has_unknown(own, member, written),
-                (None, None) => is_exact || self.is_ignored(schema, name),
+                (None, None) => {
+                    is_exact || is_other_variant(&parts, name) || self.is_ignored(schema, name)
+                }
             };
             if is_unknown {
                 return true;
@@ -228,6 +230,15 @@ fn property<'a>(parts: &[&'a Value], name: &str) -> Option<(&'a String, &'a Valu
         let mut properties = entries(&part["properties"]);
         properties.find(|(own, _)| names_of(part, own).any(|it| it == name))
     })
+}
+
+/// Whether a member that is no property names a variant of a flattened enum. serde reads only the first of several variants, and the
+/// fields of a variant with an alias would not be checked.
+fn is_other_variant(parts: &[&Value], name: &str) -> bool {
+    let in_options = parts.iter().flat_map(|it| items(&it["anyOf"]));
+    let enums = in_options.chain(parts.iter().copied());
+    let mut variants = enums.flat_map(|it| items(&it["oneOf"]));
+    variants.any(|it| items(&it["required"]).eq([name]) || has_alias(it, name))
 }
 
 /// The schema of the members that are no properties, or `None` if no part allows such members.

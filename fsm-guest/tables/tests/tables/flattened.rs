@@ -1,10 +1,10 @@
-//! Rows with a flattened `Option`, which serde reads as `None` after any error.
+//! Changes of a flattened `Option` in stored rows.
 
 use rkv_tables::Test;
+use serde_json::json;
 
 use crate::{refusal, version};
 
-/// serde reads such an `Option` as `None`, so the next write of the row would lose `x`.
 #[test]
 fn a_new_field_in_a_flattened_option_needs_a_default() {
     macro_rules! with_point {
@@ -131,6 +131,76 @@ fn flattened_options_may_have_types_of_one_name_and_a_renamed_owner() {
     let test = Test::<before::V>::new().activate::<before::V>().unwrap();
     test.activate::<renamed::V>().unwrap();
     assert!(refusal::<stricter::V>(&test).contains("`Address.zip: (u8,Level)`"));
+}
+
+#[test]
+fn an_activation_finds_the_row_that_a_flattened_option_cannot_read() {
+    macro_rules! with_types {
+        ($module:ident, $address:ty, $count:ty) => {
+            version!($module { #[key] pub id: u8, pub all: Vec<Outer> }
+                type Address = $address;
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub struct Outer { #[serde(flatten)] it: Option<Inner> }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub struct Inner { email: Address, count: $count }
+            );
+        };
+    }
+    with_types!(before, String, u64);
+    with_types!(stricter, crate::readable::Email, u64);
+    with_types!(wider, String, u128);
+    let with = |email: &str| {
+        let row = json!({"id": 1, "all": [{}, {"email": email, "count": 1}]});
+        let row: before::Item = serde_json::from_value(row).unwrap();
+        let mut test = Test::<before::V>::new();
+        test.run(|tx| tx.put(&row)).unwrap();
+        test
+    };
+    with("a@b").activate::<stricter::V>().unwrap();
+    for (reason, expected) in [
+        (refusal::<stricter::V>(&with("a")), "not an address"),
+        (refusal::<wider::V>(&with("a")), "u128"),
+    ] {
+        assert!(reason.contains(expected), "{reason}");
+    }
+}
+
+/// An unknown tag is read as `None`, because it may belong to another flattened enum.
+#[test]
+fn an_enum_in_a_flattened_option_keeps_its_variants() {
+    macro_rules! with_variants {
+        ($module:ident { $($variants:tt)* }) => {
+            version!($module { #[key] pub id: u8, pub all: Vec<Outer> }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub struct Outer { #[serde(flatten)] it: Option<State> }
+                #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind")]
+                pub enum State { $($variants)* }
+            );
+        };
+    }
+    with_variants!(before { Open, Held, Closed });
+    with_variants!(fewer { Open, Closed });
+    let reason = refusal::<fewer::V>(&Test::<before::V>::new());
+    assert!(reason.contains("stored variant \"Held\""), "{reason}");
+}
+
+/// serde reads no 128-bit integer there, and the error of an untagged enum does not show that.
+#[test]
+fn a_field_of_an_untagged_enum_in_a_flattened_option_is_not_widened() {
+    macro_rules! with_count {
+        ($module:ident, $count:ty) => {
+            version!($module { #[key] pub id: u8, pub all: Vec<Outer> }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub struct Outer { #[serde(flatten)] it: Option<Stock> }
+                #[data] #[derive(Debug, Clone, PartialEq)] #[serde(untagged)]
+                pub enum Stock { Counted { count: $count }, Named { name: String } }
+            );
+        };
+    }
+    with_count!(before, u64);
+    with_count!(wider, u128);
+    let reason = refusal::<wider::V>(&Test::<before::V>::new());
+    assert!(reason.contains("does not read"), "{reason}");
 }
 
 mod other {

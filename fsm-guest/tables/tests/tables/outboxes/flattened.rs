@@ -1,4 +1,4 @@
-//! Data with a flattened `Option`, which serde reads as `None` after any error.
+//! Data with a flattened `Option`, which plain serde reads as `None` after any error.
 
 use super::operator::import_error;
 use super::*;
@@ -37,8 +37,8 @@ fn a_flattened_option_does_not_swallow_the_fields_of_a_message() {
         .unwrap();
     assert!(refusal::<Second>(&test).contains("would lose `cents`"));
     let error = |data: Value| import_error(&mut Test::<Second>::new(), &data).to_string();
-    assert!(error(json!({"cents": 5})).contains("is not read"));
-    assert!(error(json!({"cents": -5, "currency": "EUR"})).contains("is not read"));
+    assert!(error(json!({"cents": 5})).contains("missing field `currency`"));
+    assert!(error(json!({"cents": -5, "currency": "EUR"})).contains("invalid value"));
     assert_eq!(error(json!({"cents": 5, "currency": "EUR"})), "null");
 }
 
