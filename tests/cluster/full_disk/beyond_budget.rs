@@ -207,7 +207,8 @@ async fn a_restarted_leader_refuses_its_first_put_on_a_full_disk() {
     expect_keys(&writers, &client).await;
 }
 
-/// Each delete changes another page, and a flush copies the pages that it changes.
+/// Each delete changes another page, and a flush copies the pages that it changes. All requests are sent at once, so that most
+/// of them reach the end of their wait for a flush.
 #[tokio::test]
 #[ignore = "needs root"]
 async fn scattered_deletes_do_not_fill_the_disk() {
@@ -230,18 +231,16 @@ async fn scattered_deletes_do_not_fill_the_disk() {
     assert!(keys > 10_000, "{keys} keys");
 
     let deleted: Vec<usize> = (0..keys).step_by(4).collect();
-    let delete = async |numbers: &[usize]| {
-        for batch in numbers.chunks(BATCH) {
-            let delete = |number: &usize| json!({"delete": {"key": key(*number)}});
-            let then: Vec<Value> = batch.iter().map(delete).collect();
-            until("a delete is accepted", TIMEOUT, async || {
-                let status = send(then.clone()).await;
-                check(status == 200, || format!("it is answered {status}"))
-            })
-            .await;
-        }
+    let delete = async |batch: &[usize]| {
+        let delete = |number: &usize| json!({"delete": {"key": key(*number)}});
+        let then: Vec<Value> = batch.iter().map(delete).collect();
+        until("a delete is accepted", 4 * TIMEOUT, async || {
+            let status = send(then.clone()).await;
+            check(status == 200, || format!("it is answered {status}"))
+        })
+        .await;
     };
-    futures::future::join_all(deleted.chunks(deleted.len() / 8).map(delete)).await;
+    futures::future::join_all(deleted.chunks(BATCH).map(delete)).await;
     cluster.node_mut(1).kill9();
     cluster.restart(1).await;
     assert_eq!(client.value(&key(4)).await, None);

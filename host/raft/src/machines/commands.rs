@@ -27,7 +27,7 @@ const ELECTION_PAUSE: Duration = Duration::from_millis(50);
 /// state.
 const MAX_TRIAL_BYTES: usize = 4 << 10;
 
-/// A command that cannot grow the state does not wait for room in the log up to this size, so that deletes and lease
+/// A command that cannot grow the state is never refused for lack of room up to this size, so that deletes and lease
 /// renewals always work.
 const MAX_UNTHROTTLED_BYTES: usize = 1 << 10;
 
@@ -201,10 +201,11 @@ impl Commands {
         if !command.is_small {
             node.wait_for_state_room(bytes, timeout()).await?;
         }
-        if !command.is_small || bytes > MAX_UNTHROTTLED_BYTES {
+        let may_refuse = !command.is_small || bytes > MAX_UNTHROTTLED_BYTES;
+        if may_refuse {
             node.wait_for_log_room(bytes, timeout()).await?;
         }
-        Ok(node.wait_for_flush_room(timeout()).await)
+        node.wait_for_flush_room(timeout(), may_refuse).await
     }
 
     /// Fails in the two cases that the entry's `auth_revision` does not cover: the sending node did
@@ -336,7 +337,7 @@ impl Commands {
     pub(super) async fn tick(&self) -> Result<(), ProposeError> {
         let timeout = self.node.request_timeout;
         self.node.wait_for_measured_disks(timeout / 4).await;
-        let _in_flight = self.node.wait_for_flush_room(timeout / 4).await;
+        let _in_flight = self.node.wait_for_flush_room(timeout / 4, false).await?;
         let _admitted = self.admit(timeout).await?;
         let time = self.time(self.handle.view().steady_ms);
         let tick = Proposal::Command(Command {

@@ -44,6 +44,10 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The overhead of a log entry in addition to its command, in bytes.
 const ENTRY_BYTES: usize = 64;
 
+/// The reason for refusing a command that has waited for flushes in vain.
+pub(super) const NOT_FLUSHED: &str =
+    "the disks are nearly full, and earlier writes are not flushed yet: try again";
+
 /// A shortage: no majority of the voters has room for more state.
 #[derive(Debug, Clone)]
 pub(crate) struct Shortage {
@@ -227,10 +231,9 @@ impl RaftNode {
         bytes: usize,
         timeout: Duration,
     ) -> Result<(), ProposeError> {
-        let reason = "the disks are nearly full, and earlier writes are not flushed yet: try again";
         match self.disks.map_room.take(bytes + ENTRY_BYTES, timeout).await {
             true => Ok(()),
-            false => Err(ProposeError::NoRoom(reason.to_owned())),
+            false => Err(ProposeError::NoRoom(NOT_FLUSHED.to_owned())),
         }
     }
 

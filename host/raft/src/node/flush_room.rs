@@ -11,6 +11,8 @@ use parking_lot::Mutex;
 
 use super::RaftNode;
 use super::checkpoints::Checkpoints;
+use super::disk_space::NOT_FLUSHED;
+use crate::base::ProposeError;
 
 /// The bytes of pages that a command is assumed to change until it is applied: one page for each operation of a transaction.
 const COMMAND_BYTES: u64 = 128 * 4096;
@@ -41,23 +43,37 @@ impl Drop for InFlight<'_> {
 impl RaftNode {
     /// Waits until the next flush has room for another command, but no longer than `timeout`: deletes and lease renewals
     /// must work even if flushes do not. Keep the result until the command is applied.
+    ///
+    /// With `may_refuse`, fails if the time ends for a command that has queued behind others. If a whole queue proceeded, its
+    /// flush would fill the disk.
     pub(crate) async fn wait_for_flush_room(
         self: &Arc<Self>,
         timeout: Duration,
-    ) -> Option<InFlight<'_>> {
+        may_refuse: bool,
+    ) -> Result<Option<InFlight<'_>>, ProposeError> {
         let room = &self.disks.flush_room;
-        (*room.bytes.lock())?;
+        if room.bytes.lock().is_none() {
+            return Ok(None);
+        }
+        let first = room.turn.try_lock().ok();
+        let has_queued = first.is_none();
         let wait = async {
-            let turn = room.turn.lock().await;
+            let turn = match first {
+                Some(turn) => turn,
+                None => room.turn.lock().await,
+            };
             while !self.make_flush_room().await {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
             turn
         };
         // Boxed, so that this large future does not enlarge the future of every write.
-        let _turn = Box::pin(tokio::time::timeout(timeout, wait)).await;
+        let turn = Box::pin(tokio::time::timeout(timeout, wait)).await;
+        if turn.is_err() && has_queued && may_refuse {
+            return Err(ProposeError::NoRoom(NOT_FLUSHED.to_owned()));
+        }
         room.in_flight.fetch_add(1, Ordering::Relaxed);
-        Some(InFlight(&room.in_flight))
+        Ok(Some(InFlight(&room.in_flight)))
     }
 
     /// Whether another command may be proposed. Adds flush points if the applied commands have used up the room.
