@@ -40,6 +40,13 @@ fn is_held(error: &Error) -> bool {
     matches!(error, Error::Refused { problem, .. } if problem.failure.as_ref().is_some_and(|it| it.code == BUILDING))
 }
 
+/// Whether the service refuses calls for a while, or the disks have no room until the next flush or snapshot. A full quota has the
+/// same code, but does not pass by itself.
+fn is_postponed(error: &Error) -> bool {
+    is_held(error)
+        || matches!(error, Error::Refused { problem, .. } if problem.code == "full" && problem.detail.contains("try again"))
+}
+
 /// Reports an error that can pass by itself. Returns any other error, such as a missing right.
 pub(super) fn tolerate(error: Error) -> Result<(), Error> {
     let is_lasting = match &error {
@@ -218,7 +225,9 @@ impl Outbox<'_> {
         let result: Option<Acknowledged> = loop {
             match self.command(verb, &Messages { messages }).await {
                 // Without its acknowledgement, a delivered message would use another attempt.
-                Err(error) if is_held(&error) && !messages.is_empty() && tries < MAX_HELD_TRIES => {
+                Err(error)
+                    if is_postponed(&error) && !messages.is_empty() && tries < MAX_HELD_TRIES =>
+                {
                     tolerate(error)?
                 }
                 answer => break answer?,
