@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use reqwest::Method;
 use rkv_tests::command_line::said;
-use rkv_tests::wait::{TIMEOUT, until};
+use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Credentials, Loopback, NamedNodes, NodeSpec, assert_exit, run_program};
 use serde_json::json;
 
@@ -230,9 +230,15 @@ async fn nodes_that_were_each_restored_refuse_writes_until_one_cluster_is_left()
     let mut accepted = 0;
     for position in 1..=2 {
         nodes.logs(position, "\"ready\"").await;
-        let first_write = nodes.client(position).post("/keys/early", "mine").await;
-        // A node that has not elected itself yet refuses the write for that reason.
-        accepted += u8::from(!first_write.text().contains(r#""outcome":"not_applied""#));
+        // A restored node can be ready before it has elected itself. Until then, a POST fails with `no_leader`.
+        let client = nodes.client(position);
+        until("the node has elected itself", TIMEOUT, async || {
+            let state = client.stats().await.state;
+            check(state == "Leader", || state)
+        })
+        .await;
+        let first_write = client.post("/keys/early", "mine").await;
+        accepted += u8::from(!first_write.text().contains("an empty --data-dir"));
     }
     assert!(accepted < 2, "both clusters have accepted a write");
     for position in 1..=2 {
