@@ -248,3 +248,54 @@ impl Outbox<'_> {
         self.send::<()>("fail", &[]).await.or_else(tolerate)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use axum::Router;
+    use axum::response::IntoResponse;
+    use axum::routing::post;
+    use http::{StatusCode, header};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Counts the requests for one acknowledgement, if the node refuses the first request as `full` with this detail.
+    async fn requests_if_full(detail: &str) -> usize {
+        let problem = json!({"status": 507, "code": "full", "detail": detail}).to_string();
+        let content_type = [(header::CONTENT_TYPE, "application/problem+json")];
+        let refusal = (StatusCode::INSUFFICIENT_STORAGE, content_type, problem);
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&requests);
+        let answer = move || {
+            std::future::ready(match counted.fetch_add(1, Ordering::SeqCst) {
+                0 => refusal.clone().into_response(),
+                _ => r#"{"refused":[]}"#.into_response(),
+            })
+        };
+        let node = Router::new().route("/machines/post/commands/mail_ack", post(answer));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = listener.local_addr().unwrap().to_string();
+        let client = Client::new([addr], Duration::from_secs(60)).unwrap();
+        let client = client.machine("post");
+        let outbox = Outbox {
+            client: &client,
+            name: "mail",
+        };
+        tokio::select! {
+            ended = axum::serve(listener, node).into_future() => panic!("the node has stopped: {ended:?}"),
+            trapped = outbox.send_or_split("ack", &["receipt"]) => assert!(trapped.unwrap().is_empty()),
+        }
+        requests.load(Ordering::SeqCst)
+    }
+
+    #[tokio::test]
+    async fn an_acknowledgement_is_sent_again_only_if_the_lack_of_room_passes() {
+        let not_flushed =
+            "the disks are nearly full, and earlier writes are not flushed yet: try again";
+        assert_eq!(requests_if_full(not_flushed).await, 2);
+        assert_eq!(requests_if_full("the state exceeds its quota").await, 1);
+    }
+}
