@@ -23,8 +23,9 @@ const MUTATIONS: [Mutation; 9] = [
     },
     Mutation {
         bug: "entries are acknowledged before they are on disk (a slow one)",
-        failpoints: "append-not-awaited=return;log-before-commit=sleep(20)",
-        faults: &[],
+        // The disk must be slower than a request on a busy machine. Otherwise each entry is written before its response arrives.
+        failpoints: "append-not-awaited=return;log-before-commit=sleep(200)",
+        faults: &[Fault::KillAll],
     },
     Mutation {
         bug: "a leader acknowledges before a quorum has the entry",
@@ -34,7 +35,7 @@ const MUTATIONS: [Mutation; 9] = [
     Mutation {
         bug: "votes are not saved",
         failpoints: "vote-not-saved=return",
-        faults: &[],
+        faults: &[Fault::KillLeader],
     },
     Mutation {
         bug: "a node applies one command in two hundred wrongly",
