@@ -209,8 +209,10 @@ fn call(
                 let reader = flattened::reader(attrs);
                 quote!(#(#attrs)* #reader #name: #ty)
             });
+            let serialize = flattened::derive_serialize(&parameters);
             structs.push(quote! {
                 #[derive(::rkv_tables::serde::Deserialize, ::rkv_tables::schemars::JsonSchema)]
+                #serialize
                 #[serde(crate = "::rkv_tables::serde", deny_unknown_fields, expecting = "an object")]
                 #[schemars(crate = "::rkv_tables::schemars")]
                 #[allow(non_camel_case_types, reason = "it has the name of its function")]
@@ -222,7 +224,7 @@ fn call(
             )
         }
     };
-    let is_own = whole.is_some();
+    let (is_own, rewrite) = (whole.is_some(), flattened::rewrite(&arguments));
     let doc = documentation(&function.attrs);
     let result =
         quote_spanned!(returned.span()=> <#returned as ::rkv_tables::generated::Outcome>::Value);
@@ -234,7 +236,7 @@ fn call(
         result: &::rkv_tables::generated::referenced::<#result>,
         run: &|tables, json| {
             #[allow(unused_variables, reason = "there may be none")]
-            let arguments: #arguments = ::rkv_tables::generated::arguments(#name, json, #is_own)?;
+            let arguments: #arguments = ::rkv_tables::generated::arguments(#name, json, #is_own, #rewrite)?;
             #reply(<#service>::#ident(tables, #(#values),*))
         },
     }))

@@ -1,7 +1,8 @@
 //! Reads and edits the attributes and types that an author has written.
 
 use proc_macro2::{TokenStream, TokenTree};
-use quote::ToTokens;
+use quote::{ToTokens, quote};
+use syn::parse::Parser;
 use syn::punctuated::Punctuated;
 use syn::{
     Attribute, GenericArgument, Ident, LitStr, Meta, PathArguments, PathSegment, Token, Type,
@@ -30,6 +31,30 @@ pub(crate) fn has_option(attributes: &[Attribute], names: &[&str]) -> bool {
     names
         .iter()
         .any(|name| !serde_options(attributes, name).is_empty())
+}
+
+/// For each `#[serde(..)]` that has one of these options, the condition of the `cfg_attr`s around it.
+pub(crate) fn conditions_of(attributes: &[Attribute], names: &[&str]) -> Vec<TokenStream> {
+    let mut unread: Vec<_> = attributes
+        .iter()
+        .map(|it| (quote!(all()), it.meta.clone()))
+        .collect();
+    let mut found = Vec::new();
+    while let Some((condition, meta)) = unread.pop() {
+        let Meta::List(list) = &meta else { continue };
+        if has_option(&[parse_quote!(#[#meta])], names) {
+            found.push(condition);
+        } else if list.path.is_ident("cfg_attr") {
+            let mut tokens = list.tokens.clone().into_iter();
+            let is_comma =
+                |it: &TokenTree| matches!(it, TokenTree::Punct(it) if it.as_char() == ',');
+            let own: TokenStream = tokens.by_ref().take_while(|it| !is_comma(it)).collect();
+            let inner = Punctuated::<Meta, Token![,]>::parse_terminated.parse2(tokens.collect());
+            let inner = inner.into_iter().flatten();
+            unread.extend(inner.map(|it| (quote!(all(#condition, #own)), it)));
+        }
+    }
+    found
 }
 
 pub(crate) fn remove_option(attributes: &mut [Attribute], name: &str) {

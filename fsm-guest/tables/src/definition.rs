@@ -39,6 +39,16 @@ pub trait RowType: Any {
     /// If the object is not a row of this type.
     fn read(&self, json: &[u8]) -> Result<Row, String>;
 
+    /// Checks the result of [`read`](Self::read) more thoroughly than each call can, for an activation, `verify` and input of an operator.
+    ///
+    /// # Errors
+    ///
+    /// If `read` lacks a nested value of the object `json`.
+    fn check_read(&self, json: &[u8], read: &Row) -> Result<(), String> {
+        _ = (json, read);
+        Ok(())
+    }
+
     /// Like [`read`](Self::read), for input of an operator. Also refuses unknown fields at any depth.
     ///
     /// # Errors

@@ -17,7 +17,7 @@ use crate::members::{Members, levels, may_be_nested, member_text};
 const MAX_READINGS: u32 = 1_000;
 
 /// Only a type that takes any JSON accepts this value, and such a type writes it back.
-const ODD_VALUE: &str = r#"[true,"",[{"?":null}]]"#;
+pub(crate) const ODD_VALUE: &str = r#"[true,"",[{"?":null}]]"#;
 
 /// Decodes a row, and encodes the result.
 type Rewrite<'a> = dyn Fn(&[u8]) -> Result<Vec<u8>, String> + 'a;

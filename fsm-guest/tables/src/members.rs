@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use crate::call::brief;
 
 /// The limit of serde_json. Only a `RawValue` can have deeper values.
-const MAX_DEPTH: u32 = 128;
+pub(crate) const MAX_DEPTH: u32 = 128;
 
 /// An object within a JSON text. All slices point into that text.
 pub(crate) struct Members<'a> {
@@ -131,10 +131,10 @@ fn is_container(json: &str) -> bool {
 
 /// The members of an object with their names, or the items of a list. The values stay text, because `Value` would round
 /// integers of 128 bits and refuse `1e999`.
-type Children<'a> = Vec<(Option<String>, &'a str)>;
+pub(crate) type Children<'a> = Vec<(Option<String>, &'a str)>;
 
 /// Returns `None` for a scalar, and for an object with a name that is not Unicode, which only a `RawValue` can hold.
-fn children(json: &str) -> Option<Children<'_>> {
+pub(crate) fn children(json: &str) -> Option<Children<'_>> {
     is_container(json).then(|| {
         serde_json::Deserializer::from_str(json)
             .deserialize_any(ChildrenVisitor)

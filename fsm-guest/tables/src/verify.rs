@@ -56,6 +56,7 @@ pub(crate) fn row(
     let read = read.and_then(|row| {
         if row::is_current(layout, stored) {
             map_keys::expect_distinct_in(table, stored, &row)?;
+            table.rows.check_read(stored, &row)?;
         }
         Ok(row)
     });

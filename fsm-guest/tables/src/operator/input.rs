@@ -146,6 +146,7 @@ impl Batch<'_> {
             let row = table.rows.read_strictly(&String::from_utf8_lossy(&given))?;
             members::expect_none_lost(input.get(), || row::to_stored(layout, &row.json, &kept))?;
             map_keys::expect_distinct_in(table, &given, &row)?;
+            table.rows.check_read(&given, &row)?;
             Ok((row, kept))
         };
         let (row, kept) = read().map_err(|message| Failure {

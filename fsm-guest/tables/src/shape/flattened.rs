@@ -41,7 +41,11 @@ pub fn flattened_fields<T: JsonSchema>(name: &str, type_name: &str) -> Value {
     });
     let mut types = notes::field_types(&parts(&option, generator.definitions()));
     types.insert(name.to_owned(), type_name.to_owned());
+    let is_typed = ["type", "$ref", "allOf", "anyOf", "oneOf"]
+        .iter()
+        .any(|it| schema.get(it).is_some());
     json!({
+        "any": !is_typed,
         "types": types,
         "all": fields().map(|it| it.0).collect::<Vec<_>>(),
         "required": required.map(|it| it.0).collect::<Vec<_>>(),
@@ -55,6 +59,12 @@ impl Flattened {
         notes
             .filter_map(|it| Self::deserialize(it.1).ok())
             .collect()
+    }
+
+    /// Whether an object with these schemas has a flattened `Option` of a type that takes any JSON. The schema of the object may not
+    /// show that.
+    pub(crate) fn has_any_fields(parts: &[&Value]) -> bool {
+        notes::all(parts).any(|(name, note)| name.starts_with("flattened ") && note["any"] == true)
     }
 
     /// Describes a stored field that this `Option` would drop. `was_declared` tells the fields of the stored object, and `former`
@@ -81,7 +91,7 @@ impl Flattened {
     }
 
     /// Describes a field in the `former` options that is renamed, or gets another type of the author. Such a type can be stricter
-    /// than its schema. An `Option` of an untagged enum, or with a deserializer of the author, would then read `None` without an error.
+    /// than its schema. An `Option` with a deserializer of the author would then read `None` without an error.
     pub(crate) fn retyping(options: &[Self], former: &[Self]) -> Option<String> {
         // Types in different modules can have the same name, so first pair the options that have not changed.
         let (mut changed, mut stored) = (options.iter().collect::<Vec<_>>(), Vec::new());

@@ -1,81 +1,134 @@
-//! Reads a flattened field. serde reads a flattened `Option` as `None` after any error, and so drops its stored fields. Here such an
-//! error is returned. `docs/services/schema-changes.md` lists the errors that cannot be told from an absent value.
+//! Notes the errors that serde hides. serde reads a flattened `Option` as `None` after any error, whether its fields are absent or
+//! wrong. The value that is read stays the same as with plain serde, and [`super::lost`] decides whether it lacks a part of the input.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::{fmt, iter};
 
 use serde::de::value::MapDeserializer;
-use serde::de::{self, DeserializeSeed, EnumAccess, MapAccess, Visitor};
+use serde::de::{DeserializeSeed, EnumAccess, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
-use serde_json::{Value, json};
+
+use crate::call::{brief, without_position};
+
+/// The number of different errors that a message lists.
+const MAX_REASONS: usize = 3;
+
+thread_local! {
+    /// The errors so far, while [`Hidden::during`] runs. A deserializer cannot carry them: serde hides it from a flattened field.
+    static FOUND: RefCell<Option<Hidden>> = const { RefCell::new(None) };
+}
+
+/// The errors of the flattened `Option`s that were read as `None` although the input had fields for them to read.
+#[derive(Default)]
+pub(super) struct Hidden {
+    pub(super) count: usize,
+    /// The errors that the input has caused.
+    certain: BTreeSet<String>,
+    /// The errors that an absent value gives too, so that the fields may belong to another flattened type.
+    possible: BTreeSet<String>,
+}
+
+impl Hidden {
+    pub(super) fn during<T>(read: impl FnOnce() -> T) -> (T, Self) {
+        let outer = FOUND.replace(Some(Self::default()));
+        let value = read();
+        (value, FOUND.replace(outer).unwrap_or_default())
+    }
+
+    pub(super) fn is_certain(&self) -> bool {
+        !self.certain.is_empty()
+    }
+
+    /// Appends the most probable errors to a message.
+    pub(super) fn explain(&self, message: String) -> String {
+        let reasons = match self.is_certain() {
+            true => &self.certain,
+            false => &self.possible,
+        };
+        let reasons: Vec<_> = reasons.iter().map(String::as_str).collect();
+        match reasons.is_empty() {
+            true => message,
+            false => format!("{message}: {}", reasons.join(", or ")),
+        }
+    }
+
+    fn add(&mut self, error: &str, is_certain: bool) {
+        self.count += 1;
+        let reasons = match is_certain {
+            true => &mut self.certain,
+            false => &mut self.possible,
+        };
+        if reasons.len() < MAX_REASONS {
+            reasons.insert(brief(without_position(error)));
+        }
+    }
+}
 
 /// The `deserialize_with` of each flattened field of a `#[data]` type. `T` need not be an `Option`.
 ///
 /// # Errors
 ///
-/// The errors of `T`, and those of the content of an `Option` that is present.
+/// The errors that serde returns for a flattened `T`.
 pub fn read_flattened<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     from: D,
 ) -> Result<T, D::Error> {
-    /// Gives the value that serde reads for `T` if there are no fields.
-    #[derive(Deserialize)]
-    struct Alone<T> {
-        #[serde(flatten)]
-        value: T,
-    }
-
-    let presence = RefCell::new(Presence::Unknown(Vec::new()));
-    T::deserialize(Watched(from, &presence)).or_else(|error| {
-        let is_absent = match presence.into_inner() {
-            Presence::Absent => true,
-            Presence::Present => false,
-            Presence::Unknown(keys) => ignores::<T>(keys, &error.to_string()),
-            // For an empty object, an enum with an internal tag fails earlier, possibly with the same text as for a nested field.
-            Presence::Buffered => {
-                matches!(attempt::<T>(None), (Some(it), Presence::Buffered) if it == error.to_string())
-            }
-        };
+    let reading = Reading::default();
+    let error = match T::deserialize(Watched(from, &reading)) {
+        Ok(value) => return Ok(value),
+        Err(error) => error,
+    };
+    let from_nothing = |none_at| {
         let empty = MapDeserializer::<_, D::Error>::new(iter::empty::<((), ())>());
-        let absent = is_absent.then(|| Alone::deserialize(empty).ok());
-        absent.flatten().map(|it| it.value).ok_or(error)
-    })
+        let reading = Reading {
+            none_at,
+            ..Reading::default()
+        };
+        T::deserialize(Watched(empty, &reading))
+    };
+    // If a conversion between two nested `Option`s refuses `None`, serde hides that error in the outer `Option`.
+    let mut levels = (1..=reading.failed_at.get().unwrap_or(0)).rev();
+    let Some(value) = levels.find_map(|level| from_nothing(Some(level)).ok()) else {
+        return Err(error);
+    };
+    if reading.has_fields.get() {
+        let error = error.to_string();
+        let is_usual = || from_nothing(None).is_err_and(|it| it.to_string() == error);
+        let is_certain = reading.is_selective.get() || !is_usual();
+        FOUND.with_borrow_mut(|found| found.iter_mut().for_each(|it| it.add(&error, is_certain)));
+    }
+    Ok(value)
 }
 
-/// Whether `T` fails with `error` for an empty object, and also whatever value one of these keys has. No type of a field except
-/// `Value` accepts both of the values that are tried.
-fn ignores<'de, T: Deserialize<'de>>(keys: Vec<Value>, error: &str) -> bool {
-    let entries = keys
-        .into_iter()
-        .flat_map(|key| [(key.clone(), json!(true)), (key, json!([[]]))]);
-    let mut objects = iter::once(None).chain(entries.map(Some));
-    objects.all(|entry| attempt::<T>(entry).0.is_some_and(|it| it == error))
+/// What a flattened type has done with its input. The outermost `Option` has level 1.
+#[derive(Default)]
+struct Reading {
+    /// The level of the `Option` that is to be read as `None`.
+    none_at: Option<u32>,
+    /// The number of `Option`s that were entered.
+    level: Cell<u32>,
+    /// The level of the innermost `Option` whose content has failed.
+    failed_at: Cell<Option<u32>>,
+    /// Whether the type was given at least one field.
+    has_fields: Cell<bool>,
+    /// Whether the type has named its fields or variants. serde then passes it no other fields.
+    is_selective: Cell<bool>,
 }
 
-/// Reads `T` from an object with at most one entry, and returns the error.
-fn attempt<'de, T: Deserialize<'de>>(entry: Option<(Value, Value)>) -> (Option<String>, Presence) {
-    let presence = RefCell::new(Presence::Absent);
-    let error = T::deserialize(Watched(MapDeserializer::new(entry.into_iter()), &presence)).err();
-    (error.map(|it| it.to_string()), presence.into_inner())
-}
-
-/// Whether the input has a field of the flattened type.
-enum Presence {
-    Absent,
-    Present,
-    /// The type has not named its fields, so the keys that it has seen include those of other flattened types.
-    Unknown(Vec<Value>),
-    /// The type has copied all fields, to read them afterwards.
-    Buffered,
-}
-
-/// A deserializer, visitor or map that notes the [`Presence`].
-struct Watched<'a, T>(T, &'a RefCell<Presence>);
+/// A deserializer, visitor or map that fills in a [`Reading`].
+struct Watched<'a, T>(T, &'a Reading);
 
 impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
     type Error = D::Error;
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        visitor.visit_some(self)
+        let (reading, level) = (self.1, self.1.level.get() + 1);
+        reading.level.set(level);
+        if reading.none_at == Some(level) {
+            return visitor.visit_none();
+        }
+        let note = |_: &_| reading.failed_at.update(|inner| inner.or(Some(level)));
+        visitor.visit_some(self).inspect_err(note)
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
@@ -92,7 +145,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, D::Error> {
-        self.1.replace(Presence::Absent);
+        self.1.is_selective.set(true);
         self.0
             .deserialize_struct(name, fields, Watched(visitor, self.1))
     }
@@ -103,23 +156,13 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, D::Error> {
-        self.1.replace(Presence::Absent);
+        self.1.is_selective.set(true);
         self.0
             .deserialize_enum(name, variants, Watched(visitor, self.1))
     }
 
-    /// An enum with an internal tag reads only its tag in this call. Another flattened enum may use the same tag for its variants.
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        let read = self.0.deserialize_any(visitor);
-        read.inspect(|_| _ = self.1.replace(Presence::Buffered))
-            .inspect_err(|error| {
-                let error = error.to_string();
-                if error.starts_with("unknown variant")
-                    || error.contains("expected variant identifier")
-                {
-                    self.1.replace(Presence::Absent);
-                }
-            })
+        self.0.deserialize_any(Watched(visitor, self.1))
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
@@ -138,13 +181,16 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
         visitor.visit_unit()
     }
 
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        visitor.visit_unit()
+    }
+
     forward_to_deserialize_any! {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf seq tuple tuple_struct identifier
-        ignored_any
     }
 }
 
-/// serde passes a struct only its own fields, and visits an enum only if one of its variants is present.
+/// serde passes a flattened type only a map, or an enum if one of its variants is present.
 impl<'de, V: Visitor<'de>> Visitor<'de> for Watched<'_, V> {
     type Value = V::Value;
 
@@ -157,7 +203,7 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Watched<'_, V> {
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, variant: A) -> Result<V::Value, A::Error> {
-        self.1.replace(Presence::Present);
+        self.1.has_fields.set(true);
         self.0.visit_enum(variant)
     }
 }
@@ -169,14 +215,11 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Watched<'_, A> {
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, A::Error> {
-        let Some(key) = self.0.next_key::<Value>()? else {
-            return Ok(None);
-        };
-        match &mut *self.1.borrow_mut() {
-            Presence::Unknown(keys) => keys.push(key.clone()),
-            presence => *presence = Presence::Present,
+        let key = self.0.next_key_seed(seed);
+        if !matches!(key, Ok(None)) {
+            self.1.has_fields.set(true);
         }
-        seed.deserialize(key).map(Some).map_err(de::Error::custom)
+        key
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, A::Error> {

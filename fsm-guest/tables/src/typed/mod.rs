@@ -4,9 +4,12 @@ mod ambiguous;
 mod arguments;
 mod flattened;
 mod former;
+mod lost;
+mod rewriter;
 mod round_trip;
 mod rows;
 mod strict;
+mod unwritten;
 
 use std::any::Any;
 use std::fmt;
@@ -27,7 +30,10 @@ use ambiguous::Marks;
 pub use ambiguous::mark;
 pub use arguments::{Outcome, arguments, reply};
 pub use flattened::read_flattened;
-pub use former::{Former, Rewriter, WithoutSerialize};
+pub use former::Former;
+pub use lost::parse_whole;
+use lost::{Reader, parse_row};
+pub use rewriter::{Rewrite, Rewriter, WithoutSerialize};
 pub use round_trip::check_data;
 pub(crate) use round_trip::encode_data;
 use round_trip::read_back;
@@ -74,15 +80,12 @@ pub trait Table: Serialize + DeserializeOwned + JsonSchema + 'static {
 ///
 /// The message names the field.
 pub fn check<T: DeserializeOwned + JsonSchema>(json: &str) -> Result<(), String> {
-    strict::parse::<T>(json, true).map(drop)
+    strict::parse_unbuffered::<T>(json)?;
+    strict::expect_known::<T>(json, true)
 }
 
-/// Decodes a stored row.
-///
-/// # Errors
-///
-/// The message begins with the field that is wrong.
-pub fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
+/// Decodes a value as serde does. The message of an error begins with the field that is wrong.
+pub(crate) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
     serde_json::from_slice(json).map_err(|error| strict::locate::<T>(json, &error))
 }
 
@@ -130,11 +133,15 @@ impl<T: Table> RowType for Typed<T> {
     }
 
     fn read(&self, json: &[u8]) -> Result<Row, String> {
-        parse::<T>(json).map(|row| untyped(&row))
+        parse_row::<T>(json).map(|row| untyped(&row))
+    }
+
+    fn check_read(&self, json: &[u8], read: &Row) -> Result<(), String> {
+        lost::expect_none_in_row::<T>(json, &read.json)
     }
 
     fn read_strictly(&self, json: &str) -> Result<Row, String> {
-        read_back(&strict::parse::<T>(json, false)?)
+        read_back(&strict::parse::<T>(json, false, Reader::of_table::<T>())?)
     }
 
     fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
@@ -204,7 +211,7 @@ impl Db<'_> {
 
     fn get_packed<T: Table>(&self, key: &[u8]) -> Option<T> {
         let json = self.get_json(self.table::<T>(), key)?;
-        Some(row::expect(T::LAYOUT, key, parse(&json)))
+        Some(row::expect(T::LAYOUT, key, parse_row(&json)))
     }
 
     fn table<T: Table>(&self) -> &'static TableInfo {

@@ -9,6 +9,8 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::flattened::Hidden;
+use super::lost::Reader;
 use crate::call::{brief, without_position};
 use crate::members::may_be_nested;
 use crate::shape::{ALIASES, Types, constants, entries, items, notes, referred};
@@ -20,12 +22,21 @@ const MAX_REFERENCES: usize = 16;
 pub(super) fn parse<T: DeserializeOwned + JsonSchema>(
     json: &str,
     may_be_enum: bool,
+    reader: Reader,
 ) -> Result<T, String> {
-    let parsed = parse_unbuffered(json)?;
+    let parsed = reader.read(json.as_bytes(), || parse_unbuffered(json))?;
+    expect_known::<T>(json, may_be_enum).map(|()| parsed)
+}
+
+/// Refuses the unknown fields that [`parse_unbuffered`] cannot see.
+pub(super) fn expect_known<T: DeserializeOwned + JsonSchema>(
+    json: &str,
+    may_be_enum: bool,
+) -> Result<(), String> {
     let needs_schema = may_be_enum || may_be_nested(json.as_bytes());
     match needs_schema.then(|| unknown_to_schema::<T>(json, None)) {
         Some(Some(path)) => Err(unknown_field(&path)),
-        _ => Ok(parsed),
+        _ => Ok(()),
     }
 }
 
@@ -60,7 +71,7 @@ pub(super) fn contains(whole: &Value, part: &Value) -> bool {
 }
 
 /// Refuses the unknown fields that are not in one of serde's buffers.
-fn parse_unbuffered<T: DeserializeOwned>(json: &str) -> Result<T, String> {
+pub(super) fn parse_unbuffered<T: DeserializeOwned>(json: &str) -> Result<T, String> {
     let mut unknown = None;
     let note = |path: serde_ignored::Path<'_>| unknown = Some(path.to_string().replace(".?", ""));
     let parsed = serde_ignored::deserialize(&mut serde_json::Deserializer::from_str(json), note);
@@ -97,7 +108,10 @@ fn unknown_to_schema<T: DeserializeOwned + JsonSchema>(
         types: generator.definitions(),
         input: &input,
         is_exact: written.is_some(),
-        accepts: |value| T::deserialize(value).is_ok(),
+        hidden_errors: |value| {
+            let (read, hidden) = Hidden::during(|| T::deserialize(value));
+            read.ok().map(|_| hidden.count)
+        },
         aliases: BTreeSet::new(),
         path: Vec::new(),
     };
@@ -110,7 +124,8 @@ struct Walk<'a> {
     input: &'a Value,
     /// Whether the rules of [`expect_declared`] apply.
     is_exact: bool,
-    accepts: fn(&Value) -> bool,
+    /// The number of flattened `Option`s that fail for a value. `None` if the type refuses the value.
+    hidden_errors: fn(&Value) -> Option<usize>,
     /// The names that the schema lacks but the type reads, each with the address of its object's schema.
     aliases: BTreeSet<(*const Value, &'a str)>,
     path: Vec<String>,
@@ -217,15 +232,17 @@ impl<'a> Walk<'a> {
             self.path.iter().map(escaped).collect::<String>(),
             self.input.clone(),
         );
+        let before = (self.hidden_errors)(&input).unwrap_or(0);
         [json!(true), json!([[]])].into_iter().all(|replacement| {
             let member = input.pointer_mut(&pointer);
-            member.map(|it| *it = replacement).is_some() && (self.accepts)(&input)
+            member.map(|it| *it = replacement).is_some()
+                && (self.hidden_errors)(&input).is_some_and(|it| it <= before)
         })
     }
 }
 
 /// The present name and the schema of the property that has this name or alias.
-fn property<'a>(parts: &[&'a Value], name: &str) -> Option<(&'a String, &'a Value)> {
+pub(super) fn property<'a>(parts: &[&'a Value], name: &str) -> Option<(&'a String, &'a Value)> {
     parts.iter().find_map(|part| {
         let mut properties = entries(&part["properties"]);
         properties.find(|(own, _)| names_of(part, own).any(|it| it == name))
@@ -242,7 +259,7 @@ fn is_other_variant(parts: &[&Value], name: &str) -> bool {
 }
 
 /// The schema of the members that are no properties, or `None` if no part allows such members.
-fn schema_of_any_name<'a>(parts: &[&'a Value]) -> Option<&'a Value> {
+pub(super) fn schema_of_any_name<'a>(parts: &[&'a Value]) -> Option<&'a Value> {
     parts.iter().find_map(|part| {
         let others = ["additionalProperties", "unevaluatedProperties"]
             .into_iter()

@@ -165,7 +165,6 @@ fn an_activation_finds_the_row_that_a_flattened_option_cannot_read() {
     }
 }
 
-/// An unknown tag is read as `None`, because it may belong to another flattened enum.
 #[test]
 fn an_enum_in_a_flattened_option_keeps_its_variants() {
     macro_rules! with_variants {

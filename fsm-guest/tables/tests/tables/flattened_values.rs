@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use rkv_tables::generated::{Rewriter, parse_whole};
 use rkv_tables::prelude::*;
+use rkv_tables::schemars::JsonSchema;
 use rkv_tables::serde::Serialize;
 use rkv_tables::serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -10,47 +12,50 @@ use serde_json::{Value, json};
 use crate::readable::Email;
 
 #[data]
-struct With<T> {
+pub struct With<T> {
     id: u8,
     #[serde(flatten)]
-    it: Option<T>,
+    pub it: Option<T>,
 }
 
 #[data]
-struct Contact {
+#[serde(untagged)]
+pub enum Address {
+    Mail { email: Email },
+    Post { street: String, zip: u32 },
+}
+
+#[data]
+pub struct Contact {
     name: String,
     email: Email,
 }
 
 #[data]
 #[serde(tag = "kind")]
-enum Tagged {
+pub enum Tagged {
     Mail { email: Email },
 }
 
 #[data]
-enum External {
+pub enum External {
     #[serde(alias = "Letter")]
     Post(String),
     Mail(Email),
 }
 
-/// Reads `input` as a `T` and writes it again.
-fn again<T: Serialize + DeserializeOwned>(input: &Value) -> Result<Value, String> {
-    let read = serde_json::from_str::<T>(&input.to_string());
-    read.map(|it| json!(it)).map_err(|it| it.to_string())
+/// Reads `input` as a `T`, as a call reads a row or a message, and writes it again.
+fn again<T: Serialize + DeserializeOwned + JsonSchema>(input: &Value) -> Result<Value, String> {
+    parse_whole::<T>(input.to_string().as_bytes(), Rewriter::<T>::FUNCTION).map(|it| json!(it))
 }
 
 /// Expects that the `Option` is read with `fields` and without them, and fails if the address in them is wrong.
 #[track_caller]
-fn expect_all_or_error<T: Serialize + DeserializeOwned>(fields: &Value) {
+fn expect_all_or_error<T: Serialize + DeserializeOwned + JsonSchema>(fields: &Value) {
     let mut whole = fields.clone();
     whole["id"] = json!(1);
     assert_eq!(again::<T>(&whole).unwrap(), whole);
-    for absent in [json!({"id": 1}), json!({"id": 1, "other": "a@b"})] {
-        let read = again::<T>(&absent).unwrap();
-        assert!(read == json!({"id": 1}) || read == absent, "{read}");
-    }
+    assert_eq!(again::<T>(&json!({"id": 1})).unwrap(), json!({"id": 1}));
     let wrong = whole.to_string().replace('@', "").parse().unwrap();
     let error = again::<T>(&wrong).unwrap_err();
     assert!(error.contains("not an address"), "{error}");
@@ -95,6 +100,15 @@ fn a_flattened_option_returns_the_error_of_its_content() {
     expect_all_or_error::<With<Contact>>(&contact);
     expect_all_or_error::<With<Nested>>(&contact);
     expect_all_or_error::<With<Open>>(&contact);
+    let unknown = json!({"id": 1, "other": "a@b"});
+    for read in [
+        again::<With<Contact>>,
+        again::<With<Nested>>,
+        again::<With<Tagged>>,
+    ] {
+        assert_eq!(read(&unknown).unwrap(), json!({"id": 1}));
+    }
+    expect_lost::<With<Open>>(&unknown, "other");
     expect_all_or_error::<With<Maybe>>(&contact);
     expect_all_or_error::<With<External>>(&json!({"Mail": "a@b"}));
     expect_all_or_error::<With<Adjacent>>(&json!({"kind": "Mail", "to": "a@b"}));
@@ -131,18 +145,147 @@ fn a_missing_nested_tag_is_not_taken_for_the_tag_of_the_option() {
     assert!(error.contains("missing field `kind`"), "{error}");
 }
 
-#[test]
-fn an_untagged_enum_can_be_absent() {
-    #[data]
-    #[serde(untagged)]
-    enum Address {
-        Mail { email: Email },
-        Post { street: String },
-    }
+/// Expects that reading `input` fails, and that the message names the member at `path`.
+#[track_caller]
+fn expect_lost<T: Serialize + DeserializeOwned + JsonSchema>(input: &Value, path: &str) {
+    let error = again::<T>(input).unwrap_err();
+    assert!(
+        error.starts_with(&format!("`{path}` would be lost")),
+        "{error}"
+    );
+}
 
-    for input in [json!({"id": 1}), json!({"id": 1, "street": "a"})] {
+#[test]
+fn an_untagged_enum_is_absent_only_without_its_fields() {
+    for input in [json!({"id": 1}), json!({"id": 1, "street": "a", "zip": 1})] {
         assert_eq!(again::<With<Address>>(&input).unwrap(), input);
     }
+    assert_eq!(
+        again::<With<Address>>(&json!({"id": 1, "unknown": 1})).unwrap(),
+        json!({"id": 1})
+    );
+    expect_lost::<With<Address>>(&json!({"id": 1, "email": "a"}), "email");
+    expect_lost::<With<Address>>(&json!({"id": 1, "zip": 1}), "zip");
+}
+
+#[test]
+fn an_error_that_an_absent_value_gives_too_is_returned() {
+    #[data]
+    struct Titled {
+        title: String,
+        #[serde(flatten)]
+        contact: Contact,
+    }
+
+    #[data]
+    #[serde(try_from = "Value")]
+    struct Signed(Value);
+
+    impl TryFrom<Value> for Signed {
+        type Error = &'static str;
+
+        fn try_from(all: Value) -> Result<Self, Self::Error> {
+            (all["signature"] == "right")
+                .then_some(Self(all))
+                .ok_or("not signed")
+        }
+    }
+
+    expect_lost::<With<Tagged>>(&json!({"id": 1, "email": "a@b"}), "email");
+    expect_lost::<With<Tagged>>(&json!({"id": 1, "kind": "Mial"}), "kind");
+    expect_lost::<With<Titled>>(&json!({"id": 1, "email": "a@b", "name": "a"}), "email");
+    expect_lost::<With<Signed>>(&json!({"id": 1, "signature": "wrong"}), "signature");
+    again::<With<Signed>>(&json!({"id": 1, "signature": "right"})).unwrap();
+    again::<With<Signed>>(&json!({"id": 1})).unwrap();
+}
+
+#[test]
+fn a_default_neither_replaces_nor_hides_a_wrong_value() {
+    #[data]
+    struct Optional {
+        email: Option<Email>,
+    }
+
+    #[data]
+    struct Noted {
+        #[serde(default)]
+        note: String,
+        #[cfg_attr(test, cfg_attr(all(), serde(flatten)))]
+        #[cfg_attr(not(test), serde(deserialize_with = "undefined"))]
+        address: Option<Address>,
+    }
+
+    expect_lost::<With<Optional>>(&json!({"id": 1, "email": "a"}), "email");
+    expect_lost::<Noted>(&json!({"email": ""}), "email");
+}
+
+#[test]
+fn a_loss_is_found_in_a_long_list_in_a_set_and_under_an_alias() {
+    #[data]
+    #[derive(PartialEq, Eq, PartialOrd, Ord)]
+    struct Item {
+        #[serde(flatten)]
+        count: Option<Count>,
+    }
+
+    #[data]
+    #[derive(PartialEq, Eq, PartialOrd, Ord)]
+    #[serde(untagged)]
+    enum Count {
+        Small {
+            #[serde(alias = "amount")]
+            count: u16,
+        },
+    }
+
+    #[data]
+    enum Renamed {
+        #[serde(alias = "Old")]
+        New(Vec<Item>),
+    }
+
+    let mut items: Vec<_> = (0..2_000).map(|it| json!({"amount": it})).collect();
+    items.push(json!({"amount": -1}));
+    expect_lost::<Renamed>(&json!({"Old": items}), "Old.2000.amount");
+    let set = json!([{"count": -1}, {"count": 1}]);
+    expect_lost::<std::collections::BTreeSet<Item>>(&set, "0.count");
+}
+
+#[test]
+fn a_field_that_another_flattened_type_reads_is_not_lost() {
+    #[data]
+    struct Shared {
+        #[serde(flatten)]
+        tagged: Tagged,
+        #[serde(flatten)]
+        address: Option<Address>,
+        #[serde(flatten)]
+        contact: Option<Contact>,
+        #[serde(flatten)]
+        tags: Option<Tags>,
+    }
+
+    #[data]
+    struct Tags {
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        tags: Vec<String>,
+    }
+
+    let input = json!({"kind": "Mail", "email": "a@b"});
+    assert_eq!(again::<Shared>(&input).unwrap(), input);
+    let skipped = json!({"kind": "Mail", "email": "a@b", "tags": []});
+    assert_eq!(again::<Shared>(&skipped).unwrap(), input);
+    expect_lost::<Shared>(&json!({"kind": "Mail", "email": "a@b", "tags": 1}), "tags");
+}
+
+#[test]
+fn the_value_is_the_same_as_with_plain_serde() {
+    #[data]
+    struct Maybe(Option<Contact>);
+
+    let read = |input: &str| serde_json::from_str::<With<Maybe>>(input).unwrap().it;
+    assert!(matches!(read(r#"{"id":1}"#), Some(Maybe(None))));
+    assert!(matches!(read(r#"{"id":1,"name":1}"#), Some(Maybe(None))));
 }
 
 #[test]
@@ -223,54 +366,4 @@ fn a_type_can_be_recursive_and_have_bounds_or_a_deserializer_of_its_own() {
     let partial = json!({"name": "a"});
     again::<Bounded<Option<Contact>>>(&partial).unwrap_err();
     assert_eq!(again::<Lenient>(&partial).unwrap(), json!({}));
-}
-
-struct Keeper;
-
-#[service]
-impl Keeper {
-    pub fn keep(
-        _: &mut Tx,
-        tagged: Option<With<Tagged>>,
-        external: Option<With<External>>,
-        #[serde(flatten)] contact: Option<Contact>,
-    ) -> Result<bool> {
-        Ok(tagged.is_some() || external.is_some() || contact.is_some())
-    }
-}
-
-#[test]
-fn no_part_of_an_argument_is_dropped() {
-    let mut test = rkv_tables::Test::<Keeper>::new();
-    let now = test.read(|db| db.context().clone());
-    let mut call = |arguments: Value| {
-        let call = json!({"keep": arguments}).to_string();
-        test.host().apply(now.clone(), call).response
-    };
-    call(json!({"external": {"id": 1, "Post": "a"}})).unwrap();
-    for (arguments, expected) in [
-        (
-            json!({"tagged": {"id": 1, "kind": "Mial"}}),
-            "`tagged.kind`",
-        ),
-        (
-            json!({"tagged": {"id": 1, "email": "a@b"}}),
-            "`tagged.email`",
-        ),
-        (
-            json!({"external": {"id": 1, "Mial": "a@b"}}),
-            "`external.Mial`",
-        ),
-        (
-            json!({"external": {"id": 1, "Letter": "a"}}),
-            "`external.Letter`",
-        ),
-        (json!({"name": "a"}), "missing field `email`"),
-    ] {
-        let message = call(arguments).unwrap_err().message;
-        assert!(message.contains(expected), "{message}");
-    }
-    let both = r#"{"keep":{"external":{"id":1,"Post":"a","Mail":"a@b"}}}"#;
-    let message = test.host().apply(now, both).response.unwrap_err().message;
-    assert!(message.contains("unknown field"), "{message}");
 }

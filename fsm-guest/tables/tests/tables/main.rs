@@ -7,6 +7,7 @@ mod changes;
 mod conversions;
 mod defaults;
 mod flattened;
+mod flattened_calls;
 mod flattened_values;
 mod histories;
 mod jobs;

@@ -103,3 +103,33 @@ fn a_flattened_option_can_be_added_and_skip_a_field_but_not_become_stricter() {
     second.activate::<Last>().unwrap();
     assert!(refusal::<Stricter>(&second).contains("`Tags.owner: u8` must keep"));
 }
+
+#[test]
+fn a_reply_with_a_wrong_value_in_a_flattened_option_is_refused() {
+    use crate::flattened_values::{Address, With};
+
+    struct Asking;
+
+    #[service(outboxes(pay(data = u8, reply = Self::paid)))]
+    impl Asking {
+        fn paid(_: &mut Tx, _: u8, reply: With<Address>) -> Result<()> {
+            refuse(100, format!("has an address: {}", reply.it.is_some()))
+        }
+    }
+
+    for (reply, expected) in [
+        (json!({"id": 1, "unknown": 1}), "has an address: false"),
+        (json!({"id": 1, "email": "a@b"}), "has an address: true"),
+        (
+            json!({"id": 1, "email": "a"}),
+            "the reply: `email` would be lost",
+        ),
+    ] {
+        let mut test = Test::<Asking>::new();
+        test.run(|tx| tx.send(Asking::PAY, &1)).unwrap();
+        let receipt = &take(&mut test, "pay")[0]["receipt"];
+        let messages = json!({"messages": [{"receipt": receipt, "reply": reply}]});
+        let answer = format!("{:?}", call(&mut test, "pay_ack", messages));
+        assert!(answer.contains(expected), "{answer}");
+    }
+}

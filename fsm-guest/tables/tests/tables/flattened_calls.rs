@@ -1,0 +1,191 @@
+//! A flattened `Option` in the arguments of a call, in a reply, and in a row that a call reads or converts.
+
+use rkv_tables::Test;
+use rkv_tables::prelude::*;
+use rkv_tables::schemars::JsonSchema;
+use serde_json::{Value, json};
+
+use crate::flattened_values::{Address, Contact, External, Tagged, With};
+use crate::{refusal, version};
+
+/// A type without `Serialize`.
+#[derive(rkv_tables::serde::Deserialize, JsonSchema)]
+struct OnlyRead {
+    to: With<Contact>,
+}
+
+struct Keeper;
+
+#[service]
+impl Keeper {
+    pub fn keep(
+        _: &mut Tx,
+        tagged: Option<With<Tagged>>,
+        external: Option<With<External>>,
+        #[serde(flatten)] contact: Option<Contact>,
+    ) -> Result<bool> {
+        Ok(tagged.is_some() || external.is_some() || contact.is_some())
+    }
+
+    pub fn send(_: &mut Tx, to: With<Address>) -> Result<bool> {
+        Ok(to.it.is_some())
+    }
+
+    pub fn forward(_: &mut Tx, order: OnlyRead) -> Result<bool> {
+        Ok(order.to.it.is_some())
+    }
+}
+
+#[test]
+fn no_part_of_an_argument_is_dropped() {
+    let mut test = Test::<Keeper>::new();
+    let now = test.read(|db| db.context().clone());
+    let mut call = |arguments: Value| {
+        let call = json!({"keep": arguments}).to_string();
+        test.host().apply(now.clone(), call).response
+    };
+    call(json!({"external": {"id": 1, "Post": "a"}})).unwrap();
+    for (arguments, expected) in [
+        (
+            json!({"tagged": {"id": 1, "kind": "Mial"}}),
+            "`tagged.kind`",
+        ),
+        (
+            json!({"tagged": {"id": 1, "email": "a@b"}}),
+            "`tagged.email`",
+        ),
+        (
+            json!({"external": {"id": 1, "Mial": "a@b"}}),
+            "`external.Mial`",
+        ),
+        (
+            json!({"external": {"id": 1, "Letter": "a"}}),
+            "`external.Letter`",
+        ),
+        (json!({"name": "a"}), "missing field `email`"),
+    ] {
+        let message = call(arguments).unwrap_err().message;
+        assert!(message.contains(expected), "{message}");
+    }
+    for (call, expected) in [
+        (
+            r#"{"send":{"to":{"id":1,"email":"a"}}}"#,
+            "`to.email` would be lost",
+        ),
+        (
+            r#"{"forward":{"order":{"to":{"id":1,"email":"a@b"}}}}"#,
+            "missing field `name`",
+        ),
+    ] {
+        let message = test
+            .host()
+            .apply(now.clone(), call)
+            .response
+            .unwrap_err()
+            .message;
+        assert!(message.contains(expected), "{message}");
+    }
+    let both = r#"{"keep":{"external":{"id":1,"Post":"a","Mail":"a@b"}}}"#;
+    let message = test.host().apply(now, both).response.unwrap_err().message;
+    assert!(message.contains("unknown field"), "{message}");
+}
+
+/// The versions differ only in the target of a type alias, which an activation cannot see.
+macro_rules! with_address {
+    ($module:ident $(($($options:tt)*))?, $text:ty; $($items:item)*) => {
+        version!($module $(($($options)*))? { #[key] pub id: u32, #[serde(alias = "former")] pub all: Vec<Outer> }
+            type Text = $text;
+            #[data] #[derive(Debug, Clone, PartialEq)] #[serde(untagged)]
+            pub enum Address { Mail { email: Text } }
+            $($items)*
+        );
+    };
+}
+
+/// Rows with a right address, and after them the row `last` with a wrong address.
+fn with_rows<V: rkv_tables::Service, Item: rkv_tables::Table>(last: u32) -> Test<V> {
+    let mut test = Test::<V>::new();
+    let row = |id| json!({"id": id, "all": [{}, {"email": if id < last { "a@b" } else { "a" }}]});
+    let put = |tx: &mut Tx, id| tx.put(&serde_json::from_value::<Item>(row(id)).unwrap());
+    test.run(|tx| (0..=last).try_for_each(|id| put(tx, id)))
+        .unwrap();
+    test
+}
+
+with_address!(before, String;
+    #[data] #[derive(Debug, Clone, PartialEq)]
+    pub struct Outer { #[serde(flatten)] pub it: Option<Address> }
+);
+with_address!(stricter, crate::readable::Email;
+    #[data] #[derive(Debug, Clone, PartialEq)]
+    pub struct Outer { #[serde(flatten)] pub it: Option<Address> }
+);
+
+#[test]
+fn an_activation_finds_the_row_that_fits_no_variant() {
+    let reason = refusal::<stricter::V>(&with_rows::<before::V, before::Item>(2));
+    assert!(
+        reason.contains("`former.1.email` would be lost: data did not match"),
+        "{reason}"
+    );
+}
+
+#[test]
+#[should_panic(expected = "the row [1000] of items cannot be read: `former.1.email` would be lost")]
+fn a_call_does_not_read_a_part_of_a_row_that_the_activation_has_not_seen() {
+    let test = with_rows::<before::V, before::Item>(1_000);
+    let test = test.activate::<stricter::V>().unwrap();
+    assert!(
+        test.read(|db| db.get::<stricter::Item>(999)).unwrap().all[1]
+            .it
+            .is_some()
+    );
+    test.read(|db| db.get::<stricter::Item>(1_000));
+}
+
+#[test]
+fn a_conversion_does_not_read_a_part_of_a_row() {
+    with_address!(converted (version = 2, from = Old), crate::readable::Email;
+        #[data] #[derive(Debug, Clone, PartialEq)]
+        pub struct Outer { #[serde(flatten)] it: Option<Address> }
+        #[data] pub struct Old { id: u32, #[serde(alias = "former")] all: Vec<Outer> }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, all: old.all } }
+        }
+    );
+    let reason = refusal::<converted::V>(&with_rows::<before::V, before::Item>(2));
+    assert!(
+        reason.contains("`former.1.email` would be lost"),
+        "{reason}"
+    );
+}
+
+#[test]
+fn an_activation_and_an_import_find_the_field_that_a_type_without_data_drops() {
+    macro_rules! derived {
+        ($module:ident, $text:ty) => {
+            with_address!($module, $text;
+                #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, JsonSchema)]
+                pub struct Outer { #[serde(flatten)] it: Option<Address> }
+            );
+        };
+    }
+    derived!(lenient, String);
+    derived!(strict, crate::readable::Email);
+    let reason = refusal::<strict::V>(&with_rows::<lenient::V, lenient::Item>(2));
+    assert!(
+        reason.contains("`former.1.email` would be lost"),
+        "{reason}"
+    );
+
+    let mut test = crate::map_keys::importing(Test::<strict::V>::new());
+    let mut import = |email| {
+        crate::map_keys::import(
+            &mut test,
+            &json!({"id": 1, "all": [{"email": email}]}).to_string(),
+        )
+    };
+    import("a@b").unwrap();
+    let reason = import("a").unwrap_err().message;
+    assert!(reason.contains("`all.0.email` would be lost"), "{reason}");
+}
