@@ -207,23 +207,18 @@ async fn a_restarted_leader_refuses_its_first_put_on_a_full_disk() {
     expect_keys(&writers, &client).await;
 }
 
-/// Each delete changes another page, and a flush copies the pages that it changes. All requests are sent at once, so that most
-/// of them reach the end of their wait for a flush.
-#[tokio::test]
-#[ignore = "needs root"]
-async fn scattered_deletes_do_not_fill_the_disk() {
+fn scattered_key(number: usize) -> String {
+    format!("data/{number:07}")
+}
+
+/// Fills the disk with keys that have this value, and then deletes every fourth key, with all requests at once.
+async fn fill_and_delete_scattered(client: &Client, value: &str) {
     const BATCH: usize = 100;
-    let mut cluster = Cluster::empty(&[]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
-    cluster.grow_to(1).await;
-    let (client, value) = (cluster.client(1), "v".repeat(400));
-    raise_quota(&cluster).await;
-    let key = |number: usize| format!("data/{number:07}");
     let send = async |then: Vec<Value>| {
         let body = json!({ "then": then }).to_string();
         client.post("/txn", body).await.status
     };
-    let put = |number| json!({"put": {"key": key(number), "value": value}});
+    let put = |number| json!({"put": {"key": scattered_key(number), "value": value}});
     let mut keys = 0;
     while send((keys..keys + BATCH).map(put).collect()).await == 200 {
         keys += BATCH;
@@ -232,7 +227,7 @@ async fn scattered_deletes_do_not_fill_the_disk() {
 
     let deleted: Vec<usize> = (0..keys).step_by(4).collect();
     let delete = async |batch: &[usize]| {
-        let delete = |number: &usize| json!({"delete": {"key": key(*number)}});
+        let delete = |number: &usize| json!({"delete": {"key": scattered_key(*number)}});
         let then: Vec<Value> = batch.iter().map(delete).collect();
         until("a delete is accepted", 4 * TIMEOUT, async || {
             let status = send(then.clone()).await;
@@ -241,14 +236,55 @@ async fn scattered_deletes_do_not_fill_the_disk() {
         .await;
     };
     futures::future::join_all(deleted.chunks(BATCH).map(delete)).await;
+}
+
+/// Each delete changes another page, and a flush copies the pages that it changes. All requests are sent at once, so that most
+/// of them reach the end of their wait for a flush.
+#[tokio::test]
+#[ignore = "needs root"]
+async fn scattered_deletes_do_not_fill_the_disk() {
+    let mut cluster = Cluster::empty(&[]);
+    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
+    cluster.grow_to(1).await;
+    let (client, value) = (cluster.client(1), "v".repeat(400));
+    raise_quota(&cluster).await;
+    fill_and_delete_scattered(&client, &value).await;
     cluster.node_mut(1).kill9();
     cluster.restart(1).await;
-    assert_eq!(client.value(&key(4)).await, None);
-    assert_eq!(client.value(&key(5)).await, Some(value.clone().into()));
+    assert_eq!(client.value(&scattered_key(4)).await, None);
+    assert_eq!(client.value(&scattered_key(5)).await, Some(value.into()));
 
     let nodes = command_line::addresses(&cluster);
     command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
     wait_until_a_put_is_accepted(&client).await;
+    expect_no_full_disk(&cluster);
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_renewal_does_not_queue_behind_deletes_that_wait_for_flushes() {
+    // A command can queue for a quarter of this time, which is longer than the lease.
+    let mut cluster = Cluster::empty(&["--request-timeout-ms", "25000"]);
+    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
+    cluster.grow_to(1).await;
+    let (client, value) = (cluster.client(1), "v".repeat(400));
+    raise_quota(&cluster).await;
+    assert!(client.post("/leases?ttl=4s&id=7", "").await.status < 300);
+    let renew = async || {
+        let answer = client.try_follow(Method::PUT, "/leases/7", "").await;
+        let answer = answer.expect("the node answers");
+        assert_eq!(answer.status, 200, "{answer}");
+    };
+    let keep = async {
+        loop {
+            renew().await;
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    tokio::select! {
+        () = keep => {}
+        () = fill_and_delete_scattered(&client, &value) => renew().await,
+    }
     expect_no_full_disk(&cluster);
 }
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::try_join_all;
 use futures::stream::FuturesUnordered;
 use rkv_kv_api::etcd::{
     LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
@@ -24,9 +23,6 @@ const MAX_WAITING: usize = 16_384;
 
 /// The maximum number of keepalives in one command.
 const MAX_BATCH: usize = 4_096;
-
-/// So many ids take less than 1 KiB. The leader does not refuse such a renewal for lack of disk space.
-const SMALL_BATCH: usize = 100;
 
 /// How long to wait for a response before sending a renewal again.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
@@ -69,8 +65,7 @@ async fn serve(consensus: Arc<Consensus>, mut waiting: mpsc::Receiver<Waiting>) 
     let mut batch = Vec::new();
     while waiting.recv_many(&mut batch, MAX_BATCH).await > 0 {
         let (ids, clients): (Vec<i64>, Vec<_>) = batch.drain(..).unzip();
-        let renew = |ids| renew_once(&consensus, ids);
-        let renewed = with_attempts(|| in_parts_if_refused(&ids, renew)).await;
+        let renewed = with_attempts(|| renew_once(&consensus, ids.clone())).await;
         for (position, client) in clients.into_iter().enumerate() {
             let renewed = match &renewed {
                 Ok((revision, ttls)) => Ok(Renewed {
@@ -110,28 +105,6 @@ where
     }
 }
 
-/// Sends a batch for which the disks have no room again in small parts. Otherwise the leases would expire.
-async fn in_parts_if_refused<F>(
-    ids: &[i64],
-    renew: impl Fn(Vec<i64>) -> F,
-) -> Result<(i64, Vec<i64>), ProposeError>
-where
-    F: Future<Output = Result<(i64, Vec<i64>), ProposeError>>,
-{
-    match renew(ids.to_vec()).await {
-        Err(ProposeError::NoRoom(_)) if ids.len() > SMALL_BATCH => {}
-        renewed => return renewed,
-    }
-    let parts: Vec<F> = ids
-        .chunks(SMALL_BATCH)
-        .map(<[i64]>::to_vec)
-        .map(renew)
-        .collect();
-    let parts = try_join_all(parts).await?;
-    let revision = parts.iter().map(|it| it.0).max().unwrap_or_default();
-    Ok((revision, parts.into_iter().flat_map(|it| it.1).collect()))
-}
-
 /// Renews leases. Returns the revision of the store and their TTLs.
 async fn renew_once(consensus: &Consensus, ids: Vec<i64>) -> Result<(i64, Vec<i64>), ProposeError> {
     let command = Command::from(command::Kind::KeepAlive(KeepAlive { ids }));
@@ -142,6 +115,7 @@ async fn renew_once(consensus: &Consensus, ids: Vec<i64>) -> Result<(i64, Vec<i6
             bytes: command.encode_to_vec().into(),
             protocol: Some(PROTOCOL.to_owned()),
             is_small: true,
+            is_renewal: true,
             ..ClientCommand::default()
         })
     };
@@ -230,20 +204,6 @@ mod tests {
             }
         })
         .await
-    }
-
-    #[tokio::test]
-    async fn a_batch_without_room_is_renewed_in_parts_of_at_most_1_kib() {
-        // Negative ids have the longest encoding.
-        let ids: Vec<i64> = (-250..0).collect();
-        let renew = |ids: Vec<i64>| async move {
-            let command = Command::from(command::Kind::KeepAlive(KeepAlive { ids: ids.clone() }));
-            match command.encoded_len() <= 1 << 10 {
-                true => Ok((7, ids)),
-                false => Err(ProposeError::NoRoom(String::new())),
-            }
-        };
-        assert_eq!(in_parts_if_refused(&ids, renew).await, Ok((7, ids.clone())));
     }
 
     #[tokio::test(start_paused = true)]

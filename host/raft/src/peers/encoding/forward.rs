@@ -240,6 +240,7 @@ mod tests {
                 change: Some(Kind::AddRole("r".to_owned()).into()),
                 machine: Some("jobs".to_owned()),
                 token: Some("9f".to_owned()),
+                is_renewal: true,
             };
             let read = ClientCommand::read(command.to_wire().into());
             assert_eq!(read, Ok(command));
