@@ -1,5 +1,6 @@
 //! The calls of a relay to the functions of its outbox.
 
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -26,8 +27,8 @@ const MAX_ACK_BYTES: usize = 256 << 10;
 /// The code with which a service refuses calls for a while: during an import, or while an index is built.
 const BUILDING: u32 = 8;
 
-/// How often the outcome of a request is reported to a service that refuses calls for a while.
-const MAX_HELD_TRIES: u32 = 60;
+/// How long the outcome of a request is reported again, if the service refuses calls for a while or has no room.
+const MAX_POSTPONED: Duration = Duration::from_secs(60);
 
 /// The outcome of one request.
 pub(super) type Attempt = (Message, Result<Body, Undelivered>);
@@ -40,11 +41,8 @@ fn is_held(error: &Error) -> bool {
     matches!(error, Error::Refused { problem, .. } if problem.failure.as_ref().is_some_and(|it| it.code == BUILDING))
 }
 
-/// Whether the service refuses calls for a while, or the disks have no room until the next flush or snapshot. A full quota has the
-/// same code, but does not pass by itself.
-fn is_postponed(error: &Error) -> bool {
-    is_held(error)
-        || matches!(error, Error::Refused { problem, .. } if problem.code == "full" && problem.detail.contains("try again"))
+fn is_full(error: &Error) -> bool {
+    error.code() == Some("full")
 }
 
 /// Reports an error that can pass by itself. Returns any other error, such as a missing right.
@@ -190,30 +188,52 @@ impl Outbox<'_> {
         Ok(())
     }
 
-    /// Sends messages to `ack` or `fail`. If the service traps or takes too long, sends them one by one, so that one bad reply
-    /// does not hold back the others. Returns the messages on which the service has trapped, with the error.
+    /// Sends messages to `ack` or `fail`. If the service traps, takes too long or has no room, sends them one by one: one bad reply
+    /// must not hold back the others, and a short disk accepts only small commands. Returns the messages on which the service has
+    /// trapped, with the error.
     async fn send_or_split<'a, T: Serialize>(
         self,
         verb: &str,
         messages: &'a [T],
     ) -> Result<Vec<(&'a T, String)>, Error> {
-        let is_trap = |error: &Error| error.code() == Some("trapped");
-        if messages.len() > 1 {
-            match self.send(verb, messages).await {
-                Err(error) if is_trap(&error) || matches!(error, Error::Unknown { .. }) => {}
-                sent => return sent.or_else(tolerate).map(|()| Vec::new()),
+        let deadline = Instant::now() + MAX_POSTPONED;
+        let (mut batches, mut trapped) = (VecDeque::from([messages]), Vec::new());
+        let (mut postponed, mut refusal) = (VecDeque::new(), None);
+        loop {
+            while let Some(batch) = batches.pop_front() {
+                let Err(error) = self.send(verb, batch).await else {
+                    continue;
+                };
+                let is_trap = error.code() == Some("trapped");
+                let is_unknown = matches!(error, Error::Unknown { .. });
+                match batch {
+                    [_, _, ..] if is_trap || is_unknown || is_full(&error) => {
+                        batches.extend(batch.chunks(1))
+                    }
+                    [one] if is_trap => trapped.push((one, error.to_string())),
+                    _ if is_unknown => tolerate(error)?,
+                    // Without its acknowledgement, a delivered message would use another attempt.
+                    _ if is_held(&error) || is_full(&error) => {
+                        postponed.push_back(batch);
+                        refusal = Some(error);
+                    }
+                    _ => return tolerate(error).map(|()| trapped),
+                }
             }
-        }
-        let mut trapped = Vec::new();
-        for one in messages {
-            match self.send(verb, std::slice::from_ref(one)).await {
-                Ok(()) => {}
-                Err(error) if is_trap(&error) => trapped.push((one, error.to_string())),
-                Err(error @ Error::Unknown { .. }) => tolerate(error)?,
-                Err(error) => return tolerate(error).map(|()| trapped),
+            let Some(error) = refusal.take() else {
+                return Ok(trapped);
+            };
+            tolerate(error)?;
+            if Instant::now() >= deadline {
+                let count: usize = postponed.iter().map(|it| it.len()).sum();
+                say(&format!(
+                    "the outcome of {count} requests is not stored: their messages are delivered again"
+                ));
+                return Ok(trapped);
             }
+            batches.append(&mut postponed);
+            sleep(ERROR_PAUSE).await;
         }
-        Ok(trapped)
     }
 
     async fn send<T: Serialize>(self, verb: &str, messages: &[T]) -> Result<(), Error> {
@@ -221,20 +241,7 @@ impl Outbox<'_> {
         struct Acknowledged {
             refused: Vec<Failed>,
         }
-        let mut tries = 1;
-        let result: Option<Acknowledged> = loop {
-            match self.command(verb, &Messages { messages }).await {
-                // Without its acknowledgement, a delivered message would use another attempt.
-                Err(error)
-                    if is_postponed(&error) && !messages.is_empty() && tries < MAX_HELD_TRIES =>
-                {
-                    tolerate(error)?
-                }
-                answer => break answer?,
-            }
-            tries += 1;
-            sleep(ERROR_PAUSE).await;
-        };
+        let result: Option<Acknowledged> = self.command(verb, &Messages { messages }).await?;
         result
             .iter()
             .flat_map(|it| &it.refused)
@@ -251,8 +258,7 @@ impl Outbox<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::{Arc, Mutex};
 
     use axum::Router;
     use axum::response::IntoResponse;
@@ -262,16 +268,20 @@ mod tests {
 
     use super::*;
 
-    /// Counts the requests for one acknowledgement, if the node refuses the first request as `full` with this detail.
-    async fn requests_if_full(detail: &str) -> usize {
-        let problem = json!({"status": 507, "code": "full", "detail": detail}).to_string();
+    /// The node has room only for single acknowledgements, and for the first of them only when it is repeated.
+    #[tokio::test]
+    async fn acknowledgements_without_room_are_split_and_sent_again() {
+        let problem = json!({"status": 507, "code": "full", "detail": "no room"}).to_string();
         let content_type = [(header::CONTENT_TYPE, "application/problem+json")];
         let refusal = (StatusCode::INSUFFICIENT_STORAGE, content_type, problem);
-        let requests = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::clone(&requests);
-        let answer = move || {
-            std::future::ready(match counted.fetch_add(1, Ordering::SeqCst) {
-                0 => refusal.clone().into_response(),
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let noted = Arc::clone(&requests);
+        let answer = move |body: String| {
+            let sent: Messages<Vec<String>> = serde_json::from_str(&body).unwrap();
+            let mut requests = noted.lock().unwrap();
+            requests.push(sent.messages.concat());
+            std::future::ready(match requests.len() {
+                1 | 2 => refusal.clone().into_response(),
                 _ => r#"{"refused":[]}"#.into_response(),
             })
         };
@@ -286,16 +296,8 @@ mod tests {
         };
         tokio::select! {
             ended = axum::serve(listener, node).into_future() => panic!("the node has stopped: {ended:?}"),
-            trapped = outbox.send_or_split("ack", &["receipt"]) => assert!(trapped.unwrap().is_empty()),
+            trapped = outbox.send_or_split("ack", &["a", "b"]) => assert!(trapped.unwrap().is_empty()),
         }
-        requests.load(Ordering::SeqCst)
-    }
-
-    #[tokio::test]
-    async fn an_acknowledgement_is_sent_again_only_if_the_lack_of_room_passes() {
-        let not_flushed =
-            "the disks are nearly full, and earlier writes are not flushed yet: try again";
-        assert_eq!(requests_if_full(not_flushed).await, 2);
-        assert_eq!(requests_if_full("the state exceeds its quota").await, 1);
+        assert_eq!(*requests.lock().unwrap(), ["ab", "a", "b", "a"]);
     }
 }
