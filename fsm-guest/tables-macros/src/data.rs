@@ -4,7 +4,8 @@ use proc_macro2::TokenStream;
 use quote::quote;
 use syn::{Attribute, Error, Fields, Item, Result, parse_quote};
 
-use crate::{flattened, misplaced, notes, untagged};
+use crate::flattened::Owner;
+use crate::{misplaced, notes, untagged};
 
 /// Inserts the derives first, because the author's `#[serde(..)]` attributes must follow the derive that defines them.
 pub(crate) fn derive(attributes: &mut Vec<Attribute>) {
@@ -37,7 +38,12 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
                 [(it.ident.to_string(), &[][..], &mut it.fields)],
                 &it.generics,
             );
-            flattened::add_readers(&mut it.fields, &it.ident, &it.generics, &[&it.attrs]);
+            let owner = Owner {
+                name: &it.ident,
+                generics: &it.generics,
+                attributes: &[&it.attrs],
+            };
+            owner.watch(&mut it.fields);
             let inner = match &it.fields {
                 Fields::Unnamed(fields) if fields.unnamed.len() == 1 => Some(&fields.unnamed[0].ty),
                 _ => None,
@@ -78,11 +84,15 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
                 )
             });
             notes::add_fields(&mut it.attrs, variants, &it.generics);
-            implementations.extend(is_reporting.then(|| untagged::serialize(it)));
             for variant in &mut it.variants {
-                let outer = [&it.attrs[..], &variant.attrs];
-                flattened::add_readers(&mut variant.fields, &it.ident, &it.generics, &outer);
+                let owner = Owner {
+                    name: &it.ident,
+                    generics: &it.generics,
+                    attributes: &[&it.attrs, &variant.attrs],
+                };
+                owner.watch(&mut variant.fields);
             }
+            implementations.extend(is_reporting.then(|| untagged::serialize(it)));
             let is_plain = it.variants.iter().all(|it| it.fields.is_empty());
             let pack = quote!(::rkv_tables::generated::pack_variant(self, key));
             (&it.ident, &it.generics, is_plain.then(|| (quote!(), pack)))

@@ -1,91 +1,121 @@
-//! Generates the code with which `rkv-tables` finds the fields that a flattened `Option` drops.
+//! Gives each flattened field the functions with which `rkv-tables` notices that serde loses or moves its members.
 
 use proc_macro2::{Ident, TokenStream};
 use quote::{ToTokens, quote};
-use syn::{Attribute, Fields, Generics, PatType, parse_quote};
+use syn::{Attribute, Field, Fields, Generics, parse_quote};
 
-use crate::syntax::{conditions_of, contains_word, serde_options};
+use crate::syntax::{conditions_of, contains_word, remove_option, serde_options};
 
-/// The attribute for a field or parameter that is flattened, and has no deserializer of its own. Its type does not matter, because
-/// an `Option` can be behind a type alias or a type parameter.
-pub(crate) fn reader(attributes: &[Attribute]) -> Option<Attribute> {
-    let reader = quote!(deserialize_with = "::rkv_tables::generated::read_flattened");
-    needs_reader(attributes).map(|it| parse_quote!(#[cfg_attr(#it, serde(#reader))]))
+/// The options with which a field is not read, or not written, by the code of its type.
+const OWN_READING: [&str; 4] = ["with", "deserialize_with", "skip", "skip_deserializing"];
+const OWN_WRITING: [&str; 4] = ["with", "serialize_with", "skip", "skip_serializing"];
+
+/// The condition of a `cfg_attr` for the builds in which a field exists, is flattened, and has none of the options `own`. Its type does
+/// not matter, because an `Option` can be behind a type alias or a type parameter.
+pub(crate) fn condition(attributes: &[Attribute], own: &[&str]) -> Option<TokenStream> {
+    let (flattened, own) = (
+        conditions_of(attributes, &["flatten"]),
+        conditions_of(attributes, own),
+    );
+    let exists = attributes.iter().filter(|it| it.path().is_ident("cfg"));
+    let exists = exists.filter_map(|it| Some(&it.meta.require_list().ok()?.tokens));
+    (!flattened.is_empty())
+        .then(|| quote!(all(#(all(#exists),)* any(#(#flattened),*), not(any(#(#own),*)))))
 }
 
-/// The condition of a `cfg_attr` for the builds in which a field needs the [`reader`].
-fn needs_reader(attributes: &[Attribute]) -> Option<TokenStream> {
-    let own = ["with", "deserialize_with", "skip", "skip_deserializing"];
-    let flattened = conditions_of(attributes, &["flatten"]);
-    let own = conditions_of(attributes, &own);
-    (!flattened.is_empty()).then(|| quote!(all(any(#(#flattened),*), not(any(#(#own),*)))))
-}
-
-/// The expression for the function that decodes and encodes a value of the type `ty`. Its value is `None` without `Serialize`.
-pub(crate) fn rewrite(ty: &impl ToTokens) -> TokenStream {
-    quote!({
-        #[allow(unused_imports, reason = "only a type without `Serialize` needs it")]
-        use ::rkv_tables::generated::WithoutSerialize as _;
-        ::rkv_tables::generated::Rewriter::<#ty>::FUNCTION
-    })
-}
-
-/// The attributes that give the struct of these parameters a `Serialize` if all their types have one.
-pub(crate) fn derive_serialize(parameters: &[&PatType]) -> TokenStream {
-    // The module of a `with` need not have a function that writes.
-    let with = parameters
-        .iter()
-        .flat_map(|it| conditions_of(&it.attrs, &["with"]));
-    // `for<'a>` defers the check of a bound until the implementation is used.
-    let types = parameters.iter().map(|it| &it.ty);
-    let bounds = quote!(#(for<'a> #types: ::rkv_tables::serde::Serialize),*).to_string();
-    quote! {
-        #[cfg_attr(not(any(#(#with),*)), derive(::rkv_tables::serde::Serialize), serde(bound(serialize = #bounds)))]
-    }
-}
-
-/// Adds [`reader`] to the fields of the type `owner`. `outer` are the attributes of that type, and those of the variant.
-pub(crate) fn add_readers(
-    fields: &mut Fields,
-    owner: &Ident,
-    generics: &Generics,
-    outer: &[&[Attribute]],
-) {
-    for field in fields {
-        let Some(condition) = needs_reader(&field.attrs) else {
-            continue;
-        };
-        field.attrs.extend(reader(&field.attrs));
-        // serde infers no bounds from a field with `deserialize_with`.
-        let ty = field.ty.to_token_stream();
-        let has = |name: &Ident| contains_word(ty.clone(), &|word| word == name);
-        let parameters: Vec<_> = generics
-            .type_params()
-            .map(|it| &it.ident)
-            .filter(|it| has(it))
-            .collect();
-        if parameters.is_empty()
-            || has_bounds(&field.attrs)
-            || outer.iter().any(|it| has_bounds(it))
-        {
-            continue;
+/// For each field or parameter, the attributes that give it a reader if it is flattened.
+pub(crate) fn readers<'a>(fields: impl Iterator<Item = &'a [Attribute]>) -> Vec<Vec<Attribute>> {
+    let conditions: Vec<_> = fields.map(|it| condition(it, &OWN_READING)).collect();
+    let none_of = |others: &[Option<TokenStream>]| {
+        let others = others.iter().flatten();
+        let any = quote!(any(#(#others),*));
+        [(true, quote!(not(#any))), (false, any)]
+    };
+    let of_field = |(at, own): (usize, &Option<TokenStream>)| {
+        let mut attributes = Vec::new();
+        for (is_first, if_first) in none_of(&conditions[..at]).iter().filter(|_| own.is_some()) {
+            for (is_last, if_last) in none_of(&conditions[at + 1..]) {
+                let reader = format!(
+                    "::rkv_tables::generated::read_flattened::<{is_first}, {is_last}, _, _>"
+                );
+                attributes.push(parse_quote!(#[cfg_attr(all(#own, #if_first, #if_last), serde(deserialize_with = #reader))]));
+            }
         }
-        // A bound on a type that contains `owner` would depend on itself.
-        let bounds = match contains_word(ty.clone(), &|word| word == owner || word == "Self") {
-            true => quote!(#(#parameters: ::rkv_tables::serde::Deserialize<'de>),*),
-            false => quote!(#ty: ::rkv_tables::serde::Deserialize<'de>),
+        attributes
+    };
+    conditions.iter().enumerate().map(of_field).collect()
+}
+
+/// The type that has the fields.
+pub(crate) struct Owner<'a> {
+    pub(crate) name: &'a Ident,
+    pub(crate) generics: &'a Generics,
+    /// The attributes of the type, and those of the variant.
+    pub(crate) attributes: &'a [&'a [Attribute]],
+}
+
+impl Owner<'_> {
+    /// Gives each flattened field a reader and a writer.
+    pub(crate) fn watch(&self, fields: &mut Fields) {
+        let readers = readers(fields.iter().map(|it| &it.attrs[..]));
+        for (position, (field, reader)) in fields.iter_mut().zip(readers).enumerate() {
+            let conditions = [OWN_READING, OWN_WRITING].map(|own| condition(&field.attrs, &own));
+            let [Some(if_read), Some(if_written)] = conditions else {
+                continue;
+            };
+            // A flattened `None` writes nothing anyway, and the writer must see it.
+            let skips = serde_options(&field.attrs, "skip_serializing_if");
+            if skips
+                .iter()
+                .flatten()
+                .any(|it| it.value().ends_with("Option::is_none"))
+            {
+                remove_option(&mut field.attrs, "skip_serializing_if");
+            }
+            let writer = format!("::rkv_tables::generated::write_flattened::<{position}, _, _>");
+            let bounds = [
+                self.bound(field, "deserialize", &quote!(Deserialize<'de>), &if_read),
+                self.bound(field, "serialize", &quote!(Serialize), &if_written),
+            ];
+            field.attrs.extend(reader);
+            field
+                .attrs
+                .push(parse_quote!(#[cfg_attr(#if_written, serde(serialize_with = #writer))]));
+            field.attrs.extend(bounds.into_iter().flatten());
+        }
+    }
+
+    /// serde infers no bounds from a field with its own function. `direction` is "serialize" or "deserialize".
+    fn bound(
+        &self,
+        field: &Field,
+        direction: &str,
+        of: &TokenStream,
+        condition: &TokenStream,
+    ) -> Option<Attribute> {
+        let ty = field.ty.to_token_stream();
+        let has = |name: &&Ident| contains_word(ty.clone(), &|word| word == *name);
+        let parameters = self.generics.type_params().map(|it| &it.ident);
+        let parameters: Vec<_> = parameters.filter(has).collect();
+        let mut attributes = self.attributes.iter().copied().chain([&field.attrs[..]]);
+        if parameters.is_empty() || attributes.any(|it| has_bounds(it, direction)) {
+            return None;
+        }
+        // A bound on a type that contains its owner would depend on itself. serde takes bounds as text, which cannot hold `$crate`.
+        let is_unusable = |word: &Ident| word == self.name || word == "Self" || word == "$crate";
+        let bounds = match contains_word(ty.clone(), &is_unusable) {
+            true => quote!(#(#parameters: ::rkv_tables::serde::#of),*),
+            false => quote!(#ty: ::rkv_tables::serde::#of),
         };
-        let bounds = bounds.to_string();
-        field
-            .attrs
-            .push(parse_quote!(#[cfg_attr(#condition, serde(bound(deserialize = #bounds)))]));
+        let (bounds, direction) = (bounds.to_string(), Ident::new(direction, self.name.span()));
+        Some(parse_quote!(#[cfg_attr(#condition, serde(bound(#direction = #bounds)))]))
     }
 }
 
-/// Whether these attributes have `bound = ".."` or `bound(deserialize = "..")`.
-fn has_bounds(attributes: &[Attribute]) -> bool {
-    let is_for_reading = || contains_word(quote!(#(#attributes)*), &|word| word == "deserialize");
+/// Whether these attributes have `bound = ".."`, or a `bound(..)` for this direction.
+fn has_bounds(attributes: &[Attribute], direction: &str) -> bool {
+    let has_direction = || contains_word(quote!(#(#attributes)*), &|word| word == direction);
     serde_options(attributes, "bound")
         .iter()
-        .any(|it| it.is_some() || is_for_reading())
+        .any(|it| it.is_some() || has_direction())
 }

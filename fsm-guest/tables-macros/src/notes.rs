@@ -6,6 +6,7 @@ use proc_macro2::TokenStream;
 use quote::{ToTokens, quote};
 use syn::{Attribute, ExprPath, Field, Fields, Generics, Ident, Member, Type, parse_quote};
 
+use crate::flattened;
 use crate::syntax::{
     contains_word, has_option, last_segment, remove_option, serde_options, type_arguments,
 };
@@ -189,19 +190,20 @@ fn map_keys(field: &Field) -> Option<TokenStream> {
 
 /// The attribute that describes a flattened `Option`. schemars leaves out which of its fields are required.
 fn flattened_note(field: &Field, name: &str, of_variant: &[Attribute]) -> Option<Attribute> {
-    if !has_option(&field.attrs, &["flatten"]) || replaces_schema(&field.attrs) {
-        return None;
-    }
+    let flattened =
+        flattened::condition(&field.attrs, &[]).filter(|_| !replaces_schema(&field.attrs))?;
     // The type may exist only in the builds that have the field.
-    let attributes = of_variant.iter().chain(&field.attrs);
-    let conditions = attributes
+    let conditions = of_variant
+        .iter()
         .filter(|it| it.path().is_ident("cfg"))
         .filter_map(|it| Some(&it.meta.require_list().ok()?.tokens));
     let (ty, keyword) = (&field.ty, format!("x-note flattened {name}"));
     // Without its owner, so that the struct or variant around the `Option` can be renamed.
     let (name, type_name) = (field.ident.as_ref()?.to_string(), type_name(ty));
     let note = quote!((::rkv_tables::generated::flattened_fields::<#ty>(#name, #type_name)));
-    Some(parse_quote!(#[cfg_attr(all(#(#conditions),*), schemars(extend(#keyword = #note)))]))
+    Some(
+        parse_quote!(#[cfg_attr(all(#flattened, #(#conditions),*), schemars(extend(#keyword = #note)))]),
+    )
 }
 
 /// Whether the types below these attributes need not have schemas.

@@ -88,17 +88,11 @@ impl Outbox {
             .attempts
             .as_ref()
             .map_or(quote!(#info::ATTEMPTS), |it| quote!(#it));
-        let rewrite = crate::flattened::rewrite(&data);
         let reply = self.reply.as_ref().map_or(quote!(None), |function| quote!(Some(::rkv_tables::untyped::Reply {
             describe: &|generator| ::rkv_tables::generated::describe_reply::<#data, _>(#function, generator),
-            read: &|json| ::rkv_tables::generated::parse_whole::<#data>(json.as_bytes(), #rewrite).map(|_| ()),
+            read: &|json| ::rkv_tables::generated::parse::<#data>(json.as_bytes()).map(|_| ()),
             check: &::rkv_tables::generated::check_data::<#data>,
-            run: &|tx, json| {
-                #[allow(unused_imports, reason = "only a type without `Serialize` needs it")]
-                use ::rkv_tables::generated::WithoutSerialize as _;
-                let of_reply = ::rkv_tables::generated::Rewriter::of_reply::<#data>(#function).function();
-                ::rkv_tables::generated::run_reply::<#data, _>(#function, tx, json, [#rewrite, of_reply])
-            },
+            run: &|tx, json| ::rkv_tables::generated::run_reply::<#data, _>(#function, tx, json),
         })));
         Ok(quote!(::rkv_tables::untyped::TableInfo {
             layout: &#info::layout(#name, #stored),

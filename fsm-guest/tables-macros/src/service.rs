@@ -204,15 +204,13 @@ fn call(
             let type_name = format_ident!("ArgumentsOf_{name}");
             let names = parameters.iter().map(|it| argument(it));
             let names = names.collect::<Result<Vec<&Ident>>>()?;
-            let fields = parameters.iter().zip(&names);
-            let fields = fields.map(|(PatType { attrs, ty, .. }, name)| {
-                let reader = flattened::reader(attrs);
-                quote!(#(#attrs)* #reader #name: #ty)
+            let readers = flattened::readers(parameters.iter().map(|it| &it.attrs[..]));
+            let fields = parameters.iter().zip(&names).zip(readers);
+            let fields = fields.map(|((PatType { attrs, ty, .. }, name), reader)| {
+                quote!(#(#attrs)* #(#reader)* #name: #ty)
             });
-            let serialize = flattened::derive_serialize(&parameters);
             structs.push(quote! {
                 #[derive(::rkv_tables::serde::Deserialize, ::rkv_tables::schemars::JsonSchema)]
-                #serialize
                 #[serde(crate = "::rkv_tables::serde", deny_unknown_fields, expecting = "an object")]
                 #[schemars(crate = "::rkv_tables::schemars")]
                 #[allow(non_camel_case_types, reason = "it has the name of its function")]
@@ -224,7 +222,7 @@ fn call(
             )
         }
     };
-    let (is_own, rewrite) = (whole.is_some(), flattened::rewrite(&arguments));
+    let is_own = whole.is_some();
     let doc = documentation(&function.attrs);
     let result =
         quote_spanned!(returned.span()=> <#returned as ::rkv_tables::generated::Outcome>::Value);
@@ -236,7 +234,7 @@ fn call(
         result: &::rkv_tables::generated::referenced::<#result>,
         run: &|tables, json| {
             #[allow(unused_variables, reason = "there may be none")]
-            let arguments: #arguments = ::rkv_tables::generated::arguments(#name, json, #is_own, #rewrite)?;
+            let arguments: #arguments = ::rkv_tables::generated::arguments(#name, json, #is_own)?;
             #reply(<#service>::#ident(tables, #(#values),*))
         },
     }))

@@ -231,12 +231,15 @@ impl Table {
         let (name, version, emits_changes) = (name_of(name)?, self.version()?, self.emits_changes);
         let (key_names, key_types, pack_key) = parts(&self.key);
         let former = self.from.as_ref().map_or(quote!(None), |old| {
-            let rewrite = crate::flattened::rewrite(old);
             quote_spanned!(old.span()=> Some(::rkv_tables::generated::Former {
                 describe: ::rkv_tables::generated::referenced::<#old>,
-                read: |row| ::rkv_tables::generated::parse_whole::<#old>(row, #rewrite).map(<#ident as From<#old>>::from),
+                read: |row| ::rkv_tables::generated::parse::<#old>(row).map(<#ident as From<#old>>::from),
                 check: ::rkv_tables::generated::check::<#old>,
-                rewrite: #rewrite,
+                rewrite: {
+                    #[allow(unused_imports, reason = "only a type without `Serialize` needs it")]
+                    use ::rkv_tables::generated::WithoutSerialize as _;
+                    ::rkv_tables::generated::Rewriter::<#old>::FUNCTION
+                },
             }))
         });
         let [mut infos, mut constants, mut packs, mut timers] = [const { Vec::new() }; 4];

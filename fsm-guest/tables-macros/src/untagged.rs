@@ -99,10 +99,12 @@ fn copy_of(item: &ItemEnum) -> ItemEnum {
     for variant in &mut copy.variants {
         variant.discriminant = None;
         variant.attrs.retain(is_kept);
-        variant
-            .fields
-            .iter_mut()
-            .for_each(|it| it.attrs.retain(is_kept));
+        for field in &mut variant.fields {
+            // Only the functions of a flattened field are in a `cfg_attr`.
+            field
+                .attrs
+                .retain(|it| is_kept(it) || it.path().is_ident("cfg_attr"));
+        }
     }
     copy
 }

@@ -139,8 +139,8 @@ pub mod generated {
     pub use crate::shape::notes::{Noted, Printed, Unwritable, key_names, list_variants};
     pub use crate::shape::untagged::note_checked;
     pub use crate::typed::{
-        Former, Outcome, Rewrite, Rewriter, Timer, WithoutSerialize, arguments, check, check_data,
-        inline, mark, parse_whole, read_flattened, referenced, reply, table_of,
+        Former, Outcome, Rewriter, Timer, WithoutSerialize, arguments, check, check_data, inline,
+        mark, parse, read_flattened, referenced, reply, table_of, write_flattened,
     };
     pub use crate::values::Time;
 }

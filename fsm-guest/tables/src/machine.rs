@@ -10,6 +10,7 @@ use crate::db::Access;
 use crate::failure::BUILDING;
 use crate::layout::{self, CATALOG, Catalog, Import, json};
 use crate::timers::{self, Timers};
+use crate::typed::Caches;
 use crate::{Db, Result, Service, Tx, adopt, call, jobs, operator, outbox, refuse};
 
 const PROTOCOL: &str = "rkv:tables@1";
@@ -59,6 +60,7 @@ impl<S: Service> StoredMachine for Machine<S> {
     }
 
     fn adopt(map: &mut Map, now: &Context, before: Option<&Description>) -> Result<()> {
+        let _caches = Caches;
         check_adoptable(&Self::describe(), before)?;
         adopt::adopt(map, now, S::definition())
     }
@@ -69,6 +71,7 @@ impl<S: Service> StoredMachine for Machine<S> {
         command: Vec<u8>,
         events: &mut Events,
     ) -> Result<Vec<u8>> {
+        let _caches = Caches;
         if operator::is_calling(now) {
             return operator::apply(map, now, S::definition(), &command, events);
         }
@@ -91,6 +94,7 @@ impl<S: Service> StoredMachine for Machine<S> {
     /// the work, and the third runs no code of the author and only reduces the step size. This narrows the cause down
     /// to one row, which is set aside.
     fn wake(map: &mut Map, now: &Context, traps: u32, events: &mut Events) {
+        let _caches = Caches;
         let definition = S::definition();
         let mut catalog: Catalog = layout::read(map, CATALOG);
         let mut tx = Tx::new(map, now, definition, &catalog).of_timers();
@@ -133,6 +137,7 @@ impl<S: Service> StoredMachine for Machine<S> {
     }
 
     fn query(map: &Map, now: &Context, request: Vec<u8>) -> Result<Vec<u8>> {
+        let _caches = Caches;
         if operator::is_calling(now) {
             return Self::read(map, now, |db| operator::query(db, &request));
         }

@@ -24,7 +24,7 @@ macro_rules! call {
                 reply(delivery::$name(
                     tables,
                     table,
-                    arguments::<$arguments>(&name, json, true, None)?,
+                    arguments::<$arguments>(&name, json, true)?,
                 ))
             },
         }

@@ -207,8 +207,7 @@ pub fn describe_reply<T, R: JsonSchema>(
     generator.subschema_for::<R>()
 }
 
-/// Calls the function for a reply. Unknown fields are ignored, because the receiver of a message is another program. `rewrites` are
-/// for the data and for the reply.
+/// Calls the function for a reply. Unknown fields are ignored, because the receiver of a message is another program.
 ///
 /// # Errors
 ///
@@ -217,13 +216,11 @@ pub fn run_reply<T: DeserializeOwned + JsonSchema, R: DeserializeOwned + JsonSch
     function: fn(&mut Tx<'_>, T, R) -> Result<()>,
     tx: &mut Tx<'_>,
     [data, reply]: [&str; 2],
-    rewrites: [Option<typed::Rewrite>; 2],
 ) -> Result<()> {
-    let data = typed::parse_whole(data.as_bytes(), rewrites[0]);
-    let data = data.or_else(|reason| refuse(MALFORMED, format!("the data: {reason}")))?;
-    let reply = typed::parse_whole(reply.as_bytes(), rewrites[1]);
-    let reply = reply.or_else(|reason| refuse(MALFORMED, format!("the reply: {reason}")))?;
-    function(tx, data, reply)
+    fn read<T: DeserializeOwned + JsonSchema>(what: &str, json: &str) -> Result<T> {
+        parse(json.as_bytes()).or_else(|reason| refuse(MALFORMED, format!("{what}: {reason}")))
+    }
+    function(tx, read("the data", data)?, read("the reply", reply)?)
 }
 
 impl Tx<'_> {

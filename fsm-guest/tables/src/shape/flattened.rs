@@ -6,7 +6,7 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Field, Form, entries, items, notes, parts, referred};
+use super::{Field, Form, entries, flattened_names, items, notes, parts, referred};
 use crate::definition::is_builtin;
 
 /// The fields of the struct in a flattened `Option`.
@@ -25,6 +25,7 @@ pub fn flattened_fields<T: JsonSchema>(name: &str, type_name: &str) -> Value {
         /// `T` can contain the type whose schema needs this note.
         static IS_NESTED: Cell<bool> = const { Cell::new(false) };
     }
+    flattened_names::register::<T>();
     if IS_NESTED.replace(true) {
         return Value::Null;
     }
@@ -41,11 +42,7 @@ pub fn flattened_fields<T: JsonSchema>(name: &str, type_name: &str) -> Value {
     });
     let mut types = notes::field_types(&parts(&option, generator.definitions()));
     types.insert(name.to_owned(), type_name.to_owned());
-    let is_typed = ["type", "$ref", "allOf", "anyOf", "oneOf"]
-        .iter()
-        .any(|it| schema.get(it).is_some());
     json!({
-        "any": !is_typed,
         "types": types,
         "all": fields().map(|it| it.0).collect::<Vec<_>>(),
         "required": required.map(|it| it.0).collect::<Vec<_>>(),
@@ -59,12 +56,6 @@ impl Flattened {
         notes
             .filter_map(|it| Self::deserialize(it.1).ok())
             .collect()
-    }
-
-    /// Whether an object with these schemas has a flattened `Option` of a type that takes any JSON. The schema of the object may not
-    /// show that.
-    pub(crate) fn has_any_fields(parts: &[&Value]) -> bool {
-        notes::all(parts).any(|(name, note)| name.starts_with("flattened ") && note["any"] == true)
     }
 
     /// Describes a stored field that this `Option` would drop. `was_declared` tells the fields of the stored object, and `former`
@@ -81,6 +72,9 @@ impl Flattened {
         stored.find_map(|stored| {
             let is_own = |it: &&Self| it.all.contains(stored) && it.all.iter().all(|it| was_declared(it));
             let own = former.iter().filter(is_own).max_by_key(|it| it.all.len());
+            if self.required.is_empty() && own.is_some_and(|it| !it.required.is_empty()) {
+                return Some(format!("the flattened `Option` with `{stored}` has no required field left, and would read `None` as `Some`"));
+            }
             let may_lack = |name: &&String| {
                 !was_declared(name) || own.is_some_and(|it| !it.required.contains(name))
             };

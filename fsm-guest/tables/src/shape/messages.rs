@@ -29,7 +29,10 @@ impl Shape {
             ),
             _ => {
                 let [old, new] = [old, self].map(|it| brief(&it.to_string()));
-                format!(" is stored as `{old}`, which `{new}` does not read")
+                match old == new {
+                    true => format!(" is stored as `{old}`, and the new type differs in which of these values may be missing or what they may contain"),
+                    false => format!(" is stored as `{old}`, which `{new}` does not read"),
+                }
             }
         }))
     }

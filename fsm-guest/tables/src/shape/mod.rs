@@ -1,6 +1,7 @@
 //! The shape of a type: which JSON values it can read. It is the type's schema without type names and documentation.
 
 pub(crate) mod flattened;
+pub(crate) mod flattened_names;
 mod messages;
 pub(crate) mod notes;
 mod skipped;

@@ -16,7 +16,7 @@ const PREFIX: &str = "x-note ";
 pub(crate) const DEFAULT: &str = "x-note default";
 
 /// The keyword for a field that serde requires even if it is an `Option`.
-pub(super) const REQUIRED: &str = "x-note required";
+pub(crate) const REQUIRED: &str = "x-note required";
 
 /// Notes by the names of their fields.
 pub(crate) type Notes = BTreeMap<String, String>;

@@ -1,26 +1,72 @@
 //! Finds the values that their JSON does not identify. `Some(None)` is `null` like `None`, and two variants of an untagged
-//! enum can have the same JSON. Comparing JSON cannot show that such a value is read back as another.
+//! enum can have the same JSON. A flattened field shares one object with other fields. Comparing JSON cannot show that such a value is read back as another.
 
+use std::any::type_name;
 use std::cell::RefCell;
 use std::fmt::Display;
 
 use serde::ser::{self, Serialize, Serializer};
+
+use crate::members::children;
 
 const SOME_NULL: &str = "a `Some` whose value is null";
 const OTHER_KEY: &str = "a map key that is not a string";
 
 thread_local! {
     /// The marks so far, while [`Marks::of`] runs. A serializer cannot carry them: serde hides it from a flattened enum.
-    static FOUND: RefCell<Option<Vec<&'static str>>> = const { RefCell::new(None) };
+    static FOUND: RefCell<Option<Vec<Mark>>> = const { RefCell::new(None) };
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord, Clone, Copy)]
+enum Mark {
+    /// A description of the value.
+    Value(&'static str),
+    /// A flattened field, and the number of members that it writes. `None` has no number.
+    Flattened {
+        members: Option<usize>,
+        position: usize,
+        type_name: &'static str,
+    },
+}
+
+impl Mark {
+    fn record(self) {
+        FOUND.with_borrow_mut(|found| found.iter_mut().for_each(|it| it.push(self)));
+    }
 }
 
 /// Records an ambiguous value. The `Serialize` that `#[data]` generates calls this for the variant of an untagged enum.
 pub fn mark(description: &'static str) {
-    FOUND.with_borrow_mut(|found| found.iter_mut().for_each(|it| it.push(description)));
+    Mark::Value(description).record();
 }
 
-/// The descriptions of the ambiguous parts of a value. They are sorted, because a set may change its order.
-pub(super) struct Marks(Vec<&'static str>);
+/// The `serialize_with` of each flattened field of a `#[data]` type. `POSITION` tells the fields of that type apart.
+///
+/// # Errors
+///
+/// Those of `T`.
+pub fn write_flattened<const POSITION: usize, T: Serialize, S: Serializer>(
+    value: &T,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    // The marks within the value are recorded only once, below.
+    if let Some(found) = FOUND.take() {
+        let json = serde_json::to_string(value).unwrap_or_default();
+        FOUND.set(Some(found));
+        let members = (json != "null").then(|| children(&json).map_or(0, |it| it.len()));
+        let (position, type_name) = (POSITION, type_name::<T>());
+        Mark::Flattened {
+            members,
+            position,
+            type_name,
+        }
+        .record();
+    }
+    value.serialize(to)
+}
+
+/// The ambiguous parts of a value. They are sorted, because a set may change its order.
+pub(super) struct Marks(Vec<Mark>);
 
 impl Marks {
     pub(super) fn of(value: &impl Serialize) -> Self {
@@ -36,15 +82,21 @@ impl Marks {
         self.0.is_empty()
     }
 
-    /// A mark that `other` has less often.
-    pub(super) fn lost_in(&self, other: &impl Serialize) -> Option<&'static str> {
+    /// Describes a mark that `other` has less often.
+    pub(super) fn lost_in(&self, other: &impl Serialize) -> Option<String> {
         if self.is_empty() {
             return None;
         }
         let Self(others) = Self::of(other);
         let mut others = others.iter();
         let mut own = self.0.iter();
-        own.find(|mark| !others.any(|it| it == *mark)).copied()
+        Some(match own.find(|mark| !others.any(|it| it == *mark))? {
+            Mark::Value(value) => format!("{value} has the JSON of another value: use an enum with tags"),
+            Mark::Flattened { members: None, .. } => "a flattened `None` would be read as `Some`: give the content of the `Option` a \
+                required field whose name no other flattened type has, or remove `flatten`".to_owned(),
+            Mark::Flattened { .. } => "a member of a flattened field would be read into another field: use each name only once, also as \
+                the key of a flattened map, or remove `flatten`".to_owned(),
+        })
     }
 }
 

@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{Reader, Rewrite, strict};
+use super::strict;
 use crate::call::list;
 use crate::failure::MALFORMED;
 use crate::layout::json;
@@ -21,9 +21,8 @@ pub fn arguments<A: DeserializeOwned + JsonSchema>(
     name: &str,
     json: &str,
     is_own: bool,
-    rewrite: Option<Rewrite>,
 ) -> Result<A> {
-    strict::parse(json, is_own, Reader::new::<A>(rewrite)).or_else(|reason| {
+    strict::parse(json, is_own).or_else(|reason| {
         let schema = A::json_schema(&mut SchemaGenerator::default());
         let properties = schema.get("properties").and_then(Value::as_object);
         let names = list(

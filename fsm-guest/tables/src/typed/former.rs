@@ -1,10 +1,13 @@
 //! Converts the rows of a table's previous version.
 
-use schemars::{Schema, SchemaGenerator};
+use std::marker::PhantomData;
 
-use super::rewriter::{Rewrite, rewrite};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
 use super::round_trip::{encode, read_back};
-use super::{Marks, Table};
+use super::{Marks, Table, parse};
 use crate::map_keys::{self, Reader};
 use crate::members::may_be_nested;
 
@@ -58,3 +61,28 @@ fn expect_distinct_by(rewrite: Rewrite, row: &[u8]) -> Result<(), String> {
         _ => Ok(()),
     }
 }
+
+pub(super) type Rewrite = fn(&[u8]) -> Result<Vec<u8>, String>;
+
+pub(super) fn rewrite<T: Serialize + DeserializeOwned + JsonSchema>(
+    json: &[u8],
+) -> Result<Vec<u8>, String> {
+    encode(&parse::<T>(json)?)
+}
+
+/// Provides [`Former::rewrite`]. Rust takes the constant from [`WithoutSerialize`] if `T` does not meet the bounds here.
+#[derive(Debug)]
+pub struct Rewriter<T>(PhantomData<T>);
+
+impl<T: Serialize + DeserializeOwned + JsonSchema> Rewriter<T> {
+    /// The function for `T`.
+    pub const FUNCTION: Option<Rewrite> = Some(rewrite::<T>);
+}
+
+/// The fallback of [`Rewriter`].
+pub trait WithoutSerialize {
+    /// There is no function.
+    const FUNCTION: Option<Rewrite> = None;
+}
+
+impl<T> WithoutSerialize for Rewriter<T> {}

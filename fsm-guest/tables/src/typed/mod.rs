@@ -5,11 +5,10 @@ mod arguments;
 mod flattened;
 mod former;
 mod lost;
-mod rewriter;
 mod round_trip;
 mod rows;
 mod strict;
-mod unwritten;
+mod watched;
 
 use std::any::Any;
 use std::fmt;
@@ -25,15 +24,14 @@ use crate::failure::MALFORMED;
 use crate::key::shown;
 use crate::layout::json;
 use crate::scan::Scan;
+use crate::shape::flattened_names;
 use crate::{Db, Parts, Prefix, Result, Tx, refuse, row};
 use ambiguous::Marks;
-pub use ambiguous::mark;
+pub use ambiguous::{mark, write_flattened};
 pub use arguments::{Outcome, arguments, reply};
+pub(crate) use flattened::Caches;
 pub use flattened::read_flattened;
-pub use former::Former;
-pub use lost::parse_whole;
-use lost::{Reader, parse_row};
-pub use rewriter::{Rewrite, Rewriter, WithoutSerialize};
+pub use former::{Former, Rewriter, WithoutSerialize};
 pub use round_trip::check_data;
 pub(crate) use round_trip::encode_data;
 use round_trip::read_back;
@@ -80,12 +78,20 @@ pub trait Table: Serialize + DeserializeOwned + JsonSchema + 'static {
 ///
 /// The message names the field.
 pub fn check<T: DeserializeOwned + JsonSchema>(json: &str) -> Result<(), String> {
-    strict::parse_unbuffered::<T>(json)?;
-    strict::expect_known::<T>(json, true)
+    strict::parse::<T>(json, true).map(drop)
 }
 
-/// Decodes a value as serde does. The message of an error begins with the field that is wrong.
-pub(crate) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
+/// Decodes a stored row.
+///
+/// # Errors
+///
+/// The message begins with the field that is wrong.
+pub fn parse<T: DeserializeOwned + JsonSchema>(json: &[u8]) -> Result<T, String> {
+    flattened_names::within::<T, _>(|| parse_without_schema(json))
+}
+
+/// As [`parse`], but an error of a flattened `Option` can go unnoticed. For JSON that is compared with the result.
+fn parse_without_schema<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
     serde_json::from_slice(json).map_err(|error| strict::locate::<T>(json, &error))
 }
 
@@ -133,15 +139,15 @@ impl<T: Table> RowType for Typed<T> {
     }
 
     fn read(&self, json: &[u8]) -> Result<Row, String> {
-        parse_row::<T>(json).map(|row| untyped(&row))
+        parse::<T>(json).map(|row| untyped(&row))
     }
 
     fn check_read(&self, json: &[u8], read: &Row) -> Result<(), String> {
-        lost::expect_none_in_row::<T>(json, &read.json)
+        lost::expect_none(T::LAYOUT, json, &read.json, former::rewrite::<T>)
     }
 
     fn read_strictly(&self, json: &str) -> Result<Row, String> {
-        read_back(&strict::parse::<T>(json, false, Reader::of_table::<T>())?)
+        read_back(&strict::parse::<T>(json, false)?)
     }
 
     fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
@@ -211,7 +217,7 @@ impl Db<'_> {
 
     fn get_packed<T: Table>(&self, key: &[u8]) -> Option<T> {
         let json = self.get_json(self.table::<T>(), key)?;
-        Some(row::expect(T::LAYOUT, key, parse_row(&json)))
+        Some(row::expect(T::LAYOUT, key, parse(&json)))
     }
 
     fn table<T: Table>(&self) -> &'static TableInfo {

@@ -4,9 +4,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::flattened::Hidden;
-use super::rewriter::rewrite;
-use super::{Marks, Table, parse, parse_whole, strict, with_json};
+use super::{Marks, Table, parse, parse_without_schema, strict, with_json};
 use crate::call::brief;
 use crate::definition::Row;
 use crate::layout::json;
@@ -14,14 +12,15 @@ use crate::members::without_order;
 use crate::row::{self, Object};
 
 pub(super) fn read_back<T: Table>(row: &T) -> Result<Row, String> {
-    let (read, again) = decode_same(row, &encode(row)?)?;
-    Ok(with_json(&read, again))
+    let written = encode(row)?;
+    let read = parse::<T>(&written)?;
+    Ok(with_json(&read, expect_same(row, &written, &read)?))
 }
 
 /// Encodes the data of a message. An outbox without replies needs the check too, because a later version may add replies.
 pub(crate) fn encode_data<T: Serialize + DeserializeOwned>(data: &T) -> Result<Vec<u8>, String> {
     let written = encode(data)?;
-    decode_same(data, &written).map(|_| written)
+    expect_same(data, &written, &parse_without_schema::<T>(&written)?).map(|_| written)
 }
 
 /// Fails unless `T` reads all of the data of a message without the alias of a field. Accepts the fields that `T` writes without
@@ -31,7 +30,7 @@ pub(crate) fn encode_data<T: Serialize + DeserializeOwned>(data: &T) -> Result<V
 ///
 /// The message names the field.
 pub fn check_data<T: Serialize + DeserializeOwned + JsonSchema>(data: &str) -> Result<(), String> {
-    let again = encode(&parse_whole::<T>(data.as_bytes(), Some(rewrite::<T>))?)?;
+    let again = encode(&parse::<T>(data.as_bytes())?)?;
     // A set can be written in another order.
     if difference(data.as_bytes(), &again).is_none() {
         return Ok(());
@@ -43,24 +42,14 @@ pub fn check_data<T: Serialize + DeserializeOwned + JsonSchema>(data: &str) -> R
     }
 }
 
-/// Decodes `written`, and fails unless the result equals `value`. Types can fail that in many ways: maps with integer keys in a
-/// tagged enum, deep nesting, or a `try_from` that changes the value. Returns the result and its JSON.
-fn decode_same<T: Serialize + DeserializeOwned>(
-    value: &T,
-    written: &[u8],
-) -> Result<(T, Vec<u8>), String> {
-    let (read, hidden) = Hidden::during(|| parse::<T>(written));
-    let read = read?;
-    if let Some(lost) = Marks::of(value).lost_in(&read) {
-        return Err(format!(
-            "{lost} has the JSON of another value: use an enum with tags"
-        ));
+/// Fails unless `read`, which was decoded from `written`, equals `value`. Types can fail that in many ways: maps with integer
+/// keys in a tagged enum, deep nesting, or a `try_from` that changes the value. Returns the JSON of `read`.
+fn expect_same<T: Serialize>(value: &T, written: &[u8], read: &T) -> Result<Vec<u8>, String> {
+    if let Some(lost) = Marks::of(value).lost_in(read) {
+        return Err(lost);
     }
-    let again = json(&read);
-    match difference(written, &again) {
-        Some(message) => Err(hidden.explain(message)),
-        None => Ok((read, again)),
-    }
+    let again = json(read);
+    difference(written, &again).map_or(Ok(again), Err)
 }
 
 /// Describes how the JSON of a decoded value differs from the JSON that was decoded, apart from the order.

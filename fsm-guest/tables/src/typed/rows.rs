@@ -6,7 +6,7 @@ use std::ops::RangeBounds;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Table, parse_row};
+use super::{Table, parse};
 use crate::scan::{Found, Scan};
 use crate::{Cursor, KeyPart, Parts, Result, row};
 
@@ -31,7 +31,7 @@ pub struct Rows<'a, T, Rest> {
 }
 
 fn decode<T: Table>(found: Found) -> T {
-    row::expect(T::LAYOUT, &found.key, parse_row(&found.json))
+    row::expect(T::LAYOUT, &found.key, parse(&found.json))
 }
 
 impl<'a, T: Table, Rest> Rows<'a, T, Rest> {

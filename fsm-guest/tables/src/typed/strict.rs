@@ -3,17 +3,16 @@
 //! `serde_ignored` finds most such fields. It cannot see into tagged and untagged enums or flattened structs, because
 //! serde copies those to a buffer first. For them, the input is compared with the type's schema.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::flattened::Hidden;
-use super::lost::Reader;
 use crate::call::{brief, without_position};
 use crate::members::may_be_nested;
-use crate::shape::{ALIASES, Types, constants, entries, items, notes, referred};
+use crate::shape::{ALIASES, Types, constants, entries, flattened_names, items, notes, referred};
 
 /// Bounds the expansion of a schema that refers to itself.
 const MAX_REFERENCES: usize = 16;
@@ -22,21 +21,12 @@ const MAX_REFERENCES: usize = 16;
 pub(super) fn parse<T: DeserializeOwned + JsonSchema>(
     json: &str,
     may_be_enum: bool,
-    reader: Reader,
 ) -> Result<T, String> {
-    let parsed = reader.read(json.as_bytes(), || parse_unbuffered(json))?;
-    expect_known::<T>(json, may_be_enum).map(|()| parsed)
-}
-
-/// Refuses the unknown fields that [`parse_unbuffered`] cannot see.
-pub(super) fn expect_known<T: DeserializeOwned + JsonSchema>(
-    json: &str,
-    may_be_enum: bool,
-) -> Result<(), String> {
+    let parsed = parse_unbuffered(json)?;
     let needs_schema = may_be_enum || may_be_nested(json.as_bytes());
     match needs_schema.then(|| unknown_to_schema::<T>(json, None)) {
         Some(Some(path)) => Err(unknown_field(&path)),
-        _ => Ok(()),
+        _ => Ok(parsed),
     }
 }
 
@@ -71,11 +61,14 @@ pub(super) fn contains(whole: &Value, part: &Value) -> bool {
 }
 
 /// Refuses the unknown fields that are not in one of serde's buffers.
-pub(super) fn parse_unbuffered<T: DeserializeOwned>(json: &str) -> Result<T, String> {
+fn parse_unbuffered<T: DeserializeOwned + JsonSchema>(json: &str) -> Result<T, String> {
     let mut unknown = None;
     let note = |path: serde_ignored::Path<'_>| unknown = Some(path.to_string().replace(".?", ""));
-    let parsed = serde_ignored::deserialize(&mut serde_json::Deserializer::from_str(json), note);
-    let parsed = parsed.map_err(|error| locate::<T>(json.as_bytes(), &error))?;
+    let parsed = flattened_names::within::<T, _>(|| {
+        let parsed =
+            serde_ignored::deserialize(&mut serde_json::Deserializer::from_str(json), note);
+        parsed.map_err(|error| locate::<T>(json.as_bytes(), &error))
+    })?;
     unknown.map_or(Ok(parsed), |path| Err(unknown_field(&path)))
 }
 
@@ -108,10 +101,7 @@ fn unknown_to_schema<T: DeserializeOwned + JsonSchema>(
         types: generator.definitions(),
         input: &input,
         is_exact: written.is_some(),
-        hidden_errors: |value| {
-            let (read, hidden) = Hidden::during(|| T::deserialize(value));
-            read.ok().map(|_| hidden.count)
-        },
+        accepts: |value| flattened_names::within::<T, _>(|| T::deserialize(value).is_ok()),
         aliases: BTreeSet::new(),
         path: Vec::new(),
     };
@@ -124,8 +114,7 @@ struct Walk<'a> {
     input: &'a Value,
     /// Whether the rules of [`expect_declared`] apply.
     is_exact: bool,
-    /// The number of flattened `Option`s that fail for a value. `None` if the type refuses the value.
-    hidden_errors: fn(&Value) -> Option<usize>,
+    accepts: fn(&Value) -> bool,
     /// The names that the schema lacks but the type reads, each with the address of its object's schema.
     aliases: BTreeSet<(*const Value, &'a str)>,
     path: Vec<String>,
@@ -214,7 +203,13 @@ impl<'a> Walk<'a> {
             .into_iter()
             .chain(items(&schema["allOf"]))
             .all(&mut expand)
-            && variants.all(|list| items(list).any(&mut expand));
+            && variants.all(|list| {
+                // An untagged enum passes over a variant that has a wrong value, and the next one may ignore that field.
+                let content = |it: &'a Value| referred(it, self.types).map_or(it, |it| it.1);
+                let (likely, others): (Vec<_>, Vec<_>) =
+                    items(list).partition(|it| !has_wrong_scalar(content(it), value));
+                likely.into_iter().chain(others).any(&mut expand)
+            });
         if !is_fit {
             parts.truncate(before);
         }
@@ -232,17 +227,15 @@ impl<'a> Walk<'a> {
             self.path.iter().map(escaped).collect::<String>(),
             self.input.clone(),
         );
-        let before = (self.hidden_errors)(&input).unwrap_or(0);
         [json!(true), json!([[]])].into_iter().all(|replacement| {
             let member = input.pointer_mut(&pointer);
-            member.map(|it| *it = replacement).is_some()
-                && (self.hidden_errors)(&input).is_some_and(|it| it <= before)
+            member.map(|it| *it = replacement).is_some() && (self.accepts)(&input)
         })
     }
 }
 
 /// The present name and the schema of the property that has this name or alias.
-pub(super) fn property<'a>(parts: &[&'a Value], name: &str) -> Option<(&'a String, &'a Value)> {
+fn property<'a>(parts: &[&'a Value], name: &str) -> Option<(&'a String, &'a Value)> {
     parts.iter().find_map(|part| {
         let mut properties = entries(&part["properties"]);
         properties.find(|(own, _)| names_of(part, own).any(|it| it == name))
@@ -259,7 +252,7 @@ fn is_other_variant(parts: &[&Value], name: &str) -> bool {
 }
 
 /// The schema of the members that are no properties, or `None` if no part allows such members.
-pub(super) fn schema_of_any_name<'a>(parts: &[&'a Value]) -> Option<&'a Value> {
+fn schema_of_any_name<'a>(parts: &[&'a Value]) -> Option<&'a Value> {
     parts.iter().find_map(|part| {
         let others = ["additionalProperties", "unevaluatedProperties"]
             .into_iter()
@@ -304,6 +297,31 @@ fn names_of<'a>(object: &'a Value, property: &'a str) -> impl Iterator<Item = &'
     let of_variant = items(&object[ALIASES]).filter(move |_| is_variant);
     let aliases = items(&object["properties"][property][ALIASES]).chain(of_variant);
     aliases.filter_map(Value::as_str).chain([property])
+}
+
+/// Whether a member of an object certainly has another type than its field, which is a plain string, number or boolean.
+fn has_wrong_scalar(schema: &Value, object: &Value) -> bool {
+    entries(&schema["properties"]).any(|(name, field)| {
+        let (Some(value), None) = (object.get(name), field.get(notes::REQUIRED)) else {
+            return false;
+        };
+        match field["type"].as_str() {
+            Some("string") => field.get("format").is_none() && !value.is_string(),
+            Some("boolean") => !value.is_boolean(),
+            Some("integer" | "number") => {
+                let exceeds = |limit: &str, side| {
+                    value
+                        .as_f64()
+                        .partial_cmp(&field[limit].as_f64().or(value.as_f64()))
+                        == Some(side)
+                };
+                !value.is_number()
+                    || exceeds("minimum", Ordering::Less)
+                    || exceeds("maximum", Ordering::Greater)
+            }
+            _ => false,
+        }
+    })
 }
 
 /// Whether the type, the required fields, the tags and the constants of a schema agree with an object, an array or a string.

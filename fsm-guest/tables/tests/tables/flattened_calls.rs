@@ -14,6 +14,13 @@ struct OnlyRead {
     to: With<Contact>,
 }
 
+#[data]
+#[serde(untagged)]
+enum Place {
+    Exact { town: String, zip: u32 },
+    Rough { town: String },
+}
+
 struct Keeper;
 
 #[service]
@@ -29,6 +36,10 @@ impl Keeper {
 
     pub fn send(_: &mut Tx, to: With<Address>) -> Result<bool> {
         Ok(to.it.is_some())
+    }
+
+    pub fn visit(_: &mut Tx, place: Place) -> Result<bool> {
+        Ok(matches!(place, Place::Exact { .. }))
     }
 
     pub fn forward(_: &mut Tx, order: OnlyRead) -> Result<bool> {
@@ -48,11 +59,11 @@ fn no_part_of_an_argument_is_dropped() {
     for (arguments, expected) in [
         (
             json!({"tagged": {"id": 1, "kind": "Mial"}}),
-            "`tagged.kind`",
+            "`kind` would be lost",
         ),
         (
             json!({"tagged": {"id": 1, "email": "a@b"}}),
-            "`tagged.email`",
+            "`email` would be lost",
         ),
         (
             json!({"external": {"id": 1, "Mial": "a@b"}}),
@@ -69,8 +80,16 @@ fn no_part_of_an_argument_is_dropped() {
     }
     for (call, expected) in [
         (
+            r#"{"visit":{"place":{"town":"a","zip":"1"}}}"#,
+            "`place.zip`",
+        ),
+        (
+            r#"{"visit":{"place":{"town":"a","zip":-1}}}"#,
+            "`place.zip`",
+        ),
+        (
             r#"{"send":{"to":{"id":1,"email":"a"}}}"#,
-            "`to.email` would be lost",
+            "to: `email` would be lost",
         ),
         (
             r#"{"forward":{"order":{"to":{"id":1,"email":"a@b"}}}}"#,
@@ -85,6 +104,11 @@ fn no_part_of_an_argument_is_dropped() {
             .message;
         assert!(message.contains(expected), "{message}");
     }
+    let exact = r#"{"visit":{"place":{"town":"a","zip":1}}}"#;
+    assert_eq!(
+        test.host().apply(now.clone(), exact).response.unwrap(),
+        b"true"
+    );
     let both = r#"{"keep":{"external":{"id":1,"Post":"a","Mail":"a@b"}}}"#;
     let message = test.host().apply(now, both).response.unwrap_err().message;
     assert!(message.contains("unknown field"), "{message}");
@@ -125,13 +149,15 @@ with_address!(stricter, crate::readable::Email;
 fn an_activation_finds_the_row_that_fits_no_variant() {
     let reason = refusal::<stricter::V>(&with_rows::<before::V, before::Item>(2));
     assert!(
-        reason.contains("`former.1.email` would be lost: data did not match"),
+        reason.contains("former[1]: `email` would be lost: data did not match"),
         "{reason}"
     );
 }
 
 #[test]
-#[should_panic(expected = "the row [1000] of items cannot be read: `former.1.email` would be lost")]
+#[should_panic(
+    expected = "the row [1000] of items cannot be read: former[1]: `email` would be lost"
+)]
 fn a_call_does_not_read_a_part_of_a_row_that_the_activation_has_not_seen() {
     let test = with_rows::<before::V, before::Item>(1_000);
     let test = test.activate::<stricter::V>().unwrap();
@@ -155,7 +181,7 @@ fn a_conversion_does_not_read_a_part_of_a_row() {
     );
     let reason = refusal::<converted::V>(&with_rows::<before::V, before::Item>(2));
     assert!(
-        reason.contains("`former.1.email` would be lost"),
+        reason.contains("former[1]: `email` would be lost"),
         "{reason}"
     );
 }
@@ -173,10 +199,7 @@ fn an_activation_and_an_import_find_the_field_that_a_type_without_data_drops() {
     derived!(lenient, String);
     derived!(strict, crate::readable::Email);
     let reason = refusal::<strict::V>(&with_rows::<lenient::V, lenient::Item>(2));
-    assert!(
-        reason.contains("`former.1.email` would be lost"),
-        "{reason}"
-    );
+    assert!(reason.contains("`all.1.email` would be lost"), "{reason}");
 
     let mut test = crate::map_keys::importing(Test::<strict::V>::new());
     let mut import = |email| {
@@ -188,4 +211,75 @@ fn an_activation_and_an_import_find_the_field_that_a_type_without_data_drops() {
     import("a@b").unwrap();
     let reason = import("a").unwrap_err().message;
     assert!(reason.contains("`all.0.email` would be lost"), "{reason}");
+}
+
+#[test]
+fn a_write_is_refused_if_a_flattened_field_is_read_back_as_another_value() {
+    version!(shared { #[key] pub id: u8, pub all: Vec<Outer> }
+        #[data] #[derive(Debug, Clone, PartialEq)] #[serde(untagged)]
+        pub enum Outer {
+            Two { two: (), #[serde(flatten)] first: Option<Name>, #[serde(flatten)] second: Option<Name> },
+            Optional { optional: (), #[serde(flatten, skip_serializing_if = "Option::is_none")] it: Option<Nick> },
+            Open { open: (), #[serde(flatten)] nick: Nick, #[serde(flatten)] rest: std::collections::BTreeMap<String, String> },
+        }
+        #[data] #[derive(Debug, Clone, PartialEq)] pub struct Name { pub name: u8 }
+        #[data] #[derive(Debug, Default, Clone, PartialEq)]
+        pub struct Nick { #[serde(skip_serializing_if = "Option::is_none")] nick: Option<String> }
+    );
+    use shared::{Item, Name, Nick, Outer};
+    let mut test = Test::<shared::V>::new();
+    let mut put = |it| {
+        test.run(|tx| {
+            tx.put(&Item {
+                id: 1,
+                all: vec![it],
+            })
+        })
+        .map_err(|it| it.message)
+    };
+    let two = |first, second| Outer::Two {
+        two: (),
+        first,
+        second,
+    };
+    let open = |key: &str| Outer::Open {
+        open: (),
+        nick: Nick::default(),
+        rest: [(key.to_owned(), String::new())].into(),
+    };
+    put(two(Some(Name { name: 1 }), None)).unwrap();
+    put(open("other")).unwrap();
+    for (value, expected) in [
+        (
+            two(None, Some(Name { name: 1 })),
+            "`None` would be read as `Some`",
+        ),
+        (
+            Outer::Optional {
+                optional: (),
+                it: None,
+            },
+            "`None` would be read as `Some`",
+        ),
+        (open("nick"), "would be read into another field"),
+    ] {
+        let message = put(value).unwrap_err();
+        assert!(message.contains(expected), "{message}");
+    }
+}
+
+#[test]
+fn a_flattened_option_keeps_a_required_field() {
+    macro_rules! cancelled {
+        ($module:ident, $by:ty) => {
+            version!($module { #[key] pub id: u8, pub all: Vec<Outer> }
+                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Outer { #[serde(flatten)] it: Option<Cancelled> }
+                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Cancelled { by: $by }
+            );
+        };
+    }
+    cancelled!(required, String);
+    cancelled!(optional, Option<String>);
+    let reason = refusal::<optional::V>(&Test::<required::V>::new());
+    assert!(reason.contains("would read `None` as `Some`"), "{reason}");
 }
