@@ -211,8 +211,8 @@ fn scattered_key(number: usize) -> String {
     format!("data/{number:07}")
 }
 
-/// Fills the disk with keys that have this value, and then deletes every fourth key, with all requests at once.
-async fn fill_and_delete_scattered(client: &Client, value: &str) {
+/// Fills the disk with keys that have this value, and then deletes every fourth key `rounds` times, with all requests at once.
+async fn fill_and_delete_scattered(client: &Client, value: &str, rounds: usize) {
     const BATCH: usize = 100;
     let send = async |then: Vec<Value>| {
         let body = json!({ "then": then }).to_string();
@@ -225,7 +225,9 @@ async fn fill_and_delete_scattered(client: &Client, value: &str) {
     }
     assert!(keys > 10_000, "{keys} keys");
 
-    let deleted: Vec<usize> = (0..keys).step_by(4).collect();
+    let deleted: Vec<usize> = (0..rounds)
+        .flat_map(|first| (first..keys).step_by(4))
+        .collect();
     let delete = async |batch: &[usize]| {
         let delete = |number: &usize| json!({"delete": {"key": scattered_key(*number)}});
         let then: Vec<Value> = batch.iter().map(delete).collect();
@@ -248,7 +250,7 @@ async fn scattered_deletes_do_not_fill_the_disk() {
     cluster.grow_to(1).await;
     let (client, value) = (cluster.client(1), "v".repeat(400));
     raise_quota(&cluster).await;
-    fill_and_delete_scattered(&client, &value).await;
+    fill_and_delete_scattered(&client, &value, 1).await;
     cluster.node_mut(1).kill9();
     cluster.restart(1).await;
     assert_eq!(client.value(&scattered_key(4)).await, None);
@@ -283,7 +285,7 @@ async fn a_renewal_does_not_queue_behind_deletes_that_wait_for_flushes() {
     };
     tokio::select! {
         () = keep => {}
-        () = fill_and_delete_scattered(&client, &value) => renew().await,
+        () = fill_and_delete_scattered(&client, &value, 4) => renew().await,
     }
     expect_no_full_disk(&cluster);
 }
