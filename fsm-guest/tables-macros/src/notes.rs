@@ -189,7 +189,11 @@ fn map_keys(field: &Field) -> Option<TokenStream> {
 }
 
 /// The attribute that describes a flattened `Option`. schemars leaves out which of its fields are required.
-fn flattened_note(field: &Field, name: &str, of_variant: &[Attribute]) -> Option<Attribute> {
+pub(crate) fn flattened_note(
+    field: &Field,
+    name: &str,
+    of_variant: &[Attribute],
+) -> Option<Attribute> {
     let flattened =
         flattened::condition(&field.attrs, &[]).filter(|_| !replaces_schema(&field.attrs))?;
     // The type may exist only in the builds that have the field.

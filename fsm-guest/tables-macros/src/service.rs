@@ -6,12 +6,12 @@ use syn::meta::ParseNestedMeta;
 use syn::parse::{Parse, Parser};
 use syn::spanned::Spanned;
 use syn::{
-    Attribute, Expr, FnArg, Ident, ImplItem, ImplItemFn, ItemImpl, Lit, LitStr, Pat, PatType, Path,
-    Result, ReturnType, Signature, Token, Type, Visibility,
+    Attribute, Expr, Field, FnArg, Ident, ImplItem, ImplItemFn, ItemImpl, Lit, LitStr, Pat,
+    PatType, Path, Result, ReturnType, Signature, Token, Type, Visibility, parse_quote,
 };
 
 use crate::outbox::Outbox;
-use crate::{constant, flattened, misplaced, name_of};
+use crate::{constant, flattened, misplaced, name_of, notes};
 
 const FIRST_PARAMETER: &str =
     "a command begins with `tx: &mut Tx`, and a query with `db: &Db`; remove `pub` from a helper";
@@ -192,6 +192,7 @@ fn call(
     let (ident, name) = (&signature.ident, name_of(&signature.ident)?);
     let is_whole = |it: &Attribute| it.path().is_ident("arguments");
     let whole = parameters.iter().find(|it| it.attrs.iter().any(is_whole));
+    let mut is_plain = false;
     let (arguments, values) = match whole {
         Some(PatType { ty, .. }) if parameters.len() == 1 => (quote!(#ty), vec![quote!(arguments)]),
         Some(whole) => {
@@ -205,14 +206,22 @@ fn call(
             let names = parameters.iter().map(|it| argument(it));
             let names = names.collect::<Result<Vec<&Ident>>>()?;
             let readers = flattened::readers(parameters.iter().map(|it| &it.attrs[..]));
-            let fields = parameters.iter().zip(&names).zip(readers);
+            let fields = parameters.iter().zip(&names).zip(&readers);
             let fields = fields.map(|((PatType { attrs, ty, .. }, name), reader)| {
-                quote!(#(#attrs)* #(#reader)* #name: #ty)
+                parse_quote!(#(#attrs)* #(#reader)* #name: #ty)
             });
+            let fields: Vec<Field> = fields.collect();
+            let notes = fields.iter().zip(&names);
+            let notes = notes
+                .filter_map(|(field, name)| notes::flattened_note(field, &name.to_string(), &[]));
+            // serde would take the fields of a flattened enum or map for unknown fields. The schema finds the unknown ones instead.
+            is_plain = readers.iter().all(Vec::is_empty);
+            let deny = is_plain.then(|| quote!(deny_unknown_fields,));
             structs.push(quote! {
                 #[derive(::rkv_tables::serde::Deserialize, ::rkv_tables::schemars::JsonSchema)]
-                #[serde(crate = "::rkv_tables::serde", deny_unknown_fields, expecting = "an object")]
+                #[serde(crate = "::rkv_tables::serde", #deny expecting = "an object")]
                 #[schemars(crate = "::rkv_tables::schemars")]
+                #(#notes)*
                 #[allow(non_camel_case_types, reason = "it has the name of its function")]
                 struct #type_name { #(#fields),* }
             });
@@ -222,7 +231,7 @@ fn call(
             )
         }
     };
-    let is_own = whole.is_some();
+    let needs_schema = !is_plain;
     let doc = documentation(&function.attrs);
     let result =
         quote_spanned!(returned.span()=> <#returned as ::rkv_tables::generated::Outcome>::Value);
@@ -234,7 +243,7 @@ fn call(
         result: &::rkv_tables::generated::referenced::<#result>,
         run: &|tables, json| {
             #[allow(unused_variables, reason = "there may be none")]
-            let arguments: #arguments = ::rkv_tables::generated::arguments(#name, json, #is_own)?;
+            let arguments: #arguments = ::rkv_tables::generated::arguments(#name, json, #needs_schema)?;
             #reply(<#service>::#ident(tables, #(#values),*))
         },
     }))

@@ -20,7 +20,7 @@ const MAX_READINGS: u32 = 1_000;
 pub(crate) const ODD_VALUE: &str = r#"[true,"",[{"?":null}]]"#;
 
 /// Decodes a row, and encodes the result.
-type Rewrite<'a> = dyn Fn(&[u8]) -> Result<Vec<u8>, String> + 'a;
+pub(crate) type Rewrite<'a> = dyn Fn(&[u8]) -> Result<Vec<u8>, String> + 'a;
 
 /// The type whose maps are checked.
 #[derive(Clone, Copy)]

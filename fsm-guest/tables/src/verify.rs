@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::definition::{IndexInfo, TableInfo};
 use crate::key::{entry, shown};
-use crate::{Db, map_keys, row};
+use crate::{Db, map_keys, outbox, row};
 
 /// Something that is wrong with a row or an index entry.
 #[derive(Debug, Serialize)]
@@ -85,6 +85,17 @@ pub(crate) fn row(
         .zip(&row.values)
         .filter_map(of_index)
         .collect()
+}
+
+/// The fault of a message whose data the function for replies cannot read.
+pub(crate) fn message(table: &TableInfo, map_key: &[u8], stored: &[u8]) -> Option<Fault> {
+    let reason = outbox::operator::unreadable_data(table, stored)?;
+    let (key, name) = (shown(skip(map_key, 1)), table.layout.name);
+    let message = format!(
+        "the message {key} of {name} cannot take a reply, because its data cannot be read: {reason}. Correct the data with \
+         `rkv machine put`, or activate a version that reads it"
+    );
+    Some(Fault::of_row(message, false))
 }
 
 /// The fault of an entry of the index at position `at`. An entry of a row that cannot be read has none.

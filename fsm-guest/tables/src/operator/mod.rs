@@ -384,7 +384,11 @@ pub(crate) fn query(db: &Db<'_>, message: &[u8]) -> Result<Vec<u8>> {
         Some(at) => verify::index_entry(db, table, at, key)
             .into_iter()
             .collect(),
-        None => verify::row(db, table, key, value),
+        None => {
+            let mut faults = verify::row(db, table, key, value);
+            faults.extend(verify::message(table, key, value));
+            faults
+        }
     });
     Ok(json(&Verified {
         faults: faults.collect(),

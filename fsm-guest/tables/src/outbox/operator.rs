@@ -80,6 +80,11 @@ fn check_data(table: &TableInfo, shapes: &Shapes, data: &str) -> Result<()> {
     }
 }
 
+/// Why the function for replies cannot read the data in the row of a message.
+pub(crate) fn unreadable_data(table: &TableInfo, row: &[u8]) -> Option<String> {
+    (Reply::of(table)?.read)(parse::<OutboxMessage>(row).ok()?.data.get()).err()
+}
+
 /// Like [`misreading`], for the row of a message.
 pub(crate) fn misreading_of_row(
     columns: &Columns,

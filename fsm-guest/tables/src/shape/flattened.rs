@@ -1,4 +1,4 @@
-//! The checks of an activation for flattened `Option`s. The schema shows their fields as optional, even the required ones.
+//! The checks of an activation for flattened `Option`s and maps. The schema shows the fields of such an `Option` as optional, even the required ones.
 
 use std::cell::Cell;
 
@@ -6,7 +6,7 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Field, Form, entries, flattened_names, items, notes, parts, referred};
+use super::{Field, Form, Shape, Types, entries, flattened_names, items, notes, parts, referred};
 use crate::definition::is_builtin;
 
 /// The fields of the struct in a flattened `Option`.
@@ -115,8 +115,47 @@ fn own_types(name: &str) -> impl Iterator<Item = Option<&str>> {
         .map(move |it| Some(it).filter(is_own))
 }
 
+/// The values of a flattened map, if the form has no part for them: they can be any JSON, or the map is beside a flattened enum.
+#[derive(Debug, Clone, Default, Eq, Serialize, Deserialize)]
+pub(super) struct Others(Option<Shape>);
+
+/// Modules of earlier releases did not record these values, so they must not make two forms differ.
+impl PartialEq for Others {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Others {
+    pub(super) fn of<'a>(schema: &Value, types: &'a Types, path: &mut Vec<&'a String>) -> Self {
+        let any = schema.get("additionalProperties").filter(|it| **it == true);
+        let values = any.or(schema
+            .get("unevaluatedProperties")
+            .filter(|it| **it != false));
+        Self(values.map(|it| Shape::of(it, types, path)))
+    }
+
+    pub(super) fn is_none(&self) -> bool {
+        self.0.is_none()
+    }
+
+    fn loss(&self, old: &Self) -> Option<String> {
+        let old = old.0.as_ref()?;
+        match &self.0 {
+            None => Some(
+                "the entries of a flattened map are stored, and the new type lacks that map"
+                    .to_owned(),
+            ),
+            Some(new) if new.reads(old) => None,
+            Some(new) => Some(format!(
+                "the values of a flattened map are stored as `{old}`, which `{new}` does not read"
+            )),
+        }
+    }
+}
+
 impl Field {
-    /// If a flattened `Option` of this field could drop values of `old`, the cause as text.
+    /// If a flattened `Option` or map of this field could drop values of `old`, the cause as text.
     pub(crate) fn flattened_loss(&self, old: &Self) -> Option<String> {
         let has = |form: &Form, name: &str| form.parts.contains_key(&format!("properties/{name}"));
         let loss = self.flattened.iter().find_map(|option| {
@@ -126,6 +165,8 @@ impl Field {
             };
             self.shape.find_change(&old.shape, &in_form)
         });
-        loss.or_else(|| Flattened::retyping(&self.flattened, &old.flattened))
+        let of_map = |new: &Form, stored: &Form| new.others.loss(&stored.others);
+        loss.or_else(|| self.shape.find_change(&old.shape, &of_map))
+            .or_else(|| Flattened::retyping(&self.flattened, &old.flattened))
     }
 }

@@ -66,7 +66,7 @@ pub(crate) fn of(type_name: &'static str) -> Option<Rc<Names>> {
 }
 
 impl Names {
-    fn of(describe: Describe) -> Self {
+    pub(crate) fn of(describe: Describe) -> Self {
         const COMPOSITIONS: [&str; 3] = ["allOf", "anyOf", "oneOf"];
         let mut generator = SchemaGenerator::default();
         let schema = describe(&mut generator);

@@ -56,6 +56,8 @@ struct Form {
     alias_of: Option<Box<Form>>,
     #[serde(skip_serializing_if = "skipped::Defaults::is_empty")]
     skipped: skipped::Defaults,
+    #[serde(skip_serializing_if = "flattened::Others::is_none")]
+    others: flattened::Others,
 }
 
 /// A field of a row, or an argument.
@@ -203,6 +205,10 @@ impl Shape {
                     }));
                 }
             }
+            let others = flattened::Others::of(schema, types, path);
+            for form in forms.iter_mut().filter(|_| !others.is_none()) {
+                form.others = others.clone();
+            }
             return Self(forms);
         }
         let constants = constants(schema);
@@ -331,6 +337,7 @@ impl Form {
         }
         let mut form = Self::with("type", kind.clone());
         form.skipped = skipped::Defaults::of(schema);
+        form.others = flattened::Others::of(schema, types, path);
         for (keyword, value) in entries(schema) {
             let mut add = |name: String, part: &Value| {
                 form.parts.insert(name, Shape::of(part, types, path));

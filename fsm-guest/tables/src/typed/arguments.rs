@@ -1,18 +1,18 @@
 //! The arguments and the result of a Rust function.
 
-use schemars::{JsonSchema, SchemaGenerator};
+use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use super::strict;
 use crate::call::list;
 use crate::failure::MALFORMED;
 use crate::layout::json;
+use crate::shape::flattened_names::Names;
 use crate::{Result, refuse};
 
-/// Parses the arguments of the function `name`. Refuses unknown fields at any depth. `is_own` is true if the author
-/// declares the type `A`, and false if the macro does.
+/// Parses the arguments of the function `name`. Refuses unknown fields at any depth. `needs_schema` is false if `A` is a
+/// struct that refuses unknown fields by itself.
 ///
 /// # Errors
 ///
@@ -20,17 +20,10 @@ use crate::{Result, refuse};
 pub fn arguments<A: DeserializeOwned + JsonSchema>(
     name: &str,
     json: &str,
-    is_own: bool,
+    needs_schema: bool,
 ) -> Result<A> {
-    strict::parse(json, is_own).or_else(|reason| {
-        let schema = A::json_schema(&mut SchemaGenerator::default());
-        let properties = schema.get("properties").and_then(Value::as_object);
-        let names = list(
-            properties
-                .into_iter()
-                .flat_map(|it| it.keys())
-                .map(String::as_str),
-        );
+    strict::parse(json, needs_schema).or_else(|reason| {
+        let names = list(Names::of(A::json_schema).fields.iter().map(String::as_str));
         refuse(
             MALFORMED,
             format!("{reason}. The arguments of {name}: {names}"),

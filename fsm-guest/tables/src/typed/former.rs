@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::round_trip::{encode, read_back};
-use super::{Marks, Table, parse};
+use super::{Marks, Table, lost, parse};
 use crate::map_keys::{self, Reader};
 use crate::members::may_be_nested;
 
@@ -25,20 +25,28 @@ pub struct Former<T> {
 }
 
 impl<T: Table> Former<T> {
-    /// Converts a row, and fails if the old or the new type reads two keys of a map as one.
+    /// Converts a row, and fails if the old type drops a nested field, or if the old or the new type reads two keys of a map as one.
     pub(super) fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
         let row = (self.read)(old)?;
         let mut written = None;
         match self.rewrite {
-            Some(rewrite) => expect_distinct_by(rewrite, old)?,
+            Some(rewrite) => {
+                if let Some(again) = expect_distinct_by(rewrite, old)? {
+                    lost::expect_none(T::LAYOUT, old, &again, &rewrite)?;
+                }
+            }
             // Only the converted row can be seen, and the conversion may leave out entries on purpose.
             None => {
                 let reader = Reader {
                     rewrite: &|it| encode(&(self.read)(it)?),
                     converts: true,
                 };
-                map_keys::expect_distinct(old, written.insert(encode(&row)?), reader).map_err(|reason| {
+                let converted = written.insert(encode(&row)?);
+                map_keys::expect_distinct(old, converted, reader).map_err(|reason| {
                     format!("{reason}. If the keys are distinct, put `#[data]` above the old type, so that rkv can see its maps")
+                })?;
+                lost::expect_none(T::LAYOUT, old, converted, reader.rewrite).map_err(|reason| {
+                    format!("{reason}. If the conversion drops it on purpose, put `#[data]` above the old type")
                 })?;
             }
         }
@@ -46,23 +54,25 @@ impl<T: Table> Former<T> {
             return read_back(&row).map(|it| it.json);
         }
         let written = written.map_or_else(|| encode(&row), Ok)?;
-        expect_distinct_by(rewrite::<T>, &written).map(|()| written)
+        expect_distinct_by(rewrite::<T>, &written).map(|_| written)
     }
 }
 
-/// The caller reports a row that cannot be read at all.
-fn expect_distinct_by(rewrite: Rewrite, row: &[u8]) -> Result<(), String> {
+/// Returns the rewritten row, if it has nested objects. The caller reports a row that cannot be read at all.
+fn expect_distinct_by(rewrite: Rewrite, row: &[u8]) -> Result<Option<Vec<u8>>, String> {
     let reader = Reader {
         rewrite: &rewrite,
         converts: false,
     };
     match may_be_nested(row).then(|| rewrite(row)) {
-        Some(Ok(written)) => map_keys::expect_distinct(row, &written, reader),
-        _ => Ok(()),
+        Some(Ok(written)) => {
+            map_keys::expect_distinct(row, &written, reader).map(|()| Some(written))
+        }
+        _ => Ok(None),
     }
 }
 
-pub(super) type Rewrite = fn(&[u8]) -> Result<Vec<u8>, String>;
+type Rewrite = fn(&[u8]) -> Result<Vec<u8>, String>;
 
 pub(super) fn rewrite<T: Serialize + DeserializeOwned + JsonSchema>(
     json: &[u8],

@@ -5,10 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::former::Rewrite;
 use crate::call::brief;
 use crate::definition::Layout;
-use crate::map_keys::ODD_VALUE;
+use crate::map_keys::{ODD_VALUE, Rewrite};
 use crate::members::{MAX_DEPTH, children, may_be_nested, without_order};
 
 /// The number of different names that are tried in one row. Each one needs a reading of the whole row.
@@ -17,12 +16,13 @@ const MAX_NAMES: usize = 32;
 /// Values that say nothing more than an absent member.
 const EMPTY: [&str; 3] = ["null", "[]", "{}"];
 
-/// `written` is the result of `rewrite` for `row`. Fields that the table does not have are left alone, because a write keeps them.
+/// `written` is the result of `rewrite` for `row`. Top-level fields that it lacks are left alone: a write keeps them, and the plan of
+/// a conversion lists them.
 pub(super) fn expect_none(
     layout: &Layout,
     row: &[u8],
     written: &[u8],
-    rewrite: Rewrite,
+    rewrite: &Rewrite<'_>,
 ) -> Result<(), String> {
     if row == written || !may_be_nested(row) {
         return Ok(());
@@ -35,11 +35,15 @@ pub(super) fn expect_none(
         path: Vec::new(),
         tried: BTreeSet::new(),
     };
-    let (given, results) = (members(row.trim()), members(&written));
-    for field in layout.fields {
-        let given = given.get(field.stored).or(given.get(field.name));
-        if let Some((given, result)) = given.zip(results.get(field.name)) {
-            search.path = vec![field.name.to_owned()];
+    let results = members(&written);
+    for (stored, given) in members(row.trim()) {
+        let field = layout.fields.iter().find(|it| it.stored == stored);
+        let name = field
+            .map(|it| it.name)
+            .filter(|it| results.contains_key(*it))
+            .unwrap_or(&stored);
+        if let Some(result) = results.get(name) {
+            search.path = vec![name.to_owned()];
             search.value(given, result)?;
         }
     }
@@ -56,7 +60,7 @@ fn members(json: &str) -> BTreeMap<String, &str> {
 struct Search<'a> {
     row: &'a str,
     written: &'a str,
-    rewrite: Rewrite,
+    rewrite: &'a Rewrite<'a>,
     path: Vec<String>,
     tried: BTreeSet<String>,
 }

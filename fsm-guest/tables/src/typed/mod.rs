@@ -143,7 +143,7 @@ impl<T: Table> RowType for Typed<T> {
     }
 
     fn check_read(&self, json: &[u8], read: &Row) -> Result<(), String> {
-        lost::expect_none(T::LAYOUT, json, &read.json, former::rewrite::<T>)
+        lost::expect_none(T::LAYOUT, json, &read.json, &former::rewrite::<T>)
     }
 
     fn read_strictly(&self, json: &str) -> Result<Row, String> {

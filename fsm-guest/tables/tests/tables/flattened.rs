@@ -1,7 +1,7 @@
 //! Changes of a flattened `Option` in stored rows.
 
 use rkv_tables::Test;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{refusal, version};
 
@@ -71,6 +71,8 @@ fn a_field_of_a_flattened_option_neither_moves_to_another_one_nor_gets_a_stricte
         .activate::<respelled::V>()
         .unwrap();
 }
+
+type Rest<T> = std::collections::BTreeMap<String, T>;
 
 /// Stands for a type that has the schema of a `u8`, and may refuse some numbers.
 type Level = u8;
@@ -200,6 +202,26 @@ fn a_field_of_an_untagged_enum_in_a_flattened_option_is_not_widened() {
     with_count!(wider, u128);
     let reason = refusal::<wider::V>(&Test::<before::V>::new());
     assert!(reason.contains("does not read"), "{reason}");
+}
+
+#[test]
+fn a_flattened_map_is_not_removed() {
+    macro_rules! with_rest {
+        ($module:ident { $($first:tt)* } { $($second:tt)* }) => {
+            version!($module { #[key] pub id: u8, pub plain: Vec<Plain>, pub tagged: Vec<Tagged> }
+                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Plain { size: u8, $($first)* }
+                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Tagged { #[serde(flatten)] kind: Kind, $($second)* }
+                #[data] #[derive(Debug, Clone, PartialEq)] pub enum Kind { Small(u8), Large(u8) }
+            );
+        };
+    }
+    with_rest!(both { #[serde(flatten)] rest: Rest<Value> } { #[serde(flatten)] rest: Rest<u8> });
+    with_rest!(first { #[serde(flatten)] rest: Rest<Value> } {});
+    with_rest!(second {} { #[serde(flatten)] rest: Rest<u8> });
+    let test = Test::<both::V>::new().activate::<both::V>().unwrap();
+    for reason in [refusal::<first::V>(&test), refusal::<second::V>(&test)] {
+        assert!(reason.contains("the new type lacks that map"), "{reason}");
+    }
 }
 
 mod other {

@@ -42,6 +42,14 @@ impl Keeper {
         Ok(matches!(place, Place::Exact { .. }))
     }
 
+    pub fn mail(
+        _: &mut Tx,
+        #[serde(flatten)] to: Tagged,
+        #[serde(flatten)] copy: Option<Place>,
+    ) -> Result<bool> {
+        Ok(matches!(to, Tagged::Mail { .. }) && copy.is_some())
+    }
+
     pub fn forward(_: &mut Tx, order: OnlyRead) -> Result<bool> {
         Ok(order.to.it.is_some())
     }
@@ -78,7 +86,20 @@ fn no_part_of_an_argument_is_dropped() {
         let message = call(arguments).unwrap_err().message;
         assert!(message.contains(expected), "{message}");
     }
+    let mail = r#"{"mail":{"kind":"Mail","email":"a@b","town":"a"}}"#;
+    assert_eq!(
+        test.host().apply(now.clone(), mail).response.unwrap(),
+        b"true"
+    );
     for (call, expected) in [
+        (
+            r#"{"mail":{"kind":"Mail","email":"a@b","twon":"a"}}"#,
+            "unknown field `twon`",
+        ),
+        (
+            r#"{"mail":{"kind":"Mail","email":"a@b","town":1}}"#,
+            "`town` would be lost",
+        ),
         (
             r#"{"visit":{"place":{"town":"a","zip":"1"}}}"#,
             "`place.zip`",
@@ -187,7 +208,7 @@ fn a_conversion_does_not_read_a_part_of_a_row() {
 }
 
 #[test]
-fn an_activation_and_an_import_find_the_field_that_a_type_without_data_drops() {
+fn an_activation_a_conversion_and_an_import_find_the_field_that_a_type_without_data_drops() {
     macro_rules! derived {
         ($module:ident, $text:ty) => {
             with_address!($module, $text;
@@ -200,6 +221,24 @@ fn an_activation_and_an_import_find_the_field_that_a_type_without_data_drops() {
     derived!(strict, crate::readable::Email);
     let reason = refusal::<strict::V>(&with_rows::<lenient::V, lenient::Item>(2));
     assert!(reason.contains("`all.1.email` would be lost"), "{reason}");
+
+    macro_rules! converted {
+        ($module:ident, $($serialize:path)?) => {
+            with_address!($module (version = 2, from = Old), crate::readable::Email;
+                #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, JsonSchema)]
+                pub struct Outer { #[serde(flatten)] it: Option<Address> }
+                #[derive(serde::Deserialize, JsonSchema, $($serialize)?)]
+                pub struct Old { id: u32, #[serde(rename = "former")] all: Vec<Outer> }
+                impl From<Old> for Item {
+                    fn from(old: Old) -> Self { Self { id: old.id, all: old.all } }
+                }
+            );
+            let reason = refusal::<$module::V>(&with_rows::<lenient::V, lenient::Item>(2));
+            assert!(reason.contains(".1.email` would be lost"), "{reason}");
+        };
+    }
+    converted!(with_serialize, serde::Serialize);
+    converted!(without_serialize,);
 
     let mut test = crate::map_keys::importing(Test::<strict::V>::new());
     let mut import = |email| {

@@ -133,3 +133,49 @@ fn a_reply_with_a_wrong_value_in_a_flattened_option_is_refused() {
         assert!(answer.contains(expected), "{answer}");
     }
 }
+
+#[test]
+fn verify_finds_a_message_that_the_activation_has_not_read() {
+    macro_rules! with_address {
+        ($module:ident, $text:ty) => {
+            mod $module {
+                type Text = $text;
+
+                #[rkv_tables::data]
+                pub struct Letter {
+                    pub to: Text,
+                }
+            }
+        };
+    }
+    with_address!(lenient, String);
+    with_address!(strict, crate::readable::Email);
+    asking!(Lenient, lenient::Letter);
+    asking!(Strict, strict::Letter);
+
+    let mut test = Test::<Lenient>::new();
+    let mut letters = std::iter::repeat_n("a@b", 1_000).chain(["a"]);
+    let send = |tx: &mut Tx, to: &str| tx.send(Lenient::PAY, &lenient::Letter { to: to.into() });
+    test.run(|tx| letters.try_for_each(|to| send(tx, to)))
+        .unwrap();
+    let mut test = test.activate::<Strict>().unwrap();
+    let (mut faults, mut query) = (Vec::new(), json!({"verify": {"table": "pay"}}));
+    loop {
+        let page = crate::inquire(&mut test, query.clone());
+        faults.extend(
+            page["faults"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(Value::to_string),
+        );
+        if page["after"].is_null() {
+            break;
+        }
+        query["verify"]["after"] = page["after"].clone();
+    }
+    assert!(
+        matches!(&faults[..], [one] if one.contains("[1001] of pay cannot take a reply")),
+        "{faults:?}"
+    );
+}
