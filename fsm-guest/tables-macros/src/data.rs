@@ -4,7 +4,7 @@ use proc_macro2::TokenStream;
 use quote::quote;
 use syn::{Attribute, Error, Fields, Item, Result, parse_quote};
 
-use crate::flattened::Owner;
+use crate::flattened::{Owner, borrows_static};
 use crate::{misplaced, notes, untagged};
 
 /// Inserts the derives first, because the author's `#[serde(..)]` attributes must follow the derive that defines them.
@@ -39,9 +39,9 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
                 &it.generics,
             );
             let owner = Owner {
-                name: &it.ident,
                 generics: &it.generics,
                 attributes: &[&it.attrs],
+                borrows_static: borrows_static(it.fields.iter()),
             };
             owner.watch(&mut it.fields);
             let inner = match &it.fields {
@@ -84,9 +84,10 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
                 )
             });
             notes::add_fields(&mut it.attrs, variants, &it.generics);
+            let borrows_static = borrows_static(it.variants.iter().flat_map(|it| &it.fields));
             for variant in &mut it.variants {
                 let owner = Owner {
-                    name: &it.ident,
+                    borrows_static,
                     generics: &it.generics,
                     attributes: &[&it.attrs, &variant.attrs],
                 };

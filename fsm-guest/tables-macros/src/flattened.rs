@@ -1,10 +1,13 @@
 //! Gives each flattened field the functions with which `rkv-tables` notices that serde loses or moves its members.
 
 use proc_macro2::{Ident, TokenStream};
-use quote::{ToTokens, quote};
-use syn::{Attribute, Field, Fields, Generics, parse_quote};
+use quote::{format_ident, quote};
+use syn::{Attribute, Field, Fields, Generics, Type, parse_quote};
 
-use crate::syntax::{conditions_of, contains_word, remove_option, serde_options};
+use crate::syntax::{
+    conditions_of, contains_word, has_option, last_segment, remove_option, serde_options,
+    type_arguments, type_name,
+};
 
 /// The options with which a field is not read, or not written, by the code of its type.
 const OWN_READING: [&str; 4] = ["with", "deserialize_with", "skip", "skip_deserializing"];
@@ -48,10 +51,29 @@ pub(crate) fn readers<'a>(fields: impl Iterator<Item = &'a [Attribute]>) -> Vec<
 
 /// The type that has the fields.
 pub(crate) struct Owner<'a> {
-    pub(crate) name: &'a Ident,
     pub(crate) generics: &'a Generics,
     /// The attributes of the type, and those of the variant.
     pub(crate) attributes: &'a [&'a [Attribute]],
+    /// The result of [`borrows_static`].
+    pub(crate) borrows_static: bool,
+}
+
+/// Whether serde implements `Deserialize<'static>` for a type with these fields, instead of `Deserialize<'de>`.
+pub(crate) fn borrows_static<'a>(mut fields: impl Iterator<Item = &'a Field>) -> bool {
+    fields.any(|field| {
+        let name = type_name(&field.ty);
+        let content = name
+            .split_once("Option<")
+            .and_then(|it| it.1.strip_suffix('>'));
+        let is_implied = ["&'staticstr", "&'static[u8]"].contains(
+            &content
+                .filter(|_| is_named(&field.ty, "Option"))
+                .unwrap_or(&name),
+        );
+        let is_borrowed =
+            is_implied || (has_option(&field.attrs, &["borrow"]) && name.contains("'static"));
+        is_borrowed && !has_option(&field.attrs, &["skip", "skip_deserializing"])
+    })
 }
 
 impl Owner<'_> {
@@ -59,24 +81,44 @@ impl Owner<'_> {
     pub(crate) fn watch(&self, fields: &mut Fields) {
         let readers = readers(fields.iter().map(|it| &it.attrs[..]));
         for (position, (field, reader)) in fields.iter_mut().zip(readers).enumerate() {
-            let conditions = [OWN_READING, OWN_WRITING].map(|own| condition(&field.attrs, &own));
-            let [Some(if_read), Some(if_written)] = conditions else {
+            // A variant can be skipped, or have its own functions, too.
+            let of_variant = self.attributes.iter().skip(1).copied().flatten();
+            let all: Vec<_> = of_variant.chain(&field.attrs).cloned().collect();
+            let [Some(if_read), Some(if_written)] =
+                [OWN_READING, OWN_WRITING].map(|own| condition(&all, &own))
+            else {
                 continue;
             };
+            let lifetime = if self.borrows_static {
+                quote!('static)
+            } else {
+                quote!('de)
+            };
+            let bounds = [
+                self.bound(
+                    field,
+                    ["deserialize", "serialize"],
+                    &quote!(Deserialize<#lifetime>),
+                    &if_read,
+                ),
+                self.bound(
+                    field,
+                    ["serialize", "deserialize"],
+                    &quote!(Serialize),
+                    &if_written,
+                ),
+            ];
             // A flattened `None` writes nothing anyway, and the writer must see it.
-            let skips = serde_options(&field.attrs, "skip_serializing_if");
-            if skips
-                .iter()
-                .flatten()
-                .any(|it| it.value().ends_with("Option::is_none"))
-            {
+            let skip = serde_options(&field.attrs, "skip_serializing_if")
+                .pop()
+                .flatten();
+            if let Some(skip) = skip.filter(|it| it.value().ends_with("Option::is_none")) {
                 remove_option(&mut field.attrs, "skip_serializing_if");
+                field.attrs.push(
+                    parse_quote!(#[cfg_attr(not(#if_written), serde(skip_serializing_if = #skip))]),
+                );
             }
             let writer = format!("::rkv_tables::generated::write_flattened::<{position}, _, _>");
-            let bounds = [
-                self.bound(field, "deserialize", &quote!(Deserialize<'de>), &if_read),
-                self.bound(field, "serialize", &quote!(Serialize), &if_written),
-            ];
             field.attrs.extend(reader);
             field
                 .attrs
@@ -85,37 +127,65 @@ impl Owner<'_> {
         }
     }
 
-    /// serde infers no bounds from a field with its own function. `direction` is "serialize" or "deserialize".
+    /// The bounds that serde infers from a field only if that field has no function of its own. None if the author gives bounds for this
+    /// `direction`, or for both.
     fn bound(
         &self,
         field: &Field,
-        direction: &str,
+        [direction, other]: [&str; 2],
         of: &TokenStream,
         condition: &TokenStream,
     ) -> Option<Attribute> {
-        let ty = field.ty.to_token_stream();
-        let has = |name: &&Ident| contains_word(ty.clone(), &|word| word == *name);
-        let parameters = self.generics.type_params().map(|it| &it.ident);
-        let parameters: Vec<_> = parameters.filter(has).collect();
-        let mut attributes = self.attributes.iter().copied().chain([&field.attrs[..]]);
-        if parameters.is_empty() || attributes.any(|it| has_bounds(it, direction)) {
+        let has_bounds = |attributes: &[Attribute]| {
+            let has = |name| contains_word(quote!(#(#attributes)*), &|word| word == name);
+            !conditions_of(attributes, &["bound"]).is_empty() && (has(direction) || !has(other))
+        };
+        let parameters = self.parameters_in(&field.ty);
+        if parameters.is_empty()
+            || has_bounds(&field.attrs)
+            || self.attributes.iter().any(|it| has_bounds(it))
+        {
             return None;
         }
-        // A bound on a type that contains its owner would depend on itself. serde takes bounds as text, which cannot hold `$crate`.
-        let is_unusable = |word: &Ident| word == self.name || word == "Self" || word == "$crate";
-        let bounds = match contains_word(ty.clone(), &is_unusable) {
-            true => quote!(#(#parameters: ::rkv_tables::serde::#of),*),
-            false => quote!(#ty: ::rkv_tables::serde::#of),
-        };
-        let (bounds, direction) = (bounds.to_string(), Ident::new(direction, self.name.span()));
+        let bounds = quote!(#(#parameters: ::rkv_tables::serde::#of),*).to_string();
+        let direction = format_ident!("{direction}");
         Some(parse_quote!(#[cfg_attr(#condition, serde(bound(#direction = #bounds)))]))
+    }
+
+    /// The type parameters, and their associated types, that occur in `ty` outside of a `PhantomData`.
+    fn parameters_in<'a>(&self, ty: &'a Type) -> Vec<&'a Type> {
+        let is_parameter = |name: &Ident| self.generics.type_params().any(|it| it.ident == *name);
+        let (mut unread, mut found) = (vec![ty], Vec::new());
+        while let Some(ty) = unread.pop() {
+            match ty {
+                Type::Path(_) if is_named(ty, "PhantomData") => {}
+                Type::Path(path)
+                    if path.qself.is_none() && is_parameter(&path.path.segments[0].ident) =>
+                {
+                    found.push(ty)
+                }
+                Type::Path(path) => {
+                    unread.extend(path.qself.iter().map(|it| &*it.ty));
+                    unread.extend(
+                        path.path
+                            .segments
+                            .iter()
+                            .flat_map(|it| type_arguments(&it.arguments)),
+                    );
+                }
+                Type::Tuple(it) => unread.extend(&it.elems),
+                Type::Array(it) => unread.push(&it.elem),
+                Type::Group(it) => unread.push(&it.elem),
+                Type::Paren(it) => unread.push(&it.elem),
+                Type::Reference(it) => unread.push(&it.elem),
+                Type::Slice(it) => unread.push(&it.elem),
+                _ => {}
+            }
+        }
+        found
     }
 }
 
-/// Whether these attributes have `bound = ".."`, or a `bound(..)` for this direction.
-fn has_bounds(attributes: &[Attribute], direction: &str) -> bool {
-    let has_direction = || contains_word(quote!(#(#attributes)*), &|word| word == direction);
-    serde_options(attributes, "bound")
-        .iter()
-        .any(|it| it.is_some() || has_direction())
+fn is_named(ty: &Type, name: &str) -> bool {
+    last_segment(ty).is_some_and(|it| it.ident == name)
 }

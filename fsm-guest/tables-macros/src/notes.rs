@@ -9,6 +9,7 @@ use syn::{Attribute, ExprPath, Field, Fields, Generics, Ident, Member, Type, par
 use crate::flattened;
 use crate::syntax::{
     contains_word, has_option, last_segment, remove_option, serde_options, type_arguments,
+    type_name,
 };
 
 /// Adds the `#[serde(alias)]` of a variant or field, which may be its former name. Returns whether there is any.
@@ -18,11 +19,6 @@ pub(crate) fn add_aliases(attributes: &mut Vec<Attribute>) -> bool {
         attributes.push(parse_quote!(#[schemars(extend("x-aliases" = [#(#aliases),*]))]));
     }
     !aliases.is_empty()
-}
-
-/// A type as the author wrote it, without spaces.
-pub(crate) fn type_name(ty: &Type) -> String {
-    ty.to_token_stream().to_string().replace(' ', "")
 }
 
 /// Adds the type of each field, because another type can have the same schema, and each default that is not stored.
@@ -71,6 +67,15 @@ pub(crate) fn add_fields<'a>(
             let has_default =
                 has_option(&field.attrs, &["default"]) || has_option(attributes, &["default"]);
             let has_deserializer = has_option(&field.attrs, &["with", "deserialize_with"]);
+            if has_deserializer
+                && has_default
+                && field.ident.is_some()
+                && !has_option(&field.attrs, &["flatten"])
+            {
+                field
+                    .attrs
+                    .push(parse_quote!(#[schemars(extend("x-note deserializer" = true))]));
+            }
             if has_deserializer && !has_default && field.ident.is_some() {
                 field
                     .attrs

@@ -66,6 +66,11 @@ pub(crate) fn remove_option(attributes: &mut [Attribute], name: &str) {
     }
 }
 
+/// A type as the author wrote it, without spaces.
+pub(crate) fn type_name(ty: &Type) -> String {
+    ty.to_token_stream().to_string().replace(' ', "")
+}
+
 pub(crate) fn last_segment(ty: &Type) -> Option<&PathSegment> {
     match ty {
         Type::Path(path) => path.path.segments.last(),

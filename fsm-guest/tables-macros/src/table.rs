@@ -225,7 +225,7 @@ impl Table {
         };
         let stored = name_of(self.alias.as_ref().unwrap_or(name))?;
         let fields = self.fields.iter().map(|Field { name, stored, ty, .. }| {
-            let type_name = crate::notes::type_name(ty);
+            let type_name = crate::syntax::type_name(ty);
             quote!(::rkv_tables::untyped::FieldInfo { name: #name, stored: #stored, type_name: #type_name })
         });
         let (name, version, emits_changes) = (name_of(name)?, self.version()?, self.emits_changes);

@@ -229,7 +229,7 @@ impl Tx<'_> {
     /// # Errors
     ///
     /// [`TOO_LONG`] if the data has more than 1 MiB. [`MALFORMED`] if the data could not be read back.
-    pub fn send<T: Serialize + DeserializeOwned>(
+    pub fn send<T: Serialize + DeserializeOwned + JsonSchema>(
         &mut self,
         outbox: Outbox<T>,
         data: &T,
@@ -242,7 +242,7 @@ impl Tx<'_> {
     /// # Errors
     ///
     /// As [`send`](Self::send), and [`TOO_LONG`] if the key has more than 1 KiB.
-    pub fn send_in_order<T: Serialize + DeserializeOwned>(
+    pub fn send_in_order<T: Serialize + DeserializeOwned + JsonSchema>(
         &mut self,
         outbox: Outbox<T>,
         key: impl Display,
@@ -251,7 +251,7 @@ impl Tx<'_> {
         self.send_typed(outbox.name, Some(key.to_string()), data)
     }
 
-    fn send_typed<T: Serialize + DeserializeOwned>(
+    fn send_typed<T: Serialize + DeserializeOwned + JsonSchema>(
         &mut self,
         outbox: &str,
         key: Option<String>,

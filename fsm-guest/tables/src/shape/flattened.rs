@@ -58,6 +58,16 @@ impl Flattened {
             .collect()
     }
 
+    /// Whether the member `name` of an object with these schemas belongs to a flattened `Option` that lacks a required field.
+    pub(crate) fn is_incomplete(parts: &[&Value], object: &Value, name: &str) -> bool {
+        let mut options = notes::all(parts).filter(|it| it.0.starts_with("flattened "));
+        options.any(|(_, option)| {
+            let mut required = items(&option["required"]).filter_map(Value::as_str);
+            items(&option["all"]).any(|it| it == name)
+                && required.any(|it| object.get(it).is_none())
+        })
+    }
+
     /// Describes a stored field that this `Option` would drop. `was_declared` tells the fields of the stored object, and `former`
     /// has the flattened `Option`s of the module that has written it.
     pub(crate) fn loss(

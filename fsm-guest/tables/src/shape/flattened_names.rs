@@ -39,6 +39,10 @@ pub(crate) fn within<T: JsonSchema, R>(read: impl FnOnce() -> R) -> R {
     result
 }
 
+pub(crate) fn is_within() -> bool {
+    OUTERMOST.get().is_some()
+}
+
 pub(super) fn register<T: JsonSchema>() {
     REGISTERED.with_borrow_mut(|all| all.insert(type_name::<T>(), T::json_schema));
 }

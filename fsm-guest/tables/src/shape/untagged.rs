@@ -33,6 +33,11 @@ pub fn note_checked(schema: &mut Schema) {
     }
 }
 
+/// Whether these are the variants of an untagged enum that reports its variant.
+pub(crate) fn is_of_data(variants: &Value) -> bool {
+    variants[0][CHECKED] == true
+}
+
 /// Whether the schema is that of an untagged enum which does not report its variant, and whose variants overlap.
 pub(super) fn is_ambiguous(schema: &Value, types: &Types) -> bool {
     // An empty object stands for the `None` of a flattened `Option`.

@@ -53,8 +53,9 @@ pub fn write_flattened<const POSITION: usize, T: Serialize, S: Serializer>(
     if let Some(found) = FOUND.take() {
         let json = serde_json::to_string(value).unwrap_or_default();
         FOUND.set(Some(found));
-        let members = (json != "null").then(|| children(&json).map_or(0, |it| it.len()));
         let (position, type_name) = (POSITION, type_name::<T>());
+        let members = (json != "null" || is_optional_map(type_name))
+            .then(|| children(&json).map_or(0, |it| it.len()));
         Mark::Flattened {
             members,
             position,
@@ -63,6 +64,12 @@ pub fn write_flattened<const POSITION: usize, T: Serialize, S: Serializer>(
         .record();
     }
     value.serialize(to)
+}
+
+/// A flattened `None` of such a type is read as an empty map, which says the same.
+fn is_optional_map(type_name: &str) -> bool {
+    let content = type_name.split(['<', '>']).nth(1);
+    content.is_some_and(|it| it.ends_with("Map") || it.ends_with("::Value"))
 }
 
 /// The ambiguous parts of a value. They are sorted, because a set may change its order.

@@ -6,6 +6,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::iter;
 
+use schemars::JsonSchema;
 use serde::de::value::MapDeserializer;
 use serde::{Deserialize, Deserializer, de};
 
@@ -16,6 +17,19 @@ use crate::shape::flattened_names;
 thread_local! {
     /// For each object whose last flattened field is still to be read, the earlier ones. serde passes nothing from one field to the next.
     static UNFINISHED: RefCell<Vec<Vec<Part>>> = const { RefCell::new(Vec::new()) };
+    /// The last error about a lost member, while [`read_whole`] runs.
+    static LAST_LOSS: RefCell<Option<String>> = const { RefCell::new(None) };
+}
+
+/// Runs `read`, which decodes a `T`. Also fails if an untagged enum has hidden the error about a lost member, and has taken another
+/// variant than plain serde would.
+pub(super) fn read_whole<T: JsonSchema>(
+    read: impl FnOnce() -> Result<T, String>,
+) -> Result<T, String> {
+    LAST_LOSS.take();
+    let value = flattened_names::within::<T, _>(read);
+    let hidden = LAST_LOSS.take();
+    value.and_then(|value| hidden.map_or(Ok(value), |it| Err(brief(&it))))
 }
 
 /// The `deserialize_with` of each flattened field of a `#[data]` type. `T` need not be an `Option`. The constants give the place of
@@ -38,6 +52,7 @@ where
     if !IS_LAST {
         UNFINISHED.with_borrow_mut(|all| all.push(parts));
     } else if let Some(message) = parts.iter().find_map(|it| it.loss(&parts)) {
+        LAST_LOSS.set(Some(message.clone()));
         return Err(de::Error::custom(message));
     }
     Ok(value)
@@ -50,6 +65,7 @@ impl Drop for Caches {
     fn drop(&mut self) {
         // An object stays unfinished if a field with its own deserializer fails.
         UNFINISHED.take();
+        LAST_LOSS.take();
         flattened_names::forget();
     }
 }
@@ -69,15 +85,6 @@ struct Failure {
     error: String,
     /// Whether an empty object gives the same error.
     is_usual: bool,
-}
-
-/// Why a type reads a member.
-#[derive(PartialEq, PartialOrd)]
-enum Claim {
-    None,
-    /// The type takes all members.
-    AsEntry,
-    ByName,
 }
 
 impl Part {
@@ -120,28 +127,26 @@ impl Part {
                 all.iter()
                     .filter(|it| it.failure.is_none() && it.given.contains(*name))
             };
-            // This usual case needs no schema.
-            if readers().any(|it| it.is_selective) {
-                return false;
-            }
-            let own = self.claim(name);
-            own != Claim::None && readers().all(|it| it.claim(name) < own)
+            // The first test decides the usual case without a schema.
+            !readers().any(|it| it.is_selective)
+                && self.claims(name)
+                && !readers().any(|it| it.claims(name))
         };
         let name = self.given.iter().find(is_lost)?;
         Some(format!("`{}` would be lost: {error}", brief(name)))
     }
 
-    fn claim(&self, name: &str) -> Claim {
+    /// Whether the type reads a member that it is given.
+    fn claims(&self, name: &str) -> bool {
         if self.is_selective {
-            return Claim::ByName;
+            return true;
         }
-        match (flattened_names::of(self.type_name), &self.failure) {
-            (Some(names), _) if names.fields.contains(name) => Claim::ByName,
-            (Some(names), _) if names.takes_any => Claim::AsEntry,
-            (Some(_), _) => Claim::None,
-            // Without a schema, only the error can show that the type has found one of its members.
-            (None, Some(failure)) if failure.is_usual => Claim::None,
-            (None, _) => Claim::ByName,
+        match flattened_names::of(self.type_name) {
+            Some(names) => names.takes_any || names.fields.contains(name),
+            // The type has no schema of its own.
+            None if flattened_names::is_within() => true,
+            // The service decodes a text by itself, so only the error can show that the type has found one of its members.
+            None => self.failure.as_ref().is_none_or(|it| !it.is_usual),
         }
     }
 }

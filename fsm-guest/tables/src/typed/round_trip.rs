@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Marks, Table, parse, parse_without_schema, strict, with_json};
+use super::{Marks, Table, parse, strict, with_json};
 use crate::call::brief;
 use crate::definition::Row;
 use crate::layout::json;
@@ -18,9 +18,11 @@ pub(super) fn read_back<T: Table>(row: &T) -> Result<Row, String> {
 }
 
 /// Encodes the data of a message. An outbox without replies needs the check too, because a later version may add replies.
-pub(crate) fn encode_data<T: Serialize + DeserializeOwned>(data: &T) -> Result<Vec<u8>, String> {
+pub(crate) fn encode_data<T: Serialize + DeserializeOwned + JsonSchema>(
+    data: &T,
+) -> Result<Vec<u8>, String> {
     let written = encode(data)?;
-    expect_same(data, &written, &parse_without_schema::<T>(&written)?).map(|_| written)
+    expect_same(data, &written, &parse::<T>(&written)?).map(|_| written)
 }
 
 /// Fails unless `T` reads all of the data of a message without the alias of a field. Accepts the fields that `T` writes without

@@ -10,9 +10,11 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::read_whole;
 use crate::call::{brief, without_position};
 use crate::members::may_be_nested;
-use crate::shape::{ALIASES, Types, constants, entries, flattened_names, items, notes, referred};
+use crate::shape::flattened::Flattened;
+use crate::shape::{ALIASES, Types, constants, entries, items, notes, referred, untagged};
 
 /// Bounds the expansion of a schema that refers to itself.
 const MAX_REFERENCES: usize = 16;
@@ -64,7 +66,7 @@ pub(super) fn contains(whole: &Value, part: &Value) -> bool {
 fn parse_unbuffered<T: DeserializeOwned + JsonSchema>(json: &str) -> Result<T, String> {
     let mut unknown = None;
     let note = |path: serde_ignored::Path<'_>| unknown = Some(path.to_string().replace(".?", ""));
-    let parsed = flattened_names::within::<T, _>(|| {
+    let parsed = read_whole(|| {
         let parsed =
             serde_ignored::deserialize(&mut serde_json::Deserializer::from_str(json), note);
         parsed.map_err(|error| locate::<T>(json.as_bytes(), &error))
@@ -101,7 +103,7 @@ fn unknown_to_schema<T: DeserializeOwned + JsonSchema>(
         types: generator.definitions(),
         input: &input,
         is_exact: written.is_some(),
-        accepts: |value| flattened_names::within::<T, _>(|| T::deserialize(value).is_ok()),
+        accepts: |value| read_whole(|| T::deserialize(value).map_err(|_| String::new())).is_ok(),
         aliases: BTreeSet::new(),
         path: Vec::new(),
     };
@@ -164,7 +166,9 @@ impl<'a> Walk<'a> {
                 (Some((_, own)), _) if own.get("const").is_some() => false,
                 // A flattened `Option` or an untagged enum can ignore a declared field that it cannot read.
                 (Some((_, own)), _) => {
-                    (is_unwritten && !is_default(own, member) && self.is_ignored(schema, name))
+                    let is_suspect = (is_unwritten && !is_default(own, member))
+                        || (!member.is_null() && Flattened::is_incomplete(&parts, value, name));
+                    (is_suspect && self.is_ignored(schema, name))
                         || self.has_unknown(own, member, written)
                 }
                 (None, Some(own)) => is_unwritten || self.has_unknown(own, member, written),
@@ -205,9 +209,15 @@ impl<'a> Walk<'a> {
             .all(&mut expand)
             && variants.all(|list| {
                 // An untagged enum passes over a variant that has a wrong value, and the next one may ignore that field.
-                let content = |it: &'a Value| referred(it, self.types).map_or(it, |it| it.1);
-                let (likely, others): (Vec<_>, Vec<_>) =
-                    items(list).partition(|it| !has_wrong_scalar(content(it), value));
+                // Only the notes of `#[data]` show which fields have their own deserializer.
+                let has_wrong = |it: &'a Value| match referred(it, self.types) {
+                    Some((_, content)) => {
+                        !notes::field_types(&[content]).is_empty()
+                            && has_wrong_scalar(content, value)
+                    }
+                    None => untagged::is_of_data(list) && has_wrong_scalar(it, value),
+                };
+                let (others, likely): (Vec<_>, Vec<_>) = items(list).partition(|it| has_wrong(it));
                 likely.into_iter().chain(others).any(&mut expand)
             });
         if !is_fit {
@@ -302,7 +312,12 @@ fn names_of<'a>(object: &'a Value, property: &'a str) -> impl Iterator<Item = &'
 /// Whether a member of an object certainly has another type than its field, which is a plain string, number or boolean.
 fn has_wrong_scalar(schema: &Value, object: &Value) -> bool {
     entries(&schema["properties"]).any(|(name, field)| {
-        let (Some(value), None) = (object.get(name), field.get(notes::REQUIRED)) else {
+        let (Some(value), None) = (
+            object.get(name),
+            field
+                .get(notes::REQUIRED)
+                .or(field.get(notes::DESERIALIZER)),
+        ) else {
             return false;
         };
         match field["type"].as_str() {

@@ -4,8 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt;
 
+use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{self, DeserializeSeed, EnumAccess, IgnoredAny, MapAccess, Visitor};
-use serde::{Deserializer, forward_to_deserialize_any};
+use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
 use serde_json::Value;
 
 /// What a flattened type has done with its input. The outermost `Option` has level 1.
@@ -141,15 +142,74 @@ impl<'de, A: EnumAccess<'de>> EnumAccess<'de> for Watched<'_, A> {
         self,
         seed: S,
     ) -> Result<(S::Value, A::Variant), A::Error> {
-        let (name, content) = self.0.variant::<Value>()?;
-        self.1.given.borrow_mut().insert(text_of(&name));
-        Ok((seed.deserialize(name).map_err(de::Error::custom)?, content))
+        let (name, content) = self.0.variant::<Name<'de>>()?;
+        self.1.given.borrow_mut().insert(name.text());
+        Ok((name.give_to(seed)?, content))
     }
 }
 
-fn text_of(name: &Value) -> String {
-    name.as_str()
-        .map_or_else(|| name.to_string(), str::to_owned)
+/// The name of a member. A type may need to borrow it from the input.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Name<'a> {
+    Borrowed(&'a str),
+    Other(Value),
+}
+
+impl<'de> Name<'de> {
+    fn text(&self) -> String {
+        match self {
+            Self::Borrowed(text) => (*text).to_owned(),
+            Self::Other(name) => name
+                .as_str()
+                .map_or_else(|| name.to_string(), str::to_owned),
+        }
+    }
+
+    fn give_to<S: DeserializeSeed<'de>, E: de::Error>(self, seed: S) -> Result<S::Value, E> {
+        let read = match self {
+            Self::Borrowed(text) => seed.deserialize(Borrowed(text)),
+            Self::Other(name) => seed.deserialize(name),
+        };
+        read.map_err(E::custom)
+    }
+}
+
+/// Unlike serde's deserializer for a borrowed text, this one also reads a newtype and an `Option`.
+struct Borrowed<'a>(&'a str);
+
+impl<'de> Deserializer<'de> for Borrowed<'de> {
+    type Error = serde_json::Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Self::Error> {
+        visitor.visit_borrowed_str(self.0)
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Self::Error> {
+        visitor.visit_some(self)
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Self::Error> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Self::Error> {
+        visitor.visit_enum(BorrowedStrDeserializer::new(self.0))
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct seq tuple tuple_struct map
+        struct identifier ignored_any
+    }
 }
 
 struct Members<'a, A> {
@@ -172,11 +232,11 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Members<'_, A> {
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, A::Error> {
-        let Some(name) = self.map.next_key::<Value>()? else {
+        let Some(name) = self.map.next_key::<Name<'de>>()? else {
             return Ok(None);
         };
-        self.name = Some(text_of(&name));
-        seed.deserialize(name).map(Some).map_err(de::Error::custom)
+        self.name = Some(name.text());
+        name.give_to(seed).map(Some)
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, A::Error> {

@@ -21,6 +21,26 @@ enum Place {
     Rough { town: String },
 }
 
+#[data]
+#[serde(untagged)]
+enum Change {
+    Update {
+        id: u8,
+        #[serde(flatten)]
+        contact: Option<Contact>,
+    },
+    Delete {
+        id: u8,
+    },
+}
+
+#[data]
+#[serde(tag = "kind")]
+enum Party {
+    Person { name: String },
+    Firm,
+}
+
 struct Keeper;
 
 #[service]
@@ -48,6 +68,18 @@ impl Keeper {
         #[serde(flatten)] copy: Option<Place>,
     ) -> Result<bool> {
         Ok(matches!(to, Tagged::Mail { .. }) && copy.is_some())
+    }
+
+    pub fn change(_: &mut Tx, it: Change) -> Result<bool> {
+        Ok(matches!(it, Change::Delete { .. }))
+    }
+
+    pub fn sign(
+        _: &mut Tx,
+        #[serde(flatten)] party: Party,
+        #[serde(flatten)] contact: Option<Contact>,
+    ) -> Result<bool> {
+        Ok(matches!(party, Party::Firm) && contact.is_none())
     }
 
     pub fn forward(_: &mut Tx, order: OnlyRead) -> Result<bool> {
@@ -91,7 +123,14 @@ fn no_part_of_an_argument_is_dropped() {
         test.host().apply(now.clone(), mail).response.unwrap(),
         b"true"
     );
+    let person = r#"{"sign":{"kind":"Person","name":"a"}}"#;
+    test.host().apply(now.clone(), person).response.unwrap();
     for (call, expected) in [
+        (
+            r#"{"change":{"it":{"id":1,"name":"a","email":"a"}}}"#,
+            "not an address",
+        ),
+        (r#"{"sign":{"kind":"Firm","name":"a"}}"#, "`name`"),
         (
             r#"{"mail":{"kind":"Mail","email":"a@b","twon":"a"}}"#,
             "unknown field `twon`",
