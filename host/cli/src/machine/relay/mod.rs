@@ -4,6 +4,7 @@
 //! request. If the relay dies or loses an acknowledgement, the lease ends and the message is taken again.
 
 mod outbox;
+mod outcomes;
 mod pace;
 mod receiver;
 
@@ -19,7 +20,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::args::Relay;
-use outbox::{Attempt, Outbox, say, tolerate};
+use outbox::{Outbox, say, tolerate};
+use outcomes::{Attempt, Outcomes};
 use pace::Pace;
 use receiver::{Receiver, Undelivered};
 
@@ -76,24 +78,30 @@ async fn relay(
 ) -> anyhow::Result<()> {
     let (mut requests, mut ended) = (JoinSet::<Attempt>::new(), Vec::new());
     let (mut pace, mut fatal) = (Pace::new(Instant::now()), None);
+    let mut outcomes = Outcomes::default();
     loop {
         while let Some(attempt) = requests.try_join_next() {
             ended.push(attempt?);
         }
         if !ended.is_empty() {
-            let outcomes = Vec::from_iter(ended.iter().map(|it| it.1.is_ok()));
-            fatal = fatal.or(outbox.report(std::mem::take(&mut ended)).await.err());
-            pace.after_requests(&outcomes, Instant::now());
+            let succeeded = Vec::from_iter(ended.iter().map(|it| it.1.is_ok()));
+            fatal = fatal.or(outcomes
+                .report(outbox, std::mem::take(&mut ended))
+                .await
+                .err());
+            pace.after_requests(&succeeded, Instant::now());
         }
         let is_stopping = *stop.borrow_and_update() || fatal.is_some();
-        if is_stopping && requests.is_empty() {
+        if outcomes.due().is_some_and(|it| it <= Instant::now()) {
+            fatal = fatal.or(outcomes.repeat(outbox, is_stopping).await.err());
+        }
+        let is_stopping = is_stopping || fatal.is_some();
+        // A postponed outcome keeps its place, so that the relay stops sending if the service stores none.
+        let busy = requests.len() + outcomes.postponed();
+        if is_stopping && busy == 0 {
             return fatal.map_or(Ok(()), |error| Err(error.into()));
         }
-        let room = if is_stopping {
-            0
-        } else {
-            concurrency - requests.len()
-        };
+        let room = if is_stopping { 0 } else { concurrency - busy };
         if room > 0 && pace.due() <= Instant::now() {
             let asked = Instant::now();
             let batch = pace.batch(room, asked);
@@ -104,8 +112,11 @@ async fn relay(
                         error: "the relay has got the message too late".to_owned(),
                         after_ms: Some(0),
                     };
-                    fatal = outbox
-                        .report(messages.into_iter().map(|it| (it, Err(late()))).collect())
+                    fatal = outcomes
+                        .report(
+                            outbox,
+                            messages.into_iter().map(|it| (it, Err(late()))).collect(),
+                        )
                         .await
                         .err();
                 }
@@ -134,6 +145,7 @@ async fn relay(
         tokio::select! {
             Some(attempt) = requests.join_next() => ended.push(attempt?),
             () = sleep_until(pace.due()), if room > 0 => {}
+            () = sleep_until(outcomes.due().unwrap_or_else(Instant::now)), if outcomes.due().is_some() => {}
             Ok(()) = ready.changed() => pace.expect(*ready.borrow(), Instant::now()),
             Ok(()) = stop.changed() => {}
         }
