@@ -8,6 +8,7 @@ use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Cluster, SmallDisk, command_line, guest};
 use serde_json::{Value, json};
+use tokio::sync::watch;
 
 use super::budget::{
     DISK_MIB, Writer, churn_past, expect_keys, fill, leave_free, stats, wait_for_warning,
@@ -211,8 +212,9 @@ fn scattered_key(number: usize) -> String {
     format!("data/{number:07}")
 }
 
-/// Fills the disk with keys that have this value, and then deletes every fourth key `rounds` times, with all requests at once.
-async fn fill_and_delete_scattered(client: &Client, value: &str, rounds: usize) {
+/// Fills the disk with keys that have this value, and then deletes every fourth key, with all requests at once. `done` counts
+/// these requests.
+async fn fill_and_delete_scattered(client: &Client, value: &str, done: &watch::Sender<usize>) {
     const BATCH: usize = 100;
     let send = async |then: Vec<Value>| {
         let body = json!({ "then": then }).to_string();
@@ -225,9 +227,7 @@ async fn fill_and_delete_scattered(client: &Client, value: &str, rounds: usize) 
     }
     assert!(keys > 10_000, "{keys} keys");
 
-    let deleted: Vec<usize> = (0..rounds)
-        .flat_map(|first| (first..keys).step_by(4))
-        .collect();
+    let deleted: Vec<usize> = (0..keys).step_by(4).collect();
     let delete = async |batch: &[usize]| {
         let delete = |number: &usize| json!({"delete": {"key": scattered_key(*number)}});
         let then: Vec<Value> = batch.iter().map(delete).collect();
@@ -236,6 +236,7 @@ async fn fill_and_delete_scattered(client: &Client, value: &str, rounds: usize) 
             check(status == 200, || format!("it is answered {status}"))
         })
         .await;
+        done.send_modify(|it| *it += 1);
     };
     futures::future::join_all(deleted.chunks(BATCH).map(delete)).await;
 }
@@ -250,7 +251,7 @@ async fn scattered_deletes_do_not_fill_the_disk() {
     cluster.grow_to(1).await;
     let (client, value) = (cluster.client(1), "v".repeat(400));
     raise_quota(&cluster).await;
-    fill_and_delete_scattered(&client, &value, 1).await;
+    fill_and_delete_scattered(&client, &value, &watch::Sender::new(0)).await;
     cluster.node_mut(1).kill9();
     cluster.restart(1).await;
     assert_eq!(client.value(&scattered_key(4)).await, None);
@@ -265,28 +266,26 @@ async fn scattered_deletes_do_not_fill_the_disk() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_renewal_does_not_queue_behind_deletes_that_wait_for_flushes() {
-    // A command can queue for a quarter of this time, which is longer than the lease.
-    let mut cluster = Cluster::empty(&["--request-timeout-ms", "25000"]);
+    // With this timeout, no delete leaves the queue early.
+    let mut cluster = Cluster::empty(&["--request-timeout-ms", "60000"]);
     let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
     cluster.grow_to(1).await;
     let (client, value) = (cluster.client(1), "v".repeat(400));
     raise_quota(&cluster).await;
-    assert!(client.post("/leases?ttl=4s&id=7", "").await.status < 300);
-    let renew = async || {
+    assert!(client.post("/leases?ttl=1h&id=7", "").await.status < 300);
+    let deleted = watch::Sender::new(0);
+    let renew = async {
+        let mut started = deleted.subscribe();
+        started.wait_for(|it| *it >= 10).await.expect("deletes");
         let answer = client.try_follow(Method::PUT, "/leases/7", "").await;
         let answer = answer.expect("the node answers");
         assert_eq!(answer.status, 200, "{answer}");
+        *deleted.borrow()
     };
-    let keep = async {
-        loop {
-            renew().await;
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-    };
-    tokio::select! {
-        () = keep => {}
-        () = fill_and_delete_scattered(&client, &value, 4) => renew().await,
-    }
+    let delete = fill_and_delete_scattered(&client, &value, &deleted);
+    let (before_renewal, ()) = tokio::join!(renew, delete);
+    let all = *deleted.borrow();
+    assert!(before_renewal < all / 2, "{before_renewal} of {all}");
     expect_no_full_disk(&cluster);
 }
 

@@ -30,9 +30,6 @@ const MAX_TRIAL_BYTES: usize = 4 << 10;
 /// A command that cannot grow the state is never refused for lack of room up to this size, so that deletes always work.
 const MAX_UNTHROTTLED_BYTES: usize = 1 << 10;
 
-/// How long a renewal of leases waits for room for a flush. Each node sends one batch of renewals at a time, so this slows them down.
-const RENEWAL_WAIT: Duration = Duration::from_millis(50);
-
 /// Proposes commands for one state machine.
 #[derive(Debug, Clone)]
 pub struct Commands {
@@ -195,13 +192,13 @@ impl Commands {
         command: &ClientCommand,
     ) -> Result<Option<InFlight<'_>>, ProposeError> {
         let (node, bytes, started) = (&self.node, command.bytes.len(), Instant::now());
-        if command.is_renewal {
-            return node.wait_for_flush_room(RENEWAL_WAIT, false).await;
-        }
         let timeout = || {
             let left = (command.timeout() / 2).saturating_sub(started.elapsed());
             left.min(command.timeout() / 4)
         };
+        if command.is_renewal {
+            return Ok(node.wait_for_flush_room_first(timeout()).await);
+        }
         node.wait_for_measured_disks(timeout()).await;
         if !command.is_small {
             node.wait_for_state_room(bytes, timeout()).await?;

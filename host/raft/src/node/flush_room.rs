@@ -41,7 +41,7 @@ impl Drop for InFlight<'_> {
 }
 
 impl RaftNode {
-    /// Waits until the next flush has room for another command, but no longer than `timeout`: deletes and lease renewals
+    /// Waits until the next flush has room for another command, but no longer than `timeout`: deletes
     /// must work even if flushes do not. Keep the result until the command is applied.
     ///
     /// With `may_refuse`, fails if the time ends for a command that has queued behind others. If a whole queue proceeded, its
@@ -52,7 +52,7 @@ impl RaftNode {
         may_refuse: bool,
     ) -> Result<Option<InFlight<'_>>, ProposeError> {
         let room = &self.disks.flush_room;
-        if room.bytes.lock().is_none() {
+        if !self.limits_flushes() {
             return Ok(None);
         }
         let first = room.turn.try_lock().ok();
@@ -62,9 +62,7 @@ impl RaftNode {
                 Some(turn) => turn,
                 None => room.turn.lock().await,
             };
-            while !self.make_flush_room().await {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
+            self.flush_room_is_made().await;
             turn
         };
         // Boxed, so that this large future does not enlarge the future of every write.
@@ -74,6 +72,31 @@ impl RaftNode {
         }
         room.in_flight.fetch_add(1, Ordering::Relaxed);
         Ok(Some(InFlight(&room.in_flight)))
+    }
+
+    /// As [`Self::wait_for_flush_room`], but does not queue behind other commands and never fails. For the renewal of leases.
+    pub(crate) async fn wait_for_flush_room_first(
+        self: &Arc<Self>,
+        timeout: Duration,
+    ) -> Option<InFlight<'_>> {
+        let room = &self.disks.flush_room;
+        if !self.limits_flushes() {
+            return None;
+        }
+        let _ = Box::pin(tokio::time::timeout(timeout, self.flush_room_is_made())).await;
+        room.in_flight.fetch_add(1, Ordering::Relaxed);
+        Some(InFlight(&room.in_flight))
+    }
+
+    /// Whether the disks have no room for a flush that changes all pages. A follower knows only its own disk.
+    pub fn limits_flushes(&self) -> bool {
+        self.disks.flush_room.bytes.lock().is_some()
+    }
+
+    async fn flush_room_is_made(self: &Arc<Self>) {
+        while !self.make_flush_room().await {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Whether another command may be proposed. Adds flush points if the applied commands have used up the room.

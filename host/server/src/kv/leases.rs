@@ -24,6 +24,9 @@ const MAX_WAITING: usize = 16_384;
 /// The maximum number of keepalives in one command.
 const MAX_BATCH: usize = 4_096;
 
+/// The maximum on a nearly full disk. The leader assumes that a command changes up to 128 pages, and a keepalive changes up to three.
+const MAX_BATCH_WITHOUT_ROOM: usize = 40;
+
 /// How long to wait for a response before sending a renewal again.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -63,7 +66,11 @@ impl KeepAlives {
 
 async fn serve(consensus: Arc<Consensus>, mut waiting: mpsc::Receiver<Waiting>) {
     let mut batch = Vec::new();
-    while waiting.recv_many(&mut batch, MAX_BATCH).await > 0 {
+    let most = || match consensus.node.limits_flushes() {
+        true => MAX_BATCH_WITHOUT_ROOM,
+        false => MAX_BATCH,
+    };
+    while waiting.recv_many(&mut batch, most()).await > 0 {
         let (ids, clients): (Vec<i64>, Vec<_>) = batch.drain(..).unzip();
         let renewed = with_attempts(|| renew_once(&consensus, ids.clone())).await;
         for (position, client) in clients.into_iter().enumerate() {
