@@ -1,6 +1,6 @@
 //! Gives each flattened field the functions with which `rkv-tables` notices that serde loses or moves its members.
 
-use proc_macro2::{Ident, TokenStream};
+use proc_macro2::{Ident, TokenStream, TokenTree};
 use quote::{format_ident, quote};
 use syn::{Attribute, Field, Fields, Generics, Type, parse_quote};
 
@@ -97,16 +97,11 @@ impl Owner<'_> {
             let bounds = [
                 self.bound(
                     field,
-                    ["deserialize", "serialize"],
+                    "deserialize",
                     &quote!(Deserialize<#lifetime>),
                     &if_read,
                 ),
-                self.bound(
-                    field,
-                    ["serialize", "deserialize"],
-                    &quote!(Serialize),
-                    &if_written,
-                ),
+                self.bound(field, "serialize", &quote!(Serialize), &if_written),
             ];
             // A flattened `None` writes nothing anyway, and the writer must see it.
             let skip = serde_options(&field.attrs, "skip_serializing_if")
@@ -132,14 +127,11 @@ impl Owner<'_> {
     fn bound(
         &self,
         field: &Field,
-        [direction, other]: [&str; 2],
+        direction: &str,
         of: &TokenStream,
         condition: &TokenStream,
     ) -> Option<Attribute> {
-        let has_bounds = |attributes: &[Attribute]| {
-            let has = |name| contains_word(quote!(#(#attributes)*), &|word| word == name);
-            !conditions_of(attributes, &["bound"]).is_empty() && (has(direction) || !has(other))
-        };
+        let has_bounds = |attributes: &[Attribute]| has_bound(quote!(#(#attributes)*), direction);
         let parameters = self.parameters_in(&field.ty);
         if parameters.is_empty()
             || has_bounds(&field.attrs)
@@ -184,6 +176,23 @@ impl Owner<'_> {
         }
         found
     }
+}
+
+/// Whether a `serde(..)` in these tokens has `bound = ".."`, or a `bound(..)` for this direction.
+fn has_bound(tokens: TokenStream, direction: &str) -> bool {
+    let tokens = Vec::from_iter(tokens);
+    tokens.iter().enumerate().any(|(at, token)| {
+        let before = at.checked_sub(1).map(|it| tokens[it].to_string());
+        match (before.as_deref(), token) {
+            (Some("schemars"), _) => false,
+            (Some("bound"), TokenTree::Group(list)) => {
+                contains_word(list.stream(), &|word| word == direction)
+            }
+            (Some("bound"), TokenTree::Punct(it)) => it.as_char() == '=',
+            (_, TokenTree::Group(group)) => has_bound(group.stream(), direction),
+            _ => false,
+        }
+    })
 }
 
 fn is_named(ty: &Type, name: &str) -> bool {

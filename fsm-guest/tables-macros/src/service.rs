@@ -210,7 +210,10 @@ fn call(
             let fields = fields.map(|((PatType { attrs, ty, .. }, name), reader)| {
                 parse_quote!(#(#attrs)* #(#reader)* #name: #ty)
             });
-            let fields: Vec<Field> = fields.collect();
+            let mut fields: Vec<Field> = fields.collect();
+            for field in &mut fields {
+                notes::add_aliases(&mut field.attrs);
+            }
             let notes = fields.iter().zip(&names);
             let notes = notes
                 .filter_map(|(field, name)| notes::flattened_note(field, &name.to_string(), &[]));

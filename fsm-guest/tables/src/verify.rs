@@ -16,6 +16,9 @@ pub(crate) struct Fault {
     /// Whether the row's type cannot read the row.
     #[serde(skip)]
     pub(crate) is_unreadable: bool,
+    /// Whether that type reads the row without an error, but drops a part of it.
+    #[serde(skip)]
+    pub(crate) is_silent: bool,
 }
 
 impl Fault {
@@ -24,6 +27,7 @@ impl Fault {
             message,
             index: None,
             is_unreadable,
+            is_silent: false,
         }
     }
 
@@ -33,6 +37,7 @@ impl Fault {
             message: format!("the index {table}.{name} {problem} the row {key}"),
             index: Some(name),
             is_unreadable: false,
+            is_silent: false,
         }
     }
 }
@@ -56,7 +61,6 @@ pub(crate) fn row(
     let read = read.and_then(|row| {
         if row::is_current(layout, stored) {
             map_keys::expect_distinct_in(table, stored, &row)?;
-            table.rows.check_read(stored, &row)?;
         }
         Ok(row)
     });
@@ -64,6 +68,14 @@ pub(crate) fn row(
         Ok(row) => row,
         Err(reason) => return vec![Fault::of_row(row::unreadable(layout, key, &reason), true)],
     };
+    let checked = row::is_current(layout, stored).then(|| table.rows.check_read(stored, &row));
+    if let Some(Err(reason)) = checked {
+        let fault = Fault::of_row(row::unreadable(layout, key, &reason), true);
+        return vec![Fault {
+            is_silent: true,
+            ..fault
+        }];
+    }
     let of_index = |(index, values): (&IndexInfo, &Option<Vec<u8>>)| {
         let (values, id) = (values.as_ref()?, db.index_id(table, index));
         let job = db.catalog.jobs.iter().find(|job| job.id == id);

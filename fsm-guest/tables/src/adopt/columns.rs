@@ -183,10 +183,16 @@ impl Columns {
                 return Some(format!("{owner}.{name}{misreading}"));
             }
             if let Some(change) = old.and_then(|it| new.changed_default(&it.field)) {
-                return Some(format!("in {owner}.{name}, {change} where it is missing"));
+                return Some(format!(
+                    "in {}.{name}, {change} where it is missing",
+                    owner.trim_start_matches("in ")
+                ));
             }
             if let Some(loss) = old.and_then(|it| new.flattened_loss(&it.field)) {
-                return Some(format!("in {owner}.{name}, {loss}"));
+                return Some(format!(
+                    "in {}.{name}, {loss}",
+                    owner.trim_start_matches("in ")
+                ));
             }
             let reason = match (old.map(|it| &it.field), &new.default) {
                 _ if old.is_some_and(|it| it.is_in_all_rows && !it.field.may_be_omitted) => {

@@ -23,7 +23,7 @@ const BYTES_PER_ROW: u64 = 1 << 10;
 struct Findings {
     /// Whether all rows were read.
     is_complete: bool,
-    /// The first row that the module cannot read, and whether converting the row has failed.
+    /// The first row that the module cannot read, and whether that also refuses the first activation after an earlier release.
     unreadable: Option<(String, bool)>,
     /// The indexes that lack the entry of a row.
     stale_indexes: BTreeSet<&'static str>,
@@ -147,7 +147,9 @@ impl Adoption<'_> {
             }
             for fault in verify::row(db, table, &map_key, &stored) {
                 found.stale_indexes.extend(fault.index);
-                if fault.is_unreadable {
+                if fault.is_silent && !matches!(found.unreadable, Some((_, true))) {
+                    found.unreadable = Some((fault.message, true));
+                } else if fault.is_unreadable {
                     found.unreadable.get_or_insert((fault.message, false));
                 }
             }

@@ -1,6 +1,7 @@
 //! The checks of an activation for flattened `Option`s and maps. The schema shows the fields of such an `Option` as optional, even the required ones.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,9 @@ pub(crate) struct Flattened {
     required: Vec<String>,
     /// The type of the `Option`, and of the fields in it at any depth, under names such as `Contact.email`.
     types: notes::Notes,
+    /// The Rust names of the fields that the object around the `Option` has a second time.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    shared: BTreeSet<String>,
 }
 
 /// The note for the flattened field `name`, whose type `T` is written as `type_name`. Null unless `T` is an `Option`.
@@ -52,10 +56,22 @@ pub fn flattened_fields<T: JsonSchema>(name: &str, type_name: &str) -> Value {
 impl Flattened {
     /// The flattened `Option`s in the parts of a schema.
     pub(crate) fn in_parts(parts: &[&Value]) -> Vec<Self> {
-        let notes = notes::all(parts).filter(|it| it.0.starts_with("flattened "));
-        notes
-            .filter_map(|it| Self::deserialize(it.1).ok())
-            .collect()
+        let field_of = |name: &String| name.split_once('.').map(|it| it.1.to_owned());
+        let mut options = Vec::new();
+        for part in parts.chunks(1) {
+            let notes = notes::all(part).filter(|it| it.0.starts_with("flattened "));
+            for mut option in notes.filter_map(|it| Self::deserialize(it.1).ok()) {
+                let around = notes::field_types(part).into_keys();
+                let around = around.filter(|it| !option.types.contains_key(it));
+                let around: BTreeSet<_> = around.filter_map(|it| field_of(&it)).collect();
+                let own = option.types.keys().filter_map(field_of);
+                option.shared = own
+                    .filter(|it| around.contains(it) && option.all.contains(it))
+                    .collect();
+                options.push(option);
+            }
+        }
+        options
     }
 
     /// Whether the member `name` of an object with these schemas belongs to a flattened `Option` that lacks a required field.
@@ -84,6 +100,9 @@ impl Flattened {
             let own = former.iter().filter(is_own).max_by_key(|it| it.all.len());
             if self.required.is_empty() && own.is_some_and(|it| !it.required.is_empty()) {
                 return Some(format!("the flattened `Option` with `{stored}` has no required field left, and would read `None` as `Some`"));
+            }
+            if let Some(name) = own.and_then(|it| self.shared.difference(&it.shared).next()) {
+                return Some(format!("a new field `{name}` would take the stored value of that field in a flattened `Option`"));
             }
             let may_lack = |name: &&String| {
                 !was_declared(name) || own.is_some_and(|it| !it.required.contains(name))
@@ -175,7 +194,18 @@ impl Field {
             };
             self.shape.find_change(&old.shape, &in_form)
         });
-        let of_map = |new: &Form, stored: &Form| new.others.loss(&stored.others);
+        let of_map = |new: &Form, stored: &Form| {
+            let added = new
+                .parts
+                .keys()
+                .filter(|it| !stored.parts.contains_key(*it));
+            let added = added
+                .filter_map(|it| it.strip_prefix("properties/"))
+                .find(|_| !stored.others.is_none());
+            let taken = added
+                .map(|it| format!("the new field `{it}` would take an entry of a flattened map"));
+            new.others.loss(&stored.others).or(taken)
+        };
         loss.or_else(|| self.shape.find_change(&old.shape, &of_map))
             .or_else(|| Flattened::retyping(&self.flattened, &old.flattened))
     }

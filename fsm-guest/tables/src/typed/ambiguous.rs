@@ -68,8 +68,16 @@ pub fn write_flattened<const POSITION: usize, T: Serialize, S: Serializer>(
 
 /// A flattened `None` of such a type is read as an empty map, which says the same.
 fn is_optional_map(type_name: &str) -> bool {
-    let content = type_name.split(['<', '>']).nth(1);
-    content.is_some_and(|it| it.ends_with("Map") || it.ends_with("::Value"))
+    const MAPS: [&str; 5] = [
+        "::map::BTreeMap",
+        "::map::HashMap",
+        "::map::IndexMap",
+        "serde_json::map::Map",
+        "serde_json::value::Value",
+    ];
+    let mut types = type_name.split(['<', '>']);
+    let content = types.find(|it| !it.ends_with("::Option") && !it.ends_with("::Box"));
+    content.is_some_and(|content| MAPS.iter().any(|it| content.ends_with(it)))
 }
 
 /// The ambiguous parts of a value. They are sorted, because a set may change its order.

@@ -24,13 +24,13 @@ use crate::failure::MALFORMED;
 use crate::key::shown;
 use crate::layout::json;
 use crate::scan::Scan;
+use crate::shape::flattened_names;
 use crate::{Db, Parts, Prefix, Result, Tx, refuse, row};
 use ambiguous::Marks;
 pub use ambiguous::{mark, write_flattened};
 pub use arguments::{Outcome, arguments, reply};
 pub(crate) use flattened::Caches;
 pub use flattened::read_flattened;
-use flattened::read_whole;
 pub use former::{Former, Rewriter, WithoutSerialize};
 pub use round_trip::check_data;
 pub(crate) use round_trip::encode_data;
@@ -87,7 +87,9 @@ pub fn check<T: DeserializeOwned + JsonSchema>(json: &str) -> Result<(), String>
 ///
 /// The message begins with the field that is wrong.
 pub fn parse<T: DeserializeOwned + JsonSchema>(json: &[u8]) -> Result<T, String> {
-    read_whole(|| serde_json::from_slice(json).map_err(|error| strict::locate::<T>(json, &error)))
+    flattened_names::within::<T, _>(|| {
+        serde_json::from_slice(json).map_err(|error| strict::locate::<T>(json, &error))
+    })
 }
 
 /// The row type of the struct `T`.

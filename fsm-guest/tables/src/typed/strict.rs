@@ -10,10 +10,11 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::read_whole;
+use super::flattened::read_input;
 use crate::call::{brief, without_position};
 use crate::members::may_be_nested;
 use crate::shape::flattened::Flattened;
+use crate::shape::flattened_names::Names;
 use crate::shape::{ALIASES, Types, constants, entries, items, notes, referred, untagged};
 
 /// Bounds the expansion of a schema that refers to itself.
@@ -66,7 +67,7 @@ pub(super) fn contains(whole: &Value, part: &Value) -> bool {
 fn parse_unbuffered<T: DeserializeOwned + JsonSchema>(json: &str) -> Result<T, String> {
     let mut unknown = None;
     let note = |path: serde_ignored::Path<'_>| unknown = Some(path.to_string().replace(".?", ""));
-    let parsed = read_whole(|| {
+    let parsed = read_input(|| {
         let parsed =
             serde_ignored::deserialize(&mut serde_json::Deserializer::from_str(json), note);
         parsed.map_err(|error| locate::<T>(json.as_bytes(), &error))
@@ -103,10 +104,23 @@ fn unknown_to_schema<T: DeserializeOwned + JsonSchema>(
         types: generator.definitions(),
         input: &input,
         is_exact: written.is_some(),
-        accepts: |value| read_whole(|| T::deserialize(value).map_err(|_| String::new())).is_ok(),
+        accepts: |value| read_input(|| T::deserialize(value).map_err(|_| String::new())).is_ok(),
         aliases: BTreeSet::new(),
         path: Vec::new(),
     };
+    // An alias that the schema lacks must not turn off the check of all arguments.
+    if written.is_none() && !walk.expand(schema.as_value(), &input, &mut Vec::new(), 0) {
+        let declared = Names::of(T::json_schema);
+        let mut others = entries(&input)
+            .map(|it| it.0)
+            .filter(|it| !declared.takes_any && !declared.fields.contains(*it));
+        return others
+            .find(|name| {
+                walk.path = vec![(*name).clone()];
+                walk.is_ignored(schema.as_value(), name)
+            })
+            .cloned();
+    }
     walk.has_unknown(schema.as_value(), &input, written)
         .then(|| walk.path.join("."))
 }

@@ -205,7 +205,7 @@ fn a_field_of_an_untagged_enum_in_a_flattened_option_is_not_widened() {
 }
 
 #[test]
-fn a_flattened_map_is_not_removed() {
+fn a_flattened_map_is_not_removed_and_keeps_its_entries() {
     macro_rules! with_rest {
         ($module:ident { $($first:tt)* } { $($second:tt)* }) => {
             version!($module { #[key] pub id: u8, pub plain: Vec<Plain>, pub tagged: Vec<Tagged> }
@@ -218,10 +218,31 @@ fn a_flattened_map_is_not_removed() {
     with_rest!(both { #[serde(flatten)] rest: Rest<Value> } { #[serde(flatten)] rest: Rest<u8> });
     with_rest!(first { #[serde(flatten)] rest: Rest<Value> } {});
     with_rest!(second {} { #[serde(flatten)] rest: Rest<u8> });
+    with_rest!(promoted { color: Option<u8>, #[serde(flatten)] rest: Rest<Value> } { #[serde(flatten)] rest: Rest<u8> });
     let test = Test::<both::V>::new().activate::<both::V>().unwrap();
+    assert!(refusal::<promoted::V>(&test).contains("`color` would take an entry"));
     for reason in [refusal::<first::V>(&test), refusal::<second::V>(&test)] {
         assert!(reason.contains("the new type lacks that map"), "{reason}");
     }
+}
+
+#[test]
+fn a_new_field_does_not_take_the_member_of_a_flattened_option() {
+    macro_rules! with_fields {
+        ($module:ident { $($fields:tt)* }) => {
+            version!($module { #[key] pub id: u8, pub all: Vec<Outer> }
+                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Outer { #[serde(flatten)] ban: Option<Ban>, $($fields)* }
+                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Ban { by: String }
+            );
+        };
+    }
+    with_fields!(before {});
+    with_fields!(other { note: Option<String> });
+    with_fields!(same { by: Option<String> });
+    let test = Test::<before::V>::new();
+    test.activate::<other::V>().unwrap();
+    let reason = refusal::<same::V>(&test);
+    assert!(reason.contains("a new field `by` would take"), "{reason}");
 }
 
 mod other {

@@ -127,3 +127,62 @@ fn a_flattened_map_can_be_none_and_have_a_name_of_an_absent_option() {
         row.all[1]
     );
 }
+
+#[test]
+fn an_untagged_enum_can_pass_over_a_variant_with_an_incomplete_option() {
+    #[data]
+    struct Customer {
+        #[serde(flatten)]
+        contact: Option<crate::flattened_values::Contact>,
+    }
+
+    #[data]
+    #[serde(untagged)]
+    enum Event {
+        Order { who: Customer, total: u32 },
+        Visit { who: Name },
+    }
+
+    let read = parse::<Event>(br#"{"who":{"name":1}}"#).unwrap();
+    assert!(matches!(read, Event::Visit { .. }));
+}
+
+#[test]
+fn an_alias_does_not_hide_a_misspelled_argument() {
+    #[derive(Deserialize, rkv_tables::schemars::JsonSchema)]
+    struct Plain {
+        #[serde(alias = "from")]
+        after: u8,
+    }
+
+    struct Lister;
+
+    #[service]
+    impl Lister {
+        pub fn list(
+            _: &mut Tx,
+            #[serde(alias = "user")] id: u8,
+            #[serde(flatten)] page: Plain,
+        ) -> Result<u8> {
+            Ok(id + page.after)
+        }
+    }
+
+    let mut test = Test::<Lister>::new();
+    let now = test.read(|db| db.context().clone());
+    for mut arguments in [json!({"user": 1, "after": 1}), json!({"id": 1, "from": 1})] {
+        let mut call = |it: &_| {
+            test.host()
+                .apply(now.clone(), json!({"list": it}).to_string())
+                .response
+        };
+        assert_eq!(call(&arguments).unwrap(), b"2");
+        arguments["limt"] = json!(1);
+        assert!(
+            call(&arguments)
+                .unwrap_err()
+                .message
+                .contains("unknown field `limt`")
+        );
+    }
+}
