@@ -17,7 +17,7 @@ use rkv_client::tables::Schema;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::args::Relay;
 use outbox::{Outbox, say, tolerate};
@@ -62,7 +62,14 @@ pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
             }
         }
     };
+    let lease = receiver.timeout + LEASE_MARGIN;
+    let leases_end = async {
+        let _ = stop.subscribe().wait_for(|it| *it).await;
+        sleep(lease).await;
+        say("stopped before all outcomes were stored: their messages are sent again");
+    };
     tokio::select! {
+        () = leases_end => Ok(()),
         done = relay(outbox, receiver, args.concurrency.into(), stop.subscribe(), ready.subscribe()) => done,
         error = outbox.follow(&ready) => error.map(|never| match never {}),
         error = signals => error,
@@ -91,11 +98,10 @@ async fn relay(
                 .err());
             pace.after_requests(&succeeded, Instant::now());
         }
-        let is_stopping = *stop.borrow_and_update() || fatal.is_some();
         if outcomes.due().is_some_and(|it| it <= Instant::now()) {
-            fatal = fatal.or(outcomes.repeat(outbox, is_stopping).await.err());
+            fatal = fatal.or(outcomes.repeat(outbox).await.err());
         }
-        let is_stopping = is_stopping || fatal.is_some();
+        let is_stopping = *stop.borrow_and_update() || fatal.is_some();
         // A postponed outcome keeps its place, so that the relay stops sending if the service stores none.
         let busy = requests.len() + outcomes.postponed();
         if is_stopping && busy == 0 {

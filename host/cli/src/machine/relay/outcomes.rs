@@ -18,9 +18,8 @@ const MAX_FAILED: usize = 200;
 /// The most bytes of replies in one command. A node accepts more than this by default.
 const MAX_ACK_BYTES: usize = 256 << 10;
 
-/// How long an outcome is reported again, and how long while the relay stops.
+/// How long an outcome is reported again.
 const MAX_POSTPONED: Duration = Duration::from_secs(60);
-const MAX_POSTPONED_AT_STOP: Duration = Duration::from_secs(5);
 
 /// The outcome of one request.
 pub(super) type Attempt = (Message, Result<Body, Undelivered>);
@@ -47,7 +46,7 @@ impl<T> Pending<T> {
     }
 }
 
-/// The outcomes that were postponed, because the service refuses calls for a while, has no room, or cannot be reached. Without its
+/// The outcomes that were postponed, because the service refuses calls for a while, has no room, or does not answer. Without its
 /// acknowledgement, a delivered message would use another attempt.
 #[derive(Debug, Default)]
 pub(super) struct Outcomes {
@@ -88,20 +87,10 @@ impl Outcomes {
     }
 
     /// Reports the postponed outcomes again, except those whose time is over.
-    pub(super) async fn repeat(
-        &mut self,
-        outbox: Outbox<'_>,
-        is_stopping: bool,
-    ) -> Result<(), Error> {
+    pub(super) async fn repeat(&mut self, outbox: Outbox<'_>) -> Result<(), Error> {
         let (now, before) = (Instant::now(), self.postponed());
-        let is_left = |until: &mut Instant| {
-            if is_stopping {
-                *until = (now + MAX_POSTPONED_AT_STOP).min(*until);
-            }
-            now < *until
-        };
-        self.delivered.retain_mut(|it| is_left(&mut it.until));
-        self.failed.retain_mut(|it| is_left(&mut it.until));
+        self.delivered.retain(|it| now < it.until);
+        self.failed.retain(|it| now < it.until);
         let dropped = before - self.postponed();
         if dropped > 0 {
             say(&format!(
@@ -180,10 +169,11 @@ async fn send_or_split<T: Serialize>(
             unsent.extend(batches(batch, 1));
         } else if is_trap {
             trapped.extend(batch.into_iter().map(|it| (it.outcome, error.to_string())));
-        } else if is_full {
+        } else if is_full || (is_unknown && !matches!(refusal, Some(Error::Unknown { .. }))) {
+            // One reply may be too slow. After a second request without an answer, the cluster is the probable cause.
             postponed.extend(batch);
             refusal = Some(error);
-        } else if is_held(&error) || matches!(error, Error::Unavailable { .. }) {
+        } else if is_unknown || is_held(&error) || matches!(error, Error::Unavailable { .. }) {
             postponed.extend(batch.into_iter().chain(unsent.drain(..).flatten()));
             refusal = Some(error);
         } else {
@@ -251,7 +241,7 @@ mod tests {
                 .unwrap();
             assert_eq!(*requests.lock().unwrap(), ["ab", "a", "b"]);
             assert!(outcomes.postponed() == 1 && outcomes.due().is_some());
-            outcomes.repeat(outbox, false).await.unwrap();
+            outcomes.repeat(outbox).await.unwrap();
             assert_eq!(*requests.lock().unwrap(), ["ab", "a", "b", "a"]);
             assert!(outcomes.postponed() == 0 && outcomes.due().is_none());
         };
