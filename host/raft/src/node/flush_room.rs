@@ -52,7 +52,7 @@ impl RaftNode {
         may_refuse: bool,
     ) -> Result<Option<InFlight<'_>>, ProposeError> {
         let room = &self.disks.flush_room;
-        if !self.limits_flushes() {
+        if room.bytes.lock().is_none() {
             return Ok(None);
         }
         let first = room.turn.try_lock().ok();
@@ -80,7 +80,7 @@ impl RaftNode {
         timeout: Duration,
     ) -> Option<InFlight<'_>> {
         let room = &self.disks.flush_room;
-        if !self.limits_flushes() {
+        if room.bytes.lock().is_none() {
             return None;
         }
         let _ = Box::pin(tokio::time::timeout(timeout, self.flush_room_is_made())).await;
@@ -88,9 +88,11 @@ impl RaftNode {
         Some(InFlight(&room.in_flight))
     }
 
-    /// Whether the disks have no room for a flush that changes all pages. A follower knows only its own disk.
-    pub fn limits_flushes(&self) -> bool {
-        self.disks.flush_room.bytes.lock().is_some()
+    /// Each voter's share of the pages that a flush may copy, in bytes. `None` if there is room for any flush. A follower knows only
+    /// its own disk.
+    pub fn flush_room_of_each_node(&self) -> Option<u64> {
+        let bytes = (*self.disks.flush_room.bytes.lock())?;
+        Some(bytes / self.view().voters().len().max(1) as u64)
     }
 
     async fn flush_room_is_made(self: &Arc<Self>) {

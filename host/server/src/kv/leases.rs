@@ -24,8 +24,11 @@ const MAX_WAITING: usize = 16_384;
 /// The maximum number of keepalives in one command.
 const MAX_BATCH: usize = 4_096;
 
-/// The maximum on a nearly full disk. The leader assumes that a command changes up to 128 pages, and a keepalive changes up to three.
-const MAX_BATCH_WITHOUT_ROOM: usize = 40;
+/// The bytes of pages that one keepalive can change: its lease, and the old and the new entry of its deadline.
+const CHANGED_BYTES: u64 = 3 * 4096;
+
+/// The size of a batch on a full disk. It changes no more pages than the leader assumes for any command.
+const MIN_BATCH: usize = 40;
 
 /// How long to wait for a response before sending a renewal again.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
@@ -66,10 +69,7 @@ impl KeepAlives {
 
 async fn serve(consensus: Arc<Consensus>, mut waiting: mpsc::Receiver<Waiting>) {
     let mut batch = Vec::new();
-    let most = || match consensus.node.limits_flushes() {
-        true => MAX_BATCH_WITHOUT_ROOM,
-        false => MAX_BATCH,
-    };
+    let most = || batch_size(consensus.node.flush_room_of_each_node());
     while waiting.recv_many(&mut batch, most()).await > 0 {
         let (ids, clients): (Vec<i64>, Vec<_>) = batch.drain(..).unzip();
         let renewed = with_attempts(|| renew_once(&consensus, ids.clone())).await;
@@ -85,6 +85,12 @@ async fn serve(consensus: Arc<Consensus>, mut waiting: mpsc::Receiver<Waiting>) 
             let _ = client.send(renewed);
         }
     }
+}
+
+/// The most keepalives whose flush fits into `room` bytes.
+fn batch_size(room: Option<u64>) -> usize {
+    let fitting = room.and_then(|it| usize::try_from(it / CHANGED_BYTES).ok());
+    fitting.map_or(MAX_BATCH, |it| it.clamp(MIN_BATCH, MAX_BATCH))
 }
 
 /// Starts another attempt each second until one succeeds or all have failed. Earlier attempts keep running. This gets
@@ -211,6 +217,12 @@ mod tests {
             }
         })
         .await
+    }
+
+    #[test]
+    fn a_batch_shrinks_with_the_room_for_its_flush() {
+        let rooms = [None, Some(1 << 30), Some(12 << 20), Some(0)];
+        assert_eq!(rooms.map(batch_size), [4_096, 4_096, 1_024, 40]);
     }
 
     #[tokio::test(start_paused = true)]
