@@ -184,12 +184,14 @@ fn has_bound(tokens: TokenStream, direction: &str) -> bool {
     tokens.iter().enumerate().any(|(at, token)| {
         let before = at.checked_sub(1).map(|it| tokens[it].to_string());
         match (before.as_deref(), token) {
-            (Some("schemars"), _) => false,
             (Some("bound"), TokenTree::Group(list)) => {
                 contains_word(list.stream(), &|word| word == direction)
             }
             (Some("bound"), TokenTree::Punct(it)) => it.as_char() == '=',
-            (_, TokenTree::Group(group)) => has_bound(group.stream(), direction),
+            // `#` stands before an attribute.
+            (Some("#" | "cfg_attr" | "serde"), TokenTree::Group(group)) => {
+                has_bound(group.stream(), direction)
+            }
             _ => false,
         }
     })

@@ -217,10 +217,11 @@ pub fn run_reply<T: DeserializeOwned + JsonSchema, R: DeserializeOwned + JsonSch
     tx: &mut Tx<'_>,
     [data, reply]: [&str; 2],
 ) -> Result<()> {
-    fn read<T: DeserializeOwned + JsonSchema>(what: &str, json: &str) -> Result<T> {
-        parse(json.as_bytes()).or_else(|reason| refuse(MALFORMED, format!("{what}: {reason}")))
-    }
-    function(tx, read("the data", data)?, read("the reply", reply)?)
+    let data = parse(data.as_bytes());
+    let data = data.or_else(|reason| refuse(MALFORMED, format!("the data: {reason}")))?;
+    let reply = typed::parse_reply(reply.as_bytes());
+    let reply = reply.or_else(|reason| refuse(MALFORMED, format!("the reply: {reason}")))?;
+    function(tx, data, reply)
 }
 
 impl Tx<'_> {

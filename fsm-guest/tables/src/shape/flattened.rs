@@ -17,7 +17,7 @@ pub(crate) struct Flattened {
     required: Vec<String>,
     /// The type of the `Option`, and of the fields in it at any depth, under names such as `Contact.email`.
     types: notes::Notes,
-    /// The Rust names of the fields that the object around the `Option` has a second time.
+    /// The fields that the object around the `Option` has a second time.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     shared: BTreeSet<String>,
 }
@@ -56,17 +56,33 @@ pub fn flattened_fields<T: JsonSchema>(name: &str, type_name: &str) -> Value {
 impl Flattened {
     /// The flattened `Option`s in the parts of a schema.
     pub(crate) fn in_parts(parts: &[&Value]) -> Vec<Self> {
-        let field_of = |name: &String| name.split_once('.').map(|it| it.1.to_owned());
+        // The notes have the Rust names, which `rename_all` changes only in their case and separators.
+        let plain = |name: &str| name.replace(['_', '-'], "").to_lowercase();
         let mut options = Vec::new();
         for part in parts.chunks(1) {
-            let notes = notes::all(part).filter(|it| it.0.starts_with("flattened "));
-            for mut option in notes.filter_map(|it| Self::deserialize(it.1).ok()) {
-                let around = notes::field_types(part).into_keys();
-                let around = around.filter(|it| !option.types.contains_key(it));
-                let around: BTreeSet<_> = around.filter_map(|it| field_of(&it)).collect();
-                let own = option.types.keys().filter_map(field_of);
-                option.shared = own
-                    .filter(|it| around.contains(it) && option.all.contains(it))
+            for (keyword, note) in notes::all(part) {
+                let (Some(field), Ok(mut option)) =
+                    (keyword.strip_prefix("flattened "), Self::deserialize(note))
+                else {
+                    continue;
+                };
+                // The notes of all variants are on their enum.
+                let variant = field
+                    .split_once('.')
+                    .map(|it| it.0)
+                    .filter(|it| it.contains("::"));
+                let types = notes::field_types(part);
+                let around = types
+                    .keys()
+                    .filter(|it| !option.types.contains_key(*it) && *it != field);
+                let around = around.filter_map(|it| it.split_once('.'));
+                let around = around.filter(|it| variant.is_none_or(|own| own == it.0));
+                let around: BTreeSet<_> = around.map(|it| plain(it.1)).collect();
+                option.shared = option
+                    .all
+                    .iter()
+                    .filter(|it| around.contains(&plain(it)))
+                    .cloned()
                     .collect();
                 options.push(option);
             }

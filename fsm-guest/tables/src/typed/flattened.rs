@@ -17,13 +17,13 @@ use crate::shape::flattened_names;
 thread_local! {
     /// For each object whose last flattened field is still to be read, the earlier ones. serde passes nothing from one field to the next.
     static UNFINISHED: RefCell<Vec<Vec<Part>>> = const { RefCell::new(Vec::new()) };
-    /// The last error about a wrong value, while [`read_input`] runs.
+    /// The last error about a lost member, while [`read_input`] runs.
     static LAST_LOSS: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Runs `read`, which decodes the input of a client or an operator as a `T`. Also fails if an untagged enum has hidden the error about a
-/// wrong value in a flattened `Option`, because that enum may have taken another variant than plain serde would. Stored values do not
-/// have this check: it cannot tell whether the variant fails for another cause too.
+/// Runs `read`, which decodes an argument, a reply or the input of an operator as a `T`. Also fails if an untagged enum has hidden the
+/// error about a lost member, because that enum may have taken another variant than plain serde would. Stored values do not have this
+/// check: it cannot tell whether the variant fails for another cause too.
 pub(super) fn read_input<T: JsonSchema>(
     read: impl FnOnce() -> Result<T, String>,
 ) -> Result<T, String> {
@@ -53,10 +53,7 @@ where
     if !IS_LAST {
         UNFINISHED.with_borrow_mut(|all| all.push(parts));
     } else if let Some(message) = parts.iter().find_map(|it| it.loss(&parts)) {
-        // An incomplete `Option` often belongs to another variant. Otherwise the search for unknown fields finds it.
-        if !message.contains(": missing field") {
-            LAST_LOSS.set(Some(message.clone()));
-        }
+        LAST_LOSS.set(Some(message.clone()));
         return Err(de::Error::custom(message));
     }
     Ok(value)

@@ -92,6 +92,11 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(json: &[u8]) -> Result<T, String>
     })
 }
 
+/// As [`parse`], for the reply to a message.
+pub(crate) fn parse_reply<T: DeserializeOwned + JsonSchema>(json: &[u8]) -> Result<T, String> {
+    flattened::read_input(|| parse(json))
+}
+
 /// The row type of the struct `T`.
 struct Typed<T>(PhantomData<fn() -> T>);
 

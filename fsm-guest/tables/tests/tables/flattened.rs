@@ -229,20 +229,27 @@ fn a_flattened_map_is_not_removed_and_keeps_its_entries() {
 #[test]
 fn a_new_field_does_not_take_the_member_of_a_flattened_option() {
     macro_rules! with_fields {
-        ($module:ident { $($fields:tt)* }) => {
-            version!($module { #[key] pub id: u8, pub all: Vec<Outer> }
-                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Outer { #[serde(flatten)] ban: Option<Ban>, $($fields)* }
-                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Ban { by: String }
+        ($module:ident { $($fields:tt)* } $($variants:tt)*) => {
+            version!($module { #[key] pub id: u8, pub all: Vec<Outer>, pub events: Vec<Event> }
+                #[data] #[derive(Debug, Clone, PartialEq)] #[serde(rename_all = "camelCase")]
+                pub struct Outer { #[serde(flatten)] ban: Option<Ban>, $($fields)* }
+                #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind")]
+                pub enum Event { Joined { #[serde(flatten)] ban: Option<Ban> }, $($variants)* }
+                #[data] #[derive(Debug, Clone, PartialEq)] #[serde(rename_all = "camelCase")]
+                pub struct Ban { banned_by: String }
             );
         };
     }
     with_fields!(before {});
-    with_fields!(other { note: Option<String> });
-    with_fields!(same { by: Option<String> });
+    with_fields!(other { note: Option<String> } Banned { banned_by: String });
+    with_fields!(same { banned_by: Option<String> });
     let test = Test::<before::V>::new();
     test.activate::<other::V>().unwrap();
     let reason = refusal::<same::V>(&test);
-    assert!(reason.contains("a new field `by` would take"), "{reason}");
+    assert!(
+        reason.contains("a new field `bannedBy` would take"),
+        "{reason}"
+    );
 }
 
 mod other {

@@ -23,7 +23,7 @@ enum Place {
 
 #[data]
 #[serde(untagged)]
-enum Change {
+pub enum Change {
     Update {
         id: u8,
         #[serde(flatten)]
@@ -126,6 +126,10 @@ fn no_part_of_an_argument_is_dropped() {
     let person = r#"{"sign":{"kind":"Person","name":"a"}}"#;
     test.host().apply(now.clone(), person).response.unwrap();
     for (call, expected) in [
+        (
+            r#"{"change":{"it":{"id":1,"name":"a"}}}"#,
+            "missing field `email`",
+        ),
         (
             r#"{"change":{"it":{"id":1,"name":"a","email":"a"}}}"#,
             "not an address",

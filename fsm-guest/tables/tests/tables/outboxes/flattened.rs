@@ -135,6 +135,25 @@ fn a_reply_with_a_wrong_value_in_a_flattened_option_is_refused() {
 }
 
 #[test]
+fn a_reply_with_an_incomplete_option_is_not_read_as_another_variant() {
+    struct Asking;
+
+    #[service(outboxes(pay(data = u8, reply = Self::paid)))]
+    impl Asking {
+        fn paid(_: &mut Tx, _: u8, _: crate::flattened_calls::Change) -> Result<()> {
+            Ok(())
+        }
+    }
+
+    let mut test = Test::<Asking>::new();
+    test.run(|tx| tx.send(Asking::PAY, &1)).unwrap();
+    let receipt = &take(&mut test, "pay")[0]["receipt"];
+    let messages = json!({"messages": [{"receipt": receipt, "reply": {"id": 1, "name": "a"}}]});
+    let answer = format!("{:?}", call(&mut test, "pay_ack", messages));
+    assert!(answer.contains("`name` would be lost"), "{answer}");
+}
+
+#[test]
 fn verify_finds_a_message_that_the_activation_has_not_read() {
     macro_rules! with_address {
         ($module:ident, $text:ty) => {
