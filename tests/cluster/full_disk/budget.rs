@@ -131,8 +131,8 @@ async fn full_nodes_catch_up_join_and_are_emptied_without_help() {
     // Twice, since the first snapshot is still on the follower's disk when the second one arrives.
     let away = cluster.follower().await;
     for _ in 0..2 {
-        let reached = client.stats().await.last_log_index;
         cluster.node_mut(away).kill9();
+        let reached = client.stats().await.last_log_index;
         churn_past(&mut writers, &client, reached).await;
         let churn = join_all(writers.iter_mut().map(|it| it.churn(&client)));
         futures::join!(cluster.restart(away), churn);
@@ -227,8 +227,8 @@ async fn a_follower_without_room_for_a_snapshot_says_so_and_goes_on_when_it_has_
     cluster.grow_to(3).await;
     let (leader, away) = (cluster.leader().await, cluster.follower().await);
     let (client, mut writers) = (cluster.client(leader), Writer::all());
-    let reached = client.stats().await.last_log_index;
     cluster.node_mut(away).kill9();
+    let reached = client.stats().await.last_log_index;
     fill(&mut writers, &client).await;
     churn_past(&mut writers, &client, reached).await;
 
