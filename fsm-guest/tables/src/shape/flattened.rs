@@ -1,4 +1,5 @@
-//! The checks of an activation for flattened `Option`s and maps. The schema shows the fields of such an `Option` as optional, even the required ones.
+//! The checks of an activation for flattened `Option`s and maps. The schema shows the fields of such an `Option` as
+//! optional, even the required ones.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

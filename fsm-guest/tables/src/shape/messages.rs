@@ -30,7 +30,8 @@ impl Shape {
             _ => {
                 let [old, new] = [old, self].map(|it| brief(&it.to_string()));
                 match old == new {
-                    true => format!(" is stored as `{old}`, and the new type differs in which of these values may be missing or what they may contain"),
+                    true => format!(" is stored as `{old}`, and the new type differs in which of these values may be missing, \
+                         or what they may contain"),
                     false => format!(" is stored as `{old}`, which `{new}` does not read"),
                 }
             }

@@ -1,5 +1,6 @@
 //! Finds the values that their JSON does not identify. `Some(None)` is `null` like `None`, and two variants of an untagged
-//! enum can have the same JSON. A flattened field shares one object with other fields. Comparing JSON cannot show that such a value is read back as another.
+//! enum can have the same JSON. A flattened field shares one object with other fields.
+//! Comparing JSON cannot show that such a value is read back as another.
 
 use std::any::type_name;
 use std::cell::RefCell;
