@@ -94,6 +94,7 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
                 owner.watch(&mut variant.fields);
             }
             implementations.extend(is_reporting.then(|| untagged::serialize(it)));
+            untagged::add_readers(it);
             let is_plain = it.variants.iter().all(|it| it.fields.is_empty());
             let pack = quote!(::rkv_tables::generated::pack_variant(self, key));
             (&it.ident, &it.generics, is_plain.then(|| (quote!(), pack)))

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use proc_macro2::TokenStream;
 use quote::{ToTokens, quote};
+use syn::ext::IdentExt;
 use syn::{Attribute, ExprPath, Field, Fields, Generics, Ident, Member, Type, parse_quote};
 
 use crate::flattened;
 use crate::syntax::{
-    contains_word, has_option, last_segment, remove_option, serde_options, type_arguments,
-    type_name,
+    contains_word, has_option, in_any_build, last_segment, remove_option, renamed_for_reading,
+    serde_options, type_arguments, type_name,
 };
 
 /// Adds the `#[serde(alias)]` of a variant or field, which may be its former name. Returns whether there is any.
@@ -46,6 +47,9 @@ pub(crate) fn add_fields<'a>(
                 false => type_name(&field.ty),
             };
             notes.insert(format!("x-note type {name}"), quote!(#type_name));
+            if let Some(names) = serde_names(field) {
+                notes.insert(format!("x-note names {name}"), quote!([#(#names),*]));
+            }
             // A skipped value would move the later values of a tuple into its place.
             if is_tuple && Some(&member) != last.as_ref() {
                 remove_option(&mut field.attrs, "skip_serializing_if");
@@ -67,15 +71,6 @@ pub(crate) fn add_fields<'a>(
             let has_default =
                 has_option(&field.attrs, &["default"]) || has_option(attributes, &["default"]);
             let has_deserializer = has_option(&field.attrs, &["with", "deserialize_with"]);
-            if has_deserializer
-                && has_default
-                && field.ident.is_some()
-                && !has_option(&field.attrs, &["flatten"])
-            {
-                field
-                    .attrs
-                    .push(parse_quote!(#[schemars(extend("x-note deserializer" = true))]));
-            }
             if has_deserializer && !has_default && field.ident.is_some() {
                 field
                     .attrs
@@ -94,6 +89,26 @@ pub(crate) fn add_fields<'a>(
     for (keyword, value) in notes {
         attributes.push(parse_quote!(#[schemars(extend(#keyword = #value))]));
     }
+}
+
+/// The names under which serde may read a field, if they are not just its Rust name.
+fn serde_names(field: &Field) -> Option<Vec<String>> {
+    let own = field.ident.as_ref()?.unraw().to_string();
+    if has_option(&field.attrs, &["flatten", "skip", "skip_deserializing"]) {
+        return Some(Vec::new());
+    }
+    let all: Vec<_> = in_any_build(&field.attrs)
+        .into_iter()
+        .map(|it| it.1)
+        .collect();
+    let aliases = serde_options(&all, "alias").into_iter().flatten();
+    let names = aliases.chain(renamed_for_reading(&all));
+    let mut names: Vec<_> = names.map(|it| it.value()).collect();
+    if names.is_empty() {
+        return None;
+    }
+    names.extend(renamed_for_reading(&field.attrs).is_empty().then_some(own));
+    Some(names)
 }
 
 /// The expression for the default of a field. `outer` are the attributes of its struct.

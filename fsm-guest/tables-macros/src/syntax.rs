@@ -5,8 +5,8 @@ use quote::{ToTokens, quote};
 use syn::parse::Parser;
 use syn::punctuated::Punctuated;
 use syn::{
-    Attribute, GenericArgument, Ident, LitStr, Meta, PathArguments, PathSegment, Token, Type,
-    parse_quote,
+    Attribute, GenericArgument, Ident, LitStr, Meta, MetaList, PathArguments, PathSegment, Token,
+    Type, parse_quote,
 };
 
 /// The options of a `#[serde(..)]`. `None` for any other attribute.
@@ -33,8 +33,29 @@ pub(crate) fn has_option(attributes: &[Attribute], names: &[&str]) -> bool {
         .any(|name| !serde_options(attributes, name).is_empty())
 }
 
+/// The values of `rename = ".."` and of `rename(deserialize = "..")`.
+pub(crate) fn renamed_for_reading(attributes: &[Attribute]) -> Vec<LitStr> {
+    let options = attributes.iter().filter_map(options_of).flatten();
+    let names = options
+        .filter(|it| it.path().is_ident("rename"))
+        .flat_map(|option| match option {
+            Meta::List(MetaList { tokens, .. }) => {
+                serde_options(&[parse_quote!(#[serde(#tokens)])], "deserialize")
+            }
+            other => serde_options(&[parse_quote!(#[serde(#other)])], "rename"),
+        });
+    names.flatten().collect()
+}
+
 /// For each `#[serde(..)]` that has one of these options, the condition of the `cfg_attr`s around it.
 pub(crate) fn conditions_of(attributes: &[Attribute], names: &[&str]) -> Vec<TokenStream> {
+    let all = in_any_build(attributes).into_iter();
+    let found = all.filter(|it| has_option(std::slice::from_ref(&it.1), names));
+    found.map(|it| it.0).collect()
+}
+
+/// The attributes that have a list of options, each after the condition of the `cfg_attr`s around it.
+pub(crate) fn in_any_build(attributes: &[Attribute]) -> Vec<(TokenStream, Attribute)> {
     let mut unread: Vec<_> = attributes
         .iter()
         .map(|it| (quote!(all()), it.meta.clone()))
@@ -42,9 +63,7 @@ pub(crate) fn conditions_of(attributes: &[Attribute], names: &[&str]) -> Vec<Tok
     let mut found = Vec::new();
     while let Some((condition, meta)) = unread.pop() {
         let Meta::List(list) = &meta else { continue };
-        if has_option(&[parse_quote!(#[#meta])], names) {
-            found.push(condition);
-        } else if list.path.is_ident("cfg_attr") {
+        if list.path.is_ident("cfg_attr") {
             let mut tokens = list.tokens.clone().into_iter();
             let is_comma =
                 |it: &TokenTree| matches!(it, TokenTree::Punct(it) if it.as_char() == ',');
@@ -52,6 +71,8 @@ pub(crate) fn conditions_of(attributes: &[Attribute], names: &[&str]) -> Vec<Tok
             let inner = Punctuated::<Meta, Token![,]>::parse_terminated.parse2(tokens.collect());
             let inner = inner.into_iter().flatten();
             unread.extend(inner.map(|it| (quote!(all(#condition, #own)), it)));
+        } else {
+            found.push((condition, parse_quote!(#[#meta])));
         }
     }
     found

@@ -3,13 +3,42 @@
 
 use proc_macro2::{Group, Ident, Literal, TokenStream, TokenTree};
 use quote::{ToTokens, quote};
-use syn::{Attribute, ItemEnum, Type, parse_quote};
+use syn::{Attribute, Fields, ItemEnum, Type, parse_quote};
 
-use crate::syntax::{contains_word, has_option, serde_options};
+use crate::syntax::{conditions_of, contains_word, has_option, serde_options};
+
+fn is_untagged(item: &ItemEnum) -> bool {
+    let of_variants = item.variants.iter().map(|it| &it.attrs);
+    of_variants
+        .chain([&item.attrs])
+        .any(|it| !conditions_of(it, &["untagged"]).is_empty())
+}
+
+/// Gives the schema of each variant a function that tells whether a value is read as that variant. The schema of a generic enum
+/// cannot call `Deserialize`, and a note on a variant without fields would change the schema.
+pub(crate) fn add_readers(item: &mut ItemEnum) {
+    let is_remote = !conditions_of(&item.attrs, &["remote"]).is_empty();
+    if !is_untagged(item) || !item.generics.params.is_empty() || is_remote {
+        return;
+    }
+    let name = &item.ident;
+    for variant in item
+        .variants
+        .iter_mut()
+        .filter(|it| !matches!(it.fields, Fields::Unit))
+    {
+        let (own, text) = (&variant.ident, variant.ident.to_string());
+        let note = quote!(::rkv_tables::generated::variant_note::<#name>(#text, |value| {
+            ::std::matches!(::rkv_tables::generated::read_variant::<#name>(value), ::std::option::Option::Some(#name::#own { .. }))
+        }));
+        variant
+            .attrs
+            .push(parse_quote!(#[schemars(extend("x-note variant" = (#note)))]));
+    }
+}
 
 /// Whether the enum is untagged, and [`serialize`] can infer the same bounds and options for it as serde would.
 pub(crate) fn can_report(item: &ItemEnum) -> bool {
-    let is_untagged = |attributes: &[Attribute]| has_option(attributes, &["untagged"]);
     let has_word = |words: &[&str]| {
         contains_word(item.to_token_stream(), &|word| {
             words.iter().any(|it| word == it)
@@ -27,7 +56,7 @@ pub(crate) fn can_report(item: &ItemEnum) -> bool {
                 "serialize_with",
                 "PhantomData",
             ]));
-    (is_untagged(&item.attrs) || item.variants.iter().any(|it| is_untagged(&it.attrs)))
+    is_untagged(item)
         && !has_other_bounds
         && !has_word(&["cfg_attr"])
         && !has_option(&item.attrs, &["remote"])

@@ -137,6 +137,7 @@ pub mod generated {
     pub use crate::outbox::{describe_reply, run_reply};
     pub use crate::shape::flattened::flattened_fields;
     pub use crate::shape::notes::{Noted, Printed, Unwritable, key_names, list_variants};
+    pub use crate::shape::readers::{read_variant, variant_note};
     pub use crate::shape::untagged::note_checked;
     pub use crate::typed::{
         Former, Outcome, Rewriter, Timer, WithoutSerialize, arguments, check, check_data, inline,

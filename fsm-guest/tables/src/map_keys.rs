@@ -14,7 +14,7 @@ use crate::members::{Members, levels, may_be_nested, member_text};
 
 /// The most readings for one row. Three are usually enough for all maps or all structs at one depth. Each renamed field of a
 /// struct that keeps or refuses unknown fields needs about three.
-const MAX_READINGS: u32 = 1_000;
+pub(crate) const MAX_READINGS: u32 = 1_000;
 
 /// Only a type that takes any JSON accepts this value, and such a type writes it back.
 pub(crate) const ODD_VALUE: &str = r#"[true,"",[{"?":null}]]"#;

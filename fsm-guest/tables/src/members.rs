@@ -131,7 +131,7 @@ fn is_container(json: &str) -> bool {
 
 /// The members of an object with their names, or the items of a list. The values stay text, because `Value` would round
 /// integers of 128 bits and refuse `1e999`.
-pub(crate) type Children<'a> = Vec<(Option<String>, &'a str)>;
+type Children<'a> = Vec<(Option<String>, &'a str)>;
 
 /// Returns `None` for a scalar, and for an object with a name that is not Unicode, which only a `RawValue` can hold.
 pub(crate) fn children(json: &str) -> Option<Children<'_>> {

@@ -8,6 +8,7 @@ use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use crate::definition::{Call, Definition, Describe, TableInfo};
+use crate::language::Language;
 use crate::outbox;
 use crate::outbox::calls::{COMMANDS, QUERIES};
 use crate::shape::{Fields, fields, notes, stored_fields, untagged};
@@ -20,6 +21,8 @@ pub(crate) struct Described {
     /// In the order of the definition.
     pub(crate) tables: Vec<TableFields>,
     pub(crate) calls: BTreeMap<String, Fields>,
+    /// Warnings about the types of arguments and replies.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// The fields of a table, by their stored names.
@@ -119,7 +122,44 @@ pub(crate) fn describe(definition: &Definition) -> Described {
         schema: schema(definition),
         tables,
         calls: calls.map(|(name, it)| (name, fields_of(it))).collect(),
+        warnings: unchecked_inputs(definition, &mut plain),
     }
+}
+
+/// Warns about the input in which a wrong value cannot be refused.
+fn unchecked_inputs(definition: &Definition, generator: &mut SchemaGenerator) -> Vec<String> {
+    let commands = definition
+        .commands
+        .iter()
+        .map(|it| ("the command", it.name, it.arguments));
+    let queries = definition
+        .queries
+        .iter()
+        .map(|it| ("the query", it.name, it.arguments));
+    let replies = outbox::all(definition).filter_map(|(table, info)| {
+        Some((
+            "the function for the replies of",
+            table.layout.name,
+            info.reply.as_ref()?.describe,
+        ))
+    });
+    let unchecked = commands
+        .chain(queries)
+        .chain(replies)
+        .filter(|(.., describe)| {
+            definition.language == Language::Rust
+                && untagged::can_hide_wrong_value(
+                    describe(generator).as_value(),
+                    generator.definitions(),
+                )
+        });
+    let warning = |(kind, name, _)| {
+        format!(
+            "{kind} {name} takes an untagged enum that can drop a field with a wrong value, by reading a later variant: use an enum \
+             with `#[data]` and without generic parameters, or with `deny_unknown_fields`"
+        )
+    };
+    unchecked.map(warning).collect()
 }
 
 fn schema(definition: &Definition) -> Value {

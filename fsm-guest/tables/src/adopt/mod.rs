@@ -2,6 +2,7 @@
 //! the jobs that migrate the rows.
 
 mod columns;
+mod earlier_maps;
 mod indexes;
 mod outboxes;
 mod refusals;
@@ -61,10 +62,12 @@ pub(crate) fn adopt(map: &mut Map, now: &Context, definition: &'static Definitio
         reasons: outboxes::refusals(definition),
         lost_fields: BTreeMap::new(),
     };
+    adoption.warnings.append(&mut described.warnings);
     adoption.leave_tables(&mut shapes, &described);
     for (table, fields) in definition.tables.iter().zip(&mut described.tables) {
         let stored = shapes.tables.entry(table.layout.stored.to_owned());
         let stored = stored.or_default();
+        adoption.check_earlier_maps(table.layout, stored, &described.schema);
         adoption.take_table(table, fields, stored);
         if stored.has_replies {
             described.schema["outboxes"][table.layout.name]["ever_replies"] = true.into();

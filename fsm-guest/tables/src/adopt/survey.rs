@@ -77,8 +77,8 @@ impl Adoption<'_> {
             && layout.fields.iter().any(|it| !it.is_builtin())
         {
             self.warnings.push(format!(
-                "{name} was written with an earlier SDK: if one of its types has become stricter, run `rkv machine verify` \
-                 after the activation"
+                "{name} was written with an earlier SDK: if one of its types has become stricter or has lost a flattened map, run \
+                 `rkv machine verify` after the activation"
             ));
         }
         let unproven = imported.iter().filter(|_| !found.is_complete).map(|field| {

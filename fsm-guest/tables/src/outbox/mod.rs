@@ -219,7 +219,7 @@ pub fn run_reply<T: DeserializeOwned + JsonSchema, R: DeserializeOwned + JsonSch
 ) -> Result<()> {
     let data = parse(data.as_bytes());
     let data = data.or_else(|reason| refuse(MALFORMED, format!("the data: {reason}")))?;
-    let reply = typed::parse_reply(reply.as_bytes());
+    let reply = typed::parse_reply(reply);
     let reply = reply.or_else(|reason| refuse(MALFORMED, format!("the reply: {reason}")))?;
     function(tx, data, reply)
 }

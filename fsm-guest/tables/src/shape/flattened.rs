@@ -8,7 +8,8 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Field, Form, Shape, Types, entries, flattened_names, items, notes, parts, referred};
+use super::flattened_names::{self, Names};
+use super::{Field, Form, Shape, Types, entries, items, notes, parts, readers, referred};
 use crate::definition::is_builtin;
 
 /// The fields of the struct in a flattened `Option`.
@@ -51,13 +52,15 @@ pub fn flattened_fields<T: JsonSchema>(name: &str, type_name: &str) -> Value {
         "types": types,
         "all": fields().map(|it| it.0).collect::<Vec<_>>(),
         "required": required.map(|it| it.0).collect::<Vec<_>>(),
+        "names": Names::in_schema(&option, generator.definitions()).fields,
+        "reader": std::any::type_name::<T>(),
     })
 }
 
 impl Flattened {
     /// The flattened `Option`s in the parts of a schema.
     pub(crate) fn in_parts(parts: &[&Value]) -> Vec<Self> {
-        // The notes have the Rust names, which `rename_all` changes only in their case and separators.
+        // A field without a note of its names has its Rust name, which `rename_all` changes only in case and separators.
         let plain = |name: &str| name.replace(['_', '-'], "").to_lowercase();
         let mut options = Vec::new();
         for part in parts.chunks(1) {
@@ -78,7 +81,9 @@ impl Flattened {
                     .filter(|it| !option.types.contains_key(*it) && *it != field);
                 let around = around.filter_map(|it| it.split_once('.'));
                 let around = around.filter(|it| variant.is_none_or(|own| own == it.0));
-                let around: BTreeSet<_> = around.map(|it| plain(it.1)).collect();
+                let around =
+                    around.flat_map(|(owner, name)| notes::serde_names(part[0], owner, name));
+                let around: BTreeSet<_> = around.map(plain).collect();
                 option.shared = option
                     .all
                     .iter()
@@ -91,14 +96,25 @@ impl Flattened {
         options
     }
 
-    /// Whether the member `name` of an object with these schemas belongs to a flattened `Option` that lacks a required field.
-    pub(crate) fn is_incomplete(parts: &[&Value], object: &Value, name: &str) -> bool {
-        let mut options = notes::all(parts).filter(|it| it.0.starts_with("flattened "));
-        options.any(|(_, option)| {
-            let mut required = items(&option["required"]).filter_map(Value::as_str);
-            items(&option["all"]).any(|it| it == name)
-                && required.any(|it| object.get(it).is_none())
-        })
+    /// The members of an object with these schemas that belong to a flattened `Option` which is read as `None`, except those that are null.
+    pub(crate) fn unread_members<'a>(parts: &[&Value], object: &'a Value) -> BTreeSet<&'a String> {
+        let mut unread = BTreeSet::new();
+        for (_, option) in notes::all(parts).filter(|it| it.0.starts_with("flattened ")) {
+            let own =
+                || entries(object).filter(|own| items(&option["names"]).any(|it| it == own.0));
+            let is_incomplete = items(&option["required"])
+                .filter_map(Value::as_str)
+                .any(|it| object.get(it).is_none());
+            let is_wrong = || {
+                let members = || own().map(|it| (it.0.clone(), it.1.clone())).collect();
+                readers::named(&option["reader"])
+                    .is_some_and(|reads| !reads(&Value::Object(members())))
+            };
+            if is_incomplete || is_wrong() {
+                unread.extend(own().filter(|it| !it.1.is_null()).map(|it| it.0));
+            }
+        }
+        unread
     }
 
     /// Describes a stored field that this `Option` would drop. `was_declared` tells the fields of the stored object, and `former`

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::Value;
 
-use super::{ALIASES, entries, items, referred};
+use super::{Types, entries, items, names_of, referred, schema_of_any_name};
 
 type Describe = fn(&mut SchemaGenerator) -> Schema;
 
@@ -71,37 +71,27 @@ pub(crate) fn of(type_name: &'static str) -> Option<Rc<Names>> {
 
 impl Names {
     pub(crate) fn of(describe: Describe) -> Self {
-        const COMPOSITIONS: [&str; 3] = ["allOf", "anyOf", "oneOf"];
         let mut generator = SchemaGenerator::default();
         let schema = describe(&mut generator);
+        Self::in_schema(schema.as_value(), generator.definitions())
+    }
+
+    pub(crate) fn in_schema(schema: &Value, types: &Types) -> Self {
+        const COMPOSITIONS: [&str; 3] = ["allOf", "anyOf", "oneOf"];
         let (mut names, mut visited) = (Self::default(), BTreeSet::new());
-        let mut unread = vec![schema.as_value()];
+        let mut unread = vec![schema];
         while let Some(part) = unread.pop() {
-            let target = referred(part, generator.definitions());
+            let target = referred(part, types);
             unread.extend(target.filter(|it| visited.insert(it.0)).map(|it| it.1));
             unread.extend(COMPOSITIONS.iter().flat_map(|it| items(&part[it])));
-            // A variant without a tag has no other property than its name.
-            let of_variant =
-                items(&part[ALIASES]).filter(|_| part["additionalProperties"] == false);
-            let fields = entries(&part["properties"]);
-            let aliases = entries(&part["properties"]).flat_map(|it| items(&it.1[ALIASES]));
-            let aliases = aliases.chain(of_variant).filter_map(Value::as_str);
-            let all = fields.map(|it| it.0.as_str()).chain(aliases);
+            let all = entries(&part["properties"]).flat_map(|it| names_of(part, it.0));
             names.fields.extend(all.map(str::to_owned));
 
-            let has = |keyword: &&str| part.get(keyword).is_some_and(|it| *it != false);
-            let others = [
-                "additionalProperties",
-                "unevaluatedProperties",
-                "patternProperties",
-            ];
-            let is_typed = ["type", "$ref", "properties"]
-                .iter()
-                .chain(&COMPOSITIONS)
-                .any(has);
+            let mut keywords = ["type", "$ref", "properties"].iter().chain(&COMPOSITIONS);
+            let is_typed = keywords.any(|it| part.get(it).is_some());
             // An empty object stands for the `None` of a flattened `Option`.
             let is_any = *part == true || (!is_typed && entries(part).next().is_some());
-            names.takes_any |= is_any || others.iter().any(has);
+            names.takes_any |= is_any || schema_of_any_name(part).is_some();
         }
         names
     }

@@ -4,14 +4,20 @@ pub(crate) mod flattened;
 pub(crate) mod flattened_names;
 mod messages;
 pub(crate) mod notes;
+pub(crate) mod readers;
+mod schemas;
 mod skipped;
 pub(crate) mod untagged;
 mod values;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+
+pub(crate) use schemas::{
+    constants, entries, items, names_of, parts, referred, schema_of_any_name,
+};
 
 /// The targets of `$ref`, by name.
 pub(crate) type Types = Map<String, Value>;
@@ -134,38 +140,9 @@ fn renamed(variant: &Value, alias: &Value) -> Value {
     schema
 }
 
-pub(crate) fn referred<'a>(schema: &Value, types: &'a Types) -> Option<(&'a String, &'a Value)> {
-    types.get_key_value(schema["$ref"].as_str()?.rsplit('/').next()?)
-}
-
-/// A schema and all values in it at any depth, including the types that it refers to.
-fn parts<'a>(schema: &'a Value, types: &'a Types) -> Vec<&'a Value> {
-    let (mut found, mut visited, mut unread) = (Vec::new(), BTreeSet::new(), vec![schema]);
-    while let Some(schema) = unread.pop() {
-        found.push(schema);
-        unread.extend(items(schema).chain(entries(schema).map(|it| it.1)));
-        let target = referred(schema, types).filter(|it| visited.insert(it.0));
-        unread.extend(target.map(|it| it.1));
-    }
-    found
-}
-
-/// The values that a schema lists.
-pub(crate) fn constants(schema: &Value) -> Vec<&Value> {
-    items(&schema["enum"]).chain(schema.get("const")).collect()
-}
-
 fn default_of<'a>(object: &'a Value, property: &str) -> Option<&'a Value> {
     let is_required = items(&object["required"]).any(|name| name == property);
     (!is_required).then(|| &object["properties"][property]["default"])
-}
-
-pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-pub(crate) fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    object.as_object().into_iter().flatten()
 }
 
 impl Shape {

@@ -18,9 +18,6 @@ pub(crate) const DEFAULT: &str = "x-note default";
 /// The keyword for a field that serde requires even if it is an `Option`.
 pub(crate) const REQUIRED: &str = "x-note required";
 
-/// The keyword for a field with its own deserializer, if the field is not [`REQUIRED`].
-pub(crate) const DESERIALIZER: &str = "x-note deserializer";
-
 /// Notes by the names of their fields.
 pub(crate) type Notes = BTreeMap<String, String>;
 
@@ -36,6 +33,14 @@ pub(crate) fn field_types(parts: &[&Value]) -> Notes {
         ))
     };
     all(parts).filter_map(note).collect()
+}
+
+/// The names under which serde reads the field `name` of the struct or variant `owner`, apart from the effect of `rename_all`.
+pub(super) fn serde_names<'a>(schema: &'a Value, owner: &str, name: &'a str) -> Vec<&'a str> {
+    match schema.get(format!("{PREFIX}names {owner}.{name}")) {
+        Some(noted) => items(noted).filter_map(Value::as_str).collect(),
+        None => vec![name.trim_start_matches("r#")],
+    }
 }
 
 /// The enums that are keys of the maps in the parts of a schema.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use schemars::Schema;
 use serde_json::Value;
 
-use super::{Types, constants, entries, items, parts, referred};
+use super::{Types, constants, entries, items, parts, readers, referred};
 
 const CHECKED: &str = "x-note checked";
 
@@ -31,11 +31,6 @@ pub fn note_checked(schema: &mut Schema) {
     if let Some(first) = first.and_then(|it| <&mut Schema>::try_from(it).ok()) {
         first.insert(CHECKED.to_owned(), true.into());
     }
-}
-
-/// Whether these are the variants of an untagged enum that reports its variant.
-pub(crate) fn is_of_data(variants: &Value) -> bool {
-    variants[0][CHECKED] == true
 }
 
 /// Whether the schema is that of an untagged enum which does not report its variant, and whose variants overlap.
@@ -77,6 +72,44 @@ pub(crate) fn overlaps(row: &Value, types: &Types) -> BTreeMap<String, String> {
         ))
     };
     entries(&row["properties"]).filter_map(of_field).collect()
+}
+
+/// Whether input with this schema has an untagged enum that can ignore a field with a wrong value, and that cannot be asked which variant
+/// it reads.
+pub(crate) fn can_hide_wrong_value(schema: &Value, types: &Types) -> bool {
+    parts(schema, types).into_iter().any(|part| {
+        let variants: Vec<_> = items(&part["anyOf"]).collect();
+        let is_substitute = |at: usize| {
+            let mut earlier = variants[..at].iter();
+            earlier.any(|it| reads_part_of([variants[at], it], types, MAX_STEPS))
+        };
+        variants.iter().all(|it| readers::of_variant(it).is_none())
+            && (1..variants.len()).any(is_substitute)
+    })
+}
+
+/// Whether `own` may accept a value of `other`, and ignore one of its fields.
+fn reads_part_of(schemas: [&Value; 2], types: &Types, steps: u32) -> bool {
+    let [own, other] = schemas.map(|it| referred(it, types).map_or(it, |it| it.1));
+    let Some(steps) = steps.checked_sub(1) else {
+        return false;
+    };
+    if let (Some(own), Some(other)) = (own.get("items"), other.get("items")) {
+        return reads_part_of([own, other], types, steps);
+    }
+    let has_field = |name: &str| {
+        let field = other["properties"].get(name);
+        field.is_some_and(|it| may_equal([&own["properties"][name], it], types, steps))
+    };
+    let is_ignored = |(name, field): (&String, &Value)| match own["properties"].get(name) {
+        Some(own) => reads_part_of([own, field], types, steps),
+        None => own.get("additionalProperties").is_none(),
+    };
+    own["type"] == "object"
+        && items(&own["required"])
+            .filter_map(Value::as_str)
+            .all(has_field)
+        && entries(&other["properties"]).any(is_ignored)
 }
 
 /// Whether the schema is that of an `Option`, whose `Some` a write checks. An enum with a last variant without fields has a

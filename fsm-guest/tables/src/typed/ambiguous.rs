@@ -45,7 +45,7 @@ pub fn mark(description: &'static str) {
 ///
 /// # Errors
 ///
-/// Those of `T`.
+/// The errors of the `Serialize` of `T`.
 pub fn write_flattened<const POSITION: usize, T: Serialize, S: Serializer>(
     value: &T,
     to: S,

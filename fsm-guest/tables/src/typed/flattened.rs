@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, de};
 
 use super::watched::{Reading, Watched};
 use crate::call::brief;
-use crate::shape::flattened_names;
+use crate::shape::{flattened_names, readers};
 
 thread_local! {
     /// For each object whose last flattened field is still to be read, the earlier ones. serde passes nothing from one field to the next.
@@ -49,6 +49,12 @@ where
     let earlier = (!IS_FIRST).then(|| UNFINISHED.with_borrow_mut(Vec::pop));
     let mut parts = earlier.flatten().unwrap_or_default();
     let (value, part) = Part::read(from)?;
+    if part.failure.is_some() {
+        // Another flattened enum may declare the members only in a variant that is not read. The check of input knows that variant.
+        readers::register(part.type_name, |own| {
+            Part::read::<_, T>(own.clone()).is_ok_and(|it| it.1.failure.is_none())
+        });
+    }
     parts.push(part);
     if !IS_LAST {
         UNFINISHED.with_borrow_mut(|all| all.push(parts));
@@ -68,6 +74,7 @@ impl Drop for Caches {
         UNFINISHED.take();
         LAST_LOSS.take();
         flattened_names::forget();
+        readers::forget();
     }
 }
 
@@ -84,7 +91,7 @@ struct Part {
 
 struct Failure {
     error: String,
-    /// Whether an empty object gives the same error.
+    /// Whether an empty object gives the same error. Needed only if the names of the type are unknown.
     is_usual: bool,
 }
 
@@ -106,7 +113,8 @@ impl Part {
             };
             if !reading.given.borrow().is_empty() {
                 let error = error.to_string();
-                let is_usual = from_nothing(None).is_err_and(|it| it.to_string() == error);
+                let is_usual = !flattened_names::is_within()
+                    && from_nothing(None).is_err_and(|it| it.to_string() == error);
                 failure = Some(Failure { error, is_usual });
             }
             Ok(none)

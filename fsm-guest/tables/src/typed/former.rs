@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::round_trip::{encode, read_back};
-use super::{Marks, Table, lost, parse};
+use super::{Marks, Table, lost, lost_in_conversion, parse};
 use crate::map_keys::{self, Reader};
 use crate::members::may_be_nested;
 
@@ -45,8 +45,8 @@ impl<T: Table> Former<T> {
                 map_keys::expect_distinct(old, converted, reader).map_err(|reason| {
                     format!("{reason}. If the keys are distinct, put `#[data]` above the old type, so that rkv can see its maps")
                 })?;
-                lost::expect_none(T::LAYOUT, old, converted, reader.rewrite).map_err(|reason| {
-                    format!("{reason}. If the conversion drops it on purpose, put `#[data]` above the old type")
+                lost_in_conversion::expect_none(old, converted, reader.rewrite, self.describe).map_err(|reason| {
+                    format!("{reason}. Put `#[data]` above the old type, so that rkv can see the fields that it reads")
                 })?;
             }
         }

@@ -11,10 +11,10 @@ use crate::map_keys::{ODD_VALUE, Rewrite};
 use crate::members::{MAX_DEPTH, children, may_be_nested, without_order};
 
 /// The number of different names that are tried in one row. Each one needs a reading of the whole row.
-const MAX_NAMES: usize = 32;
+pub(super) const MAX_NAMES: usize = 32;
 
 /// Values that say nothing more than an absent member.
-const EMPTY: [&str; 3] = ["null", "[]", "{}"];
+pub(super) const EMPTY: [&str; 3] = ["null", "[]", "{}"];
 
 /// `written` is the result of `rewrite` for `row`. Top-level fields that it lacks are left alone: a write keeps them, and the plan of
 /// a conversion lists them.
@@ -29,9 +29,11 @@ pub(super) fn expect_none(
     }
     let [row, written] = [row, written].map(String::from_utf8_lossy);
     let mut search = Search {
-        row: &row,
-        written: &written,
-        rewrite,
+        probe: Probe {
+            row: &row,
+            written: &written,
+            rewrite,
+        },
         path: Vec::new(),
         tried: BTreeSet::new(),
     };
@@ -51,16 +53,14 @@ pub(super) fn expect_none(
 }
 
 /// The members of an object by their names, or the items of a list by their positions.
-fn members(json: &str) -> BTreeMap<String, &str> {
+pub(super) fn members(json: &str) -> BTreeMap<String, &str> {
     let all = children(json).into_iter().flatten().enumerate();
     all.map(|(at, (name, value))| (name.unwrap_or_else(|| at.to_string()), value))
         .collect()
 }
 
 struct Search<'a> {
-    row: &'a str,
-    written: &'a str,
-    rewrite: &'a Rewrite<'a>,
+    probe: Probe<'a>,
     path: Vec<String>,
     tried: BTreeSet<String>,
 }
@@ -88,6 +88,38 @@ impl<'a> Search<'a> {
     }
 
     fn expect_effect(&self, value: &'a str) -> Result<(), String> {
+        match self.probe.effect_of(value) {
+            Effect::None => Err(would_be_lost(&self.path)),
+            Effect::Error | Effect::OtherValue => Ok(()),
+        }
+    }
+}
+
+pub(super) fn would_be_lost(path: &[String]) -> String {
+    format!(
+        "`{}` would be lost, because its type does not read that field or cannot read its value",
+        brief(&path.join("."))
+    )
+}
+
+/// The effect of a value that no field accepts.
+#[derive(PartialEq)]
+pub(super) enum Effect {
+    None,
+    Error,
+    OtherValue,
+}
+
+/// Reads a row again, with one member replaced. `written` is the result of `rewrite` for `row`.
+pub(super) struct Probe<'a> {
+    pub(super) row: &'a str,
+    pub(super) written: &'a str,
+    pub(super) rewrite: &'a Rewrite<'a>,
+}
+
+impl Probe<'_> {
+    /// `value` is a slice of the row.
+    pub(super) fn effect_of(&self, value: &str) -> Effect {
         let start = value.as_ptr().addr() - self.row.as_ptr().addr();
         let odd = [
             &self.row[..start],
@@ -97,12 +129,10 @@ impl<'a> Search<'a> {
         .concat();
         match (self.rewrite)(odd.as_bytes()) {
             Ok(result) if without_order(&result) == without_order(self.written.as_bytes()) => {
-                Err(format!(
-                    "`{}` would be lost, because its type does not read that field or cannot read its value",
-                    brief(&self.path.join("."))
-                ))
+                Effect::None
             }
-            _ => Ok(()),
+            Ok(_) => Effect::OtherValue,
+            Err(_) => Effect::Error,
         }
     }
 }

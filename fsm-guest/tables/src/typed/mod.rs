@@ -1,10 +1,12 @@
 //! The front end for Rust: tables whose rows are structs. The macros generate the implementations of these traits.
 
 mod ambiguous;
+mod applicable;
 mod arguments;
 mod flattened;
 mod former;
 mod lost;
+mod lost_in_conversion;
 mod round_trip;
 mod rows;
 mod strict;
@@ -36,6 +38,7 @@ pub use round_trip::check_data;
 pub(crate) use round_trip::encode_data;
 use round_trip::read_back;
 pub use rows::{Page, Rows};
+pub(crate) use strict::parse_reply;
 
 /// The schema of a type, or a `$ref` to it.
 pub fn referenced<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
@@ -90,11 +93,6 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(json: &[u8]) -> Result<T, String>
     flattened_names::within::<T, _>(|| {
         serde_json::from_slice(json).map_err(|error| strict::locate::<T>(json, &error))
     })
-}
-
-/// As [`parse`], for the reply to a message.
-pub(crate) fn parse_reply<T: DeserializeOwned + JsonSchema>(json: &[u8]) -> Result<T, String> {
-    flattened::read_input(|| parse(json))
 }
 
 /// The row type of the struct `T`.

@@ -9,7 +9,7 @@ use serde::de::{self, DeserializeSeed, EnumAccess, IgnoredAny, MapAccess, Visito
 use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
 use serde_json::Value;
 
-/// What a flattened type has done with its input. The outermost `Option` has level 1.
+/// A record of the input that a flattened type has read. The outermost `Option` has level 1.
 #[derive(Default)]
 pub(super) struct Reading {
     /// The level of the `Option` that is to be read as `None`.

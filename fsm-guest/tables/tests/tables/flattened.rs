@@ -3,7 +3,7 @@
 use rkv_tables::Test;
 use serde_json::{Value, json};
 
-use crate::{refusal, version};
+use crate::{own_value, refusal, tamper, version};
 
 #[test]
 fn a_new_field_in_a_flattened_option_needs_a_default() {
@@ -221,8 +221,18 @@ fn a_flattened_map_is_not_removed_and_keeps_its_entries() {
     with_rest!(promoted { color: Option<u8>, #[serde(flatten)] rest: Rest<Value> } { #[serde(flatten)] rest: Rest<u8> });
     let test = Test::<both::V>::new().activate::<both::V>().unwrap();
     assert!(refusal::<promoted::V>(&test).contains("`color` would take an entry"));
-    for reason in [refusal::<first::V>(&test), refusal::<second::V>(&test)] {
-        assert!(reason.contains("the new type lacks that map"), "{reason}");
+    // The SDK of 0b9493d has recorded neither these maps nor the names of types.
+    let mut earlier = test.activate::<both::V>().unwrap();
+    let mut shapes = own_value(&mut earlier, "shapes");
+    shapes["tables"]["items"]["type_names"] = json!({});
+    let shapes = shapes.to_string().replace("\"others\":", "\"unknown\":");
+    tamper(&mut earlier, b"\x14\x02shapes\0", Some(&shapes));
+    earlier.activate::<both::V>().unwrap();
+    assert!(refusal::<promoted::V>(&earlier).contains("has other fields beside it"));
+    for test in [&test, &earlier] {
+        for reason in [refusal::<first::V>(test), refusal::<second::V>(test)] {
+            assert!(reason.contains("the new type lacks that map"), "{reason}");
+        }
     }
 }
 
@@ -243,13 +253,22 @@ fn a_new_field_does_not_take_the_member_of_a_flattened_option() {
     with_fields!(before {});
     with_fields!(other { note: Option<String> } Banned { banned_by: String });
     with_fields!(same { banned_by: Option<String> });
+    with_fields!(renamed { #[serde(rename(serialize = "bannedBy", deserialize = "bannedBy"))] by: Option<String> });
+    with_fields!(aliased { #[cfg_attr(test, serde(alias = "bannedBy"))] by: Option<String> });
+    with_fields!(elsewhere { #[serde(rename = "by")] banned_by: Option<String> });
     let test = Test::<before::V>::new();
     test.activate::<other::V>().unwrap();
-    let reason = refusal::<same::V>(&test);
-    assert!(
-        reason.contains("a new field `bannedBy` would take"),
-        "{reason}"
-    );
+    test.activate::<elsewhere::V>().unwrap();
+    for reason in [
+        refusal::<same::V>(&test),
+        refusal::<renamed::V>(&test),
+        refusal::<aliased::V>(&test),
+    ] {
+        assert!(
+            reason.contains("a new field `bannedBy` would take"),
+            "{reason}"
+        );
+    }
 }
 
 mod other {

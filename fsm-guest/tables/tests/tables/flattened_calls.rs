@@ -283,6 +283,31 @@ fn an_activation_a_conversion_and_an_import_find_the_field_that_a_type_without_d
     converted!(with_serialize, serde::Serialize);
     converted!(without_serialize,);
 
+    version!(moved (version = 2, from = Old) { #[key] pub id: u32, pub lengths: Vec<usize> }
+        #[derive(serde::Deserialize, JsonSchema)]
+        pub struct Old { id: u32, #[serde(rename = "former")] all: Vec<Outer> }
+        #[derive(serde::Deserialize, JsonSchema)]
+        pub struct Outer { #[serde(flatten)] it: Option<Mail> }
+        #[derive(serde::Deserialize, JsonSchema)] #[serde(untagged)]
+        pub enum Mail { Mail { email: crate::readable::Email } }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self {
+                let mails = old.all.into_iter().filter_map(|it| it.it);
+                Self { id: old.id, lengths: mails.map(|Mail::Mail { email }| json!(email).to_string().len()).collect() }
+            }
+        }
+    );
+    let stored = |last: &str| {
+        let row = json!({"id": 1, "all": [{"email": "a@b"}, {}, {"email": last}]});
+        let mut test = Test::<lenient::V>::new();
+        test.run(|tx| tx.put(&serde_json::from_value::<lenient::Item>(row).unwrap()))
+            .unwrap();
+        test
+    };
+    stored("c@d").activate::<moved::V>().unwrap();
+    let reason = refusal::<moved::V>(&stored("c"));
+    assert!(reason.contains(".2.email` would be lost"), "{reason}");
+
     let mut test = crate::map_keys::importing(Test::<strict::V>::new());
     let mut import = |email| {
         crate::map_keys::import(

@@ -17,6 +17,7 @@ mod map_keys;
 mod operator;
 mod other_versions;
 mod outboxes;
+mod passed_over;
 mod readable;
 mod renames;
 mod retries;

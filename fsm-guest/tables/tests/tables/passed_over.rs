@@ -1,0 +1,202 @@
+//! Input that an untagged enum reads as a later variant, because the intended variant has a wrong value.
+
+#![allow(dead_code, reason = "most values are only read")]
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rkv_tables::Test;
+use rkv_tables::generated::arguments;
+use rkv_tables::prelude::*;
+use rkv_tables::schemars::JsonSchema;
+use rkv_tables::serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::readable::Email;
+
+#[data]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[serde(untagged)]
+enum Place {
+    Exact { town: String, zip: u32 },
+    Rough { town: String },
+}
+
+#[data]
+struct Contact {
+    name: String,
+    email: Email,
+}
+
+#[data]
+struct Name {
+    name: String,
+}
+
+/// The message with which the arguments are refused, or an empty text.
+fn error<T: DeserializeOwned + JsonSchema>(input: &Value) -> String {
+    let read = arguments::<T>("call", &input.to_string(), true);
+    read.err().map(|it| it.message).unwrap_or_default()
+}
+
+#[track_caller]
+fn expect_lost<T: DeserializeOwned + JsonSchema>(input: &Value, path: &str) {
+    let error = error::<T>(input);
+    assert!(
+        error.starts_with(&format!("`{path}` would be lost")),
+        "{input}: {error}"
+    );
+}
+
+#[test]
+fn an_argument_with_a_wrong_value_is_not_read_as_a_later_variant() {
+    #[data]
+    #[serde(untagged)]
+    enum Sent {
+        Reachable { to: Vec<Contact> },
+        Named { to: Vec<Name> },
+    }
+
+    for zip in [json!(1.5), json!(5_000_000_000_u64), json!("1"), json!([1])] {
+        let wrong = json!({"town": "a", "zip": zip});
+        expect_lost::<Place>(&wrong, "zip");
+        let set = json!({"all": [{"town": "b", "zip": 1}, {"town": "c"}, wrong]});
+        expect_lost::<BTreeMap<String, BTreeSet<Place>>>(&set, "all.2.zip");
+    }
+    assert_eq!(
+        error::<Vec<Place>>(&json!([{"town": "b", "zip": 1}, {"town": "c"}])),
+        ""
+    );
+    let to = |email| json!({"to": [{"name": "a", "email": email}]});
+    assert_eq!(error::<Sent>(&to("a@b")), "");
+    expect_lost::<Sent>(&to("a"), "to.0.email");
+}
+
+#[test]
+fn a_later_variant_that_reads_all_members_is_accepted() {
+    #[data]
+    #[serde(untagged)]
+    enum Id {
+        Number { id: u8 },
+        Text { id: String, of: Option<Name> },
+        Counts(BTreeMap<String, u64>),
+        Other(Value),
+    }
+
+    #[data]
+    #[serde(untagged)]
+    enum Counted {
+        Some(BTreeMap<String, u8>),
+        Nothing {},
+    }
+
+    #[data]
+    struct Named {
+        name: String,
+        #[serde(flatten)]
+        counted: Counted,
+    }
+
+    for input in [
+        json!({"id": "a", "of": {"name": "a"}}),
+        json!({"id": 256, "a": 1}),
+        json!({"id": [{"a": 1}]}),
+    ] {
+        assert_eq!(error::<Id>(&input), "", "{input}");
+    }
+    let typo = error::<Id>(&json!({"id": "a", "of": {"name": "a", "nmae": "b"}}));
+    assert!(typo.contains("unknown field `of.nmae`"), "{typo}");
+    assert_eq!(error::<Named>(&json!({"name": "a", "a": 1})), "");
+    assert!(error::<Named>(&json!({"name": "a", "a": 256})).contains("`a`"));
+}
+
+#[test]
+fn a_variant_that_is_not_read_does_not_excuse_a_flattened_option() {
+    #[data]
+    #[serde(tag = "kind")]
+    enum Party {
+        Person { name: String },
+        Firm,
+    }
+
+    #[data]
+    struct Signed<T> {
+        #[serde(flatten)]
+        party: Party,
+        #[serde(flatten)]
+        by: Option<T>,
+    }
+
+    let person = json!({"kind": "Person", "name": "a"});
+    let firm = json!({"kind": "Firm", "name": "a", "email": null});
+    assert_eq!(error::<Signed<Contact>>(&person), "");
+    expect_lost::<Vec<Signed<Contact>>>(&json!([person, firm]), "1.name");
+    assert_eq!(
+        error::<Signed<Name>>(&json!({"kind": "Firm", "name": "a"})),
+        ""
+    );
+    expect_lost::<Signed<Name>>(&json!({"kind": "Firm", "name": 1}), "name");
+}
+
+#[test]
+fn a_reply_can_have_unknown_fields_but_no_wrong_value() {
+    #[data]
+    #[serde(untagged)]
+    enum Answer {
+        Found { id: u8, at: Place },
+        Failed { error: String },
+    }
+
+    struct Asking;
+
+    #[service(outboxes(find(data = u8, reply = Self::found)))]
+    impl Asking {
+        fn found(_: &mut Tx, _: u8, _: Answer) -> Result<()> {
+            Ok(())
+        }
+    }
+
+    let reply = |reply: Value| {
+        let mut test = Test::<Asking>::new();
+        assert_eq!(test.schema()["warnings"], json!([]));
+        test.run(|tx| tx.send(Asking::FIND, &1)).unwrap();
+        test.acknowledge("find", &reply).map_err(|it| it.message)
+    };
+    reply(json!({"id": 1, "at": {"town": "a", "zip": null, "more": 1}, "error": ""})).unwrap();
+    reply(json!({"id": "", "at": {}, "error": "unknown"})).unwrap();
+    let message = reply(json!({"id": 1, "at": {"town": "a", "zip": "1"}, "more": 1})).unwrap_err();
+    assert!(message.contains("`at.zip` would be lost"), "{message}");
+}
+
+#[test]
+fn an_activation_warns_of_an_enum_that_cannot_be_checked() {
+    #[data]
+    #[serde(untagged)]
+    enum Either<A, B> {
+        First(A),
+        Second(B),
+    }
+
+    struct Calls;
+
+    #[service]
+    impl Calls {
+        pub fn hiding(_: &mut Tx, _to: Vec<Either<Contact, Name>>) -> Result<()> {
+            Ok(())
+        }
+
+        pub fn distinct(
+            _: &mut Tx,
+            _to: Either<Contact, Vec<Name>>,
+            _at: Option<Place>,
+        ) -> Result<()> {
+            Ok(())
+        }
+    }
+
+    let warnings = Test::<Calls>::new().schema()["warnings"].to_string();
+    assert!(
+        warnings.contains("the command hiding takes an untagged enum"),
+        "{warnings}"
+    );
+    assert!(!warnings.contains("distinct"), "{warnings}");
+}
