@@ -71,6 +71,15 @@ pub(crate) fn add_fields<'a>(
             let has_default =
                 has_option(&field.attrs, &["default"]) || has_option(attributes, &["default"]);
             let has_deserializer = has_option(&field.attrs, &["with", "deserialize_with"]);
+            if has_deserializer
+                && has_default
+                && field.ident.is_some()
+                && !has_option(&field.attrs, &["flatten"])
+            {
+                field
+                    .attrs
+                    .push(parse_quote!(#[schemars(extend("x-note deserializer" = true))]));
+            }
             if has_deserializer && !has_default && field.ident.is_some() {
                 field
                     .attrs

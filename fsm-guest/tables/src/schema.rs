@@ -11,6 +11,7 @@ use crate::definition::{Call, Definition, Describe, TableInfo};
 use crate::language::Language;
 use crate::outbox;
 use crate::outbox::calls::{COMMANDS, QUERIES};
+use crate::shape::untagged::Risk;
 use crate::shape::{Fields, fields, notes, stored_fields, untagged};
 
 /// A service's types.
@@ -126,7 +127,7 @@ pub(crate) fn describe(definition: &Definition) -> Described {
     }
 }
 
-/// Warns about the input in which a wrong value cannot be refused.
+/// Warns about the arguments and replies whose type can drop a field without an error.
 fn unchecked_inputs(definition: &Definition, generator: &mut SchemaGenerator) -> Vec<String> {
     let commands = definition
         .commands
@@ -143,23 +144,26 @@ fn unchecked_inputs(definition: &Definition, generator: &mut SchemaGenerator) ->
             info.reply.as_ref()?.describe,
         ))
     });
-    let unchecked = commands
-        .chain(queries)
-        .chain(replies)
-        .filter(|(.., describe)| {
-            definition.language == Language::Rust
-                && untagged::can_hide_wrong_value(
-                    describe(generator).as_value(),
-                    generator.definitions(),
-                )
-        });
-    let warning = |(kind, name, _)| {
-        format!(
-            "{kind} {name} takes an untagged enum that can drop a field with a wrong value, by reading a later variant: use an enum \
-             with `#[data]` and without generic parameters, or with `deny_unknown_fields`"
-        )
+    let warning = |(kind, name, describe): (&str, &str, Describe)| {
+        let problem = match Risk::in_schema(
+            describe(generator).as_value(),
+            generator.definitions(),
+        )? {
+            Risk::Shadowed => {
+                "in which a variant also reads the values of a later one, and ignores some of their fields: put the \
+                later variant first, or give the earlier one a required field of its own"
+            }
+            Risk::Unchecked => {
+                "that can drop a field with a wrong value, by reading a later variant: use an enum with `#[data]` and \
+                without generic parameters, for which rkv refuses that value"
+            }
+        };
+        Some(format!("{kind} {name} takes an untagged enum {problem}"))
     };
-    unchecked.map(warning).collect()
+    let all = commands.chain(queries).chain(replies);
+    all.filter(|_| definition.language == Language::Rust)
+        .filter_map(warning)
+        .collect()
 }
 
 fn schema(definition: &Definition) -> Value {

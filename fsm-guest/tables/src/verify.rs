@@ -71,7 +71,7 @@ pub(crate) fn row(
     let checked = row::is_current(layout, stored).then(|| table.rows.check_read(stored, &row));
     if let Some(Err(reason)) = checked {
         let reason = format!(
-            "{reason}. Use a type that reads it, or remove it from the row with `rkv machine put`"
+            "{reason}. Use a type that reads it, or correct the row with `rkv machine put`"
         );
         let fault = Fault::of_row(row::unreadable(layout, key, &reason), true);
         return vec![Fault {

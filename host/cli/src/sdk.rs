@@ -116,6 +116,7 @@ const TABLES: Package = package!["tables" in "tables":
     "typed/lost.rs",
     "typed/lost_in_conversion.rs",
     "typed/mod.rs",
+    "typed/passed_over.rs",
     "typed/round_trip.rs",
     "typed/rows.rs",
     "typed/strict.rs",

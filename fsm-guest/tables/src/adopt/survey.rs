@@ -89,9 +89,10 @@ impl Adoption<'_> {
         });
         self.warnings.extend(unproven);
         for (field, change) in retyped().filter(|_| !found.is_complete) {
-            let has_number_keys = fields
-                .get(field.stored)
-                .is_some_and(|it| it.shape.has_number_keys());
+            // An untagged enum would read a value that has become wrong as a later variant.
+            let needs_all_rows = fields.get(field.stored).is_some_and(|it| {
+                it.shape.has_number_keys() || (it.shape.has_untagged() && !field.is_builtin())
+            });
             let unproven = format!(
                 "{name}.{} {change}, and the table is too large to try all rows",
                 field.name
@@ -103,7 +104,7 @@ impl Adoption<'_> {
                 ));
             } else if layout.version != before.version {
                 // The conversion reads every row.
-            } else if has_number_keys || before.lost_map_key(field.stored, fields).is_some() {
+            } else if needs_all_rows || before.lost_map_key(field.stored, fields).is_some() {
                 self.reasons.push(format!("{unproven}: convert the rows"));
             } else if !field.is_builtin() {
                 self.warnings.push(format!(

@@ -12,7 +12,7 @@ use super::flattened_names::{self, Names};
 use super::{Field, Form, Shape, Types, entries, items, notes, parts, readers, referred};
 use crate::definition::is_builtin;
 
-/// The fields of the struct in a flattened `Option`.
+/// The fields of a flattened struct, which is usually in an `Option`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Flattened {
     all: Vec<String>,
@@ -22,9 +22,12 @@ pub(crate) struct Flattened {
     /// The fields that the object around the `Option` has a second time.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     shared: BTreeSet<String>,
+    /// Whether the struct is flattened without an `Option`. It then hides no error, and only `shared` is compared.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_plain: bool,
 }
 
-/// The note for the flattened field `name`, whose type `T` is written as `type_name`. Null unless `T` is an `Option`.
+/// The note for the flattened field `name`, whose type `T` is written as `type_name`. Null unless `T` is an `Option` or a struct.
 #[must_use]
 pub fn flattened_fields<T: JsonSchema>(name: &str, type_name: &str) -> Value {
     thread_local! {
@@ -40,7 +43,12 @@ pub fn flattened_fields<T: JsonSchema>(name: &str, type_name: &str) -> Value {
     IS_NESTED.set(false);
     let content = referred(&option["anyOf"][0], generator.definitions());
     let Some((_, schema)) = content.filter(|_| option["anyOf"][1]["type"] == "null") else {
-        return Value::Null;
+        let all: Vec<_> = entries(&option["properties"]).map(|it| it.0).collect();
+        let types = notes::field_types(&[&option]);
+        return match all.is_empty() {
+            true => Value::Null,
+            false => json!({ "types": types, "all": all, "required": [], "is_plain": true }),
+        };
     };
     let fields = || entries(&schema["properties"]);
     let required = fields().filter(|(name, field)| {
@@ -97,22 +105,21 @@ impl Flattened {
     }
 
     /// The members of an object with these schemas that belong to a flattened `Option` which is read as `None`, except those that are null.
-    pub(crate) fn unread_members<'a>(parts: &[&Value], object: &'a Value) -> BTreeSet<&'a String> {
+    /// An `Option` with a deserializer of the author counts only with `includes_custom`, and if a required field is missing.
+    pub(crate) fn unread_members<'a>(
+        parts: &[&Value],
+        object: &'a Value,
+        includes_custom: bool,
+    ) -> BTreeSet<&'a String> {
         let mut unread = BTreeSet::new();
         for (_, option) in notes::all(parts).filter(|it| it.0.starts_with("flattened ")) {
-            let own =
-                || entries(object).filter(|own| items(&option["names"]).any(|it| it == own.0));
-            let is_incomplete = items(&option["required"])
-                .filter_map(Value::as_str)
-                .any(|it| object.get(it).is_none());
-            let is_wrong = || {
-                let members = || own().map(|it| (it.0.clone(), it.1.clone())).collect();
-                readers::named(&option["reader"])
-                    .is_some_and(|reads| !reads(&Value::Object(members())))
-            };
-            if is_incomplete || is_wrong() {
-                unread.extend(own().filter(|it| !it.1.is_null()).map(|it| it.0));
-            }
+            let is_own = |name: &str| items(&option["names"]).any(|it| it == name);
+            let mut required = items(&option["required"]).filter_map(Value::as_str);
+            let is_unread = (includes_custom && required.any(|it| object.get(it).is_none()))
+                || readers::named(&option["reader"])
+                    .is_some_and(|reads| !reads(&readers::input(object, &is_own)));
+            let own = entries(object).filter(|it| is_unread && is_own(it.0) && !it.1.is_null());
+            unread.extend(own.map(|it| it.0));
         }
         unread
     }
@@ -129,13 +136,13 @@ impl Flattened {
         }
         let mut stored = self.all.iter().filter(|it| was_declared(it));
         stored.find_map(|stored| {
-            let is_own = |it: &&Self| it.all.contains(stored) && it.all.iter().all(|it| was_declared(it));
+            let is_own = |it: &&Self| it.is_plain == self.is_plain && it.all.contains(stored) && it.all.iter().all(|it| was_declared(it));
             let own = former.iter().filter(is_own).max_by_key(|it| it.all.len());
             if self.required.is_empty() && own.is_some_and(|it| !it.required.is_empty()) {
                 return Some(format!("the flattened `Option` with `{stored}` has no required field left, and would read `None` as `Some`"));
             }
             if let Some(name) = own.and_then(|it| self.shared.difference(&it.shared).next()) {
-                return Some(format!("a new field `{name}` would take the stored value of that field in a flattened `Option`"));
+                return Some(format!("a new field `{name}` would take the stored value of that field in a flattened struct"));
             }
             let may_lack = |name: &&String| {
                 !was_declared(name) || own.is_some_and(|it| !it.required.contains(name))
@@ -150,8 +157,9 @@ impl Flattened {
     /// than its schema. An `Option` with a deserializer of the author would then read `None` without an error.
     pub(crate) fn retyping(options: &[Self], former: &[Self]) -> Option<String> {
         // Types in different modules can have the same name, so first pair the options that have not changed.
-        let (mut changed, mut stored) = (options.iter().collect::<Vec<_>>(), Vec::new());
-        for old in former {
+        let mut changed: Vec<_> = options.iter().filter(|it| !it.is_plain).collect();
+        let mut stored = Vec::new();
+        for old in former.iter().filter(|it| !it.is_plain) {
             match changed.iter().position(|it| *it == old) {
                 Some(at) => _ = changed.remove(at),
                 None => stored.extend(&old.types),

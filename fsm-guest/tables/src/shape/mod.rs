@@ -269,6 +269,12 @@ impl Shape {
         parts.any(|(name, it)| name.starts_with("patternProperties/") || it.has_number_keys())
     }
 
+    /// Whether the shape contains an untagged enum at any depth.
+    pub(crate) fn has_untagged(&self) -> bool {
+        let mut parts = self.0.iter().flat_map(|form| &form.parts);
+        parts.any(|(name, it)| name == "anyOf/0" || it.has_untagged())
+    }
+
     /// Whether the shape contains a part that takes any JSON, at any depth.
     pub(crate) fn has_any(&self) -> bool {
         // The items of a list or a map have no part if they can be anything.

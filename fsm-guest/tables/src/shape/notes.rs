@@ -18,6 +18,9 @@ pub(crate) const DEFAULT: &str = "x-note default";
 /// The keyword for a field that serde requires even if it is an `Option`.
 pub(crate) const REQUIRED: &str = "x-note required";
 
+/// The keyword for a field with its own deserializer, if the field is not [`REQUIRED`].
+pub(crate) const DESERIALIZER: &str = "x-note deserializer";
+
 /// Notes by the names of their fields.
 pub(crate) type Notes = BTreeMap<String, String>;
 

@@ -4,21 +4,60 @@
 use std::any::type_name;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::flattened_names;
+use super::{Types, flattened_names};
+use crate::members::member_text;
 
 /// The keyword for the name of the reader of a variant.
 const VARIANT: &str = "x-note variant";
 
-/// Returns whether the variant, or the content of the `Option`, reads the value.
-pub(crate) type Reader = fn(&Value) -> bool;
+/// Returns whether the variant, or the content of the `Option`, reads a text from [`input`].
+pub(crate) type Reader = fn(&str) -> bool;
+
+/// A schema, and the types that it refers to.
+type Generated = Rc<(Value, Types)>;
 
 thread_local! {
     static READERS: RefCell<BTreeMap<String, Reader>> = const { RefCell::new(BTreeMap::new()) };
+    /// By the address of the function that describes the type. One call can check a thousand replies or rows.
+    static SCHEMAS: RefCell<BTreeMap<usize, Generated>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// The schema of a type. The readers of its variants are registered.
+pub(crate) fn schema(describe: fn(&mut SchemaGenerator) -> Schema) -> Generated {
+    let address = describe as usize;
+    SCHEMAS
+        .with_borrow(|all| all.get(&address).cloned())
+        .unwrap_or_else(|| {
+            let mut generator = SchemaGenerator::default();
+            let generated = Rc::new((
+                describe(&mut generator).to_value(),
+                generator.take_definitions(false),
+            ));
+            SCHEMAS.with_borrow_mut(|all| all.insert(address, Rc::clone(&generated)));
+            generated
+        })
+}
+
+/// The JSON of a value, without its own members that are not wanted. Scalars come first in each object: a recursive untagged enum needs
+/// exponential time if its variants fail only after they have read the nested values.
+pub(crate) fn input(value: &Value, is_wanted: &dyn Fn(&str) -> bool) -> String {
+    let whole = |it| input(it, &|_| true);
+    match value {
+        Value::Array(all) => format!("[{}]", Vec::from_iter(all.iter().map(whole)).join(",")),
+        Value::Object(all) => {
+            let mut members: Vec<_> = all.iter().filter(|it| is_wanted(it.0)).collect();
+            members.sort_by_key(|it| it.1.is_object() || it.1.is_array());
+            let members = members.iter().map(|it| member_text(it.0, &whole(it.1)));
+            format!("{{{}}}", Vec::from_iter(members).join(","))
+        }
+        scalar => scalar.to_string(),
+    }
 }
 
 pub(crate) fn register(name: &str, reader: Reader) {
@@ -33,6 +72,7 @@ pub(crate) fn named(note: &Value) -> Option<Reader> {
 /// Call this after each call of the service, as [`flattened_names::forget`].
 pub(crate) fn forget() {
     READERS.take();
+    SCHEMAS.take();
 }
 
 /// Only the variants with fields of an untagged `#[data]` enum without generic parameters have a reader.
@@ -50,6 +90,8 @@ pub fn variant_note<T>(variant: &str, reader: Reader) -> String {
 
 /// Reads an enum for the reader of one of its variants.
 #[must_use]
-pub fn read_variant<T: Deserialize<'static> + JsonSchema>(value: &Value) -> Option<T> {
-    flattened_names::within::<T, _>(|| T::deserialize(value.clone()).ok())
+pub fn read_variant<T: Deserialize<'static> + JsonSchema>(json: &str) -> Option<T> {
+    // This deserializer lends nothing, so it serves a type with any lifetime.
+    let from = &mut serde_json::Deserializer::from_reader(json.as_bytes());
+    flattened_names::within::<T, _>(|| T::deserialize(from).ok())
 }

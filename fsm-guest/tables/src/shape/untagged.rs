@@ -24,6 +24,9 @@ const COMPOSITIONS: [&str; 4] = ["$ref", "allOf", "anyOf", "oneOf"];
 /// Schemas that still agree after this many steps count as overlapping.
 const MAX_STEPS: u32 = 12;
 
+/// The depth to which two variants of an input are compared. Two recursive enums multiply the work at each step.
+const MAX_COMPARED_STEPS: u32 = 6;
+
 /// Marks the schema of an enum that reports its variant. The note is on a variant, because `#[serde(flatten)]` can separate
 /// the variants from the other keywords of their enum.
 pub fn note_checked(schema: &mut Schema) {
@@ -31,6 +34,11 @@ pub fn note_checked(schema: &mut Schema) {
     if let Some(first) = first.and_then(|it| <&mut Schema>::try_from(it).ok()) {
         first.insert(CHECKED.to_owned(), true.into());
     }
+}
+
+/// Whether these are the variants of an untagged enum that reports its variant.
+pub(crate) fn is_of_data(variants: &Value) -> bool {
+    variants[0][CHECKED] == true
 }
 
 /// Whether the schema is that of an untagged enum which does not report its variant, and whose variants overlap.
@@ -74,42 +82,69 @@ pub(crate) fn overlaps(row: &Value, types: &Types) -> BTreeMap<String, String> {
     entries(&row["properties"]).filter_map(of_field).collect()
 }
 
-/// Whether input with this schema has an untagged enum that can ignore a field with a wrong value, and that cannot be asked which variant
-/// it reads.
-pub(crate) fn can_hide_wrong_value(schema: &Value, types: &Types) -> bool {
-    parts(schema, types).into_iter().any(|part| {
-        let variants: Vec<_> = items(&part["anyOf"]).collect();
-        let is_substitute = |at: usize| {
-            let mut earlier = variants[..at].iter();
-            earlier.any(|it| reads_part_of([variants[at], it], types, MAX_STEPS))
-        };
-        variants.iter().all(|it| readers::of_variant(it).is_none())
-            && (1..variants.len()).any(is_substitute)
-    })
+/// The way in which an untagged enum in an argument or a reply can drop a field without an error.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Risk {
+    /// A variant accepts the values of a later one.
+    Shadowed,
+    /// A later variant ignores a field with a wrong value, and the enum cannot be asked which variant it reads.
+    Unchecked,
 }
 
-/// Whether `own` may accept a value of `other`, and ignore one of its fields.
-fn reads_part_of(schemas: [&Value; 2], types: &Types, steps: u32) -> bool {
-    let [own, other] = schemas.map(|it| referred(it, types).map_or(it, |it| it.1));
-    let Some(steps) = steps.checked_sub(1) else {
-        return false;
-    };
-    if let (Some(own), Some(other)) = (own.get("items"), other.get("items")) {
-        return reads_part_of([own, other], types, steps);
+impl Risk {
+    /// The first risk of an enum in a schema, at any depth.
+    pub(crate) fn in_schema(schema: &Value, types: &Types) -> Option<Self> {
+        parts(schema, types).into_iter().find_map(|part| {
+            let variants: Vec<_> = items(&part["anyOf"]).collect();
+            let mut pairs =
+                (1..variants.len()).flat_map(|at| variants[..at].iter().map(move |it| (*it, at)));
+            let is_checked = variants.iter().any(|it| readers::of_variant(it).is_some());
+            pairs.find_map(|(earlier, at)| {
+                let applies = |risk: Self, pair| {
+                    risk.drops_field(pair, types, MAX_COMPARED_STEPS)
+                        .then_some(risk)
+                };
+                applies(Self::Shadowed, [earlier, variants[at]]).or_else(|| {
+                    applies(Self::Unchecked, [variants[at], earlier]).filter(|_| !is_checked)
+                })
+            })
+        })
     }
-    let has_field = |name: &str| {
-        let field = other["properties"].get(name);
-        field.is_some_and(|it| may_equal([&own["properties"][name], it], types, steps))
-    };
-    let is_ignored = |(name, field): (&String, &Value)| match own["properties"].get(name) {
-        Some(own) => reads_part_of([own, field], types, steps),
-        None => own.get("additionalProperties").is_none(),
-    };
-    own["type"] == "object"
-        && items(&own["required"])
-            .filter_map(Value::as_str)
-            .all(has_field)
-        && entries(&other["properties"]).any(is_ignored)
+
+    /// Whether the first schema may accept an object that is meant for the second, and ignore one of its fields.
+    fn drops_field(self, schemas: [&Value; 2], types: &Types, steps: u32) -> bool {
+        let [own, other] = schemas.map(|it| referred(it, types).map_or(it, |it| it.1));
+        let Some(steps) = steps.checked_sub(1).filter(|_| own != other) else {
+            return false;
+        };
+        let contents = ["items", "additionalProperties"]
+            .iter()
+            .filter_map(|it| Some([own.get(it)?, other.get(it)?]));
+        let mut pairs = (variants(own).map(|it| [it, other]))
+            .chain(variants(other).map(|it| [own, it]))
+            .chain(contents);
+        if pairs.any(|it| self.drops_field(it, types, steps)) {
+            return true;
+        }
+        // A sender can add the fields of another variant, as in `{"data": .., "errors": []}`.
+        let may_be_given = |name: &str| match other["properties"].get(name) {
+            Some(field) => may_equal([&own["properties"][name], field], types, MAX_STEPS),
+            None => self == Self::Unchecked,
+        };
+        let is_ignored = |(name, field): (&String, &Value)| match own["properties"].get(name) {
+            Some(own) => self.drops_field([own, field], types, steps),
+            None => !has_further_properties(own) && own.get("additionalProperties").is_none(),
+        };
+        own["type"] == "object"
+            && items(&own["required"])
+                .filter_map(Value::as_str)
+                .all(may_be_given)
+            && entries(&other["properties"]).any(is_ignored)
+    }
+}
+
+fn variants(schema: &Value) -> impl Iterator<Item = &Value> {
+    items(&schema["anyOf"]).chain(items(&schema["oneOf"]))
 }
 
 /// Whether the schema is that of an `Option`, whose `Some` a write checks. An enum with a last variant without fields has a

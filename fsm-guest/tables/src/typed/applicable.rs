@@ -1,11 +1,12 @@
 //! Finds the schemas that apply to a value: those of its type, of flattened types, and of the variants that read it.
 
-use std::collections::BTreeSet;
+use std::cmp::Ordering;
 
 use serde_json::Value;
 
 use crate::shape::{
-    ALIASES, Types, constants, entries, items, names_of, readers, referred, schema_of_any_name,
+    ALIASES, Types, constants, entries, items, names_of, notes, readers, referred,
+    schema_of_any_name, untagged,
 };
 
 /// Bounds the expansion of a schema that refers to itself.
@@ -19,7 +20,7 @@ pub(super) struct Applicable<'a> {
     value: &'a Value,
     pub(super) parts: Vec<&'a Value>,
     /// Each variant of an untagged enum that fits the value but cannot read it, with the later variant that reads it.
-    passed_over: Vec<[&'a Value; 2]>,
+    pub(super) passed_over: Vec<[&'a Value; 2]>,
 }
 
 impl<'a> Applicable<'a> {
@@ -45,21 +46,15 @@ impl<'a> Applicable<'a> {
         self.parts.iter().find_map(own)
     }
 
-    /// The members, at any depth, that only a variant with a wrong value declares. A later variant that declares a member of its own
-    /// is not a substitute for the earlier one, as in `{"id": "", "error": "declined"}`.
-    pub(super) fn passed_members(&self) -> Vec<Path> {
-        let mut passed = Vec::new();
-        for pair in &self.passed_over {
-            let [earlier, reading] = pair.map(|variant| {
-                let mut found = BTreeSet::new();
-                declared(variant, self.value, self.types, &mut Vec::new(), &mut found);
-                found
-            });
-            if reading.is_subset(&earlier) {
-                passed.extend(earlier.difference(&reading).cloned());
-            }
-        }
-        passed
+    /// The schema of the member with this name, which is a property or an entry of a map.
+    pub(super) fn member(&self, name: &str) -> Option<&'a Value> {
+        let named = self.property(name).map(|it| it.1);
+        named.or_else(|| self.parts.iter().find_map(|it| schema_of_any_name(it)))
+    }
+
+    /// Whether the schema takes any JSON.
+    pub(super) fn is_untyped(&self) -> bool {
+        self.parts.iter().all(|it| it.get("type").is_none())
     }
 
     /// Adds a schema and the schemas that it is built from. Adds nothing, and returns false, if the value does not fit.
@@ -80,10 +75,22 @@ impl<'a> Applicable<'a> {
         is_fit
     }
 
-    /// Adds the variant that reads the value. If the enum cannot be asked, that is the first variant that fits.
+    /// Adds the variant that reads the value. If the enum cannot be asked, that is the first variant that fits and has no wrong scalar.
     fn add_variant(&mut self, variants: &'a Value, depth: usize) -> bool {
         if !items(variants).any(|it| readers::of_variant(it).is_some()) {
-            return items(variants).any(|it| self.add(it, depth));
+            // Only the notes of `#[data]` show which fields have their own deserializer.
+            let has_wrong = |it: &&Value| match referred(it, self.types) {
+                Some((_, content)) => {
+                    !notes::field_types(&[content]).is_empty()
+                        && has_wrong_scalar(content, self.value)
+                }
+                None => untagged::is_of_data(variants) && has_wrong_scalar(it, self.value),
+            };
+            let (others, likely): (Vec<_>, Vec<_>) = items(variants).partition(has_wrong);
+            return likely
+                .into_iter()
+                .chain(others)
+                .any(|it| self.add(it, depth));
         }
         let (before, mut inner) = (self.lengths(), Vec::new());
         let fitting = items(variants).filter(|it| {
@@ -95,12 +102,10 @@ impl<'a> Applicable<'a> {
         let fitting: Vec<_> = fitting.collect();
         let mut at = 0;
         if fitting.len() > 1 {
-            let mut own = self.value.clone();
             // A flattened enum does not get the members that the object around it has taken.
-            if let Some(members) = own.as_object_mut() {
-                members
-                    .retain(|it, _| self.property(it).is_none() || property(&inner, it).is_some());
-            }
+            let own = readers::input(self.value, &|it| {
+                self.property(it).is_none() || property(&inner, it).is_some()
+            });
             let reads = |it: &&Value| readers::of_variant(it).is_some_and(|reads| reads(&own));
             at = fitting.iter().position(reads).unwrap_or(0);
         }
@@ -119,39 +124,34 @@ impl<'a> Applicable<'a> {
     }
 }
 
-/// Collects the members of `value` that `schema` reads and that are not null. The parser has bounded the depth of `value`.
-fn declared(
-    schema: &Value,
-    value: &Value,
-    types: &Types,
-    path: &mut Path,
-    found: &mut BTreeSet<Path>,
-) {
-    const ANY: &Value = &Value::Bool(true);
-    if !value.is_object() && !value.is_array() {
-        return;
-    }
-    // A value that does not fit, or has no type, may be read as a whole.
-    let has_type = |it: &Applicable<'_>| it.parts.iter().any(|part| part.get("type").is_some());
-    let own = Applicable::of(schema, value, types).filter(has_type);
-    for (at, item) in items(value).enumerate() {
-        let schema = own.as_ref().and_then(|it| it.item(at));
-        path.push(at.to_string());
-        declared(schema.unwrap_or(ANY), item, types, path, found);
-        path.pop();
-    }
-    for (name, member) in entries(value).filter(|it| !it.1.is_null()) {
-        let schema = own.as_ref().map_or(Some(ANY), |own| {
-            let named = own.property(name).map(|it| it.1);
-            named.or_else(|| own.parts.iter().find_map(|it| schema_of_any_name(it)))
-        });
-        if let Some(schema) = schema {
-            path.push(name.clone());
-            found.insert(path.clone());
-            declared(schema, member, types, path, found);
-            path.pop();
+/// Whether a member of an object certainly has another type than its field, which is a plain string, number or boolean.
+fn has_wrong_scalar(schema: &Value, object: &Value) -> bool {
+    entries(&schema["properties"]).any(|(name, field)| {
+        let (Some(value), None) = (
+            object.get(name),
+            field
+                .get(notes::REQUIRED)
+                .or(field.get(notes::DESERIALIZER)),
+        ) else {
+            return false;
+        };
+        match field["type"].as_str() {
+            Some("string") => field.get("format").is_none() && !value.is_string(),
+            Some("boolean") => !value.is_boolean(),
+            Some("integer" | "number") => {
+                let exceeds = |limit: &str, side| {
+                    value
+                        .as_f64()
+                        .partial_cmp(&field[limit].as_f64().or(value.as_f64()))
+                        == Some(side)
+                };
+                !value.is_number()
+                    || exceeds("minimum", Ordering::Less)
+                    || exceeds("maximum", Ordering::Greater)
+            }
+            _ => false,
         }
-    }
+    })
 }
 
 fn property<'a>(parts: &[&'a Value], name: &str) -> Option<(&'a String, &'a Value)> {
@@ -161,14 +161,17 @@ fn property<'a>(parts: &[&'a Value], name: &str) -> Option<(&'a String, &'a Valu
     })
 }
 
-/// Whether the type, the required fields, the tags and the constants of a schema agree with an object, an array or a string.
+/// Whether the type, the required fields, the tags and the constants of a schema agree with a value that is not null.
 fn fits(schema: &Value, value: &Value) -> bool {
     let kind = match value {
         Value::Object(_) => "object",
         Value::Array(_) => "array",
-        _ => "string",
+        Value::Bool(_) => "boolean",
+        Value::Number(_) => "number",
+        Value::String(_) | Value::Null => "string",
     };
     let declared = &schema["type"];
+    let is_kind = |it: &Value| it == kind || (it == "integer" && value.is_number());
     let is_any_of = |names: Vec<&Value>, given: &Value| {
         names.is_empty() || items(&schema[ALIASES]).chain(names).any(|it| it == given)
     };
@@ -176,7 +179,7 @@ fn fits(schema: &Value, value: &Value) -> bool {
         is_any_of(property.get("const").into_iter().collect(), &value[name])
     };
     let has_field = |name: &str| names_of(schema, name).any(|it| value.get(it).is_some());
-    (declared.is_null() || declared == kind || items(declared).any(|it| it == kind))
+    (declared.is_null() || is_kind(declared) || items(declared).any(is_kind))
         && items(&schema["required"])
             .filter_map(Value::as_str)
             .all(has_field)

@@ -52,7 +52,8 @@ where
     if part.failure.is_some() {
         // Another flattened enum may declare the members only in a variant that is not read. The check of input knows that variant.
         readers::register(part.type_name, |own| {
-            Part::read::<_, T>(own.clone()).is_ok_and(|it| it.1.failure.is_none())
+            let from = &mut serde_json::Deserializer::from_reader(own.as_bytes());
+            Part::read::<_, T>(from).is_ok_and(|it| it.1.failure.is_none())
         });
     }
     parts.push(part);

@@ -34,6 +34,11 @@ impl<T: Table> Former<T> {
                 if let Some(again) = expect_distinct_by(rewrite, old)? {
                     lost::expect_none(T::LAYOUT, old, &again, &rewrite)?;
                 }
+                let reader = Reader {
+                    rewrite: &rewrite,
+                    converts: false,
+                };
+                lost_in_conversion::expect_none(old, reader, self.describe)?;
             }
             // Only the converted row can be seen, and the conversion may leave out entries on purpose.
             None => {
@@ -45,7 +50,7 @@ impl<T: Table> Former<T> {
                 map_keys::expect_distinct(old, converted, reader).map_err(|reason| {
                     format!("{reason}. If the keys are distinct, put `#[data]` above the old type, so that rkv can see its maps")
                 })?;
-                lost_in_conversion::expect_none(old, converted, reader.rewrite, self.describe).map_err(|reason| {
+                lost_in_conversion::expect_none(old, reader, self.describe).map_err(|reason| {
                     format!("{reason}. Put `#[data]` above the old type, so that rkv can see the fields that it reads")
                 })?;
             }

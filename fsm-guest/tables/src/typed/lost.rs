@@ -97,7 +97,7 @@ impl<'a> Search<'a> {
 
 pub(super) fn would_be_lost(path: &[String]) -> String {
     format!(
-        "`{}` would be lost, because its type does not read that field or cannot read its value",
+        "`{}` would be lost, because its type does not read that field, or cannot read its value or that of a field beside it",
         brief(&path.join("."))
     )
 }

@@ -1,117 +1,154 @@
-//! The check of [`lost`](super::lost) for an old type without `Serialize`. Only the converted row can be seen, and the conversion can move,
-//! rename or change any member. So each member that the converted row lacks, at any place, is tested.
+//! The check of [`lost`](super::lost) for the members that it cannot compare in a conversion: the fields of the row itself, and all members
+//! if the old type has no `Serialize`. Only the converted row can be seen then, and the conversion can move, rename or change any member.
+//! So each member that the result lacks, at any place, is tested.
 
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use schemars::{Schema, SchemaGenerator};
+use serde_json::Value;
 
+use super::applicable::Applicable;
 use super::lost::{EMPTY, Effect, MAX_NAMES, Probe, members, would_be_lost};
-use crate::map_keys::{MAX_READINGS, Rewrite};
-use crate::members::{MAX_DEPTH, levels, may_be_nested};
-use crate::shape::{entries, parts};
+use crate::map_keys::{MAX_READINGS, Reader};
+use crate::members::levels;
+use crate::shape::{Types, entries, items, readers, referred};
 
-/// `converted` is the result of `convert` for `row`. `describe` gives the schema of the old type.
+/// `describe` gives the schema of the old type. The caller reports a row that cannot be read at all.
 pub(super) fn expect_none(
     row: &[u8],
-    converted: &[u8],
-    convert: &Rewrite<'_>,
+    reader: Reader<'_>,
     describe: fn(&mut SchemaGenerator) -> Schema,
 ) -> Result<(), String> {
-    if !may_be_nested(row) {
+    let (schema, types) = &*readers::schema(describe);
+    let schema = referred(schema, types).map_or(schema, |it| it.1);
+    // The fields of a flattened `Option` look like this.
+    let is_optional = |name: &String| {
+        let has_default = schema["properties"][name].get("default").is_some();
+        !has_default && !items(&schema["required"]).any(|it| it == name)
+    };
+    if !reader.converts && !entries(&schema["properties"]).any(|it| is_optional(it.0)) {
         return Ok(());
     }
-    let [row, converted] = [row, converted].map(String::from_utf8_lossy);
-    let (row, converted) = (row.trim(), &*converted);
+    let written = match (reader.rewrite)(row) {
+        Ok(written) if written != row => written,
+        _ => return Ok(()),
+    };
+    let value = serde_json::from_slice(row).unwrap_or_default();
+    let [row, written] = [row, &written].map(String::from_utf8_lossy);
+    let (row, written) = (row.trim(), &*written);
     let mut missing = BTreeMap::new();
-    for (json, count) in [(row, 1), (converted, -1)] {
-        for member in levels(json).flatten().flat_map(|it| it.list) {
+    for (json, count) in [(row, 1), (written, -1)] {
+        let compared = levels(json).take(if reader.converts { usize::MAX } else { 1 });
+        for member in compared.flatten().flat_map(|it| it.list) {
             *missing.entry(member).or_default() += count;
         }
     }
-    let field_names = LazyCell::new(|| field_names(describe));
     let mut search = Search {
         probe: Probe {
             row,
-            written: converted,
-            rewrite: convert,
+            written,
+            rewrite: reader.rewrite,
         },
+        types,
         missing,
-        is_field: &|name| field_names.contains(name),
         path: Vec::new(),
         strict: BTreeSet::new(),
         readings: 0,
     };
-    for (name, value) in members(row) {
-        if value.contains('{') && search.is_missing(&name, value) {
-            search.path = vec![name];
-            // The plan of the conversion lists the fields that the old type does not read.
-            search
-                .within(value)
-                .or_else(|reason| match search.probe.effect_of(value) {
-                    Effect::None => Ok(()),
-                    Effect::Error | Effect::OtherValue => Err(reason),
-                })?;
+    let own = Applicable::of(schema, &value, types);
+    for (name, text) in members(row) {
+        // The plan of the conversion lists the fields that the old type does not declare.
+        let Some((present, field)) = own.as_ref().and_then(|it| it.property(&name)) else {
+            continue;
+        };
+        if !search.is_missing(&name, text) {
+            continue;
+        }
+        let member = Member {
+            text,
+            value: &value[&name],
+            schema: Some(field),
+        };
+        search.path = vec![name];
+        if is_optional(present) {
+            search.expect_effect(&member, 0)?;
+        }
+        if reader.converts {
+            search.within(&member)?;
         }
     }
     Ok(())
 }
 
-/// The names of the fields of a type, at any depth.
-fn field_names(describe: fn(&mut SchemaGenerator) -> Schema) -> BTreeSet<String> {
-    let mut generator = SchemaGenerator::default();
-    let schema = describe(&mut generator);
-    let objects = parts(schema.as_value(), generator.definitions()).into_iter();
-    objects
-        .flat_map(|it| entries(&it["properties"]))
-        .map(|it| it.0.clone())
-        .collect()
+struct Member<'a> {
+    /// A slice of the row.
+    text: &'a str,
+    value: &'a Value,
+    schema: Option<&'a Value>,
 }
 
 struct Search<'a> {
     probe: Probe<'a>,
-    /// For each name and value, how many more members the row has than the converted row.
+    types: &'a Types,
+    /// For each name and value, how many more members the row has than the result.
     missing: BTreeMap<(String, &'a str), i32>,
-    is_field: &'a dyn Fn(&str) -> bool,
     path: Vec<String>,
-    /// The kinds of members whose wrong value is an error, so that one test covers all of them.
-    strict: BTreeSet<Kind>,
+    /// The kinds of members whose wrong value is an error, so that one test covers all of them. A kind is a hash of the field of the row,
+    /// the depth, the name of the member, and all names in its object.
+    strict: BTreeSet<u64>,
     readings: u32,
 }
 
-/// The field of the row, the depth, the name of a member, and a hash of all names in its object.
-type Kind = (String, usize, String, u64);
-
 impl<'a> Search<'a> {
-    fn is_missing(&self, name: &str, value: &'a str) -> bool {
-        !EMPTY.contains(&value) && self.missing.get(&(name.to_owned(), value)) > Some(&0)
+    fn is_missing(&self, name: &str, text: &'a str) -> bool {
+        !EMPTY.contains(&text) && self.missing.get(&(name.to_owned(), text)) > Some(&0)
     }
 
-    /// Tests the members in `given`, which is a slice of the row.
-    fn within(&mut self, given: &'a str) -> Result<(), String> {
-        if !given.contains('{') || self.path.len() > MAX_DEPTH as usize {
+    fn applicable(&self, member: &Member<'a>) -> Option<Applicable<'a>> {
+        Applicable::of(member.schema?, member.value, self.types)
+    }
+
+    /// Tests the members in `outer`. The parser has bounded the depth of its value.
+    fn within(&mut self, outer: &Member<'a>) -> Result<(), String> {
+        let own = self.applicable(outer);
+        if !outer.text.contains('{')
+            || outer.value.is_null()
+            || own.as_ref().is_some_and(Applicable::is_untyped)
+        {
             return Ok(());
         }
-        let (is_object, all) = (given.starts_with('{'), members(given));
-        let names = BuildHasherDefault::<DefaultHasher>::new().hash_one(Vec::from_iter(all.keys()));
-        for (name, value) in all {
-            if is_object && !self.is_missing(&name, value) {
+        let all = members(outer.text);
+        let names = hash(Vec::from_iter(all.keys()));
+        for (name, text) in all {
+            let position = name.parse().ok().filter(|_| outer.value.is_array());
+            if position.is_none() && !self.is_missing(&name, text) {
                 continue;
             }
-            self.path.push(name.clone());
-            // The keys of a large map would use up the readings.
-            if is_object && ((self.readings as usize) < MAX_NAMES || (self.is_field)(&name)) {
-                self.expect_effect((self.path[0].clone(), self.path.len(), name, names), value)?;
+            let member = Member {
+                text,
+                value: position.map_or_else(|| &outer.value[&name], |at: usize| &outer.value[at]),
+                schema: own
+                    .as_ref()
+                    .and_then(|it| position.map_or_else(|| it.member(&name), |at| it.item(at))),
+            };
+            let is_entry = member.schema.is_some()
+                && own.as_ref().is_some_and(|it| it.property(&name).is_none());
+            self.path.push(name);
+            // The entries of a large map would use up the readings.
+            if position.is_none() && (!is_entry || (self.readings as usize) < MAX_NAMES) {
+                self.expect_effect(&member, names)?;
             }
-            self.within(value)?;
+            self.within(&member)?;
             self.path.pop();
         }
         Ok(())
     }
 
-    fn expect_effect(&mut self, kind: Kind, value: &str) -> Result<(), String> {
-        if self.strict.contains(&kind) {
+    /// `names` is a hash of the names in the object of the member.
+    fn expect_effect(&mut self, member: &Member<'a>, names: u64) -> Result<(), String> {
+        let kind = hash((&self.path[0], self.path.len(), self.path.last(), names));
+        if self.strict.contains(&kind) || self.takes_any(member) {
             return Ok(());
         }
         self.readings += 1;
@@ -121,11 +158,25 @@ impl<'a> Search<'a> {
                 "`{field}` has too many members to test that the old type reads each one"
             ));
         }
-        match self.probe.effect_of(value) {
+        match self.probe.effect_of(member.text) {
             Effect::None => return Err(would_be_lost(&self.path)),
-            Effect::Error => drop(self.strict.insert(kind)),
+            Effect::Error => _ = self.strict.insert(kind),
             Effect::OtherValue => {}
         }
         Ok(())
     }
+
+    /// Whether the member is a `Value` or a list of them. The old type would pass the wrong value on to the conversion of the author.
+    fn takes_any(&self, member: &Member<'a>) -> bool {
+        self.applicable(member).is_some_and(|own| {
+            let item = own
+                .item(0)
+                .and_then(|it| Applicable::of(it, member.value, self.types));
+            own.is_untyped() || item.is_some_and(|it| it.is_untyped())
+        })
+    }
+}
+
+fn hash(value: impl std::hash::Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
 }

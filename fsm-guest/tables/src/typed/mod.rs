@@ -7,6 +7,7 @@ mod flattened;
 mod former;
 mod lost;
 mod lost_in_conversion;
+mod passed_over;
 mod round_trip;
 mod rows;
 mod strict;

@@ -5,17 +5,18 @@
 
 use std::collections::BTreeSet;
 
-use schemars::{JsonSchema, SchemaGenerator};
+use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::applicable::{Applicable, Path};
 use super::flattened::read_input;
+use super::passed_over;
 use crate::call::{brief, without_position};
 use crate::members::may_be_nested;
 use crate::shape::flattened::Flattened;
 use crate::shape::flattened_names::{self, Names};
-use crate::shape::{ALIASES, Types, entries, items, notes, schema_of_any_name};
+use crate::shape::{ALIASES, Types, entries, items, notes, readers, schema_of_any_name};
 
 /// `may_be_enum` is false if `T` is known to be a plain struct, so that only nested objects need the schema.
 pub(super) fn parse<T: DeserializeOwned + JsonSchema>(
@@ -126,7 +127,7 @@ impl Unread {
     fn message(&self) -> String {
         match self.is_declared {
             true => format!(
-                "`{}` would be lost, because its variant or flattened `Option` has a wrong or missing value",
+                "`{}` would be lost, because this or another field of its variant or flattened `Option` is wrong or missing",
                 brief(&self.path)
             ),
             false => unknown_field(&self.path),
@@ -141,10 +142,9 @@ fn unread_by_schema<T: DeserializeOwned + JsonSchema>(
     written: Option<&Value>,
 ) -> Option<Unread> {
     let input: Value = serde_json::from_str(json).ok()?;
-    let mut generator = SchemaGenerator::default();
-    let schema = T::json_schema(&mut generator);
+    let (schema, types) = &*readers::schema(T::json_schema);
     let mut walk = Walk {
-        types: generator.definitions(),
+        types,
         input: &input,
         rules,
         accepts: |value| read_input(|| T::deserialize(value).map_err(|_| String::new())).is_ok(),
@@ -152,8 +152,7 @@ fn unread_by_schema<T: DeserializeOwned + JsonSchema>(
         path: Vec::new(),
         is_declared: false,
     };
-    let is_found =
-        flattened_names::within::<T, _>(|| walk.has_unread(schema.as_value(), &input, written));
+    let is_found = flattened_names::within::<T, _>(|| walk.has_unread(schema, &input, written));
     is_found.then(|| Unread {
         path: walk.path.join("."),
         is_declared: walk.is_declared,
@@ -188,7 +187,12 @@ impl<'a> Walk<'a> {
         if is_exact && own.parts.iter().any(|it| has_uncompared_alias(it, value)) {
             return true;
         }
-        for member in own.passed_members() {
+        let types = self.types;
+        for member in own
+            .passed_over
+            .iter()
+            .flat_map(|it| passed_over::members(*it, value, types))
+        {
             let depth = self.path.len();
             self.path.extend(member);
             if self.is_lost(&own.parts) {
@@ -209,13 +213,15 @@ impl<'a> Walk<'a> {
         }
         let is_struct = own.parts.iter().any(|part| part["type"] == "object");
         let of_other_names = own.parts.iter().find_map(|it| schema_of_any_name(it));
-        let unread_options = Flattened::unread_members(&own.parts, value);
+        let unread_options =
+            Flattened::unread_members(&own.parts, value, self.rules != Rules::Reply);
         for (name, member) in entries(value).filter(|_| is_struct) {
             self.path.push(name.clone());
-            if unread_options.contains(name) && self.is_lost(&own.parts) {
+            let named = own.property(name);
+            // An enum has the notes of all its variants, and `named` is only from the variant that is read.
+            if named.is_some() && unread_options.contains(name) && self.is_lost(&own.parts) {
                 return true;
             }
-            let named = own.property(name);
             let written = written.and_then(|it| it.get(named.map_or(name, |it| it.0)));
             let is_unwritten = is_exact && written.is_none();
             let is_unread = match (named, of_other_names) {

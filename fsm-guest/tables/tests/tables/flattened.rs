@@ -271,6 +271,24 @@ fn a_new_field_does_not_take_the_member_of_a_flattened_option() {
     }
 }
 
+#[test]
+fn a_new_field_does_not_take_the_member_of_a_flattened_struct() {
+    macro_rules! with_fields {
+        ($module:ident { $($fields:tt)* }) => {
+            version!($module { #[key] pub id: u8, pub all: Vec<Outer> }
+                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Outer { #[serde(flatten)] inner: Inner, $($fields)* }
+                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Inner { note: Option<String> }
+            );
+        };
+    }
+    with_fields!(before {});
+    with_fields!(other { remark: Option<String> });
+    with_fields!(aliased { #[serde(alias = "note")] remark: Option<String> });
+    let test = Test::<before::V>::new();
+    test.activate::<other::V>().unwrap();
+    assert!(refusal::<aliased::V>(&test).contains("a new field `note` would take"));
+}
+
 mod other {
     #[rkv_tables::data]
     #[derive(Debug, Clone, PartialEq)]

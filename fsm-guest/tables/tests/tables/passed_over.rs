@@ -1,4 +1,4 @@
-//! Input that an untagged enum reads as a later variant, because the intended variant has a wrong value.
+//! Values that an untagged enum reads as a later variant, because the intended variant has a wrong value.
 
 #![allow(dead_code, reason = "most values are only read")]
 
@@ -12,6 +12,7 @@ use rkv_tables::serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::readable::Email;
+use crate::{refusal, version};
 
 #[data]
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -142,8 +143,44 @@ fn a_reply_can_have_unknown_fields_but_no_wrong_value() {
     #[data]
     #[serde(untagged)]
     enum Answer {
-        Found { id: u8, at: Place },
-        Failed { error: String },
+        Found {
+            id: u8,
+            at: Place,
+        },
+        Paid {
+            status: Paid,
+            amount: u8,
+        },
+        Open {
+            status: String,
+            note: Option<String>,
+        },
+        Failed {
+            error: String,
+        },
+        Other(Method),
+    }
+
+    #[data]
+    enum Paid {
+        Paid,
+    }
+
+    #[data]
+    #[serde(tag = "kind")]
+    enum Method {
+        Mail {
+            #[serde(flatten)]
+            to: Option<Contact>,
+        },
+        Post {
+            #[serde(
+                flatten,
+                deserialize_with = "rkv_tables::serde::Deserialize::deserialize"
+            )]
+            to: Option<Contact>,
+        },
+        Cash,
     }
 
     struct Asking;
@@ -163,12 +200,19 @@ fn a_reply_can_have_unknown_fields_but_no_wrong_value() {
     };
     reply(json!({"id": 1, "at": {"town": "a", "zip": null, "more": 1}, "error": ""})).unwrap();
     reply(json!({"id": "", "at": {}, "error": "unknown"})).unwrap();
+    reply(json!({"status": "open", "amount": 1})).unwrap();
+    reply(json!({"kind": "Cash", "name": "a"})).unwrap();
+    reply(json!({"kind": "Post", "name": "a"})).unwrap();
+    let message = reply(json!({"status": "Paid", "amount": 256, "note": "ok"})).unwrap_err();
+    assert!(message.contains("`amount` would be lost"), "{message}");
+    let message = reply(json!({"id": 256, "at": {"town": "a"}, "error": ""})).unwrap_err();
+    assert!(message.contains("`at` would be lost"), "{message}");
     let message = reply(json!({"id": 1, "at": {"town": "a", "zip": "1"}, "more": 1})).unwrap_err();
     assert!(message.contains("`at.zip` would be lost"), "{message}");
 }
 
 #[test]
-fn an_activation_warns_of_an_enum_that_cannot_be_checked() {
+fn an_activation_warns_of_an_enum_that_can_drop_a_field() {
     #[data]
     #[serde(untagged)]
     enum Either<A, B> {
@@ -176,11 +220,34 @@ fn an_activation_warns_of_an_enum_that_cannot_be_checked() {
         Second(B),
     }
 
+    #[data]
+    struct Errors {
+        errors: Vec<String>,
+    }
+
+    #[data]
+    #[serde(untagged)]
+    enum Label {
+        Bought { tracking: Option<String> },
+        Declined { error: String },
+    }
+
     struct Calls;
 
     #[service]
     impl Calls {
-        pub fn hiding(_: &mut Tx, _to: Vec<Either<Contact, Name>>) -> Result<()> {
+        pub fn hiding(
+            _: &mut Tx,
+            _to: Vec<Either<BTreeMap<String, Option<Contact>>, BTreeMap<String, Option<Name>>>>,
+        ) -> Result<()> {
+            Ok(())
+        }
+
+        pub fn mixed(_: &mut Tx, _to: Either<Contact, Errors>) -> Result<()> {
+            Ok(())
+        }
+
+        pub fn shadowed(_: &mut Tx, _label: Label) -> Result<()> {
             Ok(())
         }
 
@@ -193,10 +260,56 @@ fn an_activation_warns_of_an_enum_that_cannot_be_checked() {
         }
     }
 
-    let warnings = Test::<Calls>::new().schema()["warnings"].to_string();
     assert!(
-        warnings.contains("the command hiding takes an untagged enum"),
-        "{warnings}"
+        error::<Either<Contact, Name>>(&json!({"name": "a", "email": "a@b", "mail": 1}))
+            .contains("`mail`")
     );
+    let warnings = Test::<Calls>::new().schema()["warnings"].to_string();
+    for expected in [
+        "hiding takes an untagged enum that can drop",
+        "mixed takes an untagged enum that can drop",
+        "shadowed takes an untagged enum in which",
+    ] {
+        assert!(warnings.contains(expected), "{warnings}");
+    }
     assert!(!warnings.contains("distinct"), "{warnings}");
+}
+
+/// With sorted members, each variant would read all levels below it before it fails, and this test would not end.
+#[test]
+fn a_deep_tree_of_untagged_enums_is_read() {
+    #[data]
+    #[serde(untagged)]
+    enum Tree {
+        Numbered { id: u8, children: Vec<Tree> },
+        Named { id: String, children: Vec<Tree> },
+    }
+
+    let tree = r#"{"id":"a","children":["#.repeat(40) + &"]}".repeat(40);
+    arguments::<Tree>("call", &tree, true).unwrap();
+}
+
+#[test]
+fn a_stored_enum_gets_a_stricter_type_only_if_all_rows_are_tried() {
+    macro_rules! with_address {
+        ($module:ident, $text:ty) => {
+            version!($module { #[key] pub id: u32, pub to: Option<Address> }
+                #[data] #[derive(Debug, Clone, PartialEq)] #[serde(untagged)]
+                pub enum Address { Mail { name: String, email: $text }, Named { name: String } }
+            );
+        };
+    }
+    with_address!(before, String);
+    with_address!(stricter, Email);
+    with_address!(changed, u8);
+    let mut test = Test::<before::V>::new();
+    test.activate::<stricter::V>().unwrap();
+    assert!(refusal::<changed::V>(&test).contains("an untagged enum or a flattened"));
+    test.run(|tx| (0..10_001).try_for_each(|id| tx.put(&before::Item { id, to: None })))
+        .unwrap();
+    let reason = refusal::<stricter::V>(&test);
+    assert!(
+        reason.contains("too large to try all rows: convert the rows"),
+        "{reason}"
+    );
 }

@@ -1,0 +1,47 @@
+//! Conversions whose old type has no `#[data]`, and can therefore drop a field without an error.
+
+use std::collections::BTreeMap;
+
+use rkv_tables::Test;
+use rkv_tables::schemars::JsonSchema;
+use serde_json::{Value, json};
+
+use crate::readable::Email;
+use crate::{refusal, version};
+
+version!(first { #[key] pub id: u8, pub name: String, pub email: String, pub meta: BTreeMap<String, Value> });
+
+fn stored(email: &str) -> Test<first::V> {
+    let row =
+        json!({"id": 1, "name": "a", "email": email, "meta": {"color": "red", "unused": {"a": 1}}});
+    let mut test = Test::new();
+    test.run(|tx| tx.put(&serde_json::from_value::<first::Item>(row).unwrap()))
+        .unwrap();
+    test
+}
+
+#[test]
+fn a_flattened_option_drops_no_field_of_the_row_but_the_conversion_can() {
+    macro_rules! converted {
+        ($module:ident, $($serialize:path)?) => {
+            version!($module (version = 2, from = Old) { #[key] pub id: u8, pub who: Option<String>, pub color: String }
+                #[derive(serde::Deserialize, JsonSchema, $($serialize)?)]
+                pub struct Old { id: u8, meta: BTreeMap<String, Value>, #[serde(flatten)] contact: Option<Contact> }
+                #[derive(serde::Deserialize, JsonSchema, $($serialize)?)]
+                pub struct Contact { name: String, email: Email }
+                impl From<Old> for Item {
+                    fn from(old: Old) -> Self {
+                        let who = old.contact.map(|it| format!("{} {}", it.name, json!(it.email)));
+                        Self { id: old.id, who, color: old.meta.get("color").and_then(Value::as_str).unwrap_or_default().to_uppercase() }
+                    }
+                }
+            );
+            let test = stored("a@b").activate::<$module::V>().unwrap();
+            assert_eq!(test.read(|db| db.get::<$module::Item>(1)).unwrap().color, "RED");
+            let reason = refusal::<$module::V>(&stored("a"));
+            assert!(reason.contains("`email` would be lost"), "{reason}");
+        };
+    }
+    converted!(with_serialize, serde::Serialize);
+    converted!(without_serialize,);
+}
