@@ -66,10 +66,9 @@ pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
     let leases_end = async {
         let _ = stop.subscribe().wait_for(|it| *it).await;
         sleep(lease).await;
-        say("stopped before all outcomes were stored: their messages are sent again");
     };
     tokio::select! {
-        () = leases_end => Ok(()),
+        () = leases_end => bail!("stopped before all outcomes were stored: their attempts fail, and a message without further attempts becomes a dead letter"),
         done = relay(outbox, receiver, args.concurrency.into(), stop.subscribe(), ready.subscribe()) => done,
         error = outbox.follow(&ready) => error.map(|never| match never {}),
         error = signals => error,
@@ -107,7 +106,11 @@ async fn relay(
         if is_stopping && busy == 0 {
             return fatal.map_or(Ok(()), |error| Err(error.into()));
         }
-        let room = if is_stopping { 0 } else { concurrency - busy };
+        let room = if is_stopping || outcomes.is_stalled() {
+            0
+        } else {
+            concurrency - busy
+        };
         if room > 0 && pace.due() <= Instant::now() {
             let asked = Instant::now();
             let batch = pace.batch(room, asked);
