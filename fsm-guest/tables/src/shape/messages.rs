@@ -19,12 +19,14 @@ impl Shape {
                  that variant"
             ));
         }
-        let is_untagged = |form: &Form| form.parts.contains_key("anyOf/0");
+        let is_untagged = |form: &Form| {
+            form.parts.contains_key("anyOf/0") && form.rules.get("type") == Some(&Value::Null)
+        };
         if language == Language::Rust && is_untagged(unread) && self.0.iter().any(is_untagged) {
             let [old, new] = [old, self].map(|it| brief(&it.to_string()));
             return Some(format!(
-                " is stored as `{old}`, which `{new}` does not read: an untagged enum or a flattened `Option` of an enum cannot change, \
-                 because a value could then be read as another variant"
+                " is stored as `{old}`, which `{new}` does not read: an untagged enum cannot change, because a value \
+                 could then be read as another variant"
             ));
         }
         let inner = self

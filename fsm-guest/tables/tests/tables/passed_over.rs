@@ -304,7 +304,7 @@ fn a_stored_enum_gets_a_stricter_type_only_if_all_rows_are_tried() {
     with_address!(changed, u8);
     let mut test = Test::<before::V>::new();
     test.activate::<stricter::V>().unwrap();
-    assert!(refusal::<changed::V>(&test).contains("an untagged enum or a flattened"));
+    assert!(refusal::<changed::V>(&test).contains("an untagged enum cannot change"));
     test.run(|tx| (0..10_001).try_for_each(|id| tx.put(&before::Item { id, to: None })))
         .unwrap();
     let reason = refusal::<stricter::V>(&test);
