@@ -9,9 +9,10 @@ mod pace;
 mod receiver;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use rkv_client::Client;
 use rkv_client::tables::Schema;
 use tokio::signal::unix::{SignalKind, signal};
@@ -20,13 +21,15 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::args::Relay;
-use outbox::{Outbox, say, tolerate};
+use outbox::{ERROR_PAUSE, Outbox, say, tolerate};
 use outcomes::{Attempt, Outcomes};
 use pace::Pace;
 use receiver::{Receiver, Undelivered};
 
 /// A lease lasts this much longer than a request: half for taking the message, and half for acknowledging it.
 const LEASE_MARGIN: Duration = Duration::from_secs(10);
+
+const UNSTORED: &str = "stopped before all outcomes were stored: their attempts fail, and a message without further attempts becomes a dead letter";
 
 pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
     let receiver = Arc::new(Receiver::new(args)?);
@@ -62,30 +65,37 @@ pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
             }
         }
     };
+    let is_idle = AtomicBool::new(false);
     let lease = receiver.timeout + LEASE_MARGIN;
     let leases_end = async {
         let _ = stop.subscribe().wait_for(|it| *it).await;
         sleep(lease).await;
     };
     tokio::select! {
-        () = leases_end => bail!("stopped before all outcomes were stored: their attempts fail, and a message without further attempts becomes a dead letter"),
-        done = relay(outbox, receiver, args.concurrency.into(), stop.subscribe(), ready.subscribe()) => done,
+        () = leases_end => match is_idle.load(Ordering::Relaxed) {
+            true => Ok(()),
+            false => bail!(UNSTORED),
+        },
+        done = relay(outbox, receiver, args.concurrency.into(), stop.subscribe(), ready.subscribe(), &is_idle) => done,
         error = outbox.follow(&ready) => error.map(|never| match never {}),
         error = signals => error,
     }
 }
 
+/// `is_idle` is true while the relay waits for `take`, and has no request or outcome.
 async fn relay(
     outbox: Outbox<'_>,
     receiver: Arc<Receiver>,
     concurrency: usize,
     mut stop: watch::Receiver<bool>,
     mut ready: watch::Receiver<Option<Instant>>,
+    is_idle: &AtomicBool,
 ) -> anyhow::Result<()> {
     let (mut requests, mut ended) = (JoinSet::<Attempt>::new(), Vec::new());
     let (mut pace, mut fatal) = (Pace::new(Instant::now()), None);
-    let mut outcomes = Outcomes::default();
+    let (mut outcomes, mut has_lost) = (Outcomes::default(), false);
     loop {
+        let began = Instant::now();
         while let Some(attempt) = requests.try_join_next() {
             ended.push(attempt?);
         }
@@ -98,13 +108,20 @@ async fn relay(
             pace.after_requests(&succeeded, Instant::now());
         }
         if outcomes.due().is_some_and(|it| it <= Instant::now()) {
+            has_lost |= outcomes.expire() && *stop.borrow();
             fatal = fatal.or(outcomes.repeat(outbox).await.err());
+        }
+        // Report the requests that have ended meanwhile first: their leases may be over, so `take` would return their messages again.
+        if began.elapsed() > ERROR_PAUSE {
+            continue;
         }
         let is_stopping = *stop.borrow_and_update() || fatal.is_some();
         // A postponed outcome keeps its place, so that the relay stops sending if the service stores none.
         let busy = requests.len() + outcomes.postponed();
         if is_stopping && busy == 0 {
-            return fatal.map_or(Ok(()), |error| Err(error.into()));
+            fatal.map_or(Ok(()), Err)?;
+            ensure!(!has_lost, UNSTORED);
+            return Ok(());
         }
         let room = if is_stopping || outcomes.is_stalled() {
             0
@@ -114,7 +131,10 @@ async fn relay(
         if room > 0 && pace.due() <= Instant::now() {
             let asked = Instant::now();
             let batch = pace.batch(room, asked);
-            match outbox.take(batch, receiver.timeout + LEASE_MARGIN).await {
+            is_idle.store(busy == 0, Ordering::Relaxed);
+            let taken = outbox.take(batch, receiver.timeout + LEASE_MARGIN).await;
+            is_idle.store(false, Ordering::Relaxed);
+            match taken {
                 Ok(messages) if asked.elapsed() > LEASE_MARGIN / 2 && !messages.is_empty() => {
                     // Another relay could take these messages, and their successors, while the requests are still running.
                     let late = || Undelivered {

@@ -40,6 +40,9 @@ struct Pending<T> {
     /// Whether a command with only this outcome got no answer, although the service has answered the next command.
     #[serde(skip)]
     was_slow: bool,
+    /// Whether any command with this outcome got no answer. A very slow reply also delays the next command, so it is then sent alone.
+    #[serde(skip)]
+    was_unanswered: bool,
 }
 
 impl<T> Pending<T> {
@@ -49,6 +52,7 @@ impl<T> Pending<T> {
             outcome,
             until,
             was_slow: false,
+            was_unanswered: false,
         }
     }
 }
@@ -100,8 +104,8 @@ impl Outcomes {
         self.send(outbox, delivered, failed).await
     }
 
-    /// Reports the postponed outcomes again, except those whose time is over.
-    pub(super) async fn repeat(&mut self, outbox: Outbox<'_>) -> Result<(), Error> {
+    /// Drops the postponed outcomes whose time is over. Returns whether there were any.
+    pub(super) fn expire(&mut self) -> bool {
         let (now, before) = (Instant::now(), self.postponed());
         self.delivered.retain(|it| now < it.until);
         self.failed.retain(|it| now < it.until);
@@ -110,6 +114,19 @@ impl Outcomes {
             say(&format!(
                 "the outcome of {dropped} requests is not stored: their attempts fail when their leases end"
             ));
+        }
+        dropped > 0
+    }
+
+    /// Reports the postponed outcomes again.
+    pub(super) async fn repeat(&mut self, outbox: Outbox<'_>) -> Result<(), Error> {
+        // The service may still run a slow reply. Outcomes that are sent now would get no answer either.
+        if self.is_stalled
+            && self.postponed() > 0
+            && let Err(error) = outbox.send::<()>("ack", &[]).await
+        {
+            self.due = Some(Instant::now() + ERROR_PAUSE);
+            return tolerate(error);
         }
         let Self {
             delivered, failed, ..
@@ -126,8 +143,11 @@ impl Outcomes {
         let size =
             |it: &Delivered| it.receipt.len() + it.reply.as_ref().map_or(0, |it| it.get().len());
         let largest = delivered.iter().map(|it| size(&it.outcome)).max();
-        let most = (MAX_ACK_BYTES / largest.unwrap_or(1)).max(1);
         let has_replies = delivered.iter().any(|it| it.outcome.reply.is_some());
+        let most = match has_replies && delivered.iter().any(|it| it.was_unanswered) {
+            true => 1,
+            false => (MAX_ACK_BYTES / largest.unwrap_or(1)).max(1),
+        };
         let acknowledged =
             send_or_split(outbox, "ack", batches(delivered, most), has_replies).await?;
         for (Delivered { receipt, .. }, error) in acknowledged.trapped {
@@ -189,6 +209,9 @@ async fn send_or_split<T: Serialize>(
         let is_unknown = matches!(error, Error::Unknown { .. });
         // An empty command shows whether the outcomes or the cluster are the cause.
         let is_slow = is_unknown && outbox.send::<()>(verb, &[]).await.is_ok();
+        batch
+            .iter_mut()
+            .for_each(|it| it.was_unanswered |= is_unknown);
         if batch.len() > 1 && (is_trap || is_full || is_slow) {
             unsent.extend(batches(batch, 1));
         } else if is_slow && !batch[0].was_slow {
@@ -200,8 +223,10 @@ async fn send_or_split<T: Serialize>(
         } else if is_full || is_slow {
             postponed.extend(batch);
             refusal = Some(error);
+            is_stalled |= is_slow;
         } else if is_unknown || is_held(&error) || matches!(error, Error::Unavailable { .. }) {
-            postponed.extend(batch.into_iter().chain(unsent.drain(..).flatten()));
+            // This batch goes last, in case it is the cause.
+            postponed.extend(unsent.drain(..).flatten().chain(batch));
             (refusal, is_stalled) = (Some(error), true);
         } else {
             tolerate(error)?;
@@ -216,155 +241,4 @@ async fn send_or_split<T: Serialize>(
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::{Arc, Mutex};
-
-    use axum::Router;
-    use axum::extract::Path;
-    use axum::response::{IntoResponse, Response};
-    use axum::routing::post;
-    use http::{StatusCode, header};
-    use rkv_client::Client;
-    use serde_json::{Value, json};
-    use tokio::net::TcpListener;
-
-    use super::*;
-
-    /// The commands that a node has received, as `mail_ack ab` for the receipts `a` and `b`.
-    type Commands = Arc<Mutex<Vec<String>>>;
-
-    /// Runs `test` against a node that refuses a command with the status and the code from `refusal`, which gets all commands so far.
-    async fn with_node(
-        refusal: fn(&[String]) -> Option<(StatusCode, &'static str)>,
-        test: impl AsyncFnOnce(Outbox<'_>, Commands),
-    ) {
-        let commands = Commands::default();
-        let noted = Arc::clone(&commands);
-        let answer = move |Path(command): Path<String>, body: String| {
-            let sent: Value = serde_json::from_str(&body).unwrap();
-            let receipts = sent["messages"].as_array().unwrap().iter();
-            let receipts = String::from_iter(receipts.filter_map(|it| it["receipt"].as_str()));
-            let mut commands = noted.lock().unwrap();
-            commands.push(format!("{command} {receipts}"));
-            std::future::ready(
-                refusal(&commands).map_or_else(|| r#"{"refused":[]}"#.into_response(), problem),
-            )
-        };
-        let node = Router::new().route("/machines/post/commands/{command}", post(answer));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let addr = listener.local_addr().unwrap().to_string();
-        let client = Client::new([addr], Duration::from_secs(60)).unwrap();
-        let client = client.machine("post");
-        let outbox = Outbox {
-            client: &client,
-            name: "mail",
-        };
-        tokio::select! {
-            ended = axum::serve(listener, node).into_future() => panic!("the node has stopped: {ended:?}"),
-            () = test(outbox, commands) => {}
-        }
-    }
-
-    fn problem((status, code): (StatusCode, &str)) -> Response {
-        let outcome = (status == StatusCode::GATEWAY_TIMEOUT).then_some("unknown");
-        let problem =
-            json!({"status": status.as_u16(), "code": code, "detail": code, "outcome": outcome})
-                .to_string();
-        (
-            status,
-            [(header::CONTENT_TYPE, "application/problem+json")],
-            problem,
-        )
-            .into_response()
-    }
-
-    /// Each letter is the receipt of a message with a reply.
-    fn delivered(receipts: &str) -> Vec<Pending<Delivered>> {
-        let of_receipt = |receipt: char| {
-            let (receipt, reply) = (receipt.to_string(), Some(RawValue::NULL.to_owned()));
-            Pending::new(Delivered { receipt, reply })
-        };
-        receipts.chars().map(of_receipt).collect()
-    }
-
-    #[tokio::test]
-    async fn an_acknowledgement_without_room_is_repeated_and_does_not_hold_back_the_others() {
-        let refusal =
-            |all: &[String]| (all.len() <= 2).then_some((StatusCode::INSUFFICIENT_STORAGE, "full"));
-        with_node(refusal, async |outbox, commands| {
-            let mut outcomes = Outcomes::default();
-            outcomes
-                .send(outbox, delivered("ab"), Vec::new())
-                .await
-                .unwrap();
-            assert_eq!(
-                *commands.lock().unwrap(),
-                ["mail_ack ab", "mail_ack a", "mail_ack b"]
-            );
-            assert!(
-                outcomes.postponed() == 1 && outcomes.due().is_some() && !outcomes.is_stalled()
-            );
-            outcomes.repeat(outbox).await.unwrap();
-            assert_eq!(commands.lock().unwrap()[3..], ["mail_ack a"]);
-            assert!(outcomes.postponed() == 0 && outcomes.due().is_none());
-        })
-        .await;
-    }
-
-    /// The client reports an unknown outcome if an attempt times out and its repetition traps.
-    fn timeout_then_trap(commands: &[String]) -> (StatusCode, &'static str) {
-        let repetitions = commands
-            .iter()
-            .rev()
-            .take_while(|it| Some(*it) == commands.last());
-        match repetitions.count() % 2 {
-            1 => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
-            _ => (StatusCode::UNPROCESSABLE_ENTITY, "trapped"),
-        }
-    }
-
-    #[tokio::test]
-    async fn slow_replies_fail_and_do_not_hold_back_the_others() {
-        let refusal = |all: &[String]| {
-            let receipts = all.last()?.strip_prefix("mail_ack ")?;
-            receipts
-                .contains(['x', 'y'])
-                .then(|| timeout_then_trap(all))
-        };
-        with_node(refusal, async |outbox, commands| {
-            let mut outcomes = Outcomes::default();
-            outcomes
-                .send(outbox, delivered("xya"), Vec::new())
-                .await
-                .unwrap();
-            let mut commands = commands.lock().unwrap();
-            commands.dedup();
-            assert!(commands.iter().any(|it| it == "mail_ack "), "{commands:?}");
-            commands.retain(|it| it != "mail_ack ");
-            let acks = ["xya", "x", "y", "a", "x", "y"].map(|it| format!("mail_ack {it}"));
-            assert_eq!(
-                *commands,
-                [&acks[..], &["mail_fail xy".to_owned()]].concat()
-            );
-            assert!(outcomes.postponed() == 0 && !outcomes.is_stalled());
-        })
-        .await;
-    }
-
-    #[tokio::test]
-    async fn outcomes_wait_for_a_service_that_answers_nothing() {
-        let refusal = |all: &[String]| (all.len() <= 4).then(|| timeout_then_trap(all));
-        with_node(refusal, async |outbox, commands| {
-            let mut outcomes = Outcomes::default();
-            outcomes
-                .send(outbox, delivered("ab"), Vec::new())
-                .await
-                .unwrap();
-            assert!(outcomes.postponed() == 2 && outcomes.is_stalled());
-            outcomes.repeat(outbox).await.unwrap();
-            assert_eq!(commands.lock().unwrap()[4..], ["mail_ack ab"]);
-            assert!(outcomes.postponed() == 0 && !outcomes.is_stalled());
-        })
-        .await;
-    }
-}
+mod tests;

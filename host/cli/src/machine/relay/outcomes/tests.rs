@@ -1,0 +1,152 @@
+
+use std::sync::{Arc, Mutex};
+
+use axum::Router;
+use axum::extract::Path;
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use http::{StatusCode, header};
+use rkv_client::Client;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+
+use super::*;
+
+/// The commands that a node has received, as `mail_ack ab` for the receipts `a` and `b`.
+type Commands = Arc<Mutex<Vec<String>>>;
+
+/// Runs `test` against a node that refuses a command with the status and the code from `refusal`, which gets all commands so far.
+async fn with_node(
+    refusal: fn(&[String]) -> Option<(StatusCode, &'static str)>,
+    test: impl AsyncFnOnce(Outbox<'_>, Commands),
+) {
+    let commands = Commands::default();
+    let noted = Arc::clone(&commands);
+    let answer = move |Path(command): Path<String>, body: String| {
+        let sent: Value = serde_json::from_str(&body).unwrap();
+        let receipts = sent["messages"].as_array().unwrap().iter();
+        let receipts = String::from_iter(receipts.filter_map(|it| it["receipt"].as_str()));
+        let mut commands = noted.lock().unwrap();
+        commands.push(format!("{command} {receipts}"));
+        std::future::ready(
+            refusal(&commands).map_or_else(|| r#"{"refused":[]}"#.into_response(), problem),
+        )
+    };
+    let node = Router::new().route("/machines/post/commands/{command}", post(answer));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let addr = listener.local_addr().unwrap().to_string();
+    let client = Client::new([addr], Duration::from_secs(60)).unwrap();
+    let client = client.machine("post");
+    let outbox = Outbox {
+        client: &client,
+        name: "mail",
+    };
+    tokio::select! {
+        ended = axum::serve(listener, node).into_future() => panic!("the node has stopped: {ended:?}"),
+        () = test(outbox, commands) => {}
+    }
+}
+
+fn problem((status, code): (StatusCode, &str)) -> Response {
+    let outcome = (status == StatusCode::GATEWAY_TIMEOUT).then_some("unknown");
+    let problem =
+        json!({"status": status.as_u16(), "code": code, "detail": code, "outcome": outcome})
+            .to_string();
+    (
+        status,
+        [(header::CONTENT_TYPE, "application/problem+json")],
+        problem,
+    )
+        .into_response()
+}
+
+/// Each letter is the receipt of a message with a reply.
+fn delivered(receipts: &str) -> Vec<Pending<Delivered>> {
+    let of_receipt = |receipt: char| {
+        let (receipt, reply) = (receipt.to_string(), Some(RawValue::NULL.to_owned()));
+        Pending::new(Delivered { receipt, reply })
+    };
+    receipts.chars().map(of_receipt).collect()
+}
+
+#[tokio::test]
+async fn an_acknowledgement_without_room_is_repeated_and_does_not_hold_back_the_others() {
+    let refusal =
+        |all: &[String]| (all.len() <= 2).then_some((StatusCode::INSUFFICIENT_STORAGE, "full"));
+    with_node(refusal, async |outbox, commands| {
+        let mut outcomes = Outcomes::default();
+        outcomes
+            .send(outbox, delivered("ab"), Vec::new())
+            .await
+            .unwrap();
+        assert_eq!(
+            *commands.lock().unwrap(),
+            ["mail_ack ab", "mail_ack a", "mail_ack b"]
+        );
+        assert!(outcomes.postponed() == 1 && outcomes.due().is_some() && !outcomes.is_stalled());
+        outcomes.repeat(outbox).await.unwrap();
+        assert_eq!(commands.lock().unwrap()[3..], ["mail_ack a"]);
+        assert!(outcomes.postponed() == 0 && outcomes.due().is_none());
+    })
+    .await;
+}
+
+/// The client reports an unknown outcome if an attempt times out and its repetition traps.
+fn timeout_then_trap(commands: &[String]) -> (StatusCode, &'static str) {
+    let repetitions = commands
+        .iter()
+        .rev()
+        .take_while(|it| Some(*it) == commands.last());
+    match repetitions.count() % 2 {
+        1 => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
+        _ => (StatusCode::UNPROCESSABLE_ENTITY, "trapped"),
+    }
+}
+
+#[tokio::test]
+async fn slow_replies_fail_and_do_not_hold_back_the_others() {
+    let refusal = |all: &[String]| {
+        let receipts = all.last()?.strip_prefix("mail_ack ")?;
+        receipts
+            .contains(['x', 'y'])
+            .then(|| timeout_then_trap(all))
+    };
+    with_node(refusal, async |outbox, commands| {
+        let mut outcomes = Outcomes::default();
+        outcomes
+            .send(outbox, delivered("xya"), Vec::new())
+            .await
+            .unwrap();
+        let mut commands = commands.lock().unwrap();
+        commands.dedup();
+        assert!(commands.iter().any(|it| it == "mail_ack "), "{commands:?}");
+        commands.retain(|it| it != "mail_ack ");
+        let acks = ["xya", "x", "y", "a", "x", "y"].map(|it| format!("mail_ack {it}"));
+        assert_eq!(
+            *commands,
+            [&acks[..], &["mail_fail xy".to_owned()]].concat()
+        );
+        assert!(outcomes.postponed() == 0 && !outcomes.is_stalled());
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn outcomes_wait_for_a_service_that_answers_nothing_and_are_then_sent_alone() {
+    let refusal = |all: &[String]| (all.len() <= 4).then(|| timeout_then_trap(all));
+    with_node(refusal, async |outbox, commands| {
+        let mut outcomes = Outcomes::default();
+        outcomes
+            .send(outbox, delivered("ab"), Vec::new())
+            .await
+            .unwrap();
+        assert!(outcomes.postponed() == 2 && outcomes.is_stalled());
+        outcomes.repeat(outbox).await.unwrap();
+        assert_eq!(
+            commands.lock().unwrap()[4..],
+            ["mail_ack ", "mail_ack a", "mail_ack b"]
+        );
+        assert!(outcomes.postponed() == 0 && !outcomes.is_stalled());
+    })
+    .await;
+}
