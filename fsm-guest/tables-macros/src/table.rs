@@ -235,6 +235,7 @@ impl Table {
                 describe: ::rkv_tables::generated::referenced::<#old>,
                 read: |row| ::rkv_tables::generated::parse::<#old>(row).map(<#ident as From<#old>>::from),
                 check: ::rkv_tables::generated::check::<#old>,
+                may_have_flattened: ::rkv_tables::generated::may_have_flattened::<#old>,
                 rewrite: {
                     #[allow(unused_imports, reason = "only a type without `Serialize` needs it")]
                     use ::rkv_tables::generated::WithoutSerialize as _;

@@ -141,7 +141,8 @@ pub mod generated {
     pub use crate::shape::untagged::note_checked;
     pub use crate::typed::{
         Former, Outcome, Rewriter, Timer, WithoutSerialize, arguments, check, check_data, inline,
-        mark, parse, read_flattened, referenced, reply, table_of, write_flattened,
+        mark, may_have_flattened, parse, read_flattened, referenced, reply, table_of,
+        write_flattened,
     };
     pub use crate::values::Time;
 }

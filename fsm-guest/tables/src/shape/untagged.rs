@@ -117,6 +117,15 @@ impl Risk {
         let Some(steps) = steps.checked_sub(1).filter(|_| own != other) else {
             return false;
         };
+        let [tags, others] = schemas.map(|it| tags(it, types));
+        let separates = |(name, tag): (&&String, &&Value)| {
+            others
+                .get(name)
+                .map_or(self == Self::Shadowed, |it| it != tag)
+        };
+        if tags.iter().any(separates) {
+            return false;
+        }
         let contents = ["items", "additionalProperties"]
             .iter()
             .filter_map(|it| Some([own.get(it)?, other.get(it)?]));
@@ -141,6 +150,22 @@ impl Risk {
                 .all(may_be_given)
             && entries(&other["properties"]).any(is_ignored)
     }
+}
+
+/// The required properties that allow only one value. The tag of a variant that wraps a struct stands beside the reference to that struct.
+fn tags<'a>(schema: &'a Value, types: &'a Types) -> BTreeMap<&'a String, &'a Value> {
+    let target = |schema: &'a Value| referred(schema, types).map_or(schema, |it| it.1);
+    let mut tags = BTreeMap::new();
+    for object in [schema, target(schema)] {
+        for (name, field) in entries(&object["properties"]) {
+            if let [only] = constants(target(field))[..]
+                && items(&object["required"]).any(|it| it == name)
+            {
+                tags.insert(name, only);
+            }
+        }
+    }
+    tags
 }
 
 fn variants(schema: &Value) -> impl Iterator<Item = &Value> {

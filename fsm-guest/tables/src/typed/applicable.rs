@@ -66,23 +66,27 @@ impl<'a> Applicable<'a> {
         self.parts.push(schema);
         let target = referred(schema, self.types).map(|it| it.1);
         let mut required = target.into_iter().chain(items(&schema["allOf"]));
-        let mut enums = ["oneOf", "anyOf"].iter().filter_map(|it| schema.get(it));
         let is_fit = required.all(|it| self.add(it, depth + 1))
-            && enums.all(|it| self.add_variant(it, depth + 1));
+            && schema
+                .get("oneOf")
+                .is_none_or(|all| items(all).any(|it| self.add(it, depth + 1)))
+            && schema
+                .get("anyOf")
+                .is_none_or(|all| self.add_variant(all, depth + 1));
         if !is_fit {
             self.truncate(before);
         }
         is_fit
     }
 
-    /// Adds the variant that reads the value. If the enum cannot be asked, that is the first variant that fits and has no wrong scalar.
+    /// Adds the variant of an untagged enum that reads the value. If the enum cannot be asked, that is the first variant that fits and has no wrong scalar.
     fn add_variant(&mut self, variants: &'a Value, depth: usize) -> bool {
         if !items(variants).any(|it| readers::of_variant(it).is_some()) {
             // Only the notes of `#[data]` show which fields have their own deserializer.
             let has_wrong = |it: &&Value| match referred(it, self.types) {
                 Some((_, content)) => {
-                    !notes::field_types(&[content]).is_empty()
-                        && has_wrong_scalar(content, self.value)
+                    has_wrong_scalar(content, self.value)
+                        && !notes::field_types(&[content]).is_empty()
                 }
                 None => untagged::is_of_data(variants) && has_wrong_scalar(it, self.value),
             };

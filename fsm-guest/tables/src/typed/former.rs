@@ -5,11 +5,14 @@ use std::marker::PhantomData;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::round_trip::{encode, read_back};
+use super::watched::{Reading, Watched};
 use super::{Marks, Table, lost, lost_in_conversion, parse};
 use crate::map_keys::{self, Reader};
 use crate::members::may_be_nested;
+use crate::shape::{notes, readers};
 
 /// The schema and the decoder for rows of the table's previous version.
 #[derive(Debug)]
@@ -22,23 +25,31 @@ pub struct Former<T> {
     pub check: fn(&str) -> Result<(), String>,
     /// Decodes a row of the previous version, and encodes it again. `None` if the type has no `Serialize`.
     pub rewrite: Option<Rewrite>,
+    /// [`may_have_flattened`] for the previous row type.
+    pub may_have_flattened: fn() -> bool,
 }
 
 impl<T: Table> Former<T> {
     /// Converts a row, and fails if the old type drops a nested field, or if the old or the new type reads two keys of a map as one.
     pub(super) fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
         let row = (self.read)(old)?;
+        // A `#[data]` type refuses a flattened `Option` with a wrong value by itself.
+        let checks_own_fields = (self.may_have_flattened)()
+            && notes::field_types(&[&readers::schema(self.describe).0]).is_empty();
+        let expect_none_lost = |reader: Reader<'_>| {
+            lost_in_conversion::expect_none(old, reader, self.describe, checks_own_fields)
+                .map_err(|reason| format!("{reason}. Put `#[data]` above the old type, so that rkv can see the fields that it reads"))
+        };
         let mut written = None;
         match self.rewrite {
             Some(rewrite) => {
                 if let Some(again) = expect_distinct_by(rewrite, old)? {
                     lost::expect_none(T::LAYOUT, old, &again, &rewrite)?;
                 }
-                let reader = Reader {
+                expect_none_lost(Reader {
                     rewrite: &rewrite,
                     converts: false,
-                };
-                lost_in_conversion::expect_none(old, reader, self.describe)?;
+                })?;
             }
             // Only the converted row can be seen, and the conversion may leave out entries on purpose.
             None => {
@@ -50,9 +61,7 @@ impl<T: Table> Former<T> {
                 map_keys::expect_distinct(old, converted, reader).map_err(|reason| {
                     format!("{reason}. If the keys are distinct, put `#[data]` above the old type, so that rkv can see its maps")
                 })?;
-                lost_in_conversion::expect_none(old, reader, self.describe).map_err(|reason| {
-                    format!("{reason}. Put `#[data]` above the old type, so that rkv can see the fields that it reads")
-                })?;
+                expect_none_lost(reader)?;
             }
         }
         if !Marks::of(&row).is_empty() {
@@ -61,6 +70,14 @@ impl<T: Table> Former<T> {
         let written = written.map_or_else(|| encode(&row), Ok)?;
         expect_distinct_by(rewrite::<T>, &written).map(|_| written)
     }
+}
+
+/// False if `T` is a struct without a flattened field. serde names the fields of only such a struct to its deserializer.
+#[must_use]
+pub fn may_have_flattened<T: DeserializeOwned>() -> bool {
+    let reading = Reading::default();
+    let _ = T::deserialize(Watched(Value::Null, &reading));
+    !reading.is_selective.get()
 }
 
 /// Returns the rewritten row, if it has nested objects. The caller reports a row that cannot be read at all.

@@ -11,15 +11,21 @@ use serde_json::Value;
 use super::applicable::Applicable;
 use super::lost::{EMPTY, Effect, MAX_NAMES, Probe, members, would_be_lost};
 use crate::map_keys::{MAX_READINGS, Reader};
-use crate::members::levels;
-use crate::shape::{Types, entries, items, readers, referred};
+use crate::members::{levels, may_be_nested};
+use crate::shape::{Types, items, readers, referred};
 
-/// `describe` gives the schema of the old type. The caller reports a row that cannot be read at all.
+/// `describe` gives the schema of the old type. With `checks_own_fields`, that type may have a flattened `Option`. The caller reports a row
+/// that cannot be read at all.
 pub(super) fn expect_none(
     row: &[u8],
     reader: Reader<'_>,
     describe: fn(&mut SchemaGenerator) -> Schema,
+    checks_own_fields: bool,
 ) -> Result<(), String> {
+    let checks_nested = reader.converts && may_be_nested(row);
+    if !checks_own_fields && !checks_nested {
+        return Ok(());
+    }
     let (schema, types) = &*readers::schema(describe);
     let schema = referred(schema, types).map_or(schema, |it| it.1);
     // The fields of a flattened `Option` look like this.
@@ -27,9 +33,6 @@ pub(super) fn expect_none(
         let has_default = schema["properties"][name].get("default").is_some();
         !has_default && !items(&schema["required"]).any(|it| it == name)
     };
-    if !reader.converts && !entries(&schema["properties"]).any(|it| is_optional(it.0)) {
-        return Ok(());
-    }
     let written = match (reader.rewrite)(row) {
         Ok(written) if written != row => written,
         _ => return Ok(()),
@@ -71,10 +74,10 @@ pub(super) fn expect_none(
             schema: Some(field),
         };
         search.path = vec![name];
-        if is_optional(present) {
+        if checks_own_fields && is_optional(present) {
             search.expect_effect(&member, 0)?;
         }
-        if reader.converts {
+        if checks_nested {
             search.within(&member)?;
         }
     }

@@ -34,7 +34,7 @@ pub use ambiguous::{mark, write_flattened};
 pub use arguments::{Outcome, arguments, reply};
 pub(crate) use flattened::Caches;
 pub use flattened::read_flattened;
-pub use former::{Former, Rewriter, WithoutSerialize};
+pub use former::{Former, Rewriter, WithoutSerialize, may_have_flattened};
 pub use round_trip::check_data;
 pub(crate) use round_trip::encode_data;
 use round_trip::read_back;

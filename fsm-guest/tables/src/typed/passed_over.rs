@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::applicable::{Applicable, Path};
-use crate::shape::{Types, constants, entries, items};
+use crate::shape::{Types, constants, entries, items, referred};
 
 /// The members of `value`, at any depth, that only the earlier of two variants declares. Empty if the members show that the sender
 /// means the later variant, as in `{"id": "", "error": "declined"}`.
@@ -44,8 +44,15 @@ impl Search<'_> {
         // An enum with documented variants has a constant for each one.
         let is_choice = parts.clone().any(|it| items(&it["oneOf"]).nth(1).is_some());
         self.has_tag |= !is_choice && parts.any(|it| constants(it) == [value]);
+        // An object with a missing field is a wrong value of the earlier variant.
+        let takes_objects = |it| {
+            referred(it, self.types).map_or(it, |it| it.1)["type"]
+                .as_str()
+                .is_none_or(|it| it == "object")
+        };
+        let lacks_field = value.is_object() && schemas[0].is_some_and(takes_objects);
         self.selects_later |=
-            schemas[0].is_none() || (earlier.is_none() && later.is_some() && !value.is_object());
+            schemas[0].is_none() || (earlier.is_none() && later.is_some() && !lacks_field);
         if schemas[1].is_none() {
             self.found.push(self.path.clone());
         }

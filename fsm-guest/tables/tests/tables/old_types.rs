@@ -45,3 +45,24 @@ fn a_flattened_option_drops_no_field_of_the_row_but_the_conversion_can() {
     converted!(with_serialize, serde::Serialize);
     converted!(without_serialize,);
 }
+
+#[test]
+fn a_deserializer_of_the_old_type_can_drop_a_field_of_the_row() {
+    version!(cleaned (version = 2, from = Old) { #[key] pub id: u8, pub is_reachable: bool }
+        #[derive(serde::Deserialize, JsonSchema)]
+        pub struct Old { id: u8, #[serde(deserialize_with = "if_valid")] email: Option<Email> }
+        fn if_valid<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Email>, D::Error> {
+            <Value as serde::Deserialize>::deserialize(from).map(|it| serde_json::from_value(it).ok())
+        }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, is_reachable: old.email.is_some() } }
+        }
+    );
+    let test = stored("a").activate::<cleaned::V>().unwrap();
+    assert!(
+        !test
+            .read(|db| db.get::<cleaned::Item>(1))
+            .unwrap()
+            .is_reachable
+    );
+}

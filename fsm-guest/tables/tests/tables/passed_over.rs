@@ -232,6 +232,19 @@ fn an_activation_warns_of_an_enum_that_can_drop_a_field() {
         Declined { error: String },
     }
 
+    #[data]
+    #[serde(tag = "type")]
+    enum Hook {
+        Ping,
+        Deleted(Name),
+        Updated(Contact),
+        #[serde(untagged)]
+        Other {
+            r#type: String,
+            data: Value,
+        },
+    }
+
     struct Calls;
 
     #[service]
@@ -255,6 +268,7 @@ fn an_activation_warns_of_an_enum_that_can_drop_a_field() {
             _: &mut Tx,
             _to: Either<Contact, Vec<Name>>,
             _at: Option<Place>,
+            _hook: Hook,
         ) -> Result<()> {
             Ok(())
         }
