@@ -79,7 +79,8 @@ impl<'a> Applicable<'a> {
         is_fit
     }
 
-    /// Adds the variant of an untagged enum that reads the value. If the enum cannot be asked, that is the first variant that fits and has no wrong scalar.
+    /// Adds the variant of an untagged enum that reads the value. If the enum cannot be asked, that is the first variant that fits
+    /// and has no wrong scalar.
     fn add_variant(&mut self, variants: &'a Value, depth: usize) -> bool {
         if !items(variants).any(|it| readers::of_variant(it).is_some()) {
             // Only the notes of `#[data]` show which fields have their own deserializer.

@@ -12,7 +12,7 @@ use super::watched::{Reading, Watched};
 use super::{Marks, Table, lost, lost_in_conversion, parse};
 use crate::map_keys::{self, Reader};
 use crate::members::may_be_nested;
-use crate::shape::{notes, readers};
+use crate::shape::{notes, readers, referred};
 
 /// The schema and the decoder for rows of the table's previous version.
 #[derive(Debug)]
@@ -34,8 +34,7 @@ impl<T: Table> Former<T> {
     pub(super) fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
         let row = (self.read)(old)?;
         // A `#[data]` type refuses a flattened `Option` with a wrong value by itself.
-        let checks_own_fields = (self.may_have_flattened)()
-            && notes::field_types(&[&readers::schema(self.describe).0]).is_empty();
+        let checks_own_fields = (self.may_have_flattened)() && !self.has_data();
         let expect_none_lost = |reader: Reader<'_>| {
             lost_in_conversion::expect_none(old, reader, self.describe, checks_own_fields)
                 .map_err(|reason| format!("{reason}. Put `#[data]` above the old type, so that rkv can see the fields that it reads"))
@@ -69,6 +68,11 @@ impl<T: Table> Former<T> {
         }
         let written = written.map_or_else(|| encode(&row), Ok)?;
         expect_distinct_by(rewrite::<T>, &written).map(|_| written)
+    }
+
+    fn has_data(&self) -> bool {
+        let (schema, types) = &*readers::schema(self.describe);
+        referred(schema, types).is_some_and(|it| !notes::field_types(&[it.1]).is_empty())
     }
 }
 

@@ -245,14 +245,13 @@ fn an_activation_warns_of_an_enum_that_can_drop_a_field() {
         },
     }
 
+    type Named<T> = BTreeMap<String, Option<T>>;
+
     struct Calls;
 
     #[service]
     impl Calls {
-        pub fn hiding(
-            _: &mut Tx,
-            _to: Vec<Either<BTreeMap<String, Option<Contact>>, BTreeMap<String, Option<Name>>>>,
-        ) -> Result<()> {
+        pub fn hiding(_: &mut Tx, _to: Vec<Either<Named<Contact>, Named<Name>>>) -> Result<()> {
             Ok(())
         }
 

@@ -29,7 +29,8 @@ use receiver::{Receiver, Undelivered};
 /// A lease lasts this much longer than a request: half for taking the message, and half for acknowledging it.
 const LEASE_MARGIN: Duration = Duration::from_secs(10);
 
-const UNSTORED: &str = "stopped before all outcomes were stored: their attempts fail, and a message without further attempts becomes a dead letter";
+const UNSTORED: &str = "stopped before all outcomes were stored: their attempts fail, and a message without \
+    further attempts becomes a dead letter";
 
 pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
     let receiver = Arc::new(Receiver::new(args)?);
