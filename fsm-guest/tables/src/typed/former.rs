@@ -12,7 +12,9 @@ use super::watched::{Reading, Watched};
 use super::{Marks, Table, lost, lost_in_conversion, parse};
 use crate::map_keys::{self, Reader};
 use crate::members::may_be_nested;
-use crate::shape::{notes, readers, referred};
+
+const ADVICE: &str = "Put `#[data]` above the old type and the types that it flattens, so that rkv can see the fields that it reads. \
+    To drop a wrong value, read the field as a type that accepts the value, and drop it in `From`";
 
 /// The schema and the decoder for rows of the table's previous version.
 #[derive(Debug)]
@@ -33,11 +35,11 @@ impl<T: Table> Former<T> {
     /// Converts a row, and fails if the old type drops a nested field, or if the old or the new type reads two keys of a map as one.
     pub(super) fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
         let row = (self.read)(old)?;
-        // A `#[data]` type refuses a flattened `Option` with a wrong value by itself.
-        let checks_own_fields = (self.may_have_flattened)() && !self.has_data();
+        // Also for a `#[data]` type: it can flatten a plain type that has a flattened `Option`.
+        let checks_own_fields = (self.may_have_flattened)();
         let expect_none_lost = |reader: Reader<'_>| {
             lost_in_conversion::expect_none(old, reader, self.describe, checks_own_fields)
-                .map_err(|reason| format!("{reason}. Put `#[data]` above the old type, so that rkv can see the fields that it reads"))
+                .map_err(|reason| format!("{reason}. {ADVICE}"))
         };
         let mut written = None;
         match self.rewrite {
@@ -68,11 +70,6 @@ impl<T: Table> Former<T> {
         }
         let written = written.map_or_else(|| encode(&row), Ok)?;
         expect_distinct_by(rewrite::<T>, &written).map(|_| written)
-    }
-
-    fn has_data(&self) -> bool {
-        let (schema, types) = &*readers::schema(self.describe);
-        referred(schema, types).is_some_and(|it| !notes::field_types(&[it.1]).is_empty())
     }
 }
 

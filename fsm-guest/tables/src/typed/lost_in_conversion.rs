@@ -29,10 +29,7 @@ pub(super) fn expect_none(
     let (schema, types) = &*readers::schema(describe);
     let schema = referred(schema, types).map_or(schema, |it| it.1);
     // The fields of a flattened `Option` look like this.
-    let is_optional = |name: &String| {
-        let has_default = schema["properties"][name].get("default").is_some();
-        !has_default && !items(&schema["required"]).any(|it| it == name)
-    };
+    let is_optional = |name: &String| !items(&schema["required"]).any(|it| it == name);
     let written = match (reader.rewrite)(row) {
         Ok(written) if written != row => written,
         _ => return Ok(()),
@@ -53,6 +50,7 @@ pub(super) fn expect_none(
             written,
             rewrite: reader.rewrite,
         },
+        converts: reader.converts,
         types,
         missing,
         path: Vec::new(),
@@ -93,6 +91,8 @@ struct Member<'a> {
 
 struct Search<'a> {
     probe: Probe<'a>,
+    /// Whether a reading runs the conversion of the author.
+    converts: bool,
     types: &'a Types,
     /// For each name and value, how many more members the row has than the result.
     missing: BTreeMap<(String, &'a str), i32>,
@@ -151,7 +151,7 @@ impl<'a> Search<'a> {
     /// `names` is a hash of the names in the object of the member.
     fn expect_effect(&mut self, member: &Member<'a>, names: u64) -> Result<(), String> {
         let kind = hash((&self.path[0], self.path.len(), self.path.last(), names));
-        if self.strict.contains(&kind) || self.takes_any(member) {
+        if self.strict.contains(&kind) || (self.converts && self.takes_any(member)) {
             return Ok(());
         }
         self.readings += 1;

@@ -1,4 +1,4 @@
-//! Conversions whose old type has no `#[data]`, and can therefore drop a field without an error.
+//! Conversions whose old type, or a type in it, has no `#[data]`, and can therefore drop a field without an error.
 
 use std::collections::BTreeMap;
 
@@ -44,6 +44,129 @@ fn a_flattened_option_drops_no_field_of_the_row_but_the_conversion_can() {
     }
     converted!(with_serialize, serde::Serialize);
     converted!(without_serialize,);
+}
+
+/// Each old type reads `email` in a flattened `Option` that plain serde decodes.
+#[test]
+fn a_flattened_option_drops_no_field_in_any_mix_of_plain_and_data_types() {
+    macro_rules! converted {
+        ($module:ident, |$old:ident| $contact:expr, $($types:item),*) => {{
+            version!($module (version = 2, from = Old) { #[key] pub id: u8, pub email: Option<String> }
+                $($types)*
+                impl From<Old> for Item {
+                    fn from($old: Old) -> Self { Self { id: $old.id, email: $contact.map(|it| json!(it.email).to_string()) } }
+                }
+            );
+            let test = stored("a@b").activate::<$module::V>().unwrap();
+            let row = test.read(|db| db.get::<$module::Item>(1)).unwrap();
+            assert_eq!(row.email.as_deref(), Some(r#""a@b""#));
+            let refusal = stored("a").activate::<$module::V>().err();
+            (stringify!($module), refusal.is_some_and(|it| it.message.contains("`email` would be lost")))
+        }};
+    }
+    let refusals = [
+        converted!(
+            data_in_plain,
+            |old| old.contact,
+            #[derive(serde::Deserialize, JsonSchema)]
+            pub struct Old {
+                id: u8,
+                #[serde(flatten)]
+                contact: Option<Contact>,
+            },
+            #[data]
+            pub struct Contact {
+                email: Email,
+            }
+        ),
+        converted!(
+            plain_in_data,
+            |old| old.rest.contact,
+            #[data]
+            pub struct Old {
+                id: u8,
+                #[serde(flatten)]
+                rest: Rest,
+            },
+            #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
+            pub struct Rest {
+                #[serde(flatten)]
+                contact: Option<Contact>,
+            },
+            #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
+            pub struct Contact {
+                email: Email,
+            }
+        ),
+        converted!(
+            with_default,
+            |old| old.contact,
+            #[derive(serde::Deserialize, JsonSchema)]
+            pub struct Old {
+                id: u8,
+                #[serde(flatten)]
+                contact: Option<Contact>,
+            },
+            #[derive(serde::Deserialize, JsonSchema)]
+            pub struct Contact {
+                #[serde(default)]
+                email: Option<Email>,
+            }
+        ),
+    ];
+    assert!(refusals.iter().all(|it| it.1), "{refusals:?}");
+}
+
+#[test]
+fn a_flattened_option_drops_no_field_that_takes_any_value() {
+    version!(tagged { #[key] pub id: u8, pub meta: Value, pub tags: Vec<u8> });
+    version!(noted (version = 2, from = Old) { #[key] pub id: u8, pub meta: Option<Value> }
+        #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
+        pub struct Old { id: u8, #[serde(flatten)] extra: Option<Extra> }
+        #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
+        pub struct Extra { meta: Value, tags: Tags }
+        #[data] #[serde(try_from = "Vec<u8>")]
+        pub struct Tags(Vec<u8>);
+        impl TryFrom<Vec<u8>> for Tags {
+            type Error = &'static str;
+            fn try_from(all: Vec<u8>) -> std::result::Result<Self, Self::Error> { (!all.is_empty()).then_some(Self(all)).ok_or("no tag") }
+        }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, meta: old.extra.map(|it| it.meta) } }
+        }
+    );
+    let with_tags = |tags| {
+        let (mut test, meta) = (Test::<tagged::V>::new(), json!({"b": 1}));
+        test.run(|tx| tx.put(&tagged::Item { id: 1, meta, tags }))
+            .unwrap();
+        test
+    };
+    let test = with_tags(vec![7]).activate::<noted::V>().unwrap();
+    let row = test.read(|db| db.get::<noted::Item>(1)).unwrap();
+    assert_eq!(row.meta, Some(json!({"b": 1})));
+    let reason = refusal::<noted::V>(&with_tags(Vec::new()));
+    assert!(reason.contains("`meta` would be lost"), "{reason}");
+}
+
+#[test]
+fn a_conversion_drops_a_wrong_value_that_the_old_type_accepts() {
+    version!(cleaned (version = 2, from = Old) { #[key] pub id: u8, pub email: Option<String> }
+        #[data]
+        pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact> }
+        #[data]
+        pub struct Contact { email: String, #[serde(default, skip_serializing)] name: String }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self {
+                let email = old.contact.filter(|it| it.email.contains('@')).map(|it| format!("{} {}", it.name, it.email));
+                Self { id: old.id, email }
+            }
+        }
+    );
+    for (email, converted) in [("a", None), ("a@b", Some("a a@b"))] {
+        let test = stored(email).activate::<cleaned::V>().unwrap();
+        let row = test.read(|db| db.get::<cleaned::Item>(1)).unwrap();
+        assert_eq!(row.email.as_deref(), converted);
+    }
 }
 
 #[test]
