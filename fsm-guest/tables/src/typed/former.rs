@@ -35,13 +35,19 @@ impl<T: Table> Former<T> {
     /// Converts a row, and fails if the old type drops a nested field, or if the old or the new type reads two keys of a map as one.
     pub(super) fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
         let row = (self.read)(old)?;
+        let converted = encode(&row)?;
         // Also for a `#[data]` type: it can flatten a plain type that has a flattened `Option`.
         let checks_own_fields = (self.may_have_flattened)();
         let expect_none_lost = |reader: Reader<'_>| {
-            lost_in_conversion::expect_none(old, reader, self.describe, checks_own_fields)
-                .map_err(|reason| format!("{reason}. {ADVICE}"))
+            lost_in_conversion::expect_none(
+                old,
+                &converted,
+                reader,
+                self.describe,
+                checks_own_fields,
+            )
+            .map_err(|reason| format!("{reason}. {ADVICE}"))
         };
-        let mut written = None;
         match self.rewrite {
             Some(rewrite) => {
                 if let Some(again) = expect_distinct_by(rewrite, old)? {
@@ -58,8 +64,7 @@ impl<T: Table> Former<T> {
                     rewrite: &|it| encode(&(self.read)(it)?),
                     converts: true,
                 };
-                let converted = written.insert(encode(&row)?);
-                map_keys::expect_distinct(old, converted, reader).map_err(|reason| {
+                map_keys::expect_distinct(old, &converted, reader).map_err(|reason| {
                     format!("{reason}. If the keys are distinct, put `#[data]` above the old type, so that rkv can see its maps")
                 })?;
                 expect_none_lost(reader)?;
@@ -68,8 +73,7 @@ impl<T: Table> Former<T> {
         if !Marks::of(&row).is_empty() {
             return read_back(&row).map(|it| it.json);
         }
-        let written = written.map_or_else(|| encode(&row), Ok)?;
-        expect_distinct_by(rewrite::<T>, &written).map(|_| written)
+        expect_distinct_by(rewrite::<T>, &converted).map(|_| converted)
     }
 }
 

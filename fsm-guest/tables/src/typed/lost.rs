@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::call::brief;
 use crate::definition::Layout;
 use crate::map_keys::{ODD_VALUE, Rewrite};
-use crate::members::{MAX_DEPTH, children, may_be_nested, without_order};
+use crate::members::{MAX_DEPTH, children, may_be_nested, member_text, without_order};
 
 /// The number of different names that are tried in one row. Each one needs a reading of the whole row.
 pub(super) const MAX_NAMES: usize = 32;
@@ -102,7 +102,7 @@ pub(super) fn would_be_lost(path: &[String]) -> String {
     )
 }
 
-/// The effect of a value that no field accepts.
+/// The effect of a change to the row.
 #[derive(PartialEq)]
 pub(super) enum Effect {
     None,
@@ -118,12 +118,25 @@ pub(super) struct Probe<'a> {
 }
 
 impl Probe<'_> {
-    /// `value` is a slice of the row.
+    /// Replaces `value`, a slice of the row, by a value that no field accepts.
     pub(super) fn effect_of(&self, value: &str) -> Effect {
+        self.replaced(value, ODD_VALUE)
+    }
+
+    /// Removes the member `name` from `object`, a slice of the row, and appends a member of that name for each of `values`.
+    pub(super) fn effect_of_last(&self, object: &str, name: &str, values: &[&str]) -> Effect {
+        let others = children(object).into_iter().flatten();
+        let others =
+            others.filter_map(|it| Some(member_text(&it.0.filter(|it| it != name)?, it.1)));
+        let all = others.chain(values.iter().map(|it| member_text(name, it)));
+        self.replaced(object, &format!("{{{}}}", Vec::from_iter(all).join(",")))
+    }
+
+    fn replaced(&self, value: &str, replacement: &str) -> Effect {
         let start = value.as_ptr().addr() - self.row.as_ptr().addr();
         let odd = [
             &self.row[..start],
-            ODD_VALUE,
+            replacement,
             &self.row[start + value.len()..],
         ]
         .concat();
