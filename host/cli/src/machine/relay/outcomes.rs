@@ -21,6 +21,9 @@ const MAX_ACK_BYTES: usize = 256 << 10;
 /// How long an outcome is reported again.
 const MAX_POSTPONED: Duration = Duration::from_secs(60);
 
+/// An outcome is dropped only after this many of its own commands. The first one can fail because of a slow reply in another outcome.
+const MIN_POSTPONEMENTS: u32 = 2;
+
 /// The outcome of one request.
 pub(super) type Attempt = (Message, Result<Body, Undelivered>);
 
@@ -37,6 +40,9 @@ struct Pending<T> {
     outcome: T,
     #[serde(skip)]
     until: Instant,
+    /// How often the service has not stored a command with this outcome.
+    #[serde(skip)]
+    postponements: u32,
     /// Whether a command with only this outcome got no answer, although the service has answered the next command.
     #[serde(skip)]
     was_slow: bool,
@@ -51,9 +57,19 @@ impl<T> Pending<T> {
         Self {
             outcome,
             until,
+            postponements: 0,
             was_slow: false,
             was_unanswered: false,
         }
+    }
+
+    fn postponed(mut self) -> Self {
+        self.postponements += 1;
+        self
+    }
+
+    fn is_expired(&self, now: Instant) -> bool {
+        self.until <= now && self.postponements >= MIN_POSTPONEMENTS
     }
 }
 
@@ -107,8 +123,8 @@ impl Outcomes {
     /// Drops the postponed outcomes whose time is over. Returns whether there were any.
     pub(super) fn expire(&mut self) -> bool {
         let (now, before) = (Instant::now(), self.postponed());
-        self.delivered.retain(|it| now < it.until);
-        self.failed.retain(|it| now < it.until);
+        self.delivered.retain(|it| !it.is_expired(now));
+        self.failed.retain(|it| !it.is_expired(now));
         let dropped = before - self.postponed();
         if dropped > 0 {
             say(&format!(
@@ -126,7 +142,8 @@ impl Outcomes {
             && let Err(error) = outbox.send::<()>("ack", &[]).await
         {
             self.due = Some(Instant::now() + ERROR_PAUSE);
-            return tolerate(error);
+            // After a lasting refusal, no outcome can be stored, and the relay must not wait for one.
+            return tolerate(error).inspect_err(|_| *self = Self::default());
         }
         let Self {
             delivered, failed, ..
@@ -209,9 +226,14 @@ async fn send_or_split<T: Serialize>(
         let is_unknown = matches!(error, Error::Unknown { .. });
         // An empty command shows whether the outcomes or the cluster are the cause.
         let is_slow = is_unknown && outbox.send::<()>(verb, &[]).await.is_ok();
-        batch
-            .iter_mut()
-            .for_each(|it| it.was_unanswered |= is_unknown);
+        let has_suspects = is_unknown && has_replies && batch.len() > 1;
+        for pending in &mut batch {
+            pending.was_unanswered |= is_unknown;
+            // Any of the replies can be the cause, so each outcome must still get a command of its own.
+            if has_suspects {
+                pending.postponements = 0;
+            }
+        }
         if batch.len() > 1 && (is_trap || is_full || is_slow) {
             unsent.extend(batches(batch, 1));
         } else if is_slow && !batch[0].was_slow {
@@ -221,11 +243,12 @@ async fn send_or_split<T: Serialize>(
             // If a slow `ack` has been applied, `fail` ignores its message.
             trapped.extend(batch.into_iter().map(|it| (it.outcome, error.to_string())));
         } else if is_full || is_slow {
-            postponed.extend(batch);
+            postponed.extend(batch.into_iter().map(Pending::postponed));
             refusal = Some(error);
             is_stalled |= is_slow;
         } else if is_unknown || is_held(&error) || matches!(error, Error::Unavailable { .. }) {
             // This batch goes last, in case it is the cause.
+            let batch = batch.into_iter().map(Pending::postponed);
             postponed.extend(unsent.drain(..).flatten().chain(batch));
             (refusal, is_stalled) = (Some(error), true);
         } else {

@@ -149,3 +149,55 @@ async fn outcomes_wait_for_a_service_that_answers_nothing_and_are_then_sent_alon
     })
     .await;
 }
+
+/// Lets the minute of each postponed acknowledgement end, and returns the receipts that are kept.
+fn after_a_minute(outcomes: &mut Outcomes) -> String {
+    for pending in &mut outcomes.delivered {
+        pending.until = Instant::now();
+    }
+    outcomes.expire();
+    String::from_iter(outcomes.delivered.iter().map(|it| &*it.outcome.receipt))
+}
+
+#[tokio::test]
+async fn a_reply_that_blocks_the_service_does_not_use_up_the_time_of_the_others() {
+    // The client sends a command twice. `x` blocks its own command and the next one.
+    let refusal = |all: &[String]| {
+        let is_blocked = all.iter().rev().take(3).any(|it| it.contains('x'));
+        is_blocked.then(|| timeout_then_trap(all))
+    };
+    with_node(refusal, async |outbox, commands| {
+        let mut outcomes = Outcomes::default();
+        outcomes
+            .send(outbox, delivered("xa"), Vec::new())
+            .await
+            .unwrap();
+        assert_eq!(after_a_minute(&mut outcomes), "xa");
+        outcomes.repeat(outbox).await.unwrap();
+        assert_eq!(after_a_minute(&mut outcomes), "a");
+        outcomes.repeat(outbox).await.unwrap();
+        assert_eq!(commands.lock().unwrap().last().unwrap(), "mail_ack a");
+        assert!(outcomes.postponed() == 0 && !outcomes.is_stalled());
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn outcomes_do_not_wait_after_a_lasting_refusal() {
+    let refusal = |all: &[String]| match all.len() {
+        ..=4 => Some(timeout_then_trap(all)),
+        _ => Some((StatusCode::FORBIDDEN, "forbidden")),
+    };
+    with_node(refusal, async |outbox, _| {
+        let mut outcomes = Outcomes::default();
+        outcomes
+            .send(outbox, delivered("a"), Vec::new())
+            .await
+            .unwrap();
+        assert_eq!(after_a_minute(&mut outcomes), "a");
+        let error = outcomes.repeat(outbox).await.unwrap_err();
+        assert_eq!(error.code(), Some("forbidden"));
+        assert!(outcomes.postponed() == 0 && outcomes.due().is_none());
+    })
+    .await;
+}
