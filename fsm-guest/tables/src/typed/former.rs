@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::lost::Probe;
 use super::round_trip::{encode, read_back};
 use super::watched::{Reading, Watched};
 use super::{Marks, Table, lost, lost_in_conversion, parse};
@@ -36,40 +37,35 @@ impl<T: Table> Former<T> {
     pub(super) fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
         let row = (self.read)(old)?;
         let converted = encode(&row)?;
-        // Also for a `#[data]` type: it can flatten a plain type that has a flattened `Option`.
-        let checks_own_fields = (self.may_have_flattened)();
-        let expect_none_lost = |reader: Reader<'_>| {
-            lost_in_conversion::expect_none(
-                old,
-                &converted,
-                reader,
-                self.describe,
-                checks_own_fields,
-            )
-            .map_err(|reason| format!("{reason}. {ADVICE}"))
-        };
+        let convert = |it: &[u8]| encode(&(self.read)(it)?);
         match self.rewrite {
             Some(rewrite) => {
                 if let Some(again) = expect_distinct_by(rewrite, old)? {
                     lost::expect_none(T::LAYOUT, old, &again, &rewrite)?;
                 }
-                expect_none_lost(Reader {
-                    rewrite: &rewrite,
-                    converts: false,
-                })?;
             }
             // Only the converted row can be seen, and the conversion may leave out entries on purpose.
             None => {
                 let reader = Reader {
-                    rewrite: &|it| encode(&(self.read)(it)?),
+                    rewrite: &convert,
                     converts: true,
                 };
                 map_keys::expect_distinct(old, &converted, reader).map_err(|reason| {
                     format!("{reason}. If the keys are distinct, put `#[data]` above the old type, so that rkv can see its maps")
                 })?;
-                expect_none_lost(reader)?;
             }
         }
+        let [given, written] = [old, &converted].map(String::from_utf8_lossy);
+        let probe = Probe {
+            row: given.trim(),
+            written: &written,
+            rewrite: &convert,
+        };
+        let rewrite_old = self.rewrite.as_ref().map(|it| it as _);
+        // Also for a `#[data]` type: it can flatten a plain type that has a flattened `Option`.
+        let checks_own_fields = (self.may_have_flattened)();
+        lost_in_conversion::expect_none(&probe, rewrite_old, self.describe, checks_own_fields)
+            .map_err(|reason| format!("{reason}. {ADVICE}"))?;
         if !Marks::of(&row).is_empty() {
             return read_back(&row).map(|it| it.json);
         }

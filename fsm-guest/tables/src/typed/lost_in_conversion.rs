@@ -10,74 +10,70 @@ use serde_json::Value;
 
 use super::applicable::Applicable;
 use super::lost::{EMPTY, Effect, MAX_NAMES, Probe, members, would_be_lost};
-use crate::map_keys::{MAX_READINGS, ODD_VALUE, Reader};
+use crate::map_keys::{MAX_READINGS, Rewrite};
 use crate::members::{levels, may_be_nested};
+use crate::shape::flattened_names::Names;
 use crate::shape::{Types, entries, items, readers, referred, schema_of_any_name};
 
-/// `describe` gives the schema of the old type. With `checks_own_fields`, that type may have a flattened `Option`. The caller reports a row
-/// that cannot be read at all.
+/// `converted` reads the row with the conversion of the author, and `rewrite` with the old type alone. `describe` gives the schema of
+/// that type. With `checks_own_fields`, that type may have a flattened `Option`.
 pub(super) fn expect_none(
-    row: &[u8],
-    converted: &[u8],
-    reader: Reader<'_>,
+    converted: &Probe<'_>,
+    rewrite: Option<&Rewrite<'_>>,
     describe: fn(&mut SchemaGenerator) -> Schema,
     checks_own_fields: bool,
 ) -> Result<(), String> {
-    let is_nested = may_be_nested(row);
+    let row = converted.row;
+    let is_nested = may_be_nested(row.as_bytes());
     if !checks_own_fields && !is_nested {
         return Ok(());
     }
     let (schema, types) = &*readers::schema(describe);
-    let checks_dropped =
-        reader.converts || has_flattened_map(schema) || types.values().any(has_flattened_map);
-    if !checks_own_fields && !checks_dropped {
+    let checks_nested =
+        is_nested && (rewrite.is_none() || types.values().chain([schema]).any(has_flattened_map));
+    if !checks_own_fields && !checks_nested {
         return Ok(());
     }
-    let Ok(written) = (reader.rewrite)(row) else {
-        return Ok(());
-    };
-    let [row, written, converted] = [row, &written, converted].map(String::from_utf8_lossy);
-    let row = row.trim();
+    // A row that the old type cannot write is tested as if that type had no `Serialize`.
+    let written = rewrite.and_then(|it| String::from_utf8(it(row.as_bytes()).ok()?).ok());
+    let rewritten = rewrite.zip(written.as_deref());
+    let rewritten = rewritten.map(|(rewrite, written)| Probe {
+        row,
+        written,
+        rewrite,
+    });
     let mut search = Search {
-        probe: Probe {
-            row,
-            written: &written,
-            rewrite: reader.rewrite,
-        },
+        converted: Reading::of(converted),
+        rewritten: rewritten.as_ref().map(Reading::of),
         types,
-        unwritten: (!reader.converts).then(|| Missing::of(row, &written, 1)),
-        dropped: Missing::of(row, &converted, if checks_dropped { usize::MAX } else { 0 }),
         path: Vec::new(),
-        strict: BTreeSet::new(),
-        readings: 0,
+        cleared: BTreeSet::new(),
+        tested: 0,
     };
     let schema = referred(schema, types).map_or(schema, |it| it.1);
     let value = serde_json::from_str(row).unwrap_or_default();
-    let Some(own) = Applicable::of(schema, &value, types) else {
-        return Ok(());
-    };
-    // The fields of a flattened `Option` look like this.
-    let is_optional = |name: &String| !items(&schema["required"]).any(|it| it == name);
-    let object = Object {
-        text: row,
-        own: Some(&own),
-        names: 0,
-    };
-    for (name, text) in members(row) {
-        // The plan of the conversion lists the fields that the old type does not read.
-        let Some(schema) = own.member(&name) else {
-            continue;
-        };
+    let (own, all) = (Applicable::of(schema, &value, types), members(row));
+    let object = search.object(row, own.as_ref(), &all);
+    let declared = Names::in_schema(schema, types);
+    for (name, text) in all {
         let member = Member {
             text,
             value: &value[&name],
-            schema: Some(schema),
+            schema: own.as_ref().and_then(|it| it.member(&name)),
         };
+        // The plan of the conversion lists the fields that the old type does not declare.
+        let is_declared = declared.takes_any || declared.fields.contains(&name);
+        // The fields of a flattened `Option` look optional.
+        let present = own
+            .as_ref()
+            .and_then(|it| it.property(&name))
+            .map_or(&name, |it| it.0);
+        let is_optional = !items(&schema["required"]).any(|it| it == present);
         search.path = vec![name.clone()];
-        if checks_own_fields && own.property(&name).is_some_and(|it| is_optional(it.0)) {
+        if checks_own_fields && is_declared && is_optional {
             search.expect_read(&object, &name, &member)?;
         }
-        if is_nested && search.dropped.has(&name, text) {
+        if checks_nested && member.schema.is_some() && search.converted.lacks(&name, text) {
             search.within(&member)?;
         }
     }
@@ -93,23 +89,30 @@ fn has_flattened_map(schema: &Value) -> bool {
         || parts.any(has_flattened_map)
 }
 
-/// For each name and value, how many more members the row has than a result.
-struct Missing<'a>(BTreeMap<(String, &'a str), i32>);
+/// One way to read the row, and the comparison of its result with the row.
+struct Reading<'a> {
+    probe: &'a Probe<'a>,
+    /// For each name and value, how many more members the row has than the result.
+    missing: BTreeMap<(String, &'a str), i32>,
+}
 
-impl<'a> Missing<'a> {
-    /// Compares the first `depth` levels.
-    fn of(row: &'a str, result: &'a str, depth: usize) -> Self {
-        let mut counts = BTreeMap::new();
-        for (json, count) in [(row, 1), (result, -1)] {
-            for member in levels(json).take(depth).flatten().flat_map(|it| it.list) {
-                *counts.entry(member).or_default() += count;
+impl<'a> Reading<'a> {
+    fn of(probe: &'a Probe<'a>) -> Self {
+        let mut missing = BTreeMap::new();
+        for (json, count) in [(probe.row, 1), (probe.written, -1)] {
+            for member in levels(json).flatten().flat_map(|it| it.list) {
+                *missing.entry(member).or_default() += count;
             }
         }
-        Self(counts)
+        Self { probe, missing }
     }
 
-    fn has(&self, name: &str, text: &'a str) -> bool {
-        !EMPTY.contains(&text) && self.0.get(&(name.to_owned(), text)) > Some(&0)
+    fn missing(&self, name: &str, text: &'a str) -> i32 {
+        *self.missing.get(&(name.to_owned(), text)).unwrap_or(&0)
+    }
+
+    fn lacks(&self, name: &str, text: &'a str) -> bool {
+        !EMPTY.contains(&text) && self.missing(name, text) > 0
     }
 }
 
@@ -117,8 +120,17 @@ struct Object<'a> {
     /// A slice of the row.
     text: &'a str,
     own: Option<&'a Applicable<'a>>,
-    /// A hash of the names of its members.
-    names: u64,
+    has_map: bool,
+    /// Whether the converted row lacks an entry of that map.
+    lacks_entry: bool,
+    /// Equal for objects that have the same schemas and fields, and of which the old type writes the same fields back.
+    kind: u64,
+}
+
+impl Object<'_> {
+    fn is_entry(&self, name: &str) -> bool {
+        self.has_map && self.own.is_some_and(|it| it.property(name).is_none())
+    }
 }
 
 struct Member<'a> {
@@ -129,22 +141,53 @@ struct Member<'a> {
 }
 
 struct Search<'a> {
-    probe: Probe<'a>,
+    converted: Reading<'a>,
+    /// `None` if the old type has no `Serialize`.
+    rewritten: Option<Reading<'a>>,
     types: &'a Types,
-    /// The fields of the row that the old type does not write back. `None` if a reading runs the conversion of the author.
-    unwritten: Option<Missing<'a>>,
-    /// The members that the converted row lacks.
-    dropped: Missing<'a>,
     path: Vec<String>,
-    /// The kinds of tests that have ended in an error, so that one test covers all such members. A kind is a hash of the test, the field of
-    /// the row, the depth, the name of the member, and all names in its object.
-    strict: BTreeSet<u64>,
-    readings: u32,
+    /// The kinds of members for which one test covers all. A kind is a hash of the name of the member and the kind of its object.
+    cleared: BTreeSet<u64>,
+    tested: u32,
 }
 
 impl<'a> Search<'a> {
     fn applicable(&self, member: &Member<'a>) -> Option<Applicable<'a>> {
         Applicable::of(member.schema?, member.value, self.types)
+    }
+
+    fn object<'o>(
+        &self,
+        text: &'o str,
+        own: Option<&'o Applicable<'o>>,
+        all: &BTreeMap<String, &'a str>,
+    ) -> Object<'o> {
+        let parts = own.map_or(&[][..], |it| &it.parts);
+        let mut object = Object {
+            text,
+            own,
+            has_map: parts.iter().any(|it| schema_of_any_name(it).is_some()),
+            lacks_entry: false,
+            kind: 0,
+        };
+        let (entries, fields): (Vec<_>, Vec<_>) = all.iter().partition(|it| object.is_entry(it.0));
+        let fields = fields.into_iter().map(|(name, text)| {
+            (
+                name,
+                self.rewritten
+                    .as_ref()
+                    .map(|it| it.missing(name, text).signum()),
+            )
+        });
+        let schemas = Vec::from_iter(parts.iter().map(|it| std::ptr::from_ref(*it)));
+        object.kind = hash((
+            self.path.first(),
+            self.path.len(),
+            schemas,
+            Vec::from_iter(fields),
+        ));
+        object.lacks_entry = entries.iter().any(|it| self.converted.lacks(it.0, it.1));
+        object
     }
 
     /// Tests the members in `outer`. The parser has bounded the depth of its value.
@@ -157,16 +200,9 @@ impl<'a> Search<'a> {
             return Ok(());
         }
         let all = members(outer.text);
-        let object = Object {
-            text: outer.text,
-            own: own.as_ref(),
-            names: hash(Vec::from_iter(all.keys())),
-        };
+        let object = (!outer.value.is_array()).then(|| self.object(outer.text, own.as_ref(), &all));
         for (name, text) in all {
-            let position = name.parse().ok().filter(|_| outer.value.is_array());
-            if position.is_none() && !self.dropped.has(&name, text) {
-                continue;
-            }
+            let position = name.parse().ok().filter(|_| object.is_none());
             let member = Member {
                 text,
                 value: position.map_or_else(|| &outer.value[&name], |at: usize| &outer.value[at]),
@@ -174,14 +210,16 @@ impl<'a> Search<'a> {
                     .as_ref()
                     .and_then(|it| position.map_or_else(|| it.member(&name), |at| it.item(at))),
             };
-            let is_entry = member.schema.is_some()
-                && own.as_ref().is_some_and(|it| it.property(&name).is_none());
             self.path.push(name.clone());
-            // The entries of a large map would use up the readings.
-            if position.is_none() && (!is_entry || (self.readings as usize) < MAX_NAMES) {
-                self.expect_read(&object, &name, &member)?;
+            // The entries of a large map would use up the tests.
+            if let Some(object) = &object
+                && (!object.is_entry(&name) || (self.tested as usize) < MAX_NAMES)
+            {
+                self.expect_read(object, &name, &member)?;
             }
-            self.within(&member)?;
+            if object.is_none() || self.converted.lacks(&name, text) {
+                self.within(&member)?;
+            }
             self.path.pop();
         }
         Ok(())
@@ -193,66 +231,67 @@ impl<'a> Search<'a> {
         name: &str,
         member: &Member<'a>,
     ) -> Result<(), String> {
-        let is_dropped = self.dropped.has(name, member.text);
-        // A wrong value in a `Value` would reach the conversion of the author.
-        let must_keep_value = self.unwritten.is_none() && is_dropped && self.takes_any(member);
-        let needs_wrong_value = match &self.unwritten {
-            Some(unwritten) => self.path.len() == 1 && unwritten.has(name, member.text),
-            None => is_dropped && !must_keep_value,
+        let (text, is_entry) = (member.text, object.is_entry(name));
+        let is_dropped = self.converted.lacks(name, text);
+        let (old, is_missing) = match &self.rewritten {
+            Some(old) => (old, self.path.len() == 1 && old.lacks(name, text)),
+            None => (&self.converted, is_dropped),
         };
-        if needs_wrong_value {
-            self.expect_effect((object.names, "wrong value"), |it| {
-                it.effect_of(member.text)
-            })?;
-        }
-        let Some(own) = object
-            .own
-            .filter(|it| is_dropped && it.property(name).is_some())
-        else {
-            return Ok(());
-        };
-        // A map beside a failed `Option` reads the members of that `Option`, so a wrong value has an effect.
-        let has_map = own.parts.iter().any(|it| schema_of_any_name(it).is_some());
-        // serde refuses a repeated field, whatever its type. A flattened enum ignores a repeated variant, and a map keeps the last value.
-        let is_variant = own.parts.iter().any(|it| is_variant(it, name));
-        let first = match is_variant {
-            false if has_map || must_keep_value => member.text,
-            true if has_map && !self.takes_any(member) => ODD_VALUE,
-            _ => return Ok(()),
-        };
-        self.expect_effect((object.names, "repetition"), |it| {
-            let with_last = |values: &[&str]| it.effect_of_last(object.text, name, values);
-            // The order matters only if an `Option` fails, and leaves the members after the wrong one to the map.
-            match has_map && with_last(&[member.text]) != Effect::None {
-                true => Effect::None,
-                false => with_last(&[first, member.text]),
+        // No value is wrong for a `Value`, and the conversion of the author must not get an invented one.
+        let takes_any = is_missing && self.takes_any(member);
+        let needs_wrong_value = is_missing && !takes_any;
+        let needs_repetition = match is_entry {
+            // Without `Serialize`, the conversion may leave out entries on purpose.
+            true => takes_any && is_dropped && self.rewritten.is_some(),
+            // An empty value can make an `Option` fail that has the map. A field that is written twice is in the map and in a `Some`.
+            false if object.has_map => {
+                (is_dropped || (object.lacks_entry && matches!(text, "[]" | "{}")))
+                    && old.missing(name, text) >= 0
             }
-        })
-    }
-
-    /// Fails if `test` has no effect. `kind` has a hash of the names in the object of the member, and the name of the test.
-    fn expect_effect(
-        &mut self,
-        kind: (u64, &str),
-        test: impl FnOnce(&Probe<'a>) -> Effect,
-    ) -> Result<(), String> {
-        let kind = hash((kind, &self.path[0], self.path.len(), self.path.last()));
-        if self.strict.contains(&kind) {
+            false => takes_any && is_dropped,
+        };
+        let kind = hash((object.kind, name));
+        if !(needs_wrong_value || needs_repetition) || self.cleared.contains(&kind) {
             return Ok(());
         }
-        self.readings += 1;
-        if self.readings > MAX_READINGS {
+        self.tested += 1;
+        if self.tested > MAX_READINGS {
             let field = &self.path[0];
             return Err(format!(
                 "`{field}` has too many members to test that the old type reads each one"
             ));
         }
-        match test(&self.probe) {
-            Effect::None => return Err(would_be_lost(&self.path)),
-            Effect::Error => _ = self.strict.insert(kind),
-            Effect::OtherValue => {}
+        let effects = [
+            needs_wrong_value.then(|| old.probe.effect_of(text)),
+            needs_repetition.then(|| self.effect_of_repetition(old.probe, object, name, text)),
+        ];
+        if effects.contains(&Some(Effect::None)) {
+            return Err(would_be_lost(&self.path));
+        }
+        // Without `Serialize`, the kind does not show whether an `Option` is `Some`.
+        if self.rewritten.is_some() || !effects.contains(&Some(Effect::OtherValue)) {
+            self.cleared.insert(kind);
         }
         Ok(())
+    }
+
+    /// serde refuses a repeated field of any type. A map, which can also accept a wrong value, takes no notice of a repetition.
+    fn effect_of_repetition(
+        &self,
+        old: &Probe<'_>,
+        object: &Object<'_>,
+        name: &str,
+        text: &str,
+    ) -> Effect {
+        // The order matters only if an `Option` fails, and leaves the members after the wrong one to the map.
+        if object.has_map && old.effect_of_last(object.text, name, &[text]) != Effect::None {
+            return Effect::None;
+        }
+        match old.effect_of_last(object.text, name, &[text, text]) {
+            // A flattened enum, and a deserializer that reads a `Value` first, take no notice of a repetition either.
+            Effect::None => self.converted.probe.effect_of_last(object.text, name, &[]),
+            effect => effect,
+        }
     }
 
     /// Whether the member is a `Value` or a list of them.
@@ -264,11 +303,6 @@ impl<'a> Search<'a> {
             own.is_untyped() || item.is_some_and(|it| it.is_untyped())
         })
     }
-}
-
-/// Whether a schema looks like the variant `name` of an enum without a tag field.
-fn is_variant(schema: &Value, name: &str) -> bool {
-    items(&schema["required"]).eq([name]) && entries(&schema["properties"]).count() == 1
 }
 
 fn hash(value: impl std::hash::Hash) -> u64 {

@@ -14,6 +14,7 @@ mod histories;
 mod jobs;
 mod layout;
 mod map_keys;
+mod old_flattened;
 mod old_types;
 mod operator;
 mod other_versions;

@@ -1,0 +1,332 @@
+//! Conversions whose old type flattens a `Value`, a map or an enum. A wrong value alone does not show whether such a type reads a field.
+
+use std::collections::BTreeMap;
+
+use rkv_tables::Test;
+use rkv_tables::schemars::JsonSchema;
+use serde_json::{Value, json};
+
+use crate::readable::Email;
+use crate::version;
+
+/// A list that must not be empty.
+#[rkv_tables::data]
+#[serde(try_from = "Vec<u8>")]
+pub struct Tags(Vec<u8>);
+
+impl TryFrom<Vec<u8>> for Tags {
+    type Error = &'static str;
+
+    fn try_from(all: Vec<u8>) -> Result<Self, Self::Error> {
+        (!all.is_empty()).then_some(Self(all)).ok_or("no tag")
+    }
+}
+
+type Rest = BTreeMap<String, Value>;
+type Texts = BTreeMap<String, Option<String>>;
+
+version!(meta_first { #[key] pub id: u8, pub meta: Value, pub tags: Vec<u8> });
+version!(tags_first { #[key] pub id: u8, pub tags: Vec<u8>, pub meta: Value });
+
+/// A `Test` of `$module` with one row.
+macro_rules! with_row {
+    ($module:ident, $row:expr) => {{
+        let row: $module::Item = serde_json::from_value($row).unwrap();
+        let mut test = Test::<$module::V>::new();
+        test.run(|tx| tx.put(&row)).unwrap();
+        test
+    }};
+}
+
+/// The `note` of the converted row, or the reason for the refusal.
+macro_rules! note_after {
+    ($test:expr, $module:ident) => {
+        match $test.activate::<$module::V>() {
+            Ok(test) => Ok(test.read(|db| db.get::<$module::Item>(1)).unwrap().note),
+            Err(refusal) => Err(refusal.message),
+        }
+    };
+}
+
+/// Calls `$check!` with each attribute that an old type can have, and fails with the descriptions that these calls return.
+macro_rules! with_each_attribute {
+    ($check:ident, $($fields:tt)*) => {
+        let failures = [
+            $check!(without_serialize, derive(serde::Deserialize, JsonSchema), $($fields)*),
+            $check!(with_serialize, derive(serde::Serialize, serde::Deserialize, JsonSchema), $($fields)*),
+            $check!(with_data, data, $($fields)*),
+        ];
+        assert!(failures.iter().all(Option::is_none), "{}: {failures:#?}", stringify!($($fields)*));
+    };
+}
+
+type Note = Result<Option<Value>, String>;
+
+/// Describes the outcomes, unless the valid row has kept its note and the other row is refused.
+fn wrong_outcomes([valid, invalid]: [Note; 2]) -> Option<String> {
+    let is_refused = matches!(&invalid, Err(reason) if reason.contains("would be lost"));
+    (valid != Ok(Some(json!("m"))) || !is_refused).then(|| format!("{valid:?}, {invalid:?}"))
+}
+
+/// The wrong value is an empty list, which is not lost itself. No value is wrong for `meta`, or for a flattened map.
+#[test]
+fn a_flattened_option_drops_no_field_that_takes_any_value() {
+    macro_rules! check {
+        ($module:ident, $attribute:meta, $($fields:tt)*) => {{
+            version!($module (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+                #[$attribute]
+                #[allow(dead_code, reason = "the conversion drops the map")]
+                pub struct Old { id: u8, $($fields)* }
+                #[$attribute]
+                #[allow(dead_code, reason = "the conversion drops the tags")]
+                pub struct Extra { meta: Value, tags: Tags }
+                impl From<Old> for Item {
+                    fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.map(|it| it.meta) } }
+                }
+            );
+            let rows = || [json!([7]), json!([])].map(|tags| json!({"id": 1, "meta": "m", "tags": tags}));
+            wrong_outcomes(rows().map(|row| note_after!(with_row!(meta_first, row), $module)))
+                .or_else(|| wrong_outcomes(rows().map(|row| note_after!(with_row!(tags_first, row), $module))))
+        }};
+    }
+    with_each_attribute!(check, #[serde(flatten)] extra: Option<Extra>);
+    with_each_attribute!(check, #[serde(flatten)] rest: Rest, #[serde(flatten)] extra: Option<Extra>);
+    with_each_attribute!(check, #[serde(flatten)] extra: Option<Extra>, #[serde(flatten)] rest: Rest);
+}
+
+#[test]
+fn a_nested_flattened_option_drops_no_field_that_takes_any_value() {
+    macro_rules! check {
+        ($module:ident, $attribute:meta, $($fields:tt)*) => {{
+            version!(lax { #[key] pub id: u8, pub inner: Inner }
+                #[derive(Debug, Default, Clone, PartialEq, serde::Serialize, serde::Deserialize, JsonSchema)]
+                pub struct Inner { $($fields)* }
+                #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, JsonSchema)]
+                pub struct Extra { meta: Value, tags: Tags }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub struct Tags(Vec<u8>);
+            );
+            version!($module (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+                #[$attribute]
+                pub struct Old { id: u8, inner: Inner }
+                #[$attribute]
+                #[allow(dead_code, reason = "the conversion drops the map")]
+                pub struct Inner { $($fields)* }
+                #[$attribute]
+                #[allow(dead_code, reason = "the conversion drops the tags")]
+                pub struct Extra { meta: Value, tags: Tags }
+                impl From<Old> for Item {
+                    fn from(old: Old) -> Self { Self { id: old.id, note: old.inner.extra.map(|it| it.meta) } }
+                }
+            );
+            let rows = [json!([7]), json!([])].map(|tags| json!({"id": 1, "inner": {"meta": "m", "tags": tags}}));
+            wrong_outcomes(rows.map(|row| note_after!(with_row!(lax, row), $module)))
+        }};
+    }
+    with_each_attribute!(check, #[serde(flatten)] extra: Option<Extra>);
+    with_each_attribute!(check, #[serde(flatten)] extra: Option<Extra>, #[serde(flatten)] rest: Rest);
+}
+
+#[test]
+fn a_conversion_keeps_the_fields_of_a_failed_option_with_the_map_that_has_read_them() {
+    version!(kept (version = 2, from = Old) { #[key] pub id: u8, pub rest: Rest }
+        #[data]
+        pub struct Old { id: u8, #[serde(flatten)] rest: Rest, #[serde(flatten)] extra: Option<Extra> }
+        #[data]
+        pub struct Extra { meta: Value, tags: Tags }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, rest: old.rest } }
+        }
+    );
+    let row = json!({"id": 1, "meta": "own", "tags": []});
+    let test = with_row!(meta_first, row).activate::<kept::V>().unwrap();
+    assert_eq!(
+        test.read(|db| db.get::<kept::Item>(1)).unwrap().rest["meta"],
+        "own"
+    );
+}
+
+#[test]
+fn a_conversion_renames_a_value_in_a_flattened_enum_and_drops_an_optional_one() {
+    version!(raw { #[key] pub id: u8, pub raw: Value, pub note: Value });
+    version!(renamed (version = 2, from = Old) { #[key] pub id: u8, pub text: String }
+        #[derive(serde::Deserialize, JsonSchema)]
+        #[allow(dead_code, reason = "the conversion drops the note")]
+        pub struct Old { id: u8, note: Option<Value>, #[serde(flatten)] content: Content }
+        #[derive(serde::Deserialize, JsonSchema)]
+        #[serde(rename_all = "lowercase")]
+        pub enum Content { Raw(Value), Text(String) }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self {
+                let text = match old.content { Content::Raw(it) => it.as_str().unwrap().to_owned(), Content::Text(it) => it };
+                Self { id: old.id, text }
+            }
+        }
+    );
+    let row = json!({"id": 1, "raw": "a", "note": "b"});
+    let test = with_row!(raw, row).activate::<renamed::V>().unwrap();
+    assert_eq!(
+        test.read(|db| db.get::<renamed::Item>(1)).unwrap().text,
+        "a"
+    );
+}
+
+version!(contacts { #[key] pub id: u8, pub kind: String, pub email: String, pub phone: Option<String> });
+
+/// Checks an old type of `contacts` whose `From` takes the note from `$note`. The valid row has the address `a@b`, and the other row has
+/// the fields in `$wrong`.
+macro_rules! check_contacts {
+    ($module:ident, $attribute:meta, $wrong:tt, |$old:ident| $note:expr, $($types:item),*) => {{
+        version!($module (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+            $(#[$attribute] #[allow(dead_code, reason = "the conversion drops fields")] $types)*
+            impl From<Old> for Item {
+                fn from($old: Old) -> Self { Self { id: $old.id, note: $note.map(|it| json!([it])) } }
+            }
+        );
+        let [valid, invalid]: [Note; 2] = [json!({}), json!($wrong)].map(|changes| {
+            let mut row = json!({"id": 1, "kind": "Mail", "email": "a@b"});
+            row.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+            note_after!(with_row!(contacts, row), $module)
+        });
+        let is_refused = matches!(&invalid, Err(reason) if reason.contains("would be lost"));
+        (valid != Ok(Some(json!(["a@b"]))) || !is_refused).then(|| format!("{valid:?}, {invalid:?}"))
+    }};
+}
+
+#[test]
+fn a_flattened_enum_drops_no_field_of_an_unknown_or_another_variant() {
+    macro_rules! check {
+        ($module:ident, $attribute:meta, $wrong:tt) => {
+            check_contacts!(
+                $module,
+                $attribute,
+                $wrong,
+                |old| old.contact.map(|it| match it {
+                    Contact::Mail { email: it } | Contact::Call { phone: it } => it,
+                }),
+                pub struct Old {
+                    id: u8,
+                    #[serde(flatten)]
+                    contact: Option<Contact>,
+                },
+                #[serde(tag = "kind")]
+                pub enum Contact {
+                    Mail { email: String },
+                    Call { phone: String },
+                }
+            )
+        };
+    }
+    with_each_attribute!(check, {"kind": "mail"});
+    with_each_attribute!(check, {"phone": "1"});
+}
+
+#[test]
+fn a_flattened_option_of_a_map_drops_no_entry() {
+    macro_rules! check {
+        ($module:ident, $attribute:meta,) => {
+            check_contacts!($module, $attribute, {"email": "a"},
+                |old| old.all.and_then(|mut it| it.remove("email").flatten()),
+                pub struct Old { id: u8, kind: String, #[serde(flatten)] all: Option<BTreeMap<String, Option<Email>>> }
+            )
+        };
+    }
+    with_each_attribute!(check,);
+}
+
+#[test]
+fn a_typed_map_does_not_hide_a_variant_with_a_wrong_value() {
+    macro_rules! check {
+        ($module:ident, $attribute:meta, $($fields:tt)*) => {
+            check_contacts!($module, $attribute, {"email": "a"},
+                |old| old.contact.map(|Contact::Email(it)| it),
+                pub struct Old { id: u8, $($fields)* },
+                #[serde(rename_all = "lowercase")] pub enum Contact { Email(Email) }
+            )
+        };
+    }
+    with_each_attribute!(check, #[serde(flatten)] rest: Texts, #[serde(flatten)] contact: Option<Contact>);
+    with_each_attribute!(check, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Texts);
+}
+
+#[test]
+fn a_map_in_a_failed_option_drops_no_entry() {
+    macro_rules! check {
+        ($module:ident, $attribute:meta,) => {{
+            version!($module (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+                #[$attribute]
+                pub struct Old { id: u8, #[serde(flatten)] extra: Option<Extra> }
+                #[$attribute]
+                #[allow(dead_code, reason = "the conversion drops the tags")]
+                pub struct Extra { tags: Tags, #[serde(flatten)] rest: Rest }
+                impl From<Old> for Item {
+                    fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.and_then(|mut it| it.rest.remove("meta")) } }
+                }
+            );
+            let rows = [json!([7]), json!([])].map(|tags| json!({"id": 1, "meta": "m", "tags": tags}));
+            wrong_outcomes(rows.map(|row| note_after!(with_row!(meta_first, row), $module)))
+        }};
+    }
+    with_each_attribute!(check,);
+}
+
+#[test]
+fn one_variant_does_not_stand_for_another_with_the_same_fields() {
+    version!(lax { #[key] pub id: u8, pub list: Vec<Entry> }
+        #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, JsonSchema)] #[serde(tag = "kind")]
+        pub enum Entry { Text { email: String }, Mail { #[serde(flatten)] contact: Option<Contact> } }
+        #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, JsonSchema)]
+        pub struct Contact { email: Email }
+        #[data] #[derive(Debug, Clone, PartialEq)]
+        pub struct Email(String);
+    );
+    version!(counted (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[derive(serde::Deserialize, JsonSchema)]
+        pub struct Old { id: u8, list: Vec<Entry> }
+        #[derive(Debug, serde::Deserialize, JsonSchema)] #[serde(tag = "kind")]
+        #[allow(dead_code, reason = "the conversion uses `Debug`")]
+        pub enum Entry { Text { email: String }, Mail { #[serde(flatten)] contact: Option<Contact> } }
+        #[derive(Debug, serde::Deserialize, JsonSchema)]
+        #[allow(dead_code, reason = "the conversion uses `Debug`")]
+        pub struct Contact { email: Email }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, note: Some(format!("{:?}", old.list).into()) } }
+        }
+    );
+    let [valid, invalid] = ["a@b", "a"].map(|email| {
+        let list = json!([{"kind": "Text", "email": "x"}, {"kind": "Mail", "email": email}]);
+        note_after!(with_row!(lax, json!({"id": 1, "list": list})), counted)
+    });
+    assert!(valid.unwrap().unwrap().to_string().contains("a@b"));
+    assert!(
+        invalid
+            .unwrap_err()
+            .contains("`list.1.email` would be lost")
+    );
+}
+
+version!(lined { #[key] pub id: u8, pub lines: Vec<Line> }
+    #[data] #[derive(Debug, Clone, PartialEq)]
+    pub struct Line { pub number: u32, #[serde(flatten)] pub rest: Rest }
+);
+
+/// A repeated field has no effect in these lines, and each line has other names.
+#[test]
+fn a_conversion_renames_a_field_beside_a_map_in_many_lines_that_are_read_through_a_value() {
+    version!(renamed (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[data]
+        pub struct Old { id: u8, #[serde(deserialize_with = "through_value")] lines: Vec<lined::Line> }
+        fn through_value<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<lined::Line>, D::Error> {
+            serde_json::from_value(serde::Deserialize::deserialize(from)?).map_err(serde::de::Error::custom)
+        }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, note: Some(old.lines.iter().map(|it| json!([it.number, it.rest])).collect()) } }
+        }
+    );
+    let lines = Vec::from_iter((0..=1_000).map(|it| json!({"number": it, format!("key {it}"): 1})));
+    let note = note_after!(with_row!(lined, json!({"id": 1, "lines": lines})), renamed);
+    assert_eq!(
+        note.unwrap().unwrap()[1_000],
+        json!([1_000, {"key 1000": 1}])
+    );
+}
