@@ -21,9 +21,6 @@ const MAX_ACK_BYTES: usize = 256 << 10;
 /// How long an outcome is reported again.
 const MAX_POSTPONED: Duration = Duration::from_secs(60);
 
-/// An outcome is dropped only after this many of its own commands. The first one can fail because of a slow reply in another outcome.
-const MIN_POSTPONEMENTS: u32 = 2;
-
 /// The outcome of one request.
 pub(super) type Attempt = (Message, Result<Body, Undelivered>);
 
@@ -40,15 +37,15 @@ struct Pending<T> {
     outcome: T,
     #[serde(skip)]
     until: Instant,
-    /// How often the service has not stored a command with this outcome.
+    /// Whether the outcome is dropped at `until`. It is kept after its first stall, which another outcome or an outage may have caused.
     #[serde(skip)]
-    postponements: u32,
+    can_expire: bool,
     /// Whether a command with only this outcome got no answer, although the service has answered the next command.
     #[serde(skip)]
     was_slow: bool,
-    /// Whether any command with this outcome got no answer. A very slow reply also delays the next command, so it is then sent alone.
+    /// Whether any command with this outcome has met a stall. A very slow reply also delays the next command, so it is then sent alone.
     #[serde(skip)]
-    was_unanswered: bool,
+    was_stalled: bool,
 }
 
 impl<T> Pending<T> {
@@ -57,19 +54,14 @@ impl<T> Pending<T> {
         Self {
             outcome,
             until,
-            postponements: 0,
+            can_expire: false,
             was_slow: false,
-            was_unanswered: false,
+            was_stalled: false,
         }
     }
 
-    fn postponed(mut self) -> Self {
-        self.postponements += 1;
-        self
-    }
-
     fn is_expired(&self, now: Instant) -> bool {
-        self.until <= now && self.postponements >= MIN_POSTPONEMENTS
+        self.can_expire && self.until <= now
     }
 }
 
@@ -140,10 +132,10 @@ impl Outcomes {
         if self.is_stalled
             && self.postponed() > 0
             && let Err(error) = outbox.send::<()>("ack", &[]).await
+            && is_stall(&error)
         {
             self.due = Some(Instant::now() + ERROR_PAUSE);
-            // After a lasting refusal, no outcome can be stored, and the relay must not wait for one.
-            return tolerate(error).inspect_err(|_| *self = Self::default());
+            return tolerate(error);
         }
         let Self {
             delivered, failed, ..
@@ -161,7 +153,7 @@ impl Outcomes {
             |it: &Delivered| it.receipt.len() + it.reply.as_ref().map_or(0, |it| it.get().len());
         let largest = delivered.iter().map(|it| size(&it.outcome)).max();
         let has_replies = delivered.iter().any(|it| it.outcome.reply.is_some());
-        let most = match has_replies && delivered.iter().any(|it| it.was_unanswered) {
+        let most = match has_replies && delivered.iter().any(|it| it.was_stalled) {
             true => 1,
             false => (MAX_ACK_BYTES / largest.unwrap_or(1)).max(1),
         };
@@ -187,6 +179,11 @@ impl Outcomes {
     }
 }
 
+/// Whether the service does not answer, or refuses all calls for a while.
+fn is_stall(error: &Error) -> bool {
+    is_held(error) || matches!(error, Error::Unknown { .. } | Error::Unavailable { .. })
+}
+
 fn announced(failed: Failed) -> Pending<Failed> {
     failed.say();
     Pending::new(failed)
@@ -200,16 +197,16 @@ fn batches<T>(all: Vec<T>, size: usize) -> VecDeque<Vec<T>> {
 
 /// The outcomes that the service has not stored.
 struct Unstored<T> {
-    /// The outcomes on which the service traps or takes too long, each with the error.
+    /// The outcomes that are too large, or on which the service traps or takes too long, each with the error.
     trapped: Vec<(T, String)>,
     postponed: Vec<Pending<T>>,
     /// Whether the service has stopped answering or refuses all calls.
     is_stalled: bool,
 }
 
-/// Sends batches to `ack` or `fail`. If the service traps, takes too long or has no room, sends their outcomes one by one: one bad
-/// reply must not hold back the others, and a short disk accepts only small commands. Only a command that `has_replies` runs code of the
-/// author, which can be slow each time.
+/// Sends batches to `ack` or `fail`. If a batch is too large, or the service traps, takes too long or has no room, sends its outcomes
+/// one by one: one bad reply must not hold back the others, and a short disk accepts only small commands. Only a command that
+/// `has_replies` runs code of the author, which can be slow each time.
 async fn send_or_split<T: Serialize>(
     outbox: Outbox<'_>,
     verb: &str,
@@ -222,33 +219,33 @@ async fn send_or_split<T: Serialize>(
         let Err(error) = outbox.send(verb, &batch).await else {
             continue;
         };
-        let [is_trap, is_full] = ["trapped", "full"].map(|it| error.code() == Some(it));
+        let [is_trap, is_full, is_too_large] =
+            ["trapped", "full", "too_large"].map(|it| error.code() == Some(it));
         let is_unknown = matches!(error, Error::Unknown { .. });
         // An empty command shows whether the outcomes or the cluster are the cause.
         let is_slow = is_unknown && outbox.send::<()>(verb, &[]).await.is_ok();
-        let has_suspects = is_unknown && has_replies && batch.len() > 1;
         for pending in &mut batch {
-            pending.was_unanswered |= is_unknown;
-            // Any of the replies can be the cause, so each outcome must still get a command of its own.
-            if has_suspects {
-                pending.postponements = 0;
-            }
+            pending.can_expire = is_full || pending.was_stalled;
+            pending.was_stalled |= is_stall(&error);
         }
-        if batch.len() > 1 && (is_trap || is_full || is_slow) {
+        if batch.len() > 1 && (is_trap || is_full || is_too_large || is_slow) {
             unsent.extend(batches(batch, 1));
         } else if is_slow && !batch[0].was_slow {
             batch[0].was_slow = true;
             unsent.push_back(batch);
-        } else if is_trap || (is_slow && has_replies) {
+        } else if is_trap || is_too_large || (is_slow && has_replies) {
             // If a slow `ack` has been applied, `fail` ignores its message.
             trapped.extend(batch.into_iter().map(|it| (it.outcome, error.to_string())));
         } else if is_full || is_slow {
-            postponed.extend(batch.into_iter().map(Pending::postponed));
+            postponed.extend(batch);
             refusal = Some(error);
             is_stalled |= is_slow;
-        } else if is_unknown || is_held(&error) || matches!(error, Error::Unavailable { .. }) {
+        } else if is_stall(&error) {
+            unsent
+                .iter_mut()
+                .flatten()
+                .for_each(|it| it.can_expire = false);
             // This batch goes last, in case it is the cause.
-            let batch = batch.into_iter().map(Pending::postponed);
             postponed.extend(unsent.drain(..).flatten().chain(batch));
             (refusal, is_stalled) = (Some(error), true);
         } else {

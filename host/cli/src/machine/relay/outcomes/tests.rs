@@ -150,9 +150,12 @@ async fn outcomes_wait_for_a_service_that_answers_nothing_and_are_then_sent_alon
     .await;
 }
 
-/// Lets the minute of each postponed acknowledgement end, and returns the receipts that are kept.
+/// Lets the minute of each postponed outcome end, and returns the receipts of the acknowledgements that are kept.
 fn after_a_minute(outcomes: &mut Outcomes) -> String {
     for pending in &mut outcomes.delivered {
+        pending.until = Instant::now();
+    }
+    for pending in &mut outcomes.failed {
         pending.until = Instant::now();
     }
     outcomes.expire();
@@ -198,6 +201,57 @@ async fn outcomes_do_not_wait_after_a_lasting_refusal() {
         let error = outcomes.repeat(outbox).await.unwrap_err();
         assert_eq!(error.code(), Some("forbidden"));
         assert!(outcomes.postponed() == 0 && outcomes.due().is_none());
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn outcomes_without_room_expire_but_not_during_an_outage() {
+    let refusal = |all: &[String]| match all.len() {
+        3..=6 => Some(timeout_then_trap(all)),
+        _ => Some((StatusCode::INSUFFICIENT_STORAGE, "full")),
+    };
+    with_node(refusal, async |outbox, _| {
+        let failed = Pending::new(Failed {
+            receipt: "f".to_owned(),
+            error: String::new(),
+            after_ms: None,
+        });
+        let mut outcomes = Outcomes::default();
+        outcomes
+            .send(outbox, delivered("a"), vec![failed])
+            .await
+            .unwrap();
+        // `ack` gets no answer, and `fail` still has no room.
+        outcomes.repeat(outbox).await.unwrap();
+        assert_eq!(after_a_minute(&mut outcomes), "a");
+        assert!(outcomes.postponed() == 1 && outcomes.is_stalled());
+        // The refusal of the empty command is an answer.
+        outcomes.repeat(outbox).await.unwrap();
+        assert!(outcomes.postponed() == 1 && !outcomes.is_stalled());
+        assert_eq!(after_a_minute(&mut outcomes), "");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_reply_that_is_too_large_fails_and_does_not_hold_back_the_others() {
+    let refusal = |all: &[String]| {
+        let receipts = all.last()?.strip_prefix("mail_ack ")?;
+        receipts
+            .contains('x')
+            .then_some((StatusCode::PAYLOAD_TOO_LARGE, "too_large"))
+    };
+    with_node(refusal, async |outbox, commands| {
+        let mut outcomes = Outcomes::default();
+        outcomes
+            .send(outbox, delivered("xa"), Vec::new())
+            .await
+            .unwrap();
+        assert_eq!(
+            *commands.lock().unwrap(),
+            ["mail_ack xa", "mail_ack x", "mail_ack a", "mail_fail x"]
+        );
     })
     .await;
 }
