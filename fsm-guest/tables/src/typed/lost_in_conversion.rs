@@ -25,7 +25,7 @@ pub(super) fn expect_none(
 ) -> Result<(), String> {
     let row = converted.row;
     let is_nested = may_be_nested(row.as_bytes());
-    if !checks_own_fields && !is_nested {
+    if (!checks_own_fields && !is_nested) || row == converted.written {
         return Ok(());
     }
     let (schema, types) = &*readers::schema(describe);
@@ -43,12 +43,13 @@ pub(super) fn expect_none(
         rewrite,
     });
     let mut search = Search {
-        converted: Reading::of(converted),
-        rewritten: rewritten.as_ref().map(Reading::of),
+        converted: Reading::of(converted, false),
+        rewritten: rewritten.as_ref().map(|it| Reading::of(it, true)),
         types,
         path: Vec::new(),
         cleared: BTreeSet::new(),
         tested: 0,
+        tested_entries: 0,
     };
     let schema = referred(schema, types).map_or(schema, |it| it.1);
     let value = serde_json::from_str(row).unwrap_or_default();
@@ -62,7 +63,7 @@ pub(super) fn expect_none(
             schema: own.as_ref().and_then(|it| it.member(&name)),
         };
         // The plan of the conversion lists the fields that the old type does not declare.
-        let is_declared = declared.takes_any || declared.fields.contains(&name);
+        let is_declared = member.schema.is_some() || declared.fields.contains(&name);
         // The fields of a flattened `Option` look optional.
         let present = own
             .as_ref()
@@ -73,7 +74,7 @@ pub(super) fn expect_none(
         if checks_own_fields && is_declared && is_optional {
             search.expect_read(&object, &name, &member)?;
         }
-        if checks_nested && member.schema.is_some() && search.converted.lacks(&name, text) {
+        if checks_nested && member.schema.is_some() && search.converted.lacks(0, &name, text) {
             search.within(&member)?;
         }
     }
@@ -92,27 +93,41 @@ fn has_flattened_map(schema: &Value) -> bool {
 /// One way to read the row, and the comparison of its result with the row.
 struct Reading<'a> {
     probe: &'a Probe<'a>,
-    /// For each name and value, how many more members the row has than the result.
-    missing: BTreeMap<(String, &'a str), i32>,
+    /// Whether a member counts only at its own depth. A conversion can move it to another depth.
+    keeps_depth: bool,
+    /// For each depth, name and value, how many more members the row has than the result.
+    missing: BTreeMap<(usize, String, &'a str), i32>,
 }
 
 impl<'a> Reading<'a> {
-    fn of(probe: &'a Probe<'a>) -> Self {
+    fn of(probe: &'a Probe<'a>, keeps_depth: bool) -> Self {
         let mut missing = BTreeMap::new();
         for (json, count) in [(probe.row, 1), (probe.written, -1)] {
-            for member in levels(json).flatten().flat_map(|it| it.list) {
-                *missing.entry(member).or_default() += count;
+            for (depth, objects) in levels(json).enumerate() {
+                let depth = if keeps_depth { depth } else { 0 };
+                for (name, text) in objects.into_iter().flat_map(|it| it.list) {
+                    *missing.entry((depth, name, text)).or_default() += count;
+                }
             }
         }
-        Self { probe, missing }
+        Self {
+            probe,
+            keeps_depth,
+            missing,
+        }
     }
 
-    fn missing(&self, name: &str, text: &'a str) -> i32 {
-        *self.missing.get(&(name.to_owned(), text)).unwrap_or(&0)
+    /// The fields of the row have the depth 0.
+    fn missing(&self, depth: usize, name: &str, text: &'a str) -> i32 {
+        let depth = if self.keeps_depth { depth } else { 0 };
+        *self
+            .missing
+            .get(&(depth, name.to_owned(), text))
+            .unwrap_or(&0)
     }
 
-    fn lacks(&self, name: &str, text: &'a str) -> bool {
-        !EMPTY.contains(&text) && self.missing(name, text) > 0
+    fn lacks(&self, depth: usize, name: &str, text: &'a str) -> bool {
+        !EMPTY.contains(&text) && self.missing(depth, name, text) > 0
     }
 }
 
@@ -130,6 +145,12 @@ struct Object<'a> {
 impl Object<'_> {
     fn is_entry(&self, name: &str) -> bool {
         self.has_map && self.own.is_some_and(|it| it.property(name).is_none())
+    }
+
+    /// Whether a member looks like the variant of an enum without a tag field. A flattened enum takes the first of its variants.
+    fn is_variant(&self, name: &str) -> bool {
+        let mut parts = self.own.iter().flat_map(|it| &it.parts);
+        parts.any(|it| items(&it["required"]).eq([name]) && entries(&it["properties"]).count() == 1)
     }
 }
 
@@ -149,6 +170,8 @@ struct Search<'a> {
     /// The kinds of members for which one test covers all. A kind is a hash of the name of the member and the kind of its object.
     cleared: BTreeSet<u64>,
     tested: u32,
+    /// How many of the tested members are entries of nested maps.
+    tested_entries: usize,
 }
 
 impl<'a> Search<'a> {
@@ -162,6 +185,7 @@ impl<'a> Search<'a> {
         own: Option<&'o Applicable<'o>>,
         all: &BTreeMap<String, &'a str>,
     ) -> Object<'o> {
+        let depth = self.path.len();
         let parts = own.map_or(&[][..], |it| &it.parts);
         let mut object = Object {
             text,
@@ -176,7 +200,7 @@ impl<'a> Search<'a> {
                 name,
                 self.rewritten
                     .as_ref()
-                    .map(|it| it.missing(name, text).signum()),
+                    .map(|it| it.missing(depth, name, text).signum()),
             )
         });
         let schemas = Vec::from_iter(parts.iter().map(|it| std::ptr::from_ref(*it)));
@@ -186,7 +210,9 @@ impl<'a> Search<'a> {
             schemas,
             Vec::from_iter(fields),
         ));
-        object.lacks_entry = entries.iter().any(|it| self.converted.lacks(it.0, it.1));
+        object.lacks_entry = entries
+            .iter()
+            .any(|it| self.converted.lacks(depth, it.0, it.1));
         object
     }
 
@@ -213,11 +239,11 @@ impl<'a> Search<'a> {
             self.path.push(name.clone());
             // The entries of a large map would use up the tests.
             if let Some(object) = &object
-                && (!object.is_entry(&name) || (self.tested as usize) < MAX_NAMES)
+                && (!object.is_entry(&name) || self.tested_entries < MAX_NAMES)
             {
                 self.expect_read(object, &name, &member)?;
             }
-            if object.is_none() || self.converted.lacks(&name, text) {
+            if object.is_none() || self.converted.lacks(self.path.len() - 1, &name, text) {
                 self.within(&member)?;
             }
             self.path.pop();
@@ -232,21 +258,27 @@ impl<'a> Search<'a> {
         member: &Member<'a>,
     ) -> Result<(), String> {
         let (text, is_entry) = (member.text, object.is_entry(name));
-        let is_dropped = self.converted.lacks(name, text);
+        let depth = self.path.len() - 1;
+        let is_dropped = self.converted.lacks(depth, name, text);
         let (old, is_missing) = match &self.rewritten {
-            Some(old) => (old, self.path.len() == 1 && old.lacks(name, text)),
+            Some(old) => (old, depth == 0 && old.lacks(depth, name, text)),
             None => (&self.converted, is_dropped),
         };
         // No value is wrong for a `Value`, and the conversion of the author must not get an invented one.
         let takes_any = is_missing && self.takes_any(member);
         let needs_wrong_value = is_missing && !takes_any;
         let needs_repetition = match is_entry {
-            // Without `Serialize`, the conversion may leave out entries on purpose.
-            true => takes_any && is_dropped && self.rewritten.is_some(),
+            // Without `Serialize`, the conversion may leave out entries on purpose. A `Value` can be written back as another text.
+            true => {
+                takes_any
+                    && is_dropped
+                    && self.rewritten.is_some()
+                    && !members(old.probe.written).contains_key(name)
+            }
             // An empty value can make an `Option` fail that has the map. A field that is written twice is in the map and in a `Some`.
             false if object.has_map => {
                 (is_dropped || (object.lacks_entry && matches!(text, "[]" | "{}")))
-                    && old.missing(name, text) >= 0
+                    && old.missing(depth, name, text) >= 0
             }
             false => takes_any && is_dropped,
         };
@@ -255,6 +287,7 @@ impl<'a> Search<'a> {
             return Ok(());
         }
         self.tested += 1;
+        self.tested_entries += usize::from(is_entry && depth > 0);
         if self.tested > MAX_READINGS {
             let field = &self.path[0];
             return Err(format!(
@@ -283,8 +316,11 @@ impl<'a> Search<'a> {
         name: &str,
         text: &str,
     ) -> Effect {
-        // The order matters only if an `Option` fails, and leaves the members after the wrong one to the map.
-        if object.has_map && old.effect_of_last(object.text, name, &[text]) != Effect::None {
+        // The order of fields matters only if an `Option` fails, and leaves the members after the wrong one to the map.
+        if object.has_map
+            && !object.is_variant(name)
+            && old.effect_of_last(object.text, name, &[text]) != Effect::None
+        {
             return Effect::None;
         }
         match old.effect_of_last(object.text, name, &[text, text]) {

@@ -330,3 +330,49 @@ fn a_conversion_renames_a_field_beside_a_map_in_many_lines_that_are_read_through
         json!([1_000, {"key 1000": 1}])
     );
 }
+
+#[test]
+fn a_nested_default_does_not_stand_for_a_field_of_the_row() {
+    version!(flat { #[key] pub id: u8, pub size: u8, pub part: Part }
+        #[derive(Debug, Default, Clone, PartialEq, serde::Serialize, serde::Deserialize, JsonSchema)]
+        pub struct Part { pub name: String }
+    );
+    version!(boxed (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
+        pub struct Old { id: u8, part: Part, #[serde(flatten)] sizes: Option<Sizes> }
+        #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
+        pub struct Part { name: String, #[serde(default)] size: u8 }
+        #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
+        pub struct Sizes { size: u8, weight: u8 }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, note: old.sizes.map(|it| it.size.into()) } }
+        }
+    );
+    let row = json!({"id": 1, "size": 0, "part": {"name": "a"}});
+    let reason = note_after!(with_row!(flat, row), boxed).unwrap_err();
+    assert!(reason.contains("`size` would be lost"), "{reason}");
+}
+
+/// A `Value` writes the members of `address` in another order.
+#[test]
+fn a_conversion_takes_a_struct_from_a_flattened_map_and_drops_another_entry() {
+    version!(addressed { #[key] pub id: u8, pub address: Address, pub former: Address }
+        #[data] #[derive(Debug, Default, Clone, PartialEq)]
+        pub struct Address { pub street: String, pub city: String }
+    );
+    macro_rules! check {
+        ($module:ident, $attribute:meta,) => {{
+            version!($module (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+                #[$attribute]
+                pub struct Old { id: u8, #[serde(flatten)] rest: Rest }
+                impl From<Old> for Item {
+                    fn from(old: Old) -> Self { Self { id: old.id, note: Some(old.rest["address"].clone()) } }
+                }
+            );
+            let address = json!({"street": "s", "city": "c"});
+            let note = note_after!(with_row!(addressed, json!({"id": 1, "address": address, "former": address})), $module);
+            (note != Ok(Some(address))).then(|| format!("{note:?}"))
+        }};
+    }
+    with_each_attribute!(check,);
+}
