@@ -169,6 +169,7 @@ impl Outcomes {
         }
         // A message on which `fail` traps is taken again when its lease ends.
         let given_back = send_or_split(outbox, "fail", batches(failed, MAX_FAILED), false).await?;
+        given_back.trapped.iter().for_each(|(_, error)| say(error));
         self.is_stalled |= acknowledged.is_stalled || given_back.is_stalled;
         self.delivered.extend(acknowledged.postponed);
         self.failed.extend(given_back.postponed);
