@@ -63,7 +63,7 @@ pub(super) fn expect_none(
             schema: own.as_ref().and_then(|it| it.member(&name)),
         };
         // The plan of the conversion lists the fields that the old type does not declare.
-        let is_declared = member.schema.is_some() || declared.fields.contains(&name);
+        let is_declared = (declared.takes_any && own.is_some()) || declared.fields.contains(&name);
         // The fields of a flattened `Option` look optional.
         let present = own
             .as_ref()
@@ -145,12 +145,6 @@ struct Object<'a> {
 impl Object<'_> {
     fn is_entry(&self, name: &str) -> bool {
         self.has_map && self.own.is_some_and(|it| it.property(name).is_none())
-    }
-
-    /// Whether a member looks like the variant of an enum without a tag field. A flattened enum takes the first of its variants.
-    fn is_variant(&self, name: &str) -> bool {
-        let mut parts = self.own.iter().flat_map(|it| &it.parts);
-        parts.any(|it| items(&it["required"]).eq([name]) && entries(&it["properties"]).count() == 1)
     }
 }
 
@@ -317,10 +311,7 @@ impl<'a> Search<'a> {
         text: &str,
     ) -> Effect {
         // The order of fields matters only if an `Option` fails, and leaves the members after the wrong one to the map.
-        if object.has_map
-            && !object.is_variant(name)
-            && old.effect_of_last(object.text, name, &[text]) != Effect::None
-        {
+        if object.has_map && old.effect_of_last(object.text, name, &[text]) != Effect::None {
             return Effect::None;
         }
         match old.effect_of_last(object.text, name, &[text, text]) {

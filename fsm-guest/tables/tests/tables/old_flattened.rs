@@ -376,3 +376,19 @@ fn a_conversion_takes_a_struct_from_a_flattened_map_and_drops_another_entry() {
     }
     with_each_attribute!(check,);
 }
+
+#[test]
+fn a_second_variant_does_not_hide_a_variant_with_a_wrong_value() {
+    version!(reached (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[data]
+        pub struct Old { id: u8, #[serde(flatten)] rest: Texts, #[serde(flatten)] contact: Option<Contact> }
+        #[data] #[serde(rename_all = "lowercase")]
+        pub enum Contact { Email(Email), Phone(String) }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, note: old.contact.map(|it| json!(it)) } }
+        }
+    );
+    let row = json!({"id": 1, "kind": "Mail", "email": "a", "phone": "1"});
+    let reason = note_after!(with_row!(contacts, row), reached).unwrap_err();
+    assert!(reason.contains("`email` would be lost"), "{reason}");
+}
